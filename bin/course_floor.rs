@@ -14,12 +14,13 @@ use std::io::{self, ErrorKind};
 use std::process::ExitCode;
 
 use mio::{Events, Poll, Token};
+use quorate::commands::Batch;
 use quorate::course::{Adapter, Arguments, Link, Received, Urgency};
 use quorate::raft::{
     AppendOutcome, Entry, Envelope, Index, Instant, LeaderHeader, Message, MessageStamp, NodeId, Payload,
     Position, Term,
 };
-use quorate::replica::{Event, Output, Reply, ReplyTo, Request, Response};
+use quorate::replica::{Event, Output, Reply, ReplyTo, Response};
 use quorate::store::{Bytes, Key, Value};
 
 fn main() -> ExitCode {
@@ -53,7 +54,7 @@ fn serve(arguments: &Arguments) -> io::Result<()> {
             _ => {}
         }
         let received = link.receive(|bytes| match adapter.read(bytes) {
-            Some(Event::Request(request)) => stand_in.request(request),
+            Some(Event::Request(reply_to, request)) => stand_in.request(reply_to, &request.batch),
             Some(Event::Peer(envelope)) => stand_in.peer(&envelope),
             Some(Event::ConnectionChanged(_) | Event::Admin(..) | Event::ReadIndex(..)) | None => {}
         })?;
@@ -107,8 +108,7 @@ impl StandIn {
     }
 
     /// Handles a request of a client.
-    fn request(&mut self, request: Request) {
-        let Request { reply_to, batch, .. } = request;
+    fn request(&mut self, reply_to: ReplyTo, batch: &Batch) {
         let invocation = batch.commands().next().expect("a course client sends one command");
         let args = invocation.arguments();
         let response = match (invocation.command.name, &args[..]) {

@@ -16,7 +16,7 @@ use log::warn;
 use super::envelope::{self, DecodeError, Incoming};
 use crate::commands::Batch;
 use crate::raft::{Instant, NodeId, Span};
-use crate::replica::{Event, Output, Reply, ReplyTo, Request, Response, Unexecuted};
+use crate::replica::{Event, Output, Reply, ReplyTo, Request, Response};
 use crate::store::ClientId;
 use crate::util::limits::PENDING_REQUESTS_MAX;
 
@@ -81,11 +81,11 @@ impl Adapter {
                 }
                 Some(Event::Peer(envelope))
             }
-            Ok(Incoming::Client(request)) => {
+            Ok(Incoming::Client(reply_to, request)) => {
                 // A client that was redirected to the leader repeats its request only if it got no reply
                 // there.
-                self.is_leader_suspected |= self.was_redirected(&request);
-                Some(Event::Request(request))
+                self.is_leader_suspected |= self.was_redirected(&reply_to, &request);
+                Some(Event::Request(reply_to, request))
             }
             Err(malformed_message) => {
                 if self.reported.insert(malformed_message) {
@@ -135,10 +135,8 @@ impl Adapter {
     }
 
     /// Whether the same request of this client was redirected to the leader before.
-    fn was_redirected(&self, request: &Request) -> bool {
-        let ReplyTo::ByRequestId(id) = &request.reply_to else {
-            unreachable!("course clients have no connection")
-        };
+    fn was_redirected(&self, reply_to: &ReplyTo, request: &Request) -> bool {
+        let ReplyTo::ByRequestId(id) = reply_to else { unreachable!("course clients have no connection") };
         self.redirected.iter().any(|(client, batch)| *client == id.client && *batch == request.batch)
     }
 
@@ -170,7 +168,7 @@ impl Adapter {
     /// Encodes a reply. Records a redirect to the leader, for [`Adapter::was_redirected`].
     fn encode(&mut self, reply: &Reply) -> Vec<u8> {
         let leader = self.trusted_leader();
-        if let Response::NotLeader(Unexecuted { batch, .. }) = &reply.response
+        if let Response::NotLeader(Request { batch, .. }) = &reply.response
             && leader.is_some_and(|leader| leader != self.id)
             && self.redirected.len() < PENDING_REQUESTS_MAX
         {
@@ -189,9 +187,8 @@ mod tests {
     const LEADER: Option<NodeId> = Some(NodeId(2));
 
     /// The replica's reply to a request that only the leader can serve.
-    fn not_leader(request: Request, leader: Option<NodeId>) -> Output {
-        let Request { reply_to, once, batch, .. } = request;
-        let response = Response::NotLeader(Unexecuted { once, batch });
+    fn not_leader((reply_to, request): (ReplyTo, Request), leader: Option<NodeId>) -> Output {
+        let response = Response::NotLeader(request);
         Output { replies: vec![Reply { reply_to, response }], leader, ..Output::default() }
     }
 
@@ -202,12 +199,12 @@ mod tests {
         sent
     }
 
-    fn request(adapter: &mut Adapter, mid: &str, key: &str) -> Request {
+    fn request(adapter: &mut Adapter, mid: &str, key: &str) -> (ReplyTo, Request) {
         let get = format!(
             r#"{{"src":"0015","dst":"0001","leader":"FFFF","type":"get","MID":"{mid}","key":"{key}"}}"#
         );
         match adapter.read(get.as_bytes()) {
-            Some(Event::Request(request)) => request,
+            Some(Event::Request(reply_to, request)) => (reply_to, request),
             other => panic!("a request, not {other:?}"),
         }
     }
@@ -268,7 +265,7 @@ mod tests {
         assert!(ask(&mut adapter, Instant(0), "k", None).is_empty());
         let elected = Output { leader: Some(NodeId(1)), ..Output::default() };
         assert_eq!(sent(&mut adapter, Instant(1), elected).len(), 1);
-        let Request { reply_to, .. } = request(&mut adapter, "N", "k");
+        let (reply_to, _) = request(&mut adapter, "N", "k");
         let done = Reply { reply_to, response: Response::Done(Vec::new()) };
         let output = Output { replies: vec![done], leader: Some(NodeId(1)), ..Output::default() };
         let replies = sent(&mut adapter, Instant(2), output);

@@ -17,7 +17,7 @@ use crate::replica::{Reply, ReplyTo, Request, Response};
 use crate::store::{ClientId, RequestId, Token, Value};
 use crate::util::codec;
 use crate::util::limits::{
-    COURSE_KEY_BYTES_MAX, COURSE_RAFT_BYTES_MAX, COURSE_VALUE_BYTES_MAX, READ_REPLY_BYTES, TOKEN_BYTES_MAX,
+    COURSE_KEY_BYTES_MAX, COURSE_RAFT_BYTES_MAX, COURSE_VALUE_BYTES_MAX, TOKEN_BYTES_MAX,
 };
 
 /// The id FFFF. As a destination, it means all replicas; as a leader, it means that no leader is known.
@@ -31,7 +31,7 @@ struct HexId(Option<NodeId>);
 #[derive(Debug)]
 pub enum Incoming {
     /// A request of a client.
-    Client(Request),
+    Client(ReplyTo, Request),
     /// A message of another replica.
     Peer(Envelope),
 }
@@ -138,7 +138,7 @@ pub fn decode(me: NodeId, bytes: &[u8]) -> Result<Incoming, DecodeError> {
     let token = limited(fields.mid, TOKEN_BYTES_MAX).ok_or(DecodeError::Request)?;
     let id = RequestId { client: ClientId(u64::from(src.0)), token: Token(token) };
     let reply_to = ReplyTo::ByRequestId(id.clone());
-    Ok(Incoming::Client(Request { reply_to, once: Some(id), batch, reply_bytes_max: READ_REPLY_BYTES }))
+    Ok(Incoming::Client(reply_to, Request { once: Some(id), ..Request::new(batch) }))
 }
 
 /// Converts a request of a client to a command of the store.
@@ -235,8 +235,8 @@ mod tests {
     fn a_put_is_decoded_and_the_reply_encoded() {
         let text =
             r#"{"src":"0015","dst":"0001","leader":"FFFF","type":"put","MID":"M","key":"k","value":"v"}"#;
-        let Ok(Incoming::Client(request)) = decode(ME, text.as_bytes()) else { panic!("a put") };
-        let reply = Reply { reply_to: request.reply_to, response: Response::Done(vec![Value::Okay]) };
+        let Ok(Incoming::Client(reply_to, _)) = decode(ME, text.as_bytes()) else { panic!("a put") };
+        let reply = Reply { reply_to, response: Response::Done(vec![Value::Okay]) };
         let json = String::from_utf8(encode_reply(ME, Some(NodeId(2)), &reply)).unwrap();
         assert_eq!(json, r#"{"src":"0001","dst":"0015","leader":"0002","type":"ok","MID":"M"}"#);
     }

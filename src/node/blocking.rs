@@ -19,8 +19,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::buffers::ConnectionId;
-use super::client::Batch;
-use super::clients::ClientRequest;
+use super::client::ClientBatch;
 use super::first_password::NO_CONNECTION;
 use super::group::Group;
 use super::peers::Peers;
@@ -174,13 +173,12 @@ impl Group {
     /// Asks the leader to remove commands of this node from the queue if their clients do not wait any more.
     /// If this node leads, it also removes all commands of other nodes that have lost the connection to it,
     /// one node at a time.
-    pub(super) fn unblock(&mut self, now: Now, last_request: &mut RequestNumber, peers: &mut Peers) {
+    pub(super) fn unblock(&mut self, now: Now, peers: &mut Peers) {
         let due = self.blocked.due(now.monotonic, &mut self.pending.outcomes);
         if !due.is_empty() {
-            last_request.0 += 1;
             let numbers: Vec<u64> = due.into_iter().map(|number| number.0).collect();
-            let batch = Batch::new(None, commands::unblocking(self.id().0, &numbers));
-            self.request(now, ClientRequest { number: *last_request, client: NO_CONNECTION, batch }, peers);
+            let batch = ClientBatch::new(commands::unblocking(self.id().0, &numbers));
+            self.request(now, NO_CONNECTION, batch, peers);
         }
         if self.replica.store().blocked().is_empty() || !self.leads() {
             return;
@@ -260,7 +258,7 @@ fn outcome_of_removal(end: Option<End>, until: Instant, command: &[u8]) -> Outco
         Some(End::Shutdown) => Value::Error("TRYAGAIN nothing was done: this node is shutting down".into()),
         None => {
             let commands = commands::Batch::try_from(command.to_vec()).unwrap_or_default();
-            let batch = Batch { blocks_until: Some(until), ..Batch::new(None, commands) };
+            let batch = ClientBatch { blocks_until: Some(until), ..ClientBatch::new(commands) };
             return Outcome::Partial(Vec::new(), Box::new(batch));
         }
     };
@@ -330,6 +328,8 @@ mod tests {
         let Outcome::Partial(values, batch) = outcome_of_removal(None, Instant(5), command.as_bytes()) else {
             panic!("the command is sent again")
         };
-        assert!(values.is_empty() && batch.commands == command && batch.blocks_until == Some(Instant(5)));
+        assert!(
+            values.is_empty() && batch.request.batch == command && batch.blocks_until == Some(Instant(5))
+        );
     }
 }

@@ -4,9 +4,43 @@
 //! The owner of the socket appends to the input, and sends the output. The node limits the size of both: it
 //! decides how much is read, and encodes no further replies while the other side does not read them.
 
-/// Identifies a connection of this node. An id is never used for another connection.
+/// Identifies a connection of this node. An id is never used for another connection. Its two highest bits are
+/// the kind of the connection.
 #[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConnectionId(pub usize);
+
+/// Who is at the other end of a connection, and thus which part of the node owns it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ConnectionKind {
+    /// A Redis client. CLIENT ID returns the id of its connection.
+    Client = 0,
+    Etcd = 1,
+    Http = 2,
+    Peer = 3,
+}
+
+/// The position of the kind in a [`ConnectionId`].
+const KIND_SHIFT: u32 = usize::BITS - 2;
+
+impl ConnectionId {
+    #[inline]
+    pub(super) fn kind(self) -> ConnectionKind {
+        use ConnectionKind::{Client, Etcd, Http, Peer};
+        [Client, Etcd, Http, Peer][self.0 >> KIND_SHIFT]
+    }
+}
+
+/// Assigns the ids of connections. Contains the number of the newest one.
+#[derive(Debug, Default)]
+pub(super) struct ConnectionIds(usize);
+
+impl ConnectionIds {
+    pub(super) fn next(&mut self, kind: ConnectionKind) -> ConnectionId {
+        // The numbers can only wrap around on a processor with 32 bits.
+        self.0 = (self.0 + 1) % (1 << KIND_SHIFT);
+        ConnectionId((kind as usize) << KIND_SHIFT | self.0)
+    }
+}
 
 /// The result of the last read from a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,8 +1,8 @@
 //! One client connection: parses requests and writes the replies in the same order.
 //!
-//! Commands that were received together and need the store become one [`Batch`], as far as possible. Commands
-//! that this node answers by itself keep their place among the replies. A connection has one batch in
-//! progress at a time. So replies are in order, a read sees the writes before it, and the longer a batch
+//! Commands that were received together and need the store become one [`ClientBatch`], as far as possible.
+//! Commands that this node answers by itself keep their place among the replies. A connection has one batch
+//! in progress at a time. So replies are in order, a read sees the writes before it, and the longer a batch
 //! takes, the more commands the next one has.
 
 use std::rc::Rc;
@@ -18,9 +18,9 @@ use crate::commands::{
     Statistics,
 };
 use crate::raft::{Instant, Span};
-use crate::replica::{AdminRequest, Now, RequestNumber};
+use crate::replica::{AdminRequest, Now, Request, RequestNumber};
 use crate::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step};
-use crate::store::{RequestId, Value, WallClock};
+use crate::store::{Value, WallClock};
 use crate::util::limits::{
     CLIENT_BATCH_BYTES, CLIENT_BATCH_OPERATIONS_MAX, CLIENT_SHARE_BYTES_MIN, KEY_BYTES_MAX,
     READ_BYTES_PER_TURN, READ_REPLY_BYTES, REQUEST_ROOM_BYTES,
@@ -72,7 +72,7 @@ pub(super) struct Client {
     /// A request that has to wait until the batch before it was executed.
     deferred: Option<Box<OwnedRequest>>,
     /// The rest of a batch that was executed in part.
-    remaining: Option<Box<Batch>>,
+    remaining: Option<Box<ClientBatch>>,
     /// Without a permit: how much memory this connection may use, and how many bytes of its input are handled
     /// in one turn.
     pub(super) share: Share,
@@ -106,10 +106,9 @@ pub(super) enum Permit {
 
 /// Commands of one client that are executed together, or a single request of an administrator.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Batch {
-    /// The client's id for the request (ONCE), if it must be executed only once.
-    pub(crate) once: Option<RequestId>,
-    pub(crate) commands: commands::Batch,
+pub(crate) struct ClientBatch {
+    /// What the replica gets. [`Client::begin`] sets the limit for the reply.
+    pub(crate) request: Request,
     pub(crate) admin: Option<Box<Administration>>,
     /// If this is a request for WAIT: its state.
     pub(super) replica_wait: Option<Box<ReplicaWait>>,
@@ -121,9 +120,6 @@ pub(crate) struct Batch {
     /// commands of a batch are executed in the same turn; or later commands depend on its reply, as after
     /// AUTH.
     pub(super) is_complete: bool,
-    /// The limit for the reply in bytes, if the commands only read; see
-    /// [`Request::reply_bytes_max`](crate::replica::Request).
-    pub(crate) reply_bytes_max: usize,
 }
 
 /// A request of an administrator, and the user as which the client has authenticated.
@@ -133,34 +129,39 @@ pub(crate) struct Administration {
     pub(super) user: Option<AuthenticatedUser>,
 }
 
-impl Batch {
-    /// A batch of commands. [`Client::begin`] sets the limit for its reply.
-    pub(crate) fn new(once: Option<RequestId>, commands: commands::Batch) -> Batch {
-        Batch { once, commands, reply_bytes_max: CLIENT_SHARE_BYTES_MIN, ..Batch::default() }
+impl From<Request> for ClientBatch {
+    fn from(request: Request) -> ClientBatch {
+        ClientBatch { request, ..ClientBatch::default() }
+    }
+}
+
+impl ClientBatch {
+    pub(crate) fn new(commands: commands::Batch) -> ClientBatch {
+        Request::new(commands).into()
     }
 
     /// Whether the batch may change the store or the members.
     pub(super) fn is_write(&self) -> bool {
         self.admin.as_ref().is_some_and(|admin| admin.request != AdminRequest::ReadIndex)
-            || !self.commands.is_read_only()
+            || !self.request.batch.is_read_only()
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.commands.size()
+        self.request.batch.size()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.commands.is_empty() && self.admin.is_none() && self.backup.is_none()
+        self.request.batch.is_empty() && self.admin.is_none() && self.backup.is_none()
     }
 
     /// Whether no further command may be added. An idempotent request is not batched with other commands,
     /// because its stored reply must not contain theirs. A membership change is not batched either.
     fn is_full(&self, bytes_max: usize) -> bool {
-        self.once.is_some()
+        self.request.once.is_some()
             || self.admin.is_some()
             || self.backup.is_some()
             || self.is_complete
-            || self.commands.len() >= CLIENT_BATCH_OPERATIONS_MAX
+            || self.request.batch.len() >= CLIENT_BATCH_OPERATIONS_MAX
             || self.bytes() >= bytes_max
     }
 }
@@ -360,14 +361,13 @@ impl Client {
     }
 
     /// A batch begins: reserves memory for it and for its reply.
-    pub(super) fn begin(&mut self, now: Instant, number: RequestNumber, batch: &mut Batch) {
+    pub(super) fn begin(&mut self, now: Instant, batch: &mut ClientBatch) {
         self.began.get_or_insert((now, batch.is_write()));
         self.replica_wait = batch.replica_wait.take();
         let has_permit = self.permit == Permit::Assigned;
-        batch.reply_bytes_max = if has_permit { READ_REPLY_BYTES } else { self.share.memory_bytes };
-        self.reserved = batch.bytes() + if batch.is_write() { 0 } else { batch.reply_bytes_max };
+        batch.request.reply_bytes_max = if has_permit { READ_REPLY_BYTES } else { self.share.memory_bytes };
+        self.reserved = batch.bytes() + if batch.is_write() { 0 } else { batch.request.reply_bytes_max };
         self.is_reply_large = false;
-        self.in_progress = Some(number);
     }
 
     /// When the batch in progress began.
@@ -433,18 +433,18 @@ impl Client {
 
     /// Handles the received requests: answers those that need no store, and returns the others as a batch.
     /// If the previous batch was only executed in part, returns the rest of it instead.
-    pub(super) fn collect(&mut self, node: &NodeInfo, bounds: &Bounds) -> Batch {
+    pub(super) fn collect(&mut self, node: &NodeInfo, bounds: &Bounds) -> ClientBatch {
         if self.bytes_to_discard.is_some() {
             self.discard_input();
         }
         if !self.takes_requests() {
-            return Batch::default();
+            return ClientBatch::default();
         }
         if let Some(remaining) = self.remaining.take() {
             return *remaining;
         }
         let bounds = &Bounds { authenticated: self.session.is_authenticated(node), ..*bounds };
-        let (mut batch, mut needs_input) = (Batch::default(), false);
+        let (mut batch, mut needs_input) = (ClientBatch::default(), false);
         // The slow log reads the command from the input, which does not contain a deferred request any more.
         self.batch_start = None;
         // This request had to wait for the previous batch.
@@ -457,7 +457,7 @@ impl Client {
             }
         }
         // Encoded commands are a little shorter than the requests, so this is enough memory for them.
-        batch.commands.reserve(self.buffers.input().len().min(self.share.turn_bytes));
+        batch.request.batch.reserve(self.buffers.input().len().min(self.share.turn_bytes));
         while self.takes_requests() && !self.has_handled_enough(&batch) {
             // The slow log shows the input from `batch_start` on. It must not show unknown commands, because
             // they may contain a password, as in `ACL SETUSR bob >secret`. They are not counted, so
@@ -468,7 +468,7 @@ impl Client {
             let used = self.handle_next(node, bounds, &mut batch);
             if self.has_sent_http {
                 // The commands before the HTTP request may have been sent by the same attacker.
-                return Batch::default();
+                return ClientBatch::default();
             }
             match used {
                 Some(used) => self.buffers.consume(used),
@@ -499,7 +499,7 @@ impl Client {
 
     /// Whether to handle no further requests in this turn: the batch is complete, or other clients would have
     /// to wait for too long.
-    fn has_handled_enough(&self, batch: &Batch) -> bool {
+    fn has_handled_enough(&self, batch: &ClientBatch) -> bool {
         let bytes_max =
             if self.permit == Permit::Assigned { CLIENT_BATCH_BYTES } else { self.share.turn_bytes };
         batch.is_full(bytes_max)
@@ -511,7 +511,7 @@ impl Client {
     }
 
     /// Handles the next request. Returns its length in bytes, or `None` if it is incomplete or malformed.
-    fn handle_next(&mut self, node: &NodeInfo, bounds: &Bounds, batch: &mut Batch) -> Option<usize> {
+    fn handle_next(&mut self, node: &NodeInfo, bounds: &Bounds, batch: &mut ClientBatch) -> Option<usize> {
         let (input, output) = self.buffers.both();
         let step = match self.parser.parse(input, bounds) {
             Ok(step) => step,
@@ -639,7 +639,7 @@ impl Client {
     /// Only the first commands of the batch were executed, or none. Either the reply would have become too
     /// large, or the others need a log entry. They are submitted again when the client has read this part. If
     /// not even the first value of a read fits the share, the connection needs a permit.
-    pub(super) fn reply_in_part(&mut self, values: Vec<Value>, remaining: Box<Batch>) {
+    pub(super) fn reply_in_part(&mut self, values: Vec<Value>, remaining: Box<ClientBatch>) {
         self.end();
         // A write without a value was not too large: it only has to be sent again.
         self.is_reply_large = values.is_empty() && !remaining.is_write();

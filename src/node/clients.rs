@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::blocking::End;
 use super::buffers::{ConnectionId, Received};
-use super::client::{Batch, Client, Permit, bounds};
+use super::client::{Client, ClientBatch, Permit, bounds};
 use super::client_commands::ClientsRequest;
 use super::client_memory::ClientMemory;
 use super::http::DISCARD_TIMEOUT;
@@ -15,25 +15,16 @@ use super::output::{Action, Read};
 use super::pending::Outcome;
 use super::push_queue::{Frame, WaitingBytes};
 use crate::commands::{
-    self, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking,
-    Tracking,
+    Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, Tracking,
 };
 use crate::raft::{Instant, Span};
 use crate::replica::{Now, RequestNumber};
 use crate::resp::{Bounds, OwnedRequest};
-use crate::store::{BlockedId, Users};
+use crate::store::Users;
 use crate::util::id_map::IdMap;
 
 /// How often HTTP requests to the Redis port are reported at most.
 const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
-
-/// A batch of commands on its way from a client to the store.
-#[derive(Clone, Debug)]
-pub(super) struct ClientRequest {
-    pub(super) number: RequestNumber,
-    pub(super) client: ConnectionId,
-    pub(super) batch: Batch,
-}
 
 /// How often idle clients are searched, if they have a timeout.
 const IDLE_SEARCH_INTERVAL: Span = Span::milliseconds(1_000);
@@ -47,9 +38,6 @@ pub(super) struct Clients {
     memory: ClientMemory,
     /// Connections with requests to handle, or replies to send. Each is in the queue only once.
     busy: VecDeque<ConnectionId>,
-    /// The number of the last request. The first number is random: other nodes may still send replies to an
-    /// earlier process of this node.
-    pub(super) last_request: RequestNumber,
     bounds: Bounds,
     pub(super) statistics: SharedStatistics,
     /// Connections to close: because of CLIENT KILL, or because a blocked client has disconnected.
@@ -95,8 +83,6 @@ impl Clients {
             limit,
             memory: ClientMemory::new(bounds.request_bytes_max),
             busy: VecDeque::new(),
-            // At most half of the largest number, so that the numbers never overflow.
-            last_request: RequestNumber(seed >> 1),
             bounds,
             statistics: SharedStatistics::default(),
             killed: Vec::new(),
@@ -148,12 +134,11 @@ impl Clients {
         self.connections.iter().map(|(connection, client)| (*connection, &**client))
     }
 
-    /// The connection may be readable. Returns whether this is a client connection.
-    pub(super) fn mark_readable(&mut self, connection: ConnectionId) -> bool {
-        let Some(client) = self.connections.get_mut(&connection) else { return false };
+    /// The connection may be readable.
+    pub(super) fn mark_readable(&mut self, connection: ConnectionId) {
+        let Some(client) = self.connections.get_mut(&connection) else { return };
         client.mark_readable();
         enqueue(&mut self.busy, connection, client);
-        true
     }
 
     /// A client has closed its side of the connection. This is reported separately because the end of the
@@ -166,12 +151,11 @@ impl Clients {
         }
     }
 
-    /// Appends received bytes to the input. Returns whether this is a client connection.
-    pub(super) fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) -> bool {
-        let Some(client) = self.connections.get_mut(&connection) else { return false };
+    /// Appends received bytes to the input.
+    pub(super) fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
+        let Some(client) = self.connections.get_mut(&connection) else { return };
         client.receive(bytes, received);
         self.statistics.borrow_mut().input_bytes += bytes.len() as u64;
-        true
     }
 
     /// A connection has ended. Returns its request in progress, if there is one.
@@ -225,12 +209,13 @@ impl Clients {
             .map(|(_, connection)| connection)
     }
 
-    /// Handles the requests that were received, and passes those that need the store to `submit`.
+    /// Handles the requests that were received, and passes those that need the store to `submit`, which
+    /// returns their numbers.
     pub(super) fn handle_requests(
         &mut self,
         now: Now,
         node: &NodeInfo,
-        submit: &mut impl FnMut(ClientRequest),
+        submit: &mut impl FnMut(ConnectionId, ClientBatch) -> RequestNumber,
     ) {
         let (mut clients_requests, mut tls_node) = (Vec::new(), None);
         for connection in &self.busy {
@@ -256,14 +241,8 @@ impl Clients {
                 self.paused.insert((now.monotonic + DISCARD_TIMEOUT, *connection));
             }
             if !batch.is_empty() {
-                self.last_request = RequestNumber(self.last_request.0 + 1);
-                client.begin(now.monotonic, self.last_request, &mut batch);
-                if batch.blocks_until.is_some() {
-                    // The store must know which client waits.
-                    let id = BlockedId { node: node.id.0, request: self.last_request.0 };
-                    batch.commands = commands::blocking(id, &batch.commands);
-                }
-                submit(ClientRequest { number: self.last_request, client: *connection, batch });
+                client.begin(now.monotonic, &mut batch);
+                client.in_progress = Some(submit(*connection, batch));
             } else if client.session.counts.total() > 0 {
                 client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
             }
@@ -498,19 +477,12 @@ impl Clients {
         has_unsent
     }
 
-    /// The first `count` bytes of a connection's output were sent. Returns whether this is a client
-    /// connection.
-    pub(super) fn mark_sent(
-        &mut self,
-        connection: ConnectionId,
-        count: usize,
-        actions: &mut Vec<Action>,
-    ) -> bool {
-        let Some(client) = self.connections.get_mut(&connection) else { return false };
+    /// The first `count` bytes of a connection's output were sent.
+    pub(super) fn mark_sent(&mut self, connection: ConnectionId, count: usize, actions: &mut Vec<Action>) {
+        let Some(client) = self.connections.get_mut(&connection) else { return };
         client.mark_sent(count);
         self.statistics.borrow_mut().output_bytes += count as u64;
         self.update(connection, actions);
-        true
     }
 
     /// Whether there is work for a connection now, even if no event occurs.

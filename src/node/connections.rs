@@ -2,7 +2,8 @@
 
 use crate::commands::Rejection;
 use crate::node::Node;
-use crate::node::buffers::{ConnectionId, Received};
+use crate::node::buffers::{ConnectionId, ConnectionKind, Received};
+use crate::node::client::Client;
 use crate::node::output::{Action, Read};
 use crate::raft::Instant;
 use crate::replica::Now;
@@ -24,17 +25,11 @@ const NO_LEADER_YET: &[u8] =
 try again\r\n";
 
 impl Node {
-    /// The id for a connection that was just accepted.
-    pub(super) fn new_connection_id(&mut self) -> ConnectionId {
-        self.last_connection.0 += 1;
-        self.last_connection
-    }
-
     /// A client has connected from this address. `is_local` says whether the client is on this machine. The
     /// connection is rejected if there are too many clients, or if the client is on another machine and no
     /// password is set. Then the next [`Node::take_actions`] closes it.
     pub fn accept_client(&mut self, now: Instant, address: &str, is_local: bool) -> ConnectionId {
-        let connection = self.new_connection_id();
+        let connection = self.connection_ids.next(ConnectionKind::Client);
         let awaits_password = self.awaits_password();
         let lacks_password = awaits_password || self.group.replica.store().users().needs_no_password();
         if !is_local && self.is_protected && lacks_password {
@@ -71,21 +66,21 @@ impl Node {
 
     /// Another node has connected to the peer port of this node.
     pub fn accept_peer(&mut self) -> ConnectionId {
-        let connection = self.new_connection_id();
+        let connection = self.connection_ids.next(ConnectionKind::Peer);
         self.peers.accept(connection);
         connection
     }
 
     /// A client of the HTTP port has connected. `is_local` says whether the client is on this machine.
     pub fn accept_http(&mut self, now: Instant, is_local: bool) -> ConnectionId {
-        let connection = self.new_connection_id();
+        let connection = self.connection_ids.next(ConnectionKind::Http);
         self.http.accept(now, connection, is_local, &mut self.actions);
         connection
     }
 
     /// A client of the etcd port has connected. `is_local` says whether the client is on this machine.
     pub fn accept_etcd(&mut self, is_local: bool) -> ConnectionId {
-        let connection = self.new_connection_id();
+        let connection = self.connection_ids.next(ConnectionKind::Etcd);
         self.etcd.accept(connection, is_local, self.etcd_connections_max, &mut self.actions);
         connection
     }
@@ -98,12 +93,14 @@ impl Node {
     /// A connection has failed, or could not be opened. If a request of its client is in progress, it may
     /// still be executed, but its reply is dropped.
     pub fn disconnected(&mut self, now: Now, connection: ConnectionId, cause: &str) {
-        if self.clients.get_mut(connection).is_some() {
-            self.forget_client(connection);
-        } else if let Some(in_progress) = self.etcd.remove(connection) {
-            in_progress.into_iter().for_each(|number| self.group.pending.forget(number));
-        } else if !self.http.remove(connection) {
-            self.peers.disconnected(now.monotonic, connection, cause);
+        match connection.kind() {
+            ConnectionKind::Client => self.forget_client(connection),
+            ConnectionKind::Etcd => {
+                let in_progress = self.etcd.remove(connection).into_iter().flatten();
+                in_progress.for_each(|number| self.group.pending.forget(number));
+            }
+            ConnectionKind::Http => self.http.remove(connection),
+            ConnectionKind::Peer => self.peers.disconnected(now.monotonic, connection, cause),
         }
     }
 
@@ -117,11 +114,11 @@ impl Node {
 
     /// A connection may be readable.
     pub fn mark_readable(&mut self, connection: ConnectionId) {
-        let is_known = self.clients.mark_readable(connection)
-            || self.etcd.mark_readable(connection)
-            || self.http.mark_readable(connection);
-        if !is_known {
-            self.peers.mark_readable(connection);
+        match connection.kind() {
+            ConnectionKind::Client => self.clients.mark_readable(connection),
+            ConnectionKind::Etcd => self.etcd.mark_readable(connection),
+            ConnectionKind::Http => self.http.mark_readable(connection),
+            ConnectionKind::Peer => self.peers.mark_readable(connection),
         }
     }
 
@@ -142,11 +139,11 @@ impl Node {
 
     /// Bytes were read from a connection.
     pub fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
-        let is_known = self.clients.receive(connection, bytes, received)
-            || self.etcd.receive(connection, bytes, received)
-            || self.http.receive(connection, bytes, received);
-        if !is_known {
-            self.peers.receive(connection, bytes, received);
+        match connection.kind() {
+            ConnectionKind::Client => self.clients.receive(connection, bytes, received),
+            ConnectionKind::Etcd => self.etcd.receive(connection, bytes, received),
+            ConnectionKind::Http => self.http.receive(connection, bytes, received),
+            ConnectionKind::Peer => self.peers.receive(connection, bytes, received),
         }
     }
 
@@ -155,31 +152,36 @@ impl Node {
         connections.append(&mut self.unsent);
     }
 
-    /// Whether this is a connection of a client, not of another node.
+    /// Whether this is an open connection of a client, not of another node.
     pub fn is_client(&mut self, connection: ConnectionId) -> bool {
-        self.clients.get_mut(connection).is_some()
-            || self.etcd.contains(connection)
-            || self.http.contains(connection)
+        match connection.kind() {
+            ConnectionKind::Client => self.clients.get_mut(connection).is_some(),
+            ConnectionKind::Etcd => self.etcd.contains(connection),
+            ConnectionKind::Http => self.http.contains(connection),
+            ConnectionKind::Peer => false,
+        }
     }
 
     /// The output of a connection that was not sent yet.
     pub fn output(&mut self, connection: ConnectionId) -> &[u8] {
-        if let Some(client) = self.clients.get_mut(connection) {
-            return client.output();
-        }
-        if let Some(output) = self.etcd.output(connection) {
-            return output;
-        }
-        let buffers = self.http.buffers(connection).or_else(|| self.peers.buffers(connection));
-        buffers.map_or(&[], |buffers| buffers.unsent())
+        let output = match connection.kind() {
+            ConnectionKind::Client => self.clients.get_mut(connection).map(Client::output),
+            ConnectionKind::Etcd => self.etcd.output(connection),
+            ConnectionKind::Http => self.http.buffers(connection).map(|buffers| buffers.unsent()),
+            ConnectionKind::Peer => self.peers.buffers(connection).map(|buffers| buffers.unsent()),
+        };
+        output.unwrap_or_default()
     }
 
     /// The first `count` bytes of the output of a connection have been sent.
     pub fn mark_sent(&mut self, connection: ConnectionId, count: usize) {
-        if !self.clients.mark_sent(connection, count, &mut self.actions)
-            && !self.etcd.mark_sent(connection, count)
-            && let Some(buffers) = self.http.buffers(connection).or_else(|| self.peers.buffers(connection))
-        {
+        let buffers = match connection.kind() {
+            ConnectionKind::Client => return self.clients.mark_sent(connection, count, &mut self.actions),
+            ConnectionKind::Etcd => return self.etcd.mark_sent(connection, count),
+            ConnectionKind::Http => self.http.buffers(connection),
+            ConnectionKind::Peer => self.peers.buffers(connection),
+        };
+        if let Some(buffers) = buffers {
             buffers.mark_sent(count);
         }
     }

@@ -8,13 +8,11 @@
 //! the node repeats it only until the leader has replied.
 
 use super::buffers::ConnectionId;
-use super::client::Batch;
-use super::clients::ClientRequest;
+use super::client::ClientBatch;
 use super::notice::Notice;
 use super::pending::Outcome;
 use crate::commands;
 use crate::raft::{Instant, Span};
-use crate::replica::RequestNumber;
 use crate::store::{PasswordHash, Users, Value};
 
 /// Stands for the client of a request that this node sends for itself, without needing the reply. No
@@ -59,22 +57,17 @@ impl FirstPassword {
         (!is_set).then_some(Notice::PasswordIgnored)
     }
 
-    /// The request that sets the password, if it is due.
-    pub(super) fn request(
-        &mut self,
-        now: Instant,
-        last_request: &mut RequestNumber,
-    ) -> Option<ClientRequest> {
+    /// The request that sets the password, if it is due, and who gets its outcome.
+    pub(super) fn request(&mut self, now: Instant) -> Option<(ConnectionId, ClientBatch)> {
         if self.next_attempt.is_none_or(|next| now < next) {
             return None;
         }
         self.next_attempt = Some(now + RETRY);
-        last_request.0 += 1;
         let (client, command) = match self.is_reset {
             true => (RESETTING_CLIENT, commands::password_reset(&self.hash)),
             false => (NO_CONNECTION, commands::first_password(&self.hash)),
         };
-        Some(ClientRequest { number: *last_request, client, batch: Batch::new(None, command) })
+        Some((client, ClientBatch::new(command)))
     }
 
     /// The request that resets the password has ended. If it has failed, it is repeated.
@@ -105,9 +98,9 @@ mod tests {
 
     /// The client and the command of the request that is due.
     fn request(password: &mut FirstPassword, now: Instant) -> Option<(ConnectionId, &'static str)> {
-        let request = password.request(now, &mut RequestNumber(0))?;
-        let command = request.batch.commands.commands().next().expect("one command").command;
-        Some((request.client, command.name))
+        let (client, batch) = password.request(now)?;
+        let command = batch.request.batch.commands().next().expect("one command").command;
+        Some((client, command.name))
     }
 
     #[test]

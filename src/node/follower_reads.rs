@@ -12,8 +12,7 @@
 //! of them if the leader has to know which keys are used, because it evicts the others.
 
 use super::buffers::ConnectionId;
-use super::client::Batch;
-use super::clients::ClientRequest;
+use super::client::ClientBatch;
 use super::group::Group;
 use super::peers::Peers;
 use super::pending::Outcome;
@@ -35,7 +34,7 @@ const PAUSE: Span = Span::milliseconds(1_000);
 #[derive(Debug, Default)]
 pub(crate) struct FollowerReads {
     /// Reads that have arrived since the present question was sent.
-    pub(crate) waiting: Vec<(RequestNumber, Batch)>,
+    pub(crate) waiting: Vec<(RequestNumber, ClientBatch)>,
     pub(crate) question: Option<Question>,
     /// The answer to the question.
     answer: Option<Outcome>,
@@ -48,7 +47,7 @@ pub(crate) struct FollowerReads {
 pub(crate) struct Question {
     pub(crate) number: RequestNumber,
     leader: Option<NodeId>,
-    pub(crate) reads: Vec<(RequestNumber, Batch)>,
+    pub(crate) reads: Vec<(RequestNumber, ClientBatch)>,
 }
 
 impl FollowerReads {
@@ -65,17 +64,22 @@ impl FollowerReads {
 
 /// Whether any node can execute these commands. Only the leader knows which leases were renewed, and which
 /// nodes have which log entries.
-fn can_follower_execute(batch: &Batch) -> bool {
+fn can_follower_execute(batch: &ClientBatch) -> bool {
     let is_read = |run| {
         matches!(
             run,
             Run::Read(_) | Run::ReadUsers(_) | Run::ReadStore(_) | Run::Script { is_readonly: true }
         )
     };
-    let has_only_commands = batch.admin.is_none() && batch.once.is_none() && batch.blocks_until.is_none();
+    let has_only_commands =
+        batch.admin.is_none() && batch.request.once.is_none() && batch.blocks_until.is_none();
     has_only_commands
-        && !batch.commands.is_empty()
-        && batch.commands.commands().all(|read| is_read(read.command.run) && read.database != Database::ETCD)
+        && !batch.request.batch.is_empty()
+        && batch
+            .request
+            .batch
+            .commands()
+            .all(|read| is_read(read.command.run) && read.database != Database::ETCD)
 }
 
 impl Group {
@@ -84,10 +88,10 @@ impl Group {
     pub(super) fn read_on_follower(
         &mut self,
         now: Instant,
-        (number, batch): (RequestNumber, Batch),
+        (number, batch): (RequestNumber, ClientBatch),
         leader: NodeId,
         peers: &Peers,
-    ) -> Option<Batch> {
+    ) -> Option<ClientBatch> {
         // Earlier releases do not send the commit index with the answer.
         let is_supported = peers.version(leader).is_some_and(|version| version >= ClusterVersion::V5);
         let is_leader_needed = now < self.reads.paused_until || self.replica.needs_access_times();
@@ -100,7 +104,7 @@ impl Group {
     }
 
     /// Handles the answer of the leader, and asks it again if reads are waiting.
-    pub(super) fn continue_reads(&mut self, now: Now, last_request: &mut RequestNumber, peers: &mut Peers) {
+    pub(super) fn continue_reads(&mut self, now: Now, peers: &mut Peers) {
         let answers = self.pending.outcomes.extract_if(.., |(client, _)| *client == READING_CLIENT);
         self.reads.answer = answers.last().map(|(_, outcome)| outcome).or(self.reads.answer.take());
         let leader = self.replica.status().leader;
@@ -119,15 +123,13 @@ impl Group {
         self.reads.answer = None;
         let late = self.replica.take_late_reads(now.monotonic);
         if !late.is_empty() {
-            let late = late.into_iter().map(|(number, commands)| (number, Batch::new(None, commands)));
+            let late = late.into_iter().map(|(number, request)| (number, request.into()));
             self.forward_all(now, late.collect(), peers);
         }
         if self.reads.question.is_none() && !self.reads.waiting.is_empty() {
-            last_request.0 += 1;
-            let (number, reads) = (*last_request, std::mem::take(&mut self.reads.waiting));
+            let reads = std::mem::take(&mut self.reads.waiting);
+            let number = self.request(now, READING_CLIENT, ClientBatch::default(), peers);
             self.reads.question = Some(Question { number, leader, reads });
-            let question = ClientRequest { number, client: READING_CLIENT, batch: Batch::default() };
-            self.request(now, question, peers);
         }
     }
 
@@ -136,7 +138,7 @@ impl Group {
         &mut self,
         now: Now,
         answer: &Outcome,
-        reads: Vec<(RequestNumber, Batch)>,
+        reads: Vec<(RequestNumber, ClientBatch)>,
         peers: &mut Peers,
     ) {
         let index = match answer {
@@ -147,19 +149,19 @@ impl Group {
             Outcome::Partial(..) | Outcome::Blocked | Outcome::Failed(_) => None,
         };
         let Some(index) = index else { return self.forward_all(now, reads, peers) };
-        for (number, Batch { commands, reply_bytes_max, .. }) in reads {
-            self.replica.read_at(index, now.monotonic + PATIENCE, number, commands, reply_bytes_max);
+        for (number, batch) in reads {
+            self.replica.read_at(index, now.monotonic + PATIENCE, number, batch.request);
         }
     }
 
     /// Sends reads to the leader, and all others in the next time, too.
-    fn forward_all(&mut self, now: Now, reads: Vec<(RequestNumber, Batch)>, peers: &mut Peers) {
+    fn forward_all(&mut self, now: Now, reads: Vec<(RequestNumber, ClientBatch)>, peers: &mut Peers) {
         self.reads.paused_until = now.monotonic + PAUSE;
         self.submit_all(now, reads, peers);
     }
 
     /// Submits reads again, unless their clients do not wait any more.
-    fn submit_all(&mut self, now: Now, reads: Vec<(RequestNumber, Batch)>, peers: &mut Peers) {
+    fn submit_all(&mut self, now: Now, reads: Vec<(RequestNumber, ClientBatch)>, peers: &mut Peers) {
         for (number, batch) in reads {
             if self.pending.requests.contains_key(&number) {
                 self.submit(now, number, batch, peers);

@@ -9,13 +9,13 @@ use smallvec::SmallVec;
 
 use super::backup::{self, BackupRequest, Backups};
 use super::blocking::BlockedRequests;
-use super::client::Batch;
-use super::clients::ClientRequest;
+use super::buffers::ConnectionId;
+use super::client::ClientBatch;
 use super::follower_reads::FollowerReads;
 use super::membership_commands;
 use super::notice::Notice;
 use super::output::StorageRequests;
-use super::peers::{Forwarded, PeerMessage, Peers};
+use super::peers::{PeerMessage, Peers};
 use super::pending::{BUSY, DISK_FULL, PendingRequests, REMOVED, UNCERTAIN};
 use super::snapshot_schedule::SnapshotSchedule;
 use crate::commands::{self, Access, AuthenticatedUser};
@@ -24,7 +24,7 @@ use crate::replica::{
     AdminRequest, ClockReading, Event, Now, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
 use crate::storage::workers::{LogReport, SnapshotReport, SnapshotRequest};
-use crate::store::{ClusterVersion, RequestId, Value};
+use crate::store::{BlockedId, ClusterVersion, Value};
 use crate::util::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
 
 /// How often a leader whose disk is full tries to transfer the leadership.
@@ -81,11 +81,17 @@ pub struct Group {
 
 impl Group {
     /// The group of a node that has just started.
-    pub fn new(id: NodeId, replica: Replica, snapshots: SnapshotSchedule, request_timeout: Span) -> Group {
+    pub fn new(
+        id: NodeId,
+        replica: Replica,
+        snapshots: SnapshotSchedule,
+        request_timeout: Span,
+        seed: u64,
+    ) -> Group {
         Group {
             id,
             replica,
-            pending: PendingRequests::new(request_timeout),
+            pending: PendingRequests::new(request_timeout, seed),
             blocked: BlockedRequests::new(request_timeout),
             reads: FollowerReads::default(),
             snapshots,
@@ -120,9 +126,10 @@ impl Group {
     /// Whether this leader rejects a write because of full disks: if its own disk is full, or if fewer than a
     /// majority of the nodes have space. A retried write that was executed before is not rejected: its client
     /// gets the stored reply.
-    fn rejects_write(&self, request_id: Option<&RequestId>, commands: &commands::Batch) -> bool {
-        let was_executed = request_id.is_some_and(|id| self.replica.store().recorded_replies(id).is_some());
-        if commands.is_read_only() || was_executed {
+    fn rejects_write(&self, request: &Request) -> bool {
+        let was_executed =
+            request.once.as_ref().is_some_and(|id| self.replica.store().recorded_replies(id).is_some());
+        if request.batch.is_read_only() || was_executed {
             return false;
         }
         let has_space = |node| !self.has_full_disk(node);
@@ -174,24 +181,22 @@ impl Group {
     /// request or the reply to one.
     pub(super) fn receive(&mut self, now: Now, from: NodeId, message: PeerMessage, peers: &mut Peers) {
         match message {
-            PeerMessage::Request(Forwarded { batch, .. })
+            PeerMessage::Request(_, Request { batch, .. })
                 if batch.size() > FORWARDED_BYTES_MAX || batch.len() > FORWARDED_COMMANDS_MAX =>
             {
                 peers.reject_sender(from, "invalid message: it forwards a request that is too large");
             }
-            PeerMessage::Request(Forwarded { number, once, batch, reply_bytes_max }) => {
-                if self.leads() && self.rejects_write(once.as_ref(), &batch) {
+            PeerMessage::Request(number, request) => {
+                if self.leads() && self.rejects_write(&request) {
                     // If the request has an id, an earlier attempt may still be in the log. So the outcome is
                     // unknown.
-                    let message = match once {
+                    let message = match request.once {
                         Some(_) => PeerMessage::Response(number, Response::Dropped),
                         None => PeerMessage::NoSpace(number),
                     };
                     peers.send(from, &message);
                 } else {
-                    let reply_to = ReplyTo::Peer(from, number);
-                    let request = Request { reply_to, once, batch, reply_bytes_max };
-                    self.replica.on(now, Event::Request(request));
+                    self.replica.on(now, Event::Request(ReplyTo::Peer(from, number), request));
                 }
             }
             PeerMessage::ReadIndex(number, term) => {
@@ -272,38 +277,54 @@ impl Group {
         self.replica.announce_commits(!self.peers_with_caches.is_empty());
     }
 
-    /// Records a request of a client as pending, and submits it. `has_cache`: whether the client caches
+    /// Records a request of a Redis client as pending, and submits it. `has_cache`: whether the client caches
     /// values.
     pub(super) fn request_of_client(
         &mut self,
         now: Now,
-        request: ClientRequest,
+        client: ConnectionId,
+        mut batch: ClientBatch,
         has_cache: bool,
         peers: &mut Peers,
-    ) {
-        let ClientRequest { number, batch, .. } = &request;
+    ) -> RequestNumber {
+        let number = self.pending.next_number();
+        if batch.blocks_until.is_some() {
+            // The store must know which client waits.
+            let id = BlockedId { node: self.id.0, request: number.0 };
+            batch.request.batch = commands::blocking(id, &batch.request.batch);
+        }
         // Commands that change what this node reads itself, such as settings and users, end their batch.
         let changes_node = batch.admin.is_some() || batch.is_complete && batch.blocks_until.is_none();
         if !self.leads() && batch.is_write() && (has_cache || changes_node) {
-            self.pending.awaiting_changes.insert(*number);
+            self.pending.awaiting_changes.insert(number);
         }
-        self.request(now, request, peers);
+        self.pending.add(now.monotonic, number, client, &batch);
+        self.submit(now, number, batch, peers);
+        number
     }
 
-    /// Records a request as pending, and submits it.
-    pub(super) fn request(&mut self, now: Now, request: ClientRequest, peers: &mut Peers) {
-        self.pending.add(now.monotonic, &request);
-        self.submit(now, request.number, request.batch, peers);
+    /// Records any other request as pending, and submits it.
+    pub(super) fn request(
+        &mut self,
+        now: Now,
+        client: ConnectionId,
+        batch: ClientBatch,
+        peers: &mut Peers,
+    ) -> RequestNumber {
+        let number = self.pending.next_number();
+        self.pending.add(now.monotonic, number, client, &batch);
+        self.submit(now, number, batch, peers);
+        number
     }
 
     /// Sends a request to the leader, or queues it until there is one. Only requests to copy a snapshot (see
     /// [`backup`]) are handled by this node itself.
-    pub(super) fn submit(&mut self, now: Now, number: RequestNumber, batch: Batch, peers: &mut Peers) {
+    pub(super) fn submit(&mut self, now: Now, number: RequestNumber, batch: ClientBatch, peers: &mut Peers) {
         if self.replica.is_removed() {
             return self.pending.fail(number, REMOVED);
         }
         if let Some(request) = batch.backup {
-            return self.back_up(now.monotonic, number, request, batch.reply_bytes_max);
+            return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max);
         }
         let Some(leader) = self.leader(now.monotonic, peers) else {
             return self.pending.enqueue(number, batch);
@@ -315,20 +336,18 @@ impl Group {
             return;
         }
         let is_write = batch.is_write();
-        if self.rejects_write(batch.once.as_ref(), &batch.commands) {
+        if self.rejects_write(&batch.request) {
             // If the request has an id, an earlier attempt may still be in the log. So the outcome is
             // unknown.
-            return self.pending.fail(number, if batch.once.is_some() { UNCERTAIN } else { DISK_FULL });
+            return self
+                .pending
+                .fail(number, if batch.request.once.is_some() { UNCERTAIN } else { DISK_FULL });
         }
         self.pending.record_sent(number, leader, is_write);
-        let Batch { once, commands, admin, reply_bytes_max, .. } = batch;
         let reply_to = ReplyTo::Local(number);
-        match admin {
+        match batch.admin {
             Some(admin) => self.administrate(now, reply_to, admin.request, admin.user.as_ref()),
-            None => {
-                let request = Request { reply_to, once, batch: commands, reply_bytes_max };
-                self.replica.on(now, Event::Request(request));
-            }
+            None => self.replica.on(now, Event::Request(reply_to, batch.request)),
         }
     }
 
@@ -377,19 +396,18 @@ impl Group {
 
     /// Forwards a request to the leader. The request fails if the leader's release lacks one of the commands,
     /// or if too much output waits for the leader.
-    fn forward(&mut self, number: RequestNumber, batch: Batch, leader: NodeId, peers: &mut Peers) {
-        let needed_version = batch.commands.version();
+    fn forward(&mut self, number: RequestNumber, batch: ClientBatch, leader: NodeId, peers: &mut Peers) {
+        let needed_version = batch.request.batch.version();
         if let Some(version) = peers.version(leader).filter(|version| needed_version > *version) {
             return self.pending.fail_too_new(number, version);
         }
         let is_write = batch.is_write();
-        let Batch { once, commands, admin, reply_bytes_max, .. } = batch;
-        let message = match admin {
+        let message = match batch.admin {
             Some(admin) => PeerMessage::Admin(number, admin.request, admin.user),
-            None if commands.is_empty() && peers.version(leader) >= Some(ClusterVersion::V5) => {
+            None if batch.request.batch.is_empty() && peers.version(leader) >= Some(ClusterVersion::V5) => {
                 PeerMessage::ReadIndex(number, self.replica.status().term)
             }
-            None => PeerMessage::Request(Forwarded { number, once, batch: commands, reply_bytes_max }),
+            None => PeerMessage::Request(number, batch.request),
         };
         if peers.send(leader, &message) {
             self.pending.record_sent(number, leader, is_write);

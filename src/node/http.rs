@@ -99,14 +99,16 @@ impl HttpConnections {
         self.0.get_mut(&id).map(|connection| &mut connection.buffers)
     }
 
-    /// The connection has ended. Returns whether it was an HTTP connection.
-    pub(super) fn remove(&mut self, id: ConnectionId) -> bool {
-        self.0.remove(&id).is_some()
+    /// The connection has ended.
+    pub(super) fn remove(&mut self, id: ConnectionId) {
+        self.0.remove(&id);
     }
 
-    /// The connection may be readable. Returns whether it is an HTTP connection.
-    pub(super) fn mark_readable(&mut self, id: ConnectionId) -> bool {
-        self.0.get_mut(&id).map(|connection| connection.is_readable = true).is_some()
+    /// The connection may be readable.
+    pub(super) fn mark_readable(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.0.get_mut(&id) {
+            connection.is_readable = true;
+        }
     }
 
     /// Decides how much is to be read from each connection.
@@ -119,16 +121,15 @@ impl HttpConnections {
         }
     }
 
-    /// Appends received bytes to the input. Returns whether this is an HTTP connection.
-    pub(super) fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) -> bool {
-        let Some(connection) = self.0.get_mut(&id) else { return false };
+    /// Appends received bytes to the input.
+    pub(super) fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {
+        let Some(connection) = self.0.get_mut(&id) else { return };
         if connection.state == State::Open {
             connection.buffers.receive(bytes);
             connection.needs_input = false;
         }
         connection.is_readable = received == Received::More;
         connection.has_ended |= received == Received::End;
-        true
     }
 
     /// Answers requests and closes connections.

@@ -11,11 +11,12 @@ use std::rc::Rc;
 
 use super::Node;
 use super::buffers::ConnectionId;
+use super::client::ClientBatch;
 use super::clients::Clients;
 use super::notice::SubscriberLoss;
 use super::push_queue::Frame;
 use super::subscribers::connection;
-use super::up_to_date::{Step, UpToDateCheck};
+use super::up_to_date::{ASKING_CLIENT, Step};
 use crate::commands::Invalidation;
 use crate::raft::Instant;
 use crate::replica::Now;
@@ -33,8 +34,8 @@ impl Node {
         match self.up_to_date.turn(now.monotonic, self.group.replica.status().applied, is_needed) {
             Step::Wait => {}
             Step::Ask => {
-                let request = UpToDateCheck::request(&mut self.clients.last_request);
-                self.group.request(now, request, &mut self.peers);
+                // The leader answers a request without commands with the index of its last executed entry.
+                self.group.request(now, ASKING_CLIENT, ClientBatch::default(), &mut self.peers);
             }
             Step::EmptyCaches => self.clients.tracking.borrow_mut().invalidate_all(),
         }
@@ -174,7 +175,7 @@ mod tests {
         clients.receive(ConnectionId(number), format!("{line}\r\n").as_bytes(), Received::All);
         let (subscriptions, tracking) = (Rc::clone(&clients.subscriptions), Rc::clone(&clients.tracking));
         let node = NodeInfo { subscriptions, tracking, ..NodeInfo::default() };
-        clients.handle_requests(NOW, &node, &mut |_| {});
+        clients.handle_requests(NOW, &node, &mut |_, _| crate::replica::RequestNumber(1));
     }
 
     /// Tells the clients that a key has changed; `None` stands for all keys.

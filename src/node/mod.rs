@@ -58,6 +58,7 @@ use std::sync::Arc;
 
 use crate::commands::{DenialLog, Member, ProcessInfo, SharedStatistics};
 use crate::node::blocking::End;
+use crate::node::buffers::{ConnectionIds, ConnectionKind};
 use crate::node::clients::Clients;
 use crate::node::clock_check::{ClockCheck, FineClock};
 use crate::node::etcd::EtcdConnections;
@@ -76,7 +77,7 @@ use crate::store::{
 };
 pub(crate) use blocking::BlockedRequest;
 pub use buffers::{Buffers, ConnectionId, Received};
-pub(crate) use client::Batch as ClientBatch;
+pub(crate) use client::ClientBatch;
 pub(crate) use follower_reads::FollowerReads;
 pub use group::Group;
 pub use notice::{LeaderLoss, Notice};
@@ -164,8 +165,7 @@ pub struct Node {
     denials: Arc<DenialLog>,
     /// Whether this node can tell clients in time which of their cached values are outdated.
     pub(crate) up_to_date: UpToDateCheck,
-    /// The id of the newest connection.
-    last_connection: ConnectionId,
+    connection_ids: ConnectionIds,
     /// Connections to open or close; see [`Node::take_actions`].
     actions: Vec<Action>,
     /// Events for the operator; see [`Node::take_notices`].
@@ -224,7 +224,7 @@ impl Node {
             etcd_reported: 0,
             etcd_connections_max: setup.clients_max,
             reports: Reports::default(),
-            group: Group::new(id, replica, snapshots, setup.request_timeout),
+            group: Group::new(id, replica, snapshots, setup.request_timeout, seed),
             storage: StorageRequests::default(),
             members: Arc::default(),
             members_for_tls: Arc::default(),
@@ -236,7 +236,7 @@ impl Node {
                 .map(|password| FirstPassword::new(password, setup.resets_password)),
             denials: Arc::default(),
             up_to_date: UpToDateCheck::default(),
-            last_connection: ConnectionId(0),
+            connection_ids: ConnectionIds::default(),
             actions: Vec::new(),
             notices: Vec::new(),
             unsent: Vec::new(),
@@ -286,14 +286,10 @@ impl Node {
     /// The first part of a turn: the consensus core processes all events.
     fn process(&mut self, now: Now) {
         self.activate_version(now);
-        let last_connection = &mut self.last_connection.0;
-        self.peers.open_connections(now.monotonic, &mut || {
-            *last_connection += 1;
-            ConnectionId(*last_connection)
-        });
+        self.peers.open_connections(now.monotonic, &mut || self.connection_ids.next(ConnectionKind::Peer));
         // Clients that have disconnected while they waited in BLPOP are removed before the requests of this
         // turn are handled: an LPUSH must not give its element to such a client.
-        self.group.unblock(now, &mut self.clients.last_request, &mut self.peers);
+        self.group.unblock(now, &mut self.peers);
         self.receive_from_peers(now);
         if self.shutdown.is_none() {
             self.group.transfer_leadership_if_disk_full(now, &mut self.notices);
@@ -303,7 +299,7 @@ impl Node {
         self.set_first_password(now);
         self.check_up_to_date(now);
         self.group.submit_queue(now, &mut self.peers);
-        self.group.continue_reads(now, &mut self.clients.last_request, &mut self.peers);
+        self.group.continue_reads(now, &mut self.peers);
         let has_caches = !self.clients.tracking.borrow().is_empty();
         self.group.set_caches(has_caches, &mut self.peers);
         // The store collects published messages and changed keys only while clients of this node need them.
@@ -368,8 +364,8 @@ impl Node {
             let users = self.group.replica.store().users();
             self.notices.extend(password.check_users(now.monotonic, users));
         }
-        if let Some(request) = password.request(now.monotonic, &mut self.clients.last_request) {
-            self.group.request(now, request, &mut self.peers);
+        if let Some((client, batch)) = password.request(now.monotonic) {
+            self.group.request(now, client, batch, &mut self.peers);
         }
     }
 
@@ -404,7 +400,7 @@ impl Node {
             } else if client == first_password::RESETTING_CLIENT {
                 let password = self.first_password.as_mut();
                 self.notices.extend(password.and_then(|password| password.finish_reset(&outcome)));
-            } else if self.etcd.contains(client) {
+            } else if client.kind() == ConnectionKind::Etcd {
                 self.answer_etcd(now, client, &outcome);
             } else {
                 self.clients.reply(now, client, outcome);
@@ -519,9 +515,9 @@ impl Node {
             self.fine_clock.update(now.monotonic, self.wall_clocks(now).time());
             let info = self.info(now);
             let tracking = Rc::clone(&self.clients.tracking);
-            self.clients.handle_requests(now, &info, &mut |request| {
-                let has_cache = tracking.borrow().contains(request.client.0 as u64);
-                self.group.request_of_client(now, request, has_cache, &mut self.peers);
+            self.clients.handle_requests(now, &info, &mut |client, batch| {
+                let has_cache = tracking.borrow().contains(client.0 as u64);
+                self.group.request_of_client(now, client, batch, has_cache, &mut self.peers)
             });
             self.deliver_monitored();
             if self.clients.modes.wants_snapshot.take() {

@@ -15,11 +15,10 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::buffers::ConnectionId;
-use super::client::Batch;
-use super::clients::ClientRequest;
+use super::client::ClientBatch;
 pub(crate) use crate::commands::REMOVED;
 use crate::raft::{Index, Instant, NodeId, Span};
-use crate::replica::{RequestNumber, Response, Unexecuted};
+use crate::replica::{RequestNumber, Response};
 use crate::store::{ClusterVersion, Value};
 use crate::util::limits::{CLIENT_BATCH_BYTES, QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX, REPLY_BYTES_MAX};
 
@@ -60,7 +59,7 @@ pub(crate) enum Outcome {
     /// All commands were executed. These are their replies.
     Done(Vec<Value>),
     /// The first commands were executed. These are their replies, and the other commands.
-    Partial(Vec<Value>, Box<Batch>),
+    Partial(Vec<Value>, Box<ClientBatch>),
     /// The command of the request, such as BLPOP, waits for an element. The reply follows later.
     Blocked,
     /// The request has failed. Every command gets this error as its reply.
@@ -102,8 +101,10 @@ struct HeldReply {
 #[derive(Debug)]
 pub(crate) struct PendingRequests {
     pub(crate) requests: BTreeMap<RequestNumber, Pending>,
+    /// The number of the latest request.
+    last_number: RequestNumber,
     /// Requests that wait until there is a leader.
-    pub(crate) queue: VecDeque<(RequestNumber, Batch)>,
+    pub(crate) queue: VecDeque<(RequestNumber, ClientBatch)>,
     /// The last node that has replied that it is not the leader, and the time until which no requests are
     /// forwarded to it.
     not_leader: Option<(NodeId, Instant)>,
@@ -125,9 +126,13 @@ pub(crate) struct PendingRequests {
 }
 
 impl PendingRequests {
-    pub(crate) fn new(timeout: Span) -> PendingRequests {
+    /// The numbers of requests begin at a random place, which depends on `seed`. So the reply to a request of
+    /// an earlier process is not taken for that to a new one.
+    pub(crate) fn new(timeout: Span, seed: u64) -> PendingRequests {
         PendingRequests {
             requests: BTreeMap::new(),
+            // At most half of the largest number, so that the numbers never overflow.
+            last_number: RequestNumber(seed >> 1),
             queue: VecDeque::new(),
             not_leader: None,
             outcomes: Vec::new(),
@@ -139,27 +144,39 @@ impl PendingRequests {
         }
     }
 
+    /// The number for a new request.
+    pub(super) fn next_number(&mut self) -> RequestNumber {
+        self.last_number.0 += 1;
+        self.last_number
+    }
+
     /// Adds a request that a client has sent.
-    pub(super) fn add(&mut self, now: Instant, request: &ClientRequest) {
-        let blocks_until = request.batch.blocks_until;
-        let additional = additional_timeout(request.batch.bytes());
+    pub(super) fn add(
+        &mut self,
+        now: Instant,
+        number: RequestNumber,
+        client: ConnectionId,
+        batch: &ClientBatch,
+    ) {
+        let blocks_until = batch.blocks_until;
+        let additional = additional_timeout(batch.bytes());
         let deadline = now + self.timeout + additional;
         let pending = Pending {
-            client: request.client,
+            client,
             deadline,
             deadline_max: deadline + additional_timeout(REPLY_BYTES_MAX),
             is_large: additional > Span(0),
             sent_to: None,
             may_take_effect: false,
-            is_blocking_read: blocks_until.is_some() && request.batch.commands.is_blocking_read(),
+            is_blocking_read: blocks_until.is_some() && batch.request.batch.is_blocking_read(),
             blocks_until,
-            reply_bytes_max: request.batch.reply_bytes_max,
+            reply_bytes_max: batch.request.reply_bytes_max,
         };
-        self.requests.insert(request.number, pending);
+        self.requests.insert(number, pending);
     }
 
     /// Keeps a request until there is a leader.
-    pub(crate) fn enqueue(&mut self, number: RequestNumber, mut batch: Batch) {
+    pub(crate) fn enqueue(&mut self, number: RequestNumber, mut batch: ClientBatch) {
         let bytes: usize = self.queue.iter().map(|(_, batch)| batch.bytes()).sum();
         if self.queue.len() >= QUEUED_REQUESTS_MAX || bytes >= QUEUED_BYTES_MAX {
             return self.fail(number, BUSY);
@@ -167,13 +184,13 @@ impl PendingRequests {
         if let Some(pending) = self.requests.get_mut(&number) {
             (pending.sent_to, pending.may_take_effect) = (None, false);
             // If another node has returned the batch with `NotLeader`, the batch no longer has its own limit.
-            batch.reply_bytes_max = pending.reply_bytes_max;
+            batch.request.reply_bytes_max = pending.reply_bytes_max;
             self.queue.push_back((number, batch));
         }
     }
 
     /// Takes the queued requests whose clients are still waiting.
-    pub(crate) fn take_queue(&mut self) -> Vec<(RequestNumber, Batch)> {
+    pub(crate) fn take_queue(&mut self) -> Vec<(RequestNumber, ClientBatch)> {
         let queue = std::mem::take(&mut self.queue).into_iter();
         queue.filter(|(number, _)| self.requests.contains_key(number)).collect()
     }
@@ -202,19 +219,19 @@ impl PendingRequests {
             Response::Done(values) => self.end_executed(now, number, Outcome::Done(values)),
             // A correct leader replies `Done` if no command is left (R27). The client gets errors for missing
             // replies.
-            Response::Partial(values, Unexecuted { batch, .. }) if batch.is_empty() => {
+            Response::Partial(values, rest) if rest.batch.is_empty() => {
                 self.end_executed(now, number, Outcome::Done(values));
             }
-            Response::Partial(values, Unexecuted { once, batch }) => {
-                let outcome = Outcome::Partial(values, Box::new(Batch::new(once, batch)));
+            Response::Partial(values, rest) => {
+                let outcome = Outcome::Partial(values, Box::new(rest.into()));
                 self.end_executed(now, number, outcome);
             }
-            Response::NotLeader(Unexecuted { once, batch }) => {
+            Response::NotLeader(request) => {
                 let pending = self.requests.get_mut(&number);
                 if let Some(node) = pending.and_then(|pending| pending.sent_to.take()) {
                     self.not_leader = Some((node, now + NOT_LEADER_PAUSE));
                 }
-                self.enqueue(number, Batch::new(once, batch));
+                self.enqueue(number, request.into());
             }
             Response::Overwritten => self.fail(number, OVERWRITTEN),
             Response::Rejected(refusal) => {
@@ -367,15 +384,15 @@ mod tests {
     fn forward(pending: &mut PendingRequests, number: u64, command: &[&str]) {
         let id = BlockedId { node: 1, request: number };
         let commands = commands::blocking(id, &commands::Batch::one(command));
-        let batch = Batch { blocks_until: Some(Instant(u64::MAX)), ..Batch::new(None, commands) };
+        let batch = ClientBatch { blocks_until: Some(Instant(u64::MAX)), ..ClientBatch::new(commands) };
         let (number, client) = (RequestNumber(number), ConnectionId(1));
-        pending.add(Instant(0), &ClientRequest { number, client, batch });
+        pending.add(Instant(0), number, client, &batch);
         pending.record_sent(number, LEADER, true);
     }
 
     #[test]
     fn a_lost_xread_fails_at_once_because_it_changes_nothing() {
-        let mut pending = PendingRequests::new(Span(100));
+        let mut pending = PendingRequests::new(Span(100), 0);
         forward(&mut pending, 1, &["xread", "block", "0", "streams", "s", "0"]);
         forward(&mut pending, 2, &["xreadgroup", "group", "g", "c", "block", "0", "streams", "s", ">"]);
         forward(&mut pending, 3, &["blpop", "l", "0"]);

@@ -5,7 +5,7 @@
 //! increasing pauses, until enough nodes have the writes or the timeout has passed. So the leader stores
 //! nothing about a WAIT, and a new leader can answer the next question.
 
-use super::client::Batch;
+use super::client::ClientBatch;
 use super::pending::{Outcome, REMOVED};
 use crate::commands;
 use crate::raft::{Instant, Span};
@@ -38,9 +38,9 @@ impl ReplicaWait {
     }
 
     /// The request that asks the leader how many nodes have the writes.
-    pub(super) fn batch(self) -> Batch {
+    pub(super) fn batch(self) -> ClientBatch {
         let index = self.last_answer.map(|(index, _)| index);
-        Batch { replica_wait: Some(Box::new(self)), ..Batch::new(None, commands::replica_count(index)) }
+        ClientBatch { replica_wait: Some(Box::new(self)), ..ClientBatch::new(commands::replica_count(index)) }
     }
 
     /// Handles the leader's answer. Returns the reply to the client; as an error, the state of a WAIT that

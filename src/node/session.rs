@@ -12,7 +12,7 @@ use crate::commands::{
     self, AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, Flags,
     NodeInfo, Rejection, Run, Special, WatchedKey, Words,
 };
-use crate::node::client::{Administration, Batch};
+use crate::node::client::{Administration, ClientBatch};
 use crate::node::client_commands::ClientsRequest;
 use crate::node::login::Login;
 use crate::node::replica_wait::ReplicaWait;
@@ -155,7 +155,7 @@ impl Session {
         &mut self,
         request: Request<'_>,
         node: &NodeInfo,
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
         let words = Words::new(request.iter());
@@ -185,11 +185,11 @@ impl Session {
         previous: Option<&Command>,
         (request, words): (Request<'_>, &[&[u8]]),
         node: &NodeInfo,
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
-        if batch.commands.is_empty() {
-            batch.commands.set_user(self.state.user.as_ref().map(AuthenticatedUser::id));
+        if batch.request.batch.is_empty() {
+            batch.request.batch.set_user(self.state.user.as_ref().map(AuthenticatedUser::id));
         }
         if self.state.is_tracking {
             self.prepare_tracking(previous, node, batch);
@@ -233,11 +233,11 @@ impl Session {
                 return self.block(command, command.arguments(words), node, batch, output);
             }
             _ => {
-                let count_before = batch.commands.len();
+                let count_before = batch.request.batch.len();
                 self.add(command, command.arguments(words), batch, output);
                 // The client may cache what it reads, so remember the keys. The batch has not grown if the
                 // command was rejected or added to a transaction.
-                if self.state.is_tracking && batch.commands.len() > count_before {
+                if self.state.is_tracking && batch.request.batch.len() > count_before {
                     node.tracking.borrow_mut().record_reads(self.state.id, command, command.arguments(words));
                 }
             }
@@ -251,7 +251,7 @@ impl Session {
         request: Request<'_>,
         words: &[&[u8]],
         node: &NodeInfo,
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) {
         match commands::cluster_settings(words, node) {
@@ -268,7 +268,7 @@ impl Session {
 
     /// Called before each command of a client with CLIENT TRACKING. Ends the effect of an earlier CLIENT
     /// CACHING, and adds the client to the batch if it must not be told of its own changes.
-    fn prepare_tracking(&self, previous: Option<&Command>, node: &NodeInfo, batch: &mut Batch) {
+    fn prepare_tracking(&self, previous: Option<&Command>, node: &NodeInfo, batch: &mut ClientBatch) {
         let mut tracking = node.tracking.borrow_mut();
         // CLIENT CACHING applies only to the next command or transaction. After `CLIENT CACHING YES` and
         // `GET a`, it ends before `GET b`.
@@ -277,11 +277,11 @@ impl Session {
         }
         // With the option NOLOOP, a client is not told of its own changes. So the log entry has to identify
         // the client that has made them.
-        if batch.commands.is_empty()
+        if batch.request.batch.is_empty()
             && node.version >= ClusterVersion::V4
             && let Some(origin) = tracking.origin(self.state.id)
         {
-            batch.commands.set_origin(origin);
+            batch.request.batch.set_origin(origin);
         }
     }
 
@@ -292,7 +292,7 @@ impl Session {
         command: &Command,
         arguments: &[&[u8]],
         node: &NodeInfo,
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
         if !batch.is_empty() {
@@ -370,7 +370,7 @@ impl Session {
         &mut self,
         request: Request<'_>,
         node: &NodeInfo,
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
         if self.transaction.is_some() {
@@ -384,7 +384,7 @@ impl Session {
             Err(error) => self.reject(&error, output),
             Ok((login, None)) => login.finish(&mut self.state, &Value::Nil, output),
             Ok((login, Some(password_check))) => {
-                batch.commands.add(&password_check);
+                batch.request.batch.add(&password_check);
                 batch.is_complete = true;
                 self.queue.push(QueuedReply::Login(Box::new(login)));
             }
@@ -397,7 +397,7 @@ impl Session {
         &mut self,
         special: Special,
         request: Request<'_>,
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         node: &NodeInfo,
         output: &mut Vec<u8>,
     ) -> Handled {
@@ -466,7 +466,7 @@ impl Session {
         &mut self,
         request: Request<'_>,
         node: &NodeInfo,
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
         let words = Words::new(request.iter());
@@ -487,7 +487,7 @@ impl Session {
             return Handled::Done;
         }
         let deadline = timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout);
-        *batch = Batch { is_complete: true, ..ReplicaWait::new(wanted, deadline).batch() };
+        *batch = ClientBatch { is_complete: true, ..ReplicaWait::new(wanted, deadline).batch() };
         self.await_value();
         Handled::Done
     }
@@ -534,7 +534,7 @@ impl Session {
     fn admin(
         &mut self,
         request: Result<AdminRequest, String>,
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
         if !batch.is_empty() {
@@ -560,7 +560,7 @@ impl Session {
     }
 
     /// `ONCE token command ...`: the command takes effect once, however often and wherever it is repeated.
-    fn once(&mut self, request: Request<'_>, batch: &mut Batch, output: &mut Vec<u8>) -> Handled {
+    fn once(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) -> Handled {
         if !batch.is_empty() {
             return Handled::Deferred;
         }
@@ -575,7 +575,8 @@ impl Session {
         match commands::find(&words) {
             Ok(command) if command.uses_store() => {
                 self.add(command, command.arguments(&words), batch, output);
-                batch.once = Some(RequestId { client: self.state.token_owner(), token: Token(token.into()) });
+                batch.request.once =
+                    Some(RequestId { client: self.state.token_owner(), token: Token(token.into()) });
             }
             Ok(_) => self.reject(&CommandError::new("ONCE needs a command about keys"), output),
             Err(error) => self.reject(&error, output),

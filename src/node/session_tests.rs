@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::client::Batch;
+use super::client::ClientBatch;
 use super::session::{Handled, Session};
 use crate::commands::{self, Link, Member, NodeInfo, ProcessInfo, Update};
 use crate::raft::{Index, MemberRole, NodeId, Position, Span, Status, Term};
@@ -58,7 +58,7 @@ impl TestClient {
 
     /// Sends commands that arrive together. Returns the replies.
     fn ask_together(&mut self, lines: &[&str]) -> String {
-        let (mut batch, mut output) = (Batch::default(), Vec::new());
+        let (mut batch, mut output) = (ClientBatch::default(), Vec::new());
         for line in lines {
             let words: Vec<&str> = line.split(' ').collect();
             let request = OwnedRequest::new(&words).expect("a request");
@@ -66,7 +66,7 @@ impl TestClient {
             assert!(handled == Handled::Done, "{line}");
         }
         if !batch.is_empty() {
-            let values = self.execute(&batch.commands);
+            let values = self.execute(&batch.request.batch);
             self.session.write_all(values, &mut output);
             self.node.users = Arc::clone(self.store.users());
         }

@@ -202,7 +202,7 @@ mod tests {
     /// Handles the requests that were received.
     fn handle(clients: &mut Clients) {
         let node = NodeInfo { subscriptions: Rc::clone(&clients.subscriptions), ..NodeInfo::default() };
-        clients.handle_requests(NOW, &node, &mut |request| panic!("{request:?} needs the store"));
+        clients.handle_requests(NOW, &node, &mut |_, batch| panic!("{batch:?} needs the store"));
         clients.end_turn(&mut Vec::new(), &mut Vec::new());
     }
 

@@ -9,11 +9,8 @@
 //! outdated.
 
 use super::buffers::ConnectionId;
-use super::client::Batch;
-use super::clients::ClientRequest;
 use super::pending::Outcome;
 use crate::raft::{Index, Instant, Span};
-use crate::replica::RequestNumber;
 use crate::store::Value;
 
 /// Stands for the client of the question, so that `Node::deliver` recognizes the answer. No connection has
@@ -75,13 +72,6 @@ impl UpToDateCheck {
         }
         (self.asked, self.next) = (Some(now), now + INTERVAL);
         Step::Ask
-    }
-
-    /// The question for the leader: a request without commands. The leader replies with the index of the last
-    /// entry that it has executed.
-    pub(super) fn request(last_request: &mut RequestNumber) -> ClientRequest {
-        last_request.0 += 1;
-        ClientRequest { number: *last_request, client: ASKING_CLIENT, batch: Batch::default() }
     }
 
     /// The question was answered, or has failed and will be repeated.

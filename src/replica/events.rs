@@ -8,6 +8,7 @@ use crate::raft::{
     StorageRead, Term,
 };
 use crate::store::{BlockingEvent, ClusterVersion, Message, OutdatedKey, RequestId, Value, WallClock};
+use crate::util::limits::READ_REPLY_BYTES;
 
 /// The current time.
 #[derive(Clone, Copy, Debug)]
@@ -21,8 +22,8 @@ pub struct Now {
 /// The input of a replica.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A request of a client.
-    Request(Request),
+    /// A request of a client, and where to send the reply.
+    Request(ReplyTo, Request),
     /// A request of an administrator.
     Admin(ReplyTo, AdminRequest),
     /// A message of another replica's consensus core.
@@ -50,11 +51,10 @@ pub enum AdminRequest {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct RequestNumber(pub u64);
 
-/// A request of a client.
-#[derive(Clone, Debug)]
+/// A request of a client. It has this form on its whole way: at the client's node, in the message to the
+/// leader, and back if it was not executed.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// Where to send the reply.
-    pub reply_to: ReplyTo,
     /// The client's id for the request, if the client may repeat it and it must be executed only once.
     pub once: Option<RequestId>,
     /// The commands. If there are none, the reply is the index of the last applied entry.
@@ -63,6 +63,19 @@ pub struct Request {
     /// in [`Response::Partial`], to be sent again. If this is `READ_REPLY_BYTES` or more, the last value
     /// may exceed it, so that values of any size can be read.
     pub reply_bytes_max: usize,
+}
+
+impl Request {
+    /// A request without an id, whose reply can have any size.
+    pub fn new(batch: Batch) -> Request {
+        Request { once: None, batch, reply_bytes_max: READ_REPLY_BYTES }
+    }
+}
+
+impl Default for Request {
+    fn default() -> Request {
+        Request::new(Batch::default())
+    }
 }
 
 /// Where to send a reply.
@@ -92,9 +105,12 @@ pub enum Response {
     Done(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>),
     /// The first commands were executed, or none. Send the others again: their replies did not fit, or they
     /// need a log entry.
-    Partial(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>, Unexecuted),
+    Partial(
+        #[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>,
+        #[serde(with = "without_limit")] Request,
+    ),
     /// Nothing was executed, because this replica does not lead. Send the request to the leader.
-    NotLeader(Unexecuted),
+    NotLeader(#[serde(with = "without_limit")] Request),
     /// Nothing was executed, and nothing will be: another entry was committed in place of the request's.
     Overwritten,
     /// Nothing was executed, because too many requests are waiting.
@@ -109,13 +125,20 @@ pub enum Response {
     TooNew(ClusterVersion),
 }
 
-/// A request that was not executed.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Unexecuted {
-    /// The client's id for the request; see [`Request::once`].
-    pub once: Option<RequestId>,
-    /// The commands.
-    pub batch: Batch,
+/// The encoding of a request that is returned to its node. It lacks the limit for the reply, which that node
+/// still knows.
+mod without_limit {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::Request;
+
+    pub(super) fn serialize<S: Serializer>(request: &Request, serializer: S) -> Result<S::Ok, S::Error> {
+        (&request.once, &request.batch).serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Request, D::Error> {
+        Deserialize::deserialize(deserializer).map(|(once, batch)| Request { once, ..Request::new(batch) })
+    }
 }
 
 /// The output of `Replica::turn`. Each turn appends to it.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::commands::{self, Batch, Update};
 use crate::raft::{Committed, Index, Payload, Position, Term};
-use crate::replica::events::{ReplyTo, RequestNumber, Response, Unexecuted};
+use crate::replica::events::{ReplyTo, Request, RequestNumber, Response};
 use crate::replica::{PendingWrite, Replica};
 use crate::store::{BlockingEvent, Value};
 use crate::util::limits::SCRIPT_STEPS_PER_ENTRY;
@@ -98,7 +98,7 @@ impl Replica {
         let response = if batch.is_empty() {
             Response::Done(values)
         } else {
-            Response::Partial(values, Unexecuted { once: None, batch })
+            Response::Partial(values, Request::new(batch))
         };
         self.reply(reply_to, response);
     }

@@ -1,7 +1,6 @@
 //! Reads whose read index the leader has confirmed, on a replica that does not lead.
 
-use super::{PendingRead, Replica, ReplyTo, RequestNumber};
-use crate::commands::Batch;
+use super::{PendingRead, Replica, ReplyTo, Request, RequestNumber};
 use crate::raft::{Index, Instant, ReadId};
 
 /// A read that waits until this replica has applied the entry at its read index.
@@ -15,25 +14,18 @@ pub(crate) struct AwaitedRead {
 impl Replica {
     /// Executes a read as soon as this replica has applied the entry at `index`. If it has not until `until`,
     /// [`Replica::take_late_reads`] returns the read.
-    pub fn read_at(
-        &mut self,
-        index: Index,
-        until: Instant,
-        number: RequestNumber,
-        batch: Batch,
-        reply_bytes_max: usize,
-    ) {
-        let id = self.add_read(ReplyTo::Local(number), batch, reply_bytes_max);
+    pub fn read_at(&mut self, index: Index, until: Instant, number: RequestNumber, request: Request) {
+        let id = self.add_read(ReplyTo::Local(number), request);
         self.awaited_reads.push_back(AwaitedRead { index, until, id });
     }
 
     /// Returns the reads that have waited for too long.
-    pub fn take_late_reads(&mut self, now: Instant) -> Vec<(RequestNumber, Batch)> {
+    pub fn take_late_reads(&mut self, now: Instant) -> Vec<(RequestNumber, Request)> {
         let mut late = Vec::new();
         while let Some(read) = self.awaited_reads.pop_front_if(|read| read.until <= now) {
-            let PendingRead { reply_to, batch, .. } = self.take_read(read.id);
+            let PendingRead { reply_to, request, .. } = self.take_read(read.id);
             if let ReplyTo::Local(number) = reply_to {
-                late.push((number, batch));
+                late.push((number, request));
             }
         }
         late
@@ -57,10 +49,10 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::Batch;
     use crate::raft::{Config, NodeId, Recovered};
     use crate::replica::{Now, Output};
     use crate::store::{Store, WallClock};
-    use crate::util::limits::READ_REPLY_BYTES;
 
     #[test]
     fn a_read_waits_for_its_read_index_but_not_forever() {
@@ -68,7 +60,7 @@ mod tests {
         let mut replica = Replica::new(config, Recovered::default(), Store::default(), start, 1);
         let mut read = |number, index, until| {
             let batch = Batch::one(&["get", "k"]);
-            replica.read_at(Index(index), Instant(until), RequestNumber(number), batch, READ_REPLY_BYTES);
+            replica.read_at(Index(index), Instant(until), RequestNumber(number), Request::new(batch));
         };
         read(1, 0, 10);
         read(2, 5, 10);

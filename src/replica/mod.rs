@@ -44,11 +44,9 @@ use crate::store::{
     BlockingEvent, ClusterTime, ClusterVersion, Database, MemoryLimit, OutdatedKey, RequestId, Store, Value,
     WallClock,
 };
-use crate::util::limits::{PENDING_REQUESTS_MAX, READ_REPLY_BYTES, SNAPSHOT_BLOCK_BYTES};
+use crate::util::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
 pub use clock::{AGREEMENT_MS, ClockReading};
-pub use events::{
-    AdminRequest, Event, Now, Output, Reply, ReplyTo, Request, RequestNumber, Response, Unexecuted,
-};
+pub use events::{AdminRequest, Event, Now, Output, Reply, ReplyTo, Request, RequestNumber, Response};
 
 /// An uncommitted log entry, and where to send its result.
 #[derive(Clone, Debug)]
@@ -180,7 +178,7 @@ impl Replica {
         match event {
             Event::Peer(envelope) => self.raft.receive(now.monotonic, envelope),
             Event::ConnectionChanged(peer) => self.raft.connection_changed(now.monotonic, peer),
-            Event::Request(request) => self.request(now, request),
+            Event::Request(reply_to, request) => self.request(now, reply_to, request),
             Event::Admin(reply_to, AdminRequest::Change(change)) => {
                 self.request_change(now, reply_to, change);
             }
@@ -188,12 +186,11 @@ impl Replica {
                 self.request_transfer(now, reply_to, to);
             }
             Event::ReadIndex(from, number, term) => {
-                let id = self.add_read(ReplyTo::Peer(from, number), Batch::default(), READ_REPLY_BYTES);
+                let id = self.add_read(ReplyTo::Peer(from, number), Request::default());
                 self.raft.read_for(id, from, term);
             }
             Event::Admin(reply_to, AdminRequest::ReadIndex) => {
-                let (batch, reply_bytes_max) = (Batch::default(), READ_REPLY_BYTES);
-                self.request(now, Request { reply_to, once: None, batch, reply_bytes_max });
+                self.request(now, reply_to, Request::default())
             }
         }
     }
@@ -440,8 +437,7 @@ impl Replica {
     }
 
     /// Handles a request of a client: proposes a log entry, or starts a read. Only the leader does this.
-    fn request(&mut self, now: Now, request: Request) {
-        let Request { reply_to, once, batch, reply_bytes_max } = request;
+    fn request(&mut self, now: Now, reply_to: ReplyTo, mut request: Request) {
         if let ReplyTo::ByRequestId(id) = &reply_to
             && self.pending_ids.contains(id)
         {
@@ -449,32 +445,33 @@ impl Replica {
             return;
         }
         if !self.raft.is_leader() {
-            return self.reply(reply_to, Response::NotLeader(Unexecuted { once, batch }));
+            return self.reply(reply_to, Response::NotLeader(request));
         }
         // If an earlier attempt of the same request has taken effect, its reply is sent again.
-        if let Some(values) = once.as_ref().and_then(|id| self.store.recorded_replies(id)) {
+        if let Some(values) = request.once.as_ref().and_then(|id| self.store.recorded_replies(id)) {
             let response = Response::Done(values.to_vec());
             return self.reply(reply_to, response);
         }
         if self.pending_writes.len() + self.pending_reads.len() >= PENDING_REQUESTS_MAX {
             return self.reply(reply_to, Response::Busy);
         }
-        if batch.version() > self.version() {
+        if request.batch.version() > self.version() {
             // A new leader may not have applied the entry that activated the version. With `NotLeader`, the
             // request is sent again.
             let response = if self.has_applied_term() && self.can_propose_writes(now) {
                 Response::TooNew(self.version())
             } else {
-                Response::NotLeader(Unexecuted { once, batch })
+                Response::NotLeader(request)
             };
             return self.reply(reply_to, response);
         }
-        let is_write = !batch.is_read_only();
-        let batch = self.within_memory_limit(batch);
+        let is_write = !request.batch.is_read_only();
+        request.batch = self.within_memory_limit(request.batch);
+        let Request { once, batch, .. } = &request;
         // With a request id, a write goes through the log even if the memory limit has turned it into an
         // error: if an earlier attempt is in the log, the client must get the reply to that attempt.
         let is_read = batch.is_read_only() && !(is_write && once.is_some())
-            || is_write && once.is_none() && self.changes_nothing(now, &batch);
+            || is_write && once.is_none() && self.changes_nothing(now, batch);
         // If a lease has ended, but its keys are not deleted yet, reads of its database go through the log,
         // which deletes them first. So no client reads a lock that already belongs to another client.
         let may_read_leased = |read: Invocation<'_>| {
@@ -483,15 +480,14 @@ impl Replica {
         let has_ended_lease =
             is_read && self.may_have_ended_lease(now) && batch.commands().any(may_read_leased);
         if batch.is_empty() || is_read && !has_ended_lease {
-            let id = self.add_read(reply_to, batch, reply_bytes_max);
+            let id = self.add_read(reply_to, request);
             self.raft.read(id);
+        } else if self.can_propose_writes(now) {
+            // Replies are stored under the request id only for writes. A read can be executed again.
+            request.once.take_if(|_| !is_write);
+            self.write(now, reply_to, request);
         } else {
-            if self.can_propose_writes(now) {
-                // Replies are stored under the request id only for writes. A read can be executed again.
-                self.write(now, reply_to, once.filter(|_| is_write), batch);
-            } else {
-                self.reply(reply_to, Response::NotLeader(Unexecuted { once, batch }));
-            }
+            self.reply(reply_to, Response::NotLeader(request));
         }
     }
 
@@ -568,17 +564,15 @@ impl Replica {
     }
 
     /// Proposes the commands of a client. The reply follows when they are committed.
-    fn write(&mut self, now: Now, reply_to: ReplyTo, once: Option<RequestId>, batch: Batch) {
-        match self.propose(now, once.as_ref(), &batch) {
+    fn write(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
+        match self.propose(now, request.once.as_ref(), &request.batch) {
             ProposalOutcome::Appended(position) => {
                 if let ReplyTo::ByRequestId(id) = &reply_to {
                     self.pending_ids.insert(id.clone());
                 }
                 self.wait_for(position, reply_to);
             }
-            ProposalOutcome::NotLeader => {
-                self.reply(reply_to, Response::NotLeader(Unexecuted { once, batch }));
-            }
+            ProposalOutcome::NotLeader => self.reply(reply_to, Response::NotLeader(request)),
             ProposalOutcome::Full => self.reply(reply_to, Response::Busy),
         }
     }
@@ -597,7 +591,7 @@ impl Replica {
             Response::Done(values)
         } else {
             let rest = batch.without_first(values.len());
-            Response::Partial(values, Unexecuted { once: None, batch: rest })
+            Response::Partial(values, Request::new(rest))
         };
         self.reply(reply_to, response);
     }

@@ -1,9 +1,9 @@
 //! Requests that only read: a leader executes them without a log entry.
 
-use crate::commands::{self, Batch, Run};
+use crate::commands::{self, Run};
 use crate::raft::ReadId;
 use crate::replica::Replica;
-use crate::replica::events::{Now, ReplyTo, Response, Unexecuted};
+use crate::replica::events::{Now, ReplyTo, Request, Response};
 use crate::store::Value;
 use crate::util::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN};
 
@@ -12,14 +12,13 @@ use crate::util::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN};
 pub(crate) struct PendingRead {
     pub(super) id: ReadId,
     pub(super) reply_to: ReplyTo,
-    pub(super) batch: Batch,
-    pub(super) reply_bytes_max: usize,
+    pub(super) request: Request,
 }
 
 impl Replica {
-    pub(super) fn add_read(&mut self, reply_to: ReplyTo, batch: Batch, reply_bytes_max: usize) -> ReadId {
+    pub(super) fn add_read(&mut self, reply_to: ReplyTo, request: Request) -> ReadId {
         self.last_read.0 += 1;
-        self.pending_reads.push_back(PendingRead { id: self.last_read, reply_to, batch, reply_bytes_max });
+        self.pending_reads.push_back(PendingRead { id: self.last_read, reply_to, request });
         self.last_read
     }
 
@@ -45,15 +44,16 @@ impl Replica {
     /// Replies `NotLeader` to the reads that have failed.
     pub(super) fn reject_failed_reads(&mut self) {
         for read in std::mem::take(&mut self.effects.reads_failed) {
-            let PendingRead { reply_to, batch, .. } = self.take_read(read);
-            self.reply(reply_to, Response::NotLeader(Unexecuted { once: None, batch }));
+            let PendingRead { reply_to, request, .. } = self.take_read(read);
+            self.reply(reply_to, Response::NotLeader(request));
         }
     }
 
     /// Executes a read after it was confirmed that this replica still leads. Returns the size of the reply
     /// in bytes.
     pub(super) fn execute_read(&mut self, now: Now, read: ReadId) -> usize {
-        let PendingRead { reply_to, batch, reply_bytes_max, .. } = self.take_read(read);
+        let PendingRead { reply_to, request: Request { batch, reply_bytes_max, .. }, .. } =
+            self.take_read(read);
         if batch.is_empty() {
             if matches!(reply_to, ReplyTo::Peer(..)) {
                 // That node executes its reads when it knows that this entry is committed.
@@ -86,7 +86,7 @@ impl Replica {
                         // node that has forwarded it do that, but also stops that node's other requests for a
                         // moment. So it is only used right after an election.
                         let response = if self.renewals.is_new_leader() {
-                            Response::NotLeader(Unexecuted { once: None, batch })
+                            Response::NotLeader(Request::new(batch))
                         } else {
                             Response::Busy
                         };

@@ -3,6 +3,7 @@
 use super::*;
 use crate::raft::ChangeRejection;
 use crate::store::ClusterTime;
+use crate::util::limits::READ_REPLY_BYTES;
 use crate::util::limits::REPLY_BYTES_PER_TURN;
 
 const NOW: Now = Now { monotonic: Instant(0), wall: WallClock(0) };
@@ -54,13 +55,13 @@ fn a_command_that_is_too_new_for_the_cluster_is_rejected_until_its_version_is_ac
     batch.push(&newer, &[b"b", b"2"]).expect("a short command");
     let now = Now { monotonic: Instant(1_000_000), wall: WallClock(1_000) };
     let reply_to = ReplyTo::Local(RequestNumber(1));
-    let request = Request { reply_to, once: None, batch, reply_bytes_max: 100 };
-    replica.on(now, Event::Request(request.clone()));
+    let request = Request { once: None, batch, reply_bytes_max: 100 };
+    replica.on(now, Event::Request(reply_to.clone(), request.clone()));
     assert_eq!(work(&mut replica, 1_001..1_010), [Response::TooNew(ClusterVersion::V3)]);
     assert_eq!(replica.store().databases().stored().collect::<Vec<_>>(), [(0, 0)]);
     replica.activate(now, ClusterVersion::V4);
     // In the log, the command follows the activation.
-    replica.on(now, Event::Request(request));
+    replica.on(now, Event::Request(reply_to, request));
     let done = Response::Done(vec![Value::Okay, Value::Okay]);
     assert_eq!(work(&mut replica, 1_010..1_020), [done]);
     assert_eq!(replica.store().version(), ClusterVersion::V4);
@@ -97,8 +98,8 @@ fn the_remaining_time_decreases_without_writes() {
     let mut execute = |words: &[&str], at: u64| {
         let now = Now { monotonic: Instant(at * 1_000), wall: WallClock(at) };
         let (reply_to, batch) = (ReplyTo::Local(RequestNumber(at)), Batch::one(words));
-        let request = Request { reply_to, once: None, batch, reply_bytes_max: 100 };
-        replica.on(now, Event::Request(request));
+        let request = Request { once: None, batch, reply_bytes_max: 100 };
+        replica.on(now, Event::Request(reply_to, request));
         work(&mut replica, at..at + 10)
     };
     execute(&["set", "a", "1", "px", "9000"], 1_000);
@@ -124,8 +125,8 @@ fn a_lease_can_be_renewed_without_a_log_entry() {
         let mut batch = Batch::default();
         command(request, at > 1_010, &mut batch).expect("it is short");
         let reply_to = ReplyTo::Local(RequestNumber(at));
-        let request = Request { reply_to, once: None, batch, reply_bytes_max: READ_REPLY_BYTES };
-        replica.on(now(at), Event::Request(request));
+        let request = Request::new(batch);
+        replica.on(now(at), Event::Request(reply_to, request));
         let replies = work(&mut replica, at..end);
         let [Response::Done(values)] = &replies[..] else { panic!("{replies:?}") };
         let response = decode_reply(&values[0]).expect("a reply").result;
@@ -171,7 +172,7 @@ fn a_write_that_needs_a_log_entry_after_all_is_sent_again() {
     batch.append(&Batch::one(&["set", "free", "b", "nx"]));
     batch.append(&Batch::one(&["set", "held", "b", "nx"]));
     let reply_to = ReplyTo::Local(RequestNumber(1));
-    let request = PendingRead { id: ReadId(1), reply_to, batch, reply_bytes_max: READ_REPLY_BYTES };
+    let request = PendingRead { id: ReadId(1), reply_to, request: Request::new(batch) };
     replica.pending_reads.push_back(request);
     replica.execute_read(NOW, ReadId(1));
     let response = replica.replies.pop().expect("a reply").response;
@@ -189,7 +190,11 @@ fn reads_that_exceed_the_limit_of_the_reply_are_returned() {
     batch.append(&Batch::one(&["get", "b"]));
     for (reply_bytes_max, answered) in [(500, 0), (1_500, 1), (5_000, 2), (READ_REPLY_BYTES, 2)] {
         let reply_to = ReplyTo::Local(RequestNumber(1));
-        let read = PendingRead { id: ReadId(1), reply_to, batch: batch.clone(), reply_bytes_max };
+        let read = PendingRead {
+            id: ReadId(1),
+            reply_to,
+            request: Request { reply_bytes_max, ..Request::new(batch.clone()) },
+        };
         replica.pending_reads.push_back(read);
         replica.execute_read(NOW, ReadId(1));
         let (values, rest) = match replica.replies.pop().expect("a reply").response {
@@ -209,7 +214,7 @@ fn reads_with_large_replies_are_spread_over_several_turns() {
     commands::apply(&mut replica.store, &Update::decode(&entry).expect("it was just encoded"));
     for id in (1..6).map(ReadId) {
         let (reply_to, batch) = (ReplyTo::Local(RequestNumber(id.0)), Batch::one(&["get", "a"]));
-        let read = PendingRead { id, reply_to, batch, reply_bytes_max: READ_REPLY_BYTES };
+        let read = PendingRead { id, reply_to, request: Request::new(batch) };
         replica.pending_reads.push_back(read);
         replica.postponed_reads.push_back(id);
     }

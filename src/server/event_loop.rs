@@ -499,7 +499,7 @@ impl Surroundings for EventLoop {
 }
 
 fn token(id: ConnectionId) -> Token {
-    Token(FIRST_CONNECTION + id.0)
+    Token(FIRST_CONNECTION.wrapping_add(id.0))
 }
 
 /// Registers an accepted connection for events. If that fails, the node forgets the connection.

@@ -16,14 +16,14 @@ use super::world::World;
 use crate::commands::etcd::{EtcdRequest, Operation, PutRequest, Txn};
 use crate::commands::{self, Batch, Update};
 use crate::net::{FRAME_HEAD_BYTES, Frames, append_frame};
-use crate::node::peers::{Caller, Forwarded, Hello, PeerMessage};
+use crate::node::peers::{Caller, Hello, PeerMessage};
 use crate::node::pending::Outcome;
 use crate::node::{Action, BlockedRequest, ClientBatch, ConnectionId, Group, Node, pending};
 use crate::raft::{
     AppendOutcome, Entry, Envelope, HardState, Instant, LogStart, Message, NodeId, Payload, Position,
     Recovered, Span, WriteAck,
 };
-use crate::replica::{Event as ReplicaEvent, Replica, RequestNumber, Response};
+use crate::replica::{Event as ReplicaEvent, Replica, Request, RequestNumber, Response};
 use crate::resp::{Protocol, ReplyWriter};
 use crate::storage::workers::{LogReport, SnapshotReport, SnapshotRequest};
 use crate::store::etcd::{LeaseId, LoggedRenewals};
@@ -105,7 +105,7 @@ impl World {
                 }
             }
             Bug::QueueForgetsToken => {
-                node.group.pending.queue.iter_mut().for_each(|(_, batch)| batch.once = None);
+                node.group.pending.queue.iter_mut().for_each(|(_, batch)| batch.request.once = None);
             }
             Bug::IgnoreTimeouts => {
                 let far = Instant(u64::MAX);
@@ -188,7 +188,7 @@ impl World {
                     pending.outcomes.retain(|outcome| !is_lost(outcome));
                     if pending.outcomes.len() < before {
                         pending.requests.insert(number, request);
-                        pending.queue.push_back((number, ClientBatch::new(None, batch.clone())));
+                        pending.queue.push_back((number, ClientBatch::new(batch.clone())));
                     }
                 }
             }
@@ -388,7 +388,7 @@ impl World {
         alter_read_index(bug, &process.node, &mut bug_state.read_index, message);
         let status = process.replica().status();
         match message {
-            PeerMessage::Request(forwarded) => return alter_request(bug, process.replica(), forwarded),
+            PeerMessage::Request(_, forwarded) => return alter_request(bug, process.replica(), forwarded),
             PeerMessage::Response(number, _) if bug == Bug::MisrouteResponse => {
                 let from = Some(NodeId(u16::try_from(from).expect("few nodes")));
                 let requests = &process.node.group.pending.requests;
@@ -446,8 +446,8 @@ impl World {
             return;
         }
         for frame in frames(bytes) {
-            if let Ok(PeerMessage::Request(forwarded)) = codec::decode(&frame[FRAME_HEAD_BYTES..]) {
-                self.machines[at].bug_state.forwarded.insert(forwarded.number, forwarded.batch);
+            if let Ok(PeerMessage::Request(number, forwarded)) = codec::decode(&frame[FRAME_HEAD_BYTES..]) {
+                self.machines[at].bug_state.forwarded.insert(number, forwarded.batch);
             }
         }
     }
@@ -565,7 +565,7 @@ fn alter_write(bug: Bug, node: &mut Node, bug_state: &mut BugState) {
 }
 
 /// Injects bugs into a forwarded request. Returns how many copies of it arrive.
-fn alter_request(bug: Bug, replica: &Replica, forwarded: &mut Forwarded) -> usize {
+fn alter_request(bug: Bug, replica: &Replica, forwarded: &mut Request) -> usize {
     match bug {
         Bug::ForwardTwice => return 2,
         Bug::IgnoreUnblock if is_unblocking(&forwarded.batch) => return 0,

@@ -69,8 +69,9 @@ impl World {
         let count_max = self.clients.len();
         let Some(process) = &mut self.machines[at].process else { return };
         let queue = &mut process.node.group.pending.queue;
-        let is_copied =
-            |batch: &crate::node::ClientBatch| batch.once.is_none() && has_script(batch.commands.commands());
+        let is_copied = |batch: &crate::node::ClientBatch| {
+            batch.request.once.is_none() && has_script(batch.request.batch.commands())
+        };
         let copies: Vec<_> = queue.iter().filter(|(_, batch)| is_copied(batch)).cloned().collect();
         // Without this limit, the queue would double in every turn.
         if copies.len() <= count_max {

@@ -36,9 +36,8 @@ impl Script {
         let process = node.process.as_mut()?;
         let (once, batch) = (once(number), asked(number));
         let reply_bytes_max = READ_REPLY_BYTES;
-        let request =
-            Request { reply_to: ReplyTo::Local(RequestNumber(number)), once, batch, reply_bytes_max };
-        process.on(now, Event::Request(request));
+        let request = Request { once, batch, reply_bytes_max };
+        process.on(now, Event::Request(ReplyTo::Local(RequestNumber(number)), request));
         settle(node, number)
     }
 

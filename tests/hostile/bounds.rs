@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use quorate::commands::Batch;
-use quorate::node::peers::{Forwarded, PeerMessage};
+use quorate::node::peers::PeerMessage;
 use quorate::raft::{Entry, Envelope, Index, LeaderHeader, Message, NodeId, Payload, Position, Term};
-use quorate::replica::{ClockReading, RequestNumber, Response};
+use quorate::replica::{ClockReading, Request, RequestNumber, Response};
 use quorate::resp::{Bounds, RequestParser};
 use quorate::store::{Restorer, Value};
 use quorate::util::codec;
@@ -56,7 +56,7 @@ fn filled(head: &[u8], element: &[u8]) -> Vec<u8> {
 fn the_memory_for_the_largest_frame_is_limited() {
     let ask = |batch| {
         let reply_bytes_max = READ_REPLY_BYTES;
-        PeerMessage::Request(Forwarded { number: RequestNumber(1), once: None, batch, reply_bytes_max })
+        PeerMessage::Request(RequestNumber(1), Request { once: None, batch, reply_bytes_max })
     };
     let answer = |values| PeerMessage::Response(RequestNumber(1), Response::Done(values));
     let append = |entries| {

@@ -152,10 +152,10 @@ impl Cluster {
                 self.last_request += 1;
                 let reply_to = ReplyTo::Local(RequestNumber(self.last_request));
                 let (once, batch) = (once.cloned(), batch.clone());
-                let request = Request { reply_to, once, batch, reply_bytes_max: READ_REPLY_BYTES };
+                let request = Request { once, batch, reply_bytes_max: READ_REPLY_BYTES };
                 let now = self.now();
                 let process = self.node(leader).process.as_mut().expect("a leader lives");
-                process.on(now, Event::Request(request));
+                process.on(now, Event::Request(reply_to, request));
             }
             self.step();
             for Reply { reply_to, response } in std::mem::take(&mut self.replies) {

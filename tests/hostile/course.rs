@@ -46,7 +46,9 @@ pub(crate) fn check(input: &[u8]) -> Verdict {
             assert_eq!(envelope, same);
             check_envelope(&envelope);
         }
-        (Ok(Incoming::Client(request)), Some(Event::Request(_))) => check_request(&request),
+        (Ok(Incoming::Client(reply_to, request)), Some(Event::Request(..))) => {
+            check_request(&reply_to, &request)
+        }
         (Err(_), None) => {}
         (incoming, event) => panic!("{incoming:?}, but the adapter returned {event:?}"),
     }
@@ -60,9 +62,10 @@ fn check_envelope(envelope: &Envelope) {
     assert_eq!(again, *envelope);
 }
 
-fn check_request(request: &Request) {
-    let (reply_to, once) = (&request.reply_to, &request.once);
-    let (ReplyTo::ByRequestId(id), Some(name)) = (reply_to, once) else { panic!("a client without a name") };
+fn check_request(reply_to: &ReplyTo, request: &Request) {
+    let (ReplyTo::ByRequestId(id), Some(name)) = (reply_to, &request.once) else {
+        panic!("a client without a name")
+    };
     assert!(id == name && id.token.0.len() <= TOKEN_BYTES_MAX);
     let invocation = request.batch.commands().next().expect("a request has a command");
     let args = invocation.arguments();

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use quorate::commands::{Batch, transaction};
 use quorate::net::{FRAME_HEAD_BYTES, Frames, append_frame};
 use quorate::node::peers::handshake::{Greeting, PeerStream, Step, cluster_of_caller};
-use quorate::node::peers::{ClusterKey, Forwarded, Hello, PeerMessage, Process};
+use quorate::node::peers::{ClusterKey, Hello, PeerMessage, Process};
 use quorate::raft::{
     Change, ChangeRejection, Entry, Envelope, Index, LeaderHeader, Membership, Message, NodeId, Payload,
     Position, Term,
 };
-use quorate::replica::{AdminRequest, ClockReading, RequestNumber, Response, Unexecuted};
+use quorate::replica::{AdminRequest, ClockReading, Request, RequestNumber, Response};
 use quorate::storage::node_files::MemberIdentity;
 use quorate::store::{
     ClientId, ClusterTime, ClusterVersion, Key, NodeVersions, RequestId, Revision, SupportedVersions, Token,
@@ -254,14 +254,14 @@ fn every_message() -> impl Iterator<Item = PeerMessage> {
         Batch::one(&["mget", "one", "a key that is not short any more"]),
     ]);
     let asks = batches.map(move |batch| {
-        PeerMessage::Request(Forwarded { number, once: id(), batch, reply_bytes_max: READ_REPLY_BYTES })
+        PeerMessage::Request(number, Request { once: id(), batch, reply_bytes_max: READ_REPLY_BYTES })
     });
     let values = every_kind::<Value>().into_iter().chain([
         Value::Bytes("some bytes".into()),
         Value::Error("ERR no".into()),
         Value::Array(vec![Value::Nil, Value::Array(vec![Value::Integer(-7), Value::Text("x".into())])]),
     ]);
-    let returned = Unexecuted { once: id(), batch: Batch::one(&["dbsize"]) };
+    let returned = Request { once: id(), ..Request::new(Batch::one(&["dbsize"])) };
     let answers = every_kind::<Response>().into_iter().chain([
         Response::Done(values.collect()),
         Response::Partial(vec![Value::Okay], returned.clone()),

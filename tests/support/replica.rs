@@ -60,7 +60,7 @@ impl Node {
         let id = config.id;
         let replica = Replica::new(config, recovered, store, now, seed);
         Process {
-            group: Group::new(id, replica, schedule, Span::milliseconds(2_000)),
+            group: Group::new(id, replica, schedule, Span::milliseconds(2_000), 0),
             storage: StorageRequests::default(),
             workers: Workers::new(&self.settings, writer, snapshots),
         }

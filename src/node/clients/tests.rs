@@ -19,9 +19,12 @@ fn client(input: &[u8], received: Received) -> Clients {
 }
 
 /// Handles the requests that were received, and returns the batches for the store.
-fn batches(clients: &mut Clients) -> Vec<Batch> {
+fn batches(clients: &mut Clients) -> Vec<ClientBatch> {
     let mut batches = Vec::new();
-    clients.handle_requests(NOW, &NodeInfo::default(), &mut |request| batches.push(request.batch));
+    clients.handle_requests(NOW, &NodeInfo::default(), &mut |_, batch| {
+        batches.push(batch);
+        RequestNumber(1)
+    });
     batches
 }
 
@@ -81,11 +84,11 @@ fn a_client_that_closes_its_side_gets_the_reply_and_is_disconnected() {
 fn a_protocol_error_follows_the_replies_to_a_batch_that_is_executed_in_parts() {
     let mut clients = client(b"GET a\r\nGET b\r\n*1\r\n?what\r\n", Received::All);
     let batch = batches(&mut clients).remove(0);
-    let rest = Batch::new(None, batch.commands.without_first(1));
+    let rest = ClientBatch::new(batch.request.batch.without_first(1));
     clients.reply(NOW, CLIENT, Outcome::Partial(vec![Value::Integer(1)], Box::new(rest)));
     assert_eq!(end_turn(&mut clients), (":1\r\n".to_owned(), false));
     let batch = batches(&mut clients).remove(0);
-    assert_eq!(batch.commands.len(), 1);
+    assert_eq!(batch.request.batch.len(), 1);
     clients.reply(NOW, CLIENT, Outcome::Done(vec![Value::Integer(2)]));
     let (output, _) = end_turn(&mut clients);
     assert!(output.starts_with(":2\r\n-ERR Protocol error"), "{output}");
@@ -130,7 +133,7 @@ fn http_requests_are_reported_once_a_minute() {
         clients.mark_readable(ConnectionId(number));
         clients.receive(ConnectionId(number), b"POST /\r\n", Received::All);
         let now = Now { monotonic: Instant(0) + Span::milliseconds(seconds * 1_000), ..NOW };
-        clients.handle_requests(now, &NodeInfo::default(), &mut |_| panic!("nothing is executed"));
+        clients.handle_requests(now, &NodeInfo::default(), &mut |_, _| panic!("nothing is executed"));
         clients.remove(ConnectionId(number));
         std::mem::take(&mut clients.notices).len()
     };
@@ -174,7 +177,10 @@ fn a_client_that_disconnects_during_the_pauses_of_wait_is_removed() {
     let mut clients = client(b"WAIT 5 0\r\n", Received::All);
     let node = NodeInfo { version: ClusterVersion::V4, ..NodeInfo::default() };
     let mut count = 0;
-    clients.handle_requests(NOW, &node, &mut |_| count += 1);
+    clients.handle_requests(NOW, &node, &mut |_, _| {
+        count += 1;
+        RequestNumber(1)
+    });
     assert_eq!(count, 1);
     clients.mark_readable(CLIENT);
     end_turn(&mut clients);
@@ -220,14 +226,14 @@ fn many_clients_with_many_commands_share_a_turn() {
     }
     let batches = batches(&mut clients);
     assert_eq!(batches.len(), CLIENTS);
-    let commands: usize = batches.iter().map(|batch| batch.commands.len()).sum();
+    let commands: usize = batches.iter().map(|batch| batch.request.batch.len()).sum();
     assert!(commands <= CLIENTS_OPERATIONS_PER_TURN, "{commands}");
 }
 
 #[test]
 fn commands_that_visit_all_keys_are_executed_in_separate_turns() {
     let mut clients = client(b"GET a\r\nKEYS *\r\nKEYS *\r\n", Received::All);
-    assert_eq!(batches(&mut clients).remove(0).commands.len(), 2);
+    assert_eq!(batches(&mut clients).remove(0).request.batch.len(), 2);
 }
 
 /// Sends a request that needs no store, and returns the reply.
@@ -274,7 +280,7 @@ fn slow_commands_are_recorded_with_their_arguments_but_not_with_passwords() {
 fn the_slow_log_shows_the_first_known_command_of_a_batch_that_is_executed_in_parts() {
     let mut clients = client(b"ACL SETUSR bob >secret\r\nGET a\r\nGET b\r\n", Received::More);
     let batch = batches(&mut clients).remove(0);
-    let rest = Batch::new(None, batch.commands.without_first(1));
+    let rest = ClientBatch::new(batch.request.batch.without_first(1));
     clients.reply(NOW, CLIENT, Outcome::Partial(vec![Value::Nil], Box::new(rest)));
     end_turn(&mut clients);
     let mut reads = Vec::new();

@@ -141,10 +141,9 @@ impl EtcdConnections {
         self.connections.get(&id).map(|connection| connection.buffers.unsent())
     }
 
-    /// The first `count` bytes of the output were sent. Returns whether this is a connection of the etcd
-    /// port.
-    pub(in crate::node) fn mark_sent(&mut self, id: ConnectionId, count: usize) -> bool {
-        let Some(connection) = self.connections.get_mut(&id) else { return false };
+    /// The first `count` bytes of the output were sent.
+    pub(in crate::node) fn mark_sent(&mut self, id: ConnectionId, count: usize) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.buffers.mark_sent(count);
         connection.is_stalled = false;
         if connection.buffers.unsent().is_empty() && connection.awaited_room() {
@@ -152,7 +151,6 @@ impl EtcdConnections {
             self.busy.insert(id);
         }
         self.account(id);
-        true
     }
 
     /// The connection has ended. Returns its requests in progress. `None`: this is not a connection of the
@@ -189,12 +187,11 @@ impl EtcdConnections {
         numbers
     }
 
-    /// The connection may be readable. Returns whether it belongs to the etcd port.
-    pub(in crate::node) fn mark_readable(&mut self, id: ConnectionId) -> bool {
-        let Some(connection) = self.connections.get_mut(&id) else { return false };
+    /// The connection may be readable.
+    pub(in crate::node) fn mark_readable(&mut self, id: ConnectionId) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.is_readable = true;
         self.busy.insert(id);
-        true
     }
 
     /// Decides how much is to be read from each connection.
@@ -204,9 +201,9 @@ impl EtcdConnections {
         reads.extend(wanted.map(|id| Read { connection: *id, budget: READ_BYTES_PER_TURN }));
     }
 
-    /// Bytes were received. Returns whether this is a connection of the etcd port.
-    pub(in crate::node) fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) -> bool {
-        let Some(connection) = self.connections.get_mut(&id) else { return false };
+    /// Bytes were received.
+    pub(in crate::node) fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
         if matches!(connection.state, State::Open | State::Http2(_)) {
             connection.buffers.receive(bytes);
             connection.needs_input = false;
@@ -215,7 +212,6 @@ impl EtcdConnections {
         connection.has_ended |= received == Received::End;
         self.busy.insert(id);
         self.account(id);
-        true
     }
 
     /// Updates `held` after a change of this connection.

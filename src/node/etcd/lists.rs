@@ -13,8 +13,8 @@ use crate::commands;
 use crate::commands::etcd::RangeRequest;
 use crate::http2::StreamId;
 use crate::node::Node;
-use crate::node::buffers::ConnectionId;
-use crate::node::client::Batch;
+use crate::node::buffers::{ConnectionId, ConnectionKind};
+use crate::node::client::ClientBatch;
 use crate::node::pending::Outcome;
 use crate::raft::{Instant, Span};
 use crate::replica::{Now, RequestNumber};
@@ -109,7 +109,7 @@ impl Node {
     }
 
     fn execute_list(&mut self, now: Now, client: ConnectionId, list: commands::Batch) -> Call {
-        let number = self.execute(now, client, Batch::new(None, list.clone()));
+        let number = self.execute(now, client, ClientBatch::new(list.clone()));
         self.etcd_lists.running.retain(|running| self.group.pending.requests.contains_key(running));
         self.etcd_lists.running.push(number);
         Call::InProgress(number, Kind::List(list))
@@ -125,7 +125,7 @@ impl Node {
             // The client may have given up.
             let Some(Call::Postponed(list)) = etcd.call_mut(place) else { continue };
             let (list, (id, stream)) = (std::mem::take(list), place);
-            let client = stream.map_or(id, |_| self.new_connection_id());
+            let client = stream.map_or(id, |_| self.connection_ids.next(ConnectionKind::Etcd));
             let call = self.execute_list(now, client, list);
             etcd.set_call(place, client, call);
         }

@@ -58,16 +58,15 @@ mod watches;
 use std::collections::BTreeMap;
 
 use super::Node;
-use super::buffers::ConnectionId;
-use super::client::{Administration, Batch};
-use super::clients::ClientRequest;
+use super::buffers::{ConnectionId, ConnectionKind};
+use super::client::{Administration, ClientBatch};
 use super::pending::NO_LEADER;
 use crate::http::{self, Invalid, Response};
 use crate::http2::{self, ErrorCode, Event, StreamId};
 use crate::replica::{Now, RequestNumber};
 use crate::store::Database;
 use crate::store::etcd::EtcdKeys;
-use crate::util::limits::{ETCD_BUFFERS_BYTES_MAX, ETCD_REQUEST_BYTES_MAX, READ_REPLY_BYTES};
+use crate::util::limits::{ETCD_BUFFERS_BYTES_MAX, ETCD_REQUEST_BYTES_MAX};
 use calls::{Call, Exchange, Kind, Reply, Wire};
 pub(super) use connections::EtcdConnections;
 use connections::{Connection, State};
@@ -225,18 +224,14 @@ impl Node {
             && let Ok(batch) = self.etcd_batch(&[acquisition.give_up()], user.as_ref())
         {
             // The client has gone, so the response is dropped.
-            let client = self.new_connection_id();
-            self.execute(now, client, Batch::new(None, batch));
+            let client = self.connection_ids.next(ConnectionKind::Etcd);
+            self.execute(now, client, ClientBatch::new(batch));
         }
     }
 
     /// Begins to execute a command.
-    fn execute(&mut self, now: Now, client: ConnectionId, mut batch: Batch) -> RequestNumber {
-        self.clients.last_request.0 += 1;
-        let number = self.clients.last_request;
-        batch.reply_bytes_max = READ_REPLY_BYTES;
-        self.group.request(now, ClientRequest { number, client, batch }, &mut self.peers);
-        number
+    fn execute(&mut self, now: Now, client: ConnectionId, batch: ClientBatch) -> RequestNumber {
+        self.group.request(now, client, batch, &mut self.peers)
     }
 
     /// Handles the next messages of a stream.
@@ -250,7 +245,7 @@ impl Node {
         let State::Http2(session) = &mut connection.state else { return };
         let output = connection.buffers.output();
         while let Some(message) = session.next_message(stream, output) {
-            let client = self.new_connection_id();
+            let client = self.connection_ids.next(ConnectionKind::Etcd);
             let Some(call) = session.calls.get_mut(&stream) else { return };
             let wire = Wire::Http2(&mut session.http2, stream, output);
             self.answer_message(now, client, call, &message, connection.is_local, wire);
@@ -312,7 +307,7 @@ impl Node {
             }
             Ok(Answer::Administrate(request, user)) => {
                 let admin = Some(Box::new(Administration { request, user }));
-                let number = self.execute(now, client, Batch { admin, ..Batch::default() });
+                let number = self.execute(now, client, ClientBatch { admin, ..ClientBatch::default() });
                 return Some(Call::InProgress(number, Kind::Administration));
             }
             Ok(Answer::Observe(observation, user)) => {
@@ -321,7 +316,7 @@ impl Node {
             Ok(Answer::Snapshot(user)) => return self.begin_call(Call::Copying(None, user), reply),
             Ok(Answer::List(list)) => return Some(self.begin_list(now, client, list)),
             Ok(Answer::Execute(batch, kind)) => {
-                let number = self.execute(now, client, Batch::new(None, batch));
+                let number = self.execute(now, client, ClientBatch::new(batch));
                 return Some(Call::InProgress(number, kind));
             }
         }

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::client_addresses::ClientAddresses;
 use super::cluster_key::Mac;
 use super::handshake::Greeting;
-use crate::commands::{AuthenticatedUser, Batch};
+use crate::commands::AuthenticatedUser;
 use crate::raft::{Envelope, Index, NodeId, Term};
-use crate::replica::{AdminRequest, ClockReading, RequestNumber, Response};
-use crate::store::{ClusterVersion, RequestId};
+use crate::replica::{AdminRequest, ClockReading, Request, RequestNumber, Response};
+use crate::store::ClusterVersion;
 
 /// A message between two nodes. It is sent in a frame.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub enum PeerMessage {
     /// A message of the consensus core, and what the sender's clocks showed.
     Raft(Envelope, ClockReading),
     /// A client's request, forwarded to the leader. It is never forwarded again.
-    Request(Forwarded),
+    Request(RequestNumber, Request),
     /// An administrator's request, forwarded in the same way, and the user as which the client has
     /// authenticated.
     Admin(RequestNumber, AdminRequest, Option<AuthenticatedUser>),
@@ -67,18 +67,4 @@ pub enum PeerMessage {
     /// A follower asks for the read index, and is in this term. The leader replies with a `Response` that
     /// contains the index. Needs cluster version 5.
     ReadIndex(RequestNumber, Term),
-}
-
-/// A client's request on its way to the leader.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Forwarded {
-    /// Identifies the request in the reply.
-    pub number: RequestNumber,
-    /// The client's id for an idempotent request.
-    pub once: Option<RequestId>,
-    /// The commands.
-    pub batch: Batch,
-    /// The maximum size of the reply in bytes, if the commands only read; see
-    /// [`Request::reply_bytes_max`](crate::replica::Request::reply_bytes_max).
-    pub reply_bytes_max: usize,
 }

@@ -58,7 +58,7 @@ use handshake::Greeting;
 pub use identities::{Hello, PeerIdentities, Process, Rejection};
 use incoming::Changes;
 pub(crate) use incoming::{Caller, Incoming};
-pub use message::{Forwarded, PeerMessage};
+pub use message::PeerMessage;
 use outgoing::{Outgoing, Response, State, Timeouts};
 
 /// Maximum number of unauthenticated connections, in addition to one for each other node.

@@ -2,7 +2,7 @@
 
 use super::{Handled, Session};
 use crate::commands::{self, ClientState, Command, Flags, NodeInfo, Pause, ReplyMode, Run, Words};
-use crate::node::client::Batch;
+use crate::node::client::ClientBatch;
 use crate::raft::Instant;
 use crate::resp::{Request, quote};
 
@@ -13,7 +13,7 @@ impl Session {
         &mut self,
         request: Request<'_>,
         node: &NodeInfo,
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
         let (mode, start) = (self.state.reply_mode, output.len());

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::commands::{self, Command, CommandError, NodeInfo, Run, Special, WatchedKey, Words};
-use crate::node::client::Batch;
+use crate::node::client::ClientBatch;
 use crate::node::session::Session;
 use crate::node::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected, write_value};
 use crate::resp::number::parse_i64;
@@ -116,7 +116,7 @@ impl Session {
         &mut self,
         command: &Command,
         arguments: &[&[u8]],
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) {
         if let Some(transaction) = &mut self.transaction {
@@ -141,10 +141,10 @@ impl Session {
         &self,
         command: &Command,
         arguments: &[&[u8]],
-        batch: &mut Batch,
+        batch: &mut ClientBatch,
     ) -> Result<(), CommandError> {
-        batch.commands.select(self.state.database);
-        batch.commands.push(command, arguments)?;
+        batch.request.batch.select(self.state.database);
+        batch.request.batch.push(command, arguments)?;
         // A command that visits all keys can take long, so it is the last one of its batch. After ACL SETUSER
         // has set the first password, the client keeps its permissions only from the next batch on.
         batch.is_complete |= command.visits_all_keys() || command.name == "acl|setuser";
@@ -163,7 +163,7 @@ impl Session {
 
     /// EXEC: adds the transaction to the batch as a single command. The replies that this node itself adds
     /// are created now, and wait for those of the store.
-    pub(super) fn exec(&mut self, node: &NodeInfo, batch: &mut Batch, output: &mut Vec<u8>) {
+    pub(super) fn exec(&mut self, node: &NodeInfo, batch: &mut ClientBatch, output: &mut Vec<u8>) {
         let Some(transaction) = self.transaction.take() else {
             return self.reply(output, |writer| writer.error("ERR EXEC without MULTI"));
         };
@@ -180,7 +180,7 @@ impl Session {
         if self.state.is_tracking {
             node.tracking.borrow_mut().record_all_reads(self.state.id, transaction.batch.commands());
         }
-        batch.commands.append(&command);
+        batch.request.batch.append(&command);
         // After a SELECT in the transaction, the database of later commands depends on the result of EXEC.
         let changes_database = transaction.database != self.state.database;
         batch.is_complete |= changes_database;
@@ -240,7 +240,7 @@ impl Session {
 
     /// WATCH: requests the present revisions of the keys from the store. The reply is written when they have
     /// arrived.
-    pub(super) fn watch(&mut self, request: Request<'_>, batch: &mut Batch, output: &mut Vec<u8>) {
+    pub(super) fn watch(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) {
         if self.transaction.is_some() {
             return self.reply(output, |writer| writer.error("ERR WATCH inside MULTI is not allowed"));
         }
@@ -256,8 +256,8 @@ impl Session {
         }
         self.watched_bytes += bytes;
         let database = self.state.database;
-        batch.commands.select(database);
-        keys.iter().for_each(|key| batch.commands.add(&commands::revision_of(key.as_bytes())));
+        batch.request.batch.select(database);
+        keys.iter().for_each(|key| batch.request.batch.add(&commands::revision_of(key.as_bytes())));
         let watch = PendingWatch { database, keys, watched: Vec::new(), error: None, bytes };
         self.queue.push(QueuedReply::Watch(watch));
     }

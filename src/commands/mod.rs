@@ -74,7 +74,9 @@ pub use context::{
     Subscriptions, Tracking,
 };
 pub use error::CommandError;
-pub use execute::{apply, apply_some, change_nothing, may_only_read, prefetch, read, replies_without_change};
+pub use execute::{
+    apply, apply_some, change_nothing, large, may_only_read, prefetch, read, replies_without_change,
+};
 pub use invocation::Invocation;
 pub use keyspace::blocking::{may_wait, timeout};
 pub use keyspace::payloads::{ObjectBuilder, visit};

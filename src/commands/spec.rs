@@ -42,6 +42,12 @@ pub struct Command {
 }
 
 impl Command {
+    /// Whether the command, or one in it, can be large.
+    #[inline]
+    pub fn may_be_large(&self) -> bool {
+        self.flags.has(Flags::LARGE) || matches!(self.run, Run::Transaction)
+    }
+
     /// Whether the command may visit all keys of the store, like KEYS and FLUSHALL. It can then take long, so
     /// a client's batch ends with it. This also applies to SWAPDB, although it has the flag `FAST`: after it,
     /// all keys for which clients wait (BLPOP) must be checked.
@@ -198,6 +204,9 @@ impl Flags {
     pub const VERSION_4: Flags = Flags(1 << 20);
     /// Needs cluster version 5. Not reported to clients.
     pub const VERSION_5: Flags = Flags(1 << 21);
+    /// Can touch so many elements that another thread executes it; see `execute::large` for the conditions.
+    /// Not reported to clients.
+    pub const LARGE: Flags = Flags(1 << 22);
     /// Is a subcommand. Not reported to clients.
     const SUBCOMMAND: Flags = Flags(1 << 19);
 

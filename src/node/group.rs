@@ -12,6 +12,7 @@ use super::blocking::BlockedRequests;
 use super::buffers::ConnectionId;
 use super::client::ClientBatch;
 use super::follower_reads::FollowerReads;
+use super::jobs::Job;
 use super::membership_commands;
 use super::notice::Notice;
 use super::output::StorageRequests;
@@ -75,6 +76,8 @@ pub struct Group {
     removed_candidates: Vec<(NodeId, Index)>,
     /// When a leader whose disk is full tries again to transfer the leadership.
     next_transfer: Instant,
+    /// When the timeouts of requests that wait for large commands begin again.
+    next_timeout_restart: Instant,
     /// The number of replies and log entries since the last `Node::take_activity`.
     pub(super) activity: usize,
 }
@@ -109,6 +112,7 @@ impl Group {
             has_stale_caches: false,
             removed_candidates: Vec::new(),
             next_transfer: Instant(0),
+            next_timeout_restart: Instant(0),
             activity: 0,
         }
     }
@@ -214,6 +218,11 @@ impl Group {
             }
             PeerMessage::NoSpace(number) if self.pending.was_sent_to(number, from) => {
                 self.pending.fail(number, DISK_FULL);
+            }
+            PeerMessage::InProgress(numbers) => {
+                numbers
+                    .into_iter()
+                    .for_each(|number| self.pending.restart_timeout(now.monotonic, number, from));
             }
             PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
             PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
@@ -466,6 +475,7 @@ impl Group {
             self.replica.apply(now, &mut self.output);
         }
         storage.snapshots.extend(self.output.snapshot_chunks.drain(..).map(SnapshotRequest::Store));
+        storage.jobs.extend(self.output.jobs.drain(..).map(Job::from));
         storage.snapshots.append(&mut self.backups.requests);
         let mut next = self.snapshots.next(&mut self.replica);
         if let Some(SnapshotRequest::Finish { pinned }) = &mut next {
@@ -518,9 +528,32 @@ impl Group {
     pub(super) fn deliver(&mut self, now: Now, peers: &mut Peers) {
         self.activity += self.output.replies.len();
         let executed = self.replica.status().applied;
+        let mut replies = std::mem::take(&mut self.output.replies);
+        self.deliver_replies(now, executed, &mut replies, peers);
+        self.output.replies = replies;
+        for (read_at, reply) in std::mem::take(&mut self.output.read_replies) {
+            self.deliver_replies(now, read_at, &mut vec![reply], peers);
+        }
+        self.restart_timeouts(now.monotonic, peers);
+        self.has_stale_caches |= self.pending.release(now.monotonic, executed);
+        self.handle_blocking_events(now.monotonic);
+        self.report_disk(peers);
+        self.report_unresponsive(now.monotonic, peers);
+        // A node that was down when it was removed does not know it.
+        self.removed_candidates.drain(..).for_each(|(node, index)| peers.report_removal(node, index));
+        for (from, reason) in self.output.invalid.drain(..) {
+            peers.reject_sender(from, &format!("invalid message: {reason}"));
+        }
+        self.send_messages(peers);
+        self.pending.enforce_timeouts(now.monotonic);
+    }
+
+    /// Passes replies to the clients of this node, or to the nodes that have forwarded their requests.
+    /// `executed`: the last log entry that the replies take into account.
+    fn deliver_replies(&mut self, now: Now, executed: Index, replies: &mut Vec<Reply>, peers: &mut Peers) {
         self.pending.executed = Some(executed);
         let mut informed = SmallVec::<[NodeId; 8]>::new();
-        for Reply { reply_to, response } in self.output.replies.drain(..) {
+        for Reply { reply_to, response } in replies.drain(..) {
             match reply_to {
                 ReplyTo::Local(number) => self.pending.respond(now.monotonic, number, response),
                 ReplyTo::Peer(node, number) => {
@@ -540,17 +573,28 @@ impl Group {
             }
         }
         self.pending.executed = None;
-        self.has_stale_caches |= self.pending.release(now.monotonic, executed);
-        self.handle_blocking_events(now.monotonic);
-        self.report_disk(peers);
-        self.report_unresponsive(now.monotonic, peers);
-        // A node that was down when it was removed does not know it.
-        self.removed_candidates.drain(..).for_each(|(node, index)| peers.report_removal(node, index));
-        for (from, reason) in self.output.invalid.drain(..) {
-            peers.reject_sender(from, &format!("invalid message: {reason}"));
+    }
+
+    /// Prevents the timeouts of requests that wait for large commands, here and on the nodes of their clients.
+    fn restart_timeouts(&mut self, now: Instant, peers: &mut Peers) {
+        if !self.replica.has_delayed_requests() || now < self.next_timeout_restart {
+            return;
         }
-        self.send_messages(peers);
-        self.pending.enforce_timeouts(now.monotonic);
+        self.next_timeout_restart = now + self.pending.restart_interval();
+        let mut forwarded: Vec<(NodeId, Vec<RequestNumber>)> = Vec::new();
+        for reply_to in self.replica.delayed_requests() {
+            match *reply_to {
+                ReplyTo::Local(number) => self.pending.restart_timeout(now, number, self.id),
+                ReplyTo::Peer(node, number) => match forwarded.iter_mut().find(|(other, _)| *other == node) {
+                    Some((_, numbers)) => numbers.push(number),
+                    None => forwarded.push((node, vec![number])),
+                },
+                ReplyTo::ByRequestId(_) => {}
+            }
+        }
+        for (node, numbers) in forwarded {
+            send_if_supported(node, ClusterVersion::V5, &PeerMessage::InProgress(numbers), peers);
+        }
     }
 
     /// A leader whose disk is full prevents all writes, so it transfers the leadership. It does not if the

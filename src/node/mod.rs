@@ -32,6 +32,7 @@ mod group;
 mod http;
 mod info;
 mod invalidation;
+mod jobs;
 mod leader_history;
 mod login;
 mod membership_commands;
@@ -80,6 +81,7 @@ pub use buffers::{Buffers, ConnectionId, Received};
 pub(crate) use client::ClientBatch;
 pub(crate) use follower_reads::FollowerReads;
 pub use group::Group;
+pub use jobs::{Job, JobResult};
 pub use notice::{LeaderLoss, Notice};
 pub use output::{Action, Read, StorageRequests};
 pub(crate) use pending::{NO_LEADER, REMOVED};
@@ -150,8 +152,12 @@ pub struct Node {
     reports: Reports,
     /// Consensus, store and requests in progress.
     pub group: Group,
-    /// Work for the disks.
+    /// Work for the disks and for other threads.
     pub storage: StorageRequests,
+    /// The number of clients whose replies are being encoded by a job, or are in `encoded_replies`.
+    encoding_jobs: usize,
+    /// Replies that jobs have encoded since the last turn.
+    encoded_replies: Vec<(ConnectionId, Outcome)>,
     /// All members with their addresses, this node included.
     members: Arc<[Member]>,
     /// The same, with the addresses for clients that use TLS.
@@ -226,6 +232,8 @@ impl Node {
             reports: Reports::default(),
             group: Group::new(id, replica, snapshots, setup.request_timeout, seed),
             storage: StorageRequests::default(),
+            encoding_jobs: 0,
+            encoded_replies: Vec::new(),
             members: Arc::default(),
             members_for_tls: Arc::default(),
             process: setup.process,
@@ -403,10 +411,11 @@ impl Node {
             } else if client.kind() == ConnectionKind::Etcd {
                 self.answer_etcd(now, client, &outcome);
             } else {
-                self.clients.reply(now, client, outcome);
+                self.reply_to_client(now, client, outcome);
             }
         }
         self.group.pending.outcomes = outcomes;
+        self.deliver_encoded(now);
         self.end_etcd_turn();
         // With a gap, some changed keys and published messages are unknown: this node has installed a
         // snapshot, or has restarted.
@@ -642,6 +651,7 @@ impl Node {
         let is_replaced = successor.is_none() || leader.is_some_and(|leader| leader != self.id);
         let is_done = is_replaced
             && self.group.is_idle()
+            && self.encoding_jobs == 0
             && self.peers.is_flushed()
             && self.clients.is_flushed()
             && self.etcd.is_flushed();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::buffers::ConnectionId;
+use super::jobs::Job;
 use crate::net::Address;
 use crate::raft::{Index, LogWrite, NodeId};
 use crate::storage::node_files::MemberIdentity;
@@ -28,7 +29,7 @@ pub enum Action {
     Close(ConnectionId, Vec<u8>),
 }
 
-/// Requests for the storage workers. The caller removes them when it executes them.
+/// Requests for the storage workers and other threads. The caller removes them when it executes them.
 #[derive(Debug, Default)]
 pub struct StorageRequests {
     /// The next log write. The node produces no further write until the caller has taken this one.
@@ -37,6 +38,8 @@ pub struct StorageRequests {
     pub reads: VecDeque<(NodeId, Index)>,
     /// Requests to the snapshot worker, in this order.
     pub snapshots: Vec<SnapshotRequest>,
+    /// Work for other threads; see [`Job`].
+    pub jobs: Vec<Job>,
     /// The identities of the peers. The caller must store them before it sends any output, and then call
     /// `Node::identities_stored`.
     pub identities: Option<BTreeMap<NodeId, MemberIdentity>>,

@@ -66,6 +66,16 @@ pub(crate) enum Outcome {
     Failed(Cow<'static, str>),
 }
 
+impl Outcome {
+    /// The replies of the commands that were executed.
+    pub(super) fn values_mut(&mut self) -> &mut [Value] {
+        match self {
+            Outcome::Done(values) | Outcome::Partial(values, _) => values,
+            Outcome::Blocked | Outcome::Failed(_) => &mut [],
+        }
+    }
+}
+
 /// A request in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Pending {
@@ -73,8 +83,9 @@ pub(crate) struct Pending {
     pub(crate) deadline: Instant,
     /// The latest time to which `deadline` can be extended while a large reply arrives.
     deadline_max: Instant,
-    /// Whether the request or its reply is large. Then its deadline is later than that of a small request.
-    is_large: bool,
+    /// Whether the request or its reply is large, or it waits for a large command. Then its deadline is later
+    /// than that of a small request.
+    pub(crate) is_large: bool,
     /// The node that executes the request; `None` while the request is in the queue.
     pub(crate) sent_to: Option<NodeId>,
     /// Whether the request may change something even if there is no reply: it is a write, and was sent.
@@ -332,6 +343,20 @@ impl PendingRequests {
             pending.deadline = pending.deadline.max((now + self.timeout).min(pending.deadline_max));
             pending.is_large = true;
         }
+    }
+
+    /// A request that was sent to `node` waits there for a large command. Its timeout begins again.
+    pub(super) fn restart_timeout(&mut self, now: Instant, number: RequestNumber, node: NodeId) {
+        if let Some(pending) = self.requests.get_mut(&number).filter(|it| it.sent_to == Some(node)) {
+            pending.deadline = pending.deadline.max(now + self.timeout);
+            pending.deadline_max = pending.deadline + additional_timeout(REPLY_BYTES_MAX);
+            pending.is_large = true;
+        }
+    }
+
+    /// How often [`PendingRequests::restart_timeout`] has to be called for a request that waits.
+    pub(super) fn restart_interval(&self) -> Span {
+        Span(self.timeout.0 / 4)
     }
 
     /// The requests that can time out next: all requests up to the oldest small one. Later requests time out

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Action, Node, Notice};
+use super::{Action, Job, Node, Notice};
 use crate::raft::NodeId;
 use crate::replica::Now;
 use crate::storage::node_files::MemberIdentity;
@@ -37,6 +37,9 @@ pub trait Surroundings {
     ///
     /// The node must end at once.
     fn request_storage(&mut self, step: Step) -> Result<(), Self::Error>;
+
+    /// Begins a job on another thread. Its result must be passed to [`Node::job_done`].
+    fn start_job(&mut self, job: Job);
 
     /// Sends the output of the connections in [`Node::take_unsent`].
     fn send(&mut self, now: Now);
@@ -76,6 +79,9 @@ pub fn run<S: Surroundings>(surroundings: &mut S, now: Now) -> Result<(), S::Err
     surroundings.node().check_version()?;
     surroundings.request_storage(Step::Applied)?;
     surroundings.node().deliver(now);
+    for job in std::mem::take(&mut surroundings.node().storage.jobs) {
+        surroundings.start_job(job);
+    }
     // The output may depend on these identities.
     if let Some(identities) = surroundings.node().storage.identities.take() {
         let stored = surroundings.store_identities(&identities);

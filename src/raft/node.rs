@@ -35,6 +35,8 @@ pub struct Raft {
     /// The last entry that was returned in [`Effects::committed`]. At most `commit`, and at most the last
     /// durable entry (R5).
     pub(super) applied: Index,
+    /// See [`Raft::limit_committed`].
+    committed_bytes_max: usize,
     /// The latest snapshot on this node.
     pub(super) snapshot: Option<SnapshotId>,
     /// The new start of the log, until the next log write contains it.
@@ -142,6 +144,7 @@ impl Raft {
             log,
             commit: applied,
             applied,
+            committed_bytes_max: usize::MAX,
             snapshot,
             new_log_start: None,
             snapshot_chunks: Vec::new(),
@@ -389,6 +392,22 @@ impl Raft {
         self.applied = applied;
     }
 
+    /// Each flush returns further committed entries only while they have less than this size, in bytes. With
+    /// 0, it returns none.
+    pub fn limit_committed(&mut self, bytes_max: usize) {
+        self.committed_bytes_max = bytes_max;
+    }
+
+    /// Whether entries can be applied that [`Effects::committed`] has not contained yet.
+    pub fn has_unapplied(&self) -> bool {
+        self.applied < self.commit.min(self.log.durable())
+    }
+
+    /// The size of the committed entries from this one on, which must not be applied yet, in bytes.
+    pub fn committed_bytes_from(&self, first: Index) -> usize {
+        (first.0..=self.commit.0).filter_map(|index| self.log.entry(Index(index))).map(Entry::size).sum()
+    }
+
     /// Whether a leader confirms reads with a lease.
     pub fn uses_leases(&self) -> bool {
         self.config.reads == ReadMode::Lease
@@ -537,9 +556,11 @@ impl Raft {
     /// disk.
     fn take_committed(&mut self, effects: &mut Effects) {
         let last = self.commit.min(self.log.durable());
-        while self.applied < last {
+        let mut bytes = 0;
+        while self.applied < last && bytes < self.committed_bytes_max {
             self.applied = self.applied.next();
             let entry = self.log.entry(self.applied).expect("committed entries are in the log").clone();
+            bytes += entry.size();
             effects.committed.push(Committed { index: self.applied, entry });
         }
     }

@@ -12,7 +12,7 @@ impl Replica {
     /// Starts a membership change for an administrator, or queues it until the current one has ended.
     pub(super) fn request_change(&mut self, now: Now, reply_to: ReplyTo, change: Change) {
         match self.raft.change(now.monotonic, &change) {
-            ChangeOutcome::Started(position) => self.wait_for(position, reply_to),
+            ChangeOutcome::Started(position) => self.wait_for(position, reply_to, None),
             ChangeOutcome::Rejected(ChangeRejection::Busy)
                 if self.raft.is_changing_members() && self.waiting_changes.len() < WAITING_CHANGES_MAX =>
             {

@@ -2,12 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::commands::Batch;
+use crate::commands::{Batch, large};
 use crate::raft::{
     Change, ChangeRejection, Envelope, Index, Instant, InvalidMessage, LogWrite, NodeId, SnapshotChunk,
     StorageRead, Term,
 };
-use crate::store::{BlockingEvent, ClusterVersion, Message, OutdatedKey, RequestId, Value, WallClock};
+use crate::store::{
+    BlockingEvent, ClusterVersion, Message, OutdatedKey, Precomputed, RequestId, Value, WallClock,
+};
 use crate::util::limits::READ_REPLY_BYTES;
 
 /// The current time.
@@ -17,6 +19,26 @@ pub struct Now {
     pub monotonic: Instant,
     /// The wall clock. It may be wrong, and it may jump.
     pub wall: WallClock,
+}
+
+/// Work for another thread.
+#[derive(Debug)]
+pub enum Job {
+    /// Execute commands. The owner of the replica passes the results to `Replica::job_done`.
+    Execute(Purpose, large::Job),
+    /// Free the memory of results and replies that nobody needs.
+    Free(Vec<Precomputed>, Vec<Value>),
+}
+
+/// What the results of a job are for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Purpose {
+    /// The reply to a read.
+    Read,
+    /// A write that is not in the log yet.
+    Proposal,
+    /// The committed entry at this index.
+    Entry(Index),
 }
 
 /// The input of a replica.
@@ -125,6 +147,17 @@ pub enum Response {
     TooNew(ClusterVersion),
 }
 
+impl Response {
+    /// The response with a value for each of the first commands of a batch. It returns the others.
+    pub(super) fn to_first(values: Vec<Value>, batch: &Batch) -> Response {
+        if values.len() == batch.len() {
+            return Response::Done(values);
+        }
+        let rest = batch.without_first(values.len());
+        Response::Partial(values, Request::new(rest))
+    }
+}
+
 /// The encoding of a request that is returned to its node. It lacks the limit for the reply, which that node
 /// still knows.
 mod without_limit {
@@ -146,6 +179,10 @@ mod without_limit {
 pub struct Output {
     /// Replies to requests.
     pub replies: Vec<Reply>,
+    /// Replies to large reads. Each takes only the entries up to this index into account.
+    pub read_replies: Vec<(Index, Reply)>,
+    /// Work for other threads.
+    pub jobs: Vec<Job>,
     /// Messages to other replicas that can be sent now.
     pub peers: Vec<Envelope>,
     /// The next log write.

@@ -7,7 +7,7 @@ use crate::raft::{Committed, Index, Payload, Position, Term};
 use crate::replica::events::{ReplyTo, Request, RequestNumber, Response};
 use crate::replica::{PendingWrite, Replica};
 use crate::store::{BlockingEvent, Value};
-use crate::util::limits::SCRIPT_STEPS_PER_ENTRY;
+use crate::util::limits::{SCRIPT_STEPS_PER_ENTRY, STEPS_PER_TURN};
 
 /// Size of the log entries whose keys are prefetched together. Short commands have about 50 bytes, and each
 /// key needs about 200 bytes of cache. So the keys are still in the L1 cache when the commands are executed.
@@ -17,9 +17,10 @@ impl Replica {
     /// Applies committed entries. Their keys are first loaded into the processor cache, for several entries
     /// together (see [`PREFETCHED_BYTES`]), because most entries have only one key.
     ///
-    /// Returns `false` if the scripts in these entries have taken long. Then the next turn applies the
-    /// others, so that heartbeats can be sent before. `steps_before`: see [`Replica::has_long_scripts`].
-    pub(super) fn apply_all(&mut self, steps_before: u64) -> bool {
+    /// If the entries take long, the next turn applies the others, so that heartbeats can be sent before. If
+    /// one has a large command, it and the others wait for its job. `steps_before`: see
+    /// [`Replica::is_turn_long`].
+    pub(super) fn apply_all(&mut self, steps_before: u64) {
         let mut committed = std::mem::take(&mut self.effects.committed);
         let (mut updates, mut size) = (Vec::new(), 0);
         for Committed { index, entry } in committed.drain(..) {
@@ -28,42 +29,47 @@ impl Replica {
                 updates.push((index, entry.term, Update::upgrade(bytes)));
                 if size >= PREFETCHED_BYTES {
                     if !self.apply_updates(&mut updates, steps_before) {
-                        return false;
+                        return;
                     }
                     size = 0;
                 }
                 continue;
             }
             if !self.apply_updates(&mut updates, steps_before) {
-                return false;
+                return;
             }
-            let reply_to = self.complete(index, entry.term);
+            let reply_to = self.complete(index, entry.term).map(|write| write.reply_to);
             if let Payload::Membership(membership) = entry.payload {
                 self.finish_change(reply_to, &membership);
             }
         }
-        let is_complete = self.apply_updates(&mut updates, steps_before);
+        self.apply_updates(&mut updates, steps_before);
         self.effects.committed = committed;
-        is_complete
     }
 
-    /// Whether scripts have taken so long in this turn that the rest of its work must wait. `steps_before`:
-    /// the number of their steps when the turn began.
-    pub(super) fn has_long_scripts(&self, steps_before: u64) -> bool {
+    /// Whether scripts or commands have taken so long in this turn that the rest of its work must wait.
+    /// `steps_before`: the number of steps of all scripts when the turn began.
+    pub(super) fn is_turn_long(&self, steps_before: u64) -> bool {
         self.store.interpreter().steps() - steps_before > SCRIPT_STEPS_PER_ENTRY
+            || self.large.turn_steps > STEPS_PER_TURN
     }
 
-    /// Applies these entries to the store, and clears the list. Returns `false` if scripts have taken so long
-    /// that the last entries were not applied, which the consensus core then returns again.
+    /// Applies these entries to the store, and clears the list. Returns `false` if the last entries were not
+    /// applied, which the consensus core then returns again.
     fn apply_updates(&mut self, entries: &mut Vec<(Index, Term, Arc<[u8]>)>, steps_before: u64) -> bool {
         // A malformed entry does nothing (R27).
         let decode = |bytes| Update::decode(bytes).unwrap_or_default();
         let updates = entries.iter().map(|(index, term, bytes)| (*index, *term, decode(bytes)));
         let updates: Vec<(Index, Term, Update<'_>)> = updates.collect();
-        commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
+        let may_be_large =
+            commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
         for (index, term, update) in updates {
+            if may_be_large && !self.prepare_entry(index, update.commands) {
+                self.raft.return_unapplied(Index(index.0 - 1));
+                return false;
+            }
             self.apply_update(index, term, &update);
-            if self.has_long_scripts(steps_before) {
+            if self.is_turn_long(steps_before) {
                 self.raft.return_unapplied(index);
                 return false;
             }
@@ -74,7 +80,8 @@ impl Replica {
 
     /// Applies one entry to the store, and replies to its request.
     fn apply_update(&mut self, index: Index, term: Term, update: &Update<'_>) {
-        let reply_to = match self.complete(index, term) {
+        let (reply_to, whole) = self.complete(index, term).map(|write| (write.reply_to, write.whole)).unzip();
+        let reply_to = match reply_to {
             Some(reply_to @ (ReplyTo::Local(_) | ReplyTo::Peer(..))) => Some(reply_to),
             // A client without a connection gets its reply from the leader that commits the entry. Earlier
             // leaders have replied to entries up to `commit`.
@@ -86,19 +93,23 @@ impl Replica {
         let is_since_start = Position { term, index } > self.last_at_start;
         // The store collects messages and changed keys only if clients of this node need them.
         self.store.set_recorded(self.has_subscribers && is_since_start, self.has_caches);
-        let (values, rest) = commands::apply_some(&mut self.store, update);
+        let is_large = !self.store.precomputed().is_empty();
+        let (mut values, rest) = commands::apply_some(&mut self.store, update);
         let outdated = self.store.take_outdated();
         self.outdated.extend((!outdated.is_empty()).then_some((index, outdated)));
         // It is unknown whether an earlier process has delivered the messages of an entry from before the
         // start.
         self.has_message_gap |= !is_since_start && self.has_subscribers && self.store.has_published();
         let is_blocked = self.collect_blocking_events(reply_to.is_some(), &values);
+        if is_large {
+            let unused = if reply_to.is_none() { std::mem::take(&mut values) } else { Vec::new() };
+            self.large.free(std::mem::take(self.store.precomputed_mut()), unused);
+        }
         let Some(reply_to) = reply_to.filter(|_| !is_blocked) else { return };
-        let batch = Batch::from(rest);
-        let response = if batch.is_empty() {
-            Response::Done(values)
-        } else {
-            Response::Partial(values, Request::new(batch))
+        let response = match (whole.flatten(), Batch::from(rest)) {
+            (Some(whole), _) => Response::to_first(values, &whole),
+            (None, rest) if rest.is_empty() => Response::Done(values),
+            (None, rest) => Response::Partial(values, Request::new(rest)),
         };
         self.reply(reply_to, response);
     }
@@ -130,17 +141,16 @@ impl Replica {
     /// Called when the entry of `term` at `index` is committed. Returns where to send its result. If this
     /// replica had proposed another entry for the same index, that entry's request gets the reply
     /// [`Response::Overwritten`].
-    pub(super) fn complete(&mut self, index: Index, term: Term) -> Option<ReplyTo> {
+    pub(super) fn complete(&mut self, index: Index, term: Term) -> Option<PendingWrite> {
         let mut waiting = None;
         while let Some(first) = self.pending_writes.pop_front_if(|first| first.position.0 <= index) {
-            let PendingWrite { position: (_, proposed_term), reply_to, .. } = first;
-            if let ReplyTo::ByRequestId(id) = &reply_to {
+            if let ReplyTo::ByRequestId(id) = &first.reply_to {
                 self.pending_ids.remove(id);
             }
-            if proposed_term == term {
-                waiting = Some(reply_to);
+            if first.position.1 == term {
+                waiting = Some(first);
             } else {
-                self.reply(reply_to, Response::Overwritten);
+                self.reply(first.reply_to, Response::Overwritten);
             }
         }
         waiting

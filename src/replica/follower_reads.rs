@@ -33,8 +33,11 @@ impl Replica {
 
     /// Adds the reads to `postponed_reads` whose entry was applied. Later reads have the same or a higher
     /// index.
-    pub(super) fn take_awaited_reads(&mut self) {
+    pub(super) fn take_ready_reads(&mut self) {
         let applied = self.raft.status().applied;
+        while let Some((_, read)) = self.reads_after_entries.pop_front_if(|(index, _)| *index <= applied) {
+            self.postponed_reads.push_back(read);
+        }
         while let Some(read) = self.awaited_reads.pop_front_if(|read| read.index <= applied) {
             self.postponed_reads.push_back(read.id);
         }

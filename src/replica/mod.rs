@@ -22,6 +22,9 @@ mod clock;
 mod events;
 mod execution;
 mod follower_reads;
+mod large_commands;
+#[cfg(test)]
+mod large_tests;
 mod memory;
 mod reads;
 #[cfg(test)]
@@ -30,13 +33,14 @@ mod tests;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::commands::{self, Batch, Invocation, Run, Update};
+use crate::commands::{self, Batch, Invocation, Run, Update, large};
 use crate::raft::{
     Change, Config, Effects, EntryRange, Index, Instant, Membership, NodeId, Payload, Position,
     ProposalOutcome, Raft, ReadId, Recovered, SnapshotId, Span, Status, Term, WriteAck,
 };
 use crate::replica::clock::ClusterClock;
 use crate::replica::follower_reads::AwaitedRead;
+use crate::replica::large_commands::LargeCommands;
 use crate::replica::reads::PendingRead;
 use crate::resp::number::parse_i64;
 use crate::store::etcd::{Leases, LoggedRenewals, Renewals};
@@ -46,7 +50,9 @@ use crate::store::{
 };
 use crate::util::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
 pub use clock::{AGREEMENT_MS, ClockReading};
-pub use events::{AdminRequest, Event, Now, Output, Reply, ReplyTo, Request, RequestNumber, Response};
+pub use events::{
+    AdminRequest, Event, Job, Now, Output, Purpose, Reply, ReplyTo, Request, RequestNumber, Response,
+};
 
 /// An uncommitted log entry, and where to send its result.
 #[derive(Clone, Debug)]
@@ -54,6 +60,8 @@ struct PendingWrite {
     /// Not a [`Position`], which sorts by term first: entries are committed in the order of their indexes.
     position: (Index, Term),
     reply_to: ReplyTo,
+    /// All commands of the request, if the entry has only the first ones.
+    whole: Option<Box<Batch>>,
 }
 
 /// One replica.
@@ -80,11 +88,14 @@ pub struct Replica {
     pending_transfer: Option<(ReplyTo, NodeId)>,
     /// Reads in the order of their arrival.
     pub(crate) pending_reads: VecDeque<PendingRead>,
-    /// The reads that are ready, but have to wait until earlier entries are applied, or for the next turn.
+    /// Confirmed reads that wait for the entry at this index, because earlier entries take long.
+    pub(crate) reads_after_entries: VecDeque<(Index, ReadId)>,
+    /// The reads that are ready. If there are many, some wait for the next turn.
     pub(crate) postponed_reads: VecDeque<ReadId>,
     /// Reads on a follower that wait for an entry.
     pub(crate) awaited_reads: VecDeque<AwaitedRead>,
     last_read: ReadId,
+    pub(crate) large: LargeCommands,
     clock: ClusterClock,
     /// The renewals of leases that the store does not contain yet, if this replica leads.
     pub(crate) renewals: Renewals,
@@ -160,6 +171,8 @@ impl Replica {
             postponed_reads: VecDeque::new(),
             awaited_reads: VecDeque::new(),
             last_read: ReadId(0),
+            reads_after_entries: VecDeque::new(),
+            large: LargeCommands::default(),
             clock,
             renewals: Renewals::default(),
             last_internal: None,
@@ -318,6 +331,7 @@ impl Replica {
             let waiting = std::mem::take(&mut self.waiting_changes);
             waiting.into_iter().for_each(|(reply_to, change)| self.request_change(now, reply_to, change));
         }
+        self.continue_large_write(now);
         self.propose_expiry(now);
         self.propose_eviction(now);
         let effects = &mut self.effects;
@@ -334,14 +348,21 @@ impl Replica {
         self.finish_transfer();
         let has_committed = !self.effects.committed.is_empty();
         let steps_before = self.store.interpreter().steps();
-        let is_complete = !has_committed || self.apply_all(steps_before);
-        self.postponed_reads.extend(self.effects.reads_ready.drain(..));
-        self.take_awaited_reads();
-        if is_complete && !self.postponed_reads.is_empty() {
+        self.large.turn_steps = 0;
+        // The reads that are ready need all entries that the consensus core has returned.
+        let needed = self.raft.status().applied;
+        self.reads_after_entries.extend(self.effects.reads_ready.drain(..).map(|read| (needed, read)));
+        if has_committed {
+            self.apply_all(steps_before);
+        }
+        self.take_ready_reads();
+        if !self.postponed_reads.is_empty() {
             self.execute_reads(now, steps_before);
         }
         self.reject_failed_reads();
-        let has_more = !is_complete || !self.postponed_reads.is_empty();
+        self.end_large_turn(output);
+        let can_apply = !self.large.is_stalled && self.raft.has_unapplied();
+        let has_more = can_apply || !self.postponed_reads.is_empty() || self.can_begin_large_write();
         self.clock.advance_to(now.monotonic, self.store.clock());
         let has_garbage = self.store.databases_mut().free_garbage();
         let garbage_deadline = (has_garbage || has_more).then_some(now.monotonic);
@@ -382,7 +403,7 @@ impl Replica {
 
     /// Whether requests wait until their log entries are committed.
     pub fn has_waiting_writes(&self) -> bool {
-        !self.pending_writes.is_empty()
+        !self.pending_writes.is_empty() || self.large.has_writes()
     }
 
     /// The latest membership in the log, committed or not.
@@ -452,7 +473,9 @@ impl Replica {
             let response = Response::Done(values.to_vec());
             return self.reply(reply_to, response);
         }
-        if self.pending_writes.len() + self.pending_reads.len() >= PENDING_REQUESTS_MAX {
+        if self.pending_writes.len() + self.pending_reads.len() + self.large.request_count()
+            >= PENDING_REQUESTS_MAX
+        {
             return self.reply(reply_to, Response::Busy);
         }
         if request.batch.version() > self.version() {
@@ -485,7 +508,7 @@ impl Replica {
         } else if self.can_propose_writes(now) {
             // Replies are stored under the request id only for writes. A read can be executed again.
             request.once.take_if(|_| !is_write);
-            self.write(now, reply_to, request);
+            self.write_or_hold(now, reply_to, request);
         } else {
             self.reply(reply_to, Response::NotLeader(request));
         }
@@ -498,7 +521,9 @@ impl Replica {
         // A key, such as a lock, may have expired since the latest log entry.
         self.store.set_now(self.clock.time(now.monotonic));
         let changes_nothing = || !self.raft.uses_leases() && commands::change_nothing(&self.store, batch);
-        commands::may_only_read(&self.store, batch) || changes_nothing()
+        // Reads between writes are only executed by another thread if they are in the log.
+        let is_small = || large::first_part(&self.store, batch) == (batch.len(), false);
+        commands::may_only_read(&self.store, batch) && is_small() || changes_nothing()
     }
 
     /// Whether this replica leads and may propose writes of clients.
@@ -563,37 +588,32 @@ impl Replica {
         })
     }
 
-    /// Proposes the commands of a client. The reply follows when they are committed.
-    fn write(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
-        match self.propose(now, request.once.as_ref(), &request.batch) {
+    /// Proposes the first `count` commands of a client, and returns the index of their entry. The reply
+    /// follows when they are committed, and returns the other commands.
+    fn write(&mut self, now: Now, reply_to: ReplyTo, request: Request, count: usize) -> Option<Index> {
+        let first =
+            (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
+        match self.propose(now, request.once.as_ref(), first.as_ref().unwrap_or(&request.batch)) {
             ProposalOutcome::Appended(position) => {
                 if let ReplyTo::ByRequestId(id) = &reply_to {
                     self.pending_ids.insert(id.clone());
                 }
-                self.wait_for(position, reply_to);
+                self.wait_for(position, reply_to, first.map(|_| Box::new(request.batch)));
+                return Some(position.index);
             }
             ProposalOutcome::NotLeader => self.reply(reply_to, Response::NotLeader(request)),
             ProposalOutcome::Full => self.reply(reply_to, Response::Busy),
         }
+        None
     }
 
     /// Records where to send the result of the entry at this position.
-    fn wait_for(&mut self, at: Position, reply_to: ReplyTo) {
+    fn wait_for(&mut self, at: Position, reply_to: ReplyTo, whole: Option<Box<Batch>>) {
         let position = (at.index, at.term);
         // Search from the end: the entry is almost always later than all pending ones.
         let earlier = self.pending_writes.iter().rposition(|write| write.position < position);
-        self.pending_writes.insert(earlier.map_or(0, |last| last + 1), PendingWrite { position, reply_to });
-    }
-
-    /// Replies to the first commands of a batch, one for each value. Returns the others to be sent again.
-    fn reply_to_first(&mut self, reply_to: ReplyTo, values: Vec<Value>, batch: &Batch) {
-        let response = if values.len() == batch.len() {
-            Response::Done(values)
-        } else {
-            let rest = batch.without_first(values.len());
-            Response::Partial(values, Request::new(rest))
-        };
-        self.reply(reply_to, response);
+        let write = PendingWrite { position, reply_to, whole };
+        self.pending_writes.insert(earlier.map_or(0, |last| last + 1), write);
     }
 
     /// The internal command `_replicas [index]`, which nodes send for WAIT. Returns the index, and the number

@@ -1,11 +1,11 @@
 //! Requests that only read: a leader executes them without a log entry.
 
-use crate::commands::{self, Run};
+use crate::commands::{self, Run, large};
 use crate::raft::ReadId;
 use crate::replica::Replica;
 use crate::replica::events::{Now, ReplyTo, Request, Response};
 use crate::store::Value;
-use crate::util::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN};
+use crate::util::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN, STEPS_PER_TURN};
 
 /// A read that waits for the confirmation that this replica still leads.
 #[derive(Debug)]
@@ -28,12 +28,12 @@ impl Replica {
         position.and_then(|position| self.pending_reads.remove(position)).expect("a pending read")
     }
 
-    /// Executes the reads that are ready. If they are scripts that take long (see
-    /// [`Replica::has_long_scripts`]), or have large replies, the next turn executes the others.
+    /// Executes the reads that are ready. If they take long (see [`Replica::is_turn_long`]), or
+    /// have large replies, the next turn executes the others.
     pub(super) fn execute_reads(&mut self, now: Now, steps_before: u64) {
         self.store.set_now(self.clock.time(now.monotonic));
         let mut reply_bytes = 0;
-        while !self.has_long_scripts(steps_before)
+        while !self.is_turn_long(steps_before)
             && reply_bytes < REPLY_BYTES_PER_TURN
             && let Some(read) = self.postponed_reads.pop_front()
         {
@@ -67,7 +67,7 @@ impl Replica {
             // When these writes arrived, they would have changed nothing. The first one that would change
             // something now is sent again, with those after it.
             let values = commands::replies_without_change(&self.store, &batch);
-            self.reply_to_first(reply_to, values, &batch);
+            self.reply(reply_to, Response::to_first(values, &batch));
             return 0;
         }
         let bytes_max = reply_bytes_max.min(READ_REPLY_BYTES);
@@ -76,6 +76,19 @@ impl Replica {
         }
         let (mut values, mut bytes) = (Vec::with_capacity(batch.len()), 0);
         for invocation in batch.commands() {
+            let steps = large::steps(&self.store, &invocation);
+            if large::is_large(steps) {
+                // The client needs room for a reply of any size. If it has none, it waits for a permit.
+                if values.is_empty() && bytes_max == READ_REPLY_BYTES {
+                    self.large.add_read(reply_to, batch);
+                    return 0;
+                }
+                break;
+            }
+            if steps > 0 && !values.is_empty() && self.large.turn_steps > STEPS_PER_TURN {
+                break;
+            }
+            self.large.turn_steps += steps;
             let value = match invocation.command.run {
                 Run::CountReplicas => self.count_replicas(&invocation),
                 Run::Lease => {
@@ -107,7 +120,7 @@ impl Replica {
                 break;
             }
         }
-        self.reply_to_first(reply_to, values, &batch);
+        self.reply(reply_to, Response::to_first(values, &batch));
         bytes
     }
 }

@@ -20,13 +20,13 @@ fn a_pending_write_is_found_although_a_later_term_begins_at_a_lower_index() {
     let reply_to = |index, term| ReplyTo::Local(RequestNumber(index * 10 + term));
     for (index, term) in [(5, 1), (7, 1), (5, 3), (6, 3)] {
         let at = Position { index: Index(index), term: Term(term) };
-        replica.wait_for(at, reply_to(index, term));
+        replica.wait_for(at, reply_to(index, term), None);
     }
-    assert_eq!(replica.complete(Index(5), Term(3)), Some(reply_to(5, 3)));
+    assert_eq!(replica.complete(Index(5), Term(3)).map(|write| write.reply_to), Some(reply_to(5, 3)));
     let replaced = Reply { reply_to: reply_to(5, 1), response: Response::Overwritten };
     assert_eq!(replica.replies, [replaced]);
-    assert_eq!(replica.complete(Index(6), Term(3)), Some(reply_to(6, 3)));
-    assert_eq!(replica.complete(Index(7), Term(3)), None);
+    assert_eq!(replica.complete(Index(6), Term(3)).map(|write| write.reply_to), Some(reply_to(6, 3)));
+    assert_eq!(replica.complete(Index(7), Term(3)).map(|write| write.reply_to), None);
     assert!(!replica.has_waiting_writes());
 }
 

@@ -65,6 +65,11 @@ impl<'a> ReplyWriter<'a> {
         self.buffer.extend_from_slice(b"+OK\r\n");
     }
 
+    /// A reply that is encoded already.
+    pub fn encoded(&mut self, reply: &[u8]) {
+        self.buffer.extend_from_slice(reply);
+    }
+
     /// A simple string.
     pub fn simple(&mut self, text: &str) {
         self.line(b'+', &[text.as_bytes()]);

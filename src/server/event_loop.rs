@@ -14,6 +14,7 @@ use mio::{Events, Poll, Registry, Token};
 
 use super::handshakes::Handshakes;
 use super::host_names::HostNames;
+use super::job_threads::JobThreads;
 use super::listeners::{Caller, Listeners};
 use super::log_handle::LogHandle;
 use super::report::Report;
@@ -21,7 +22,7 @@ use super::service_manager::{self, State as ServiceState};
 use super::spin::SpinPolicy;
 use crate::net::{Address, Socket, Stream};
 use crate::node::turn::{self, Step, Surroundings};
-use crate::node::{Action, ConnectionId, Node, Notice, Read, Received};
+use crate::node::{Action, ConnectionId, Job, Node, Notice, Read, Received};
 use crate::raft::{Instant, NodeId, Span};
 use crate::replica::Now;
 use crate::runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events};
@@ -69,6 +70,7 @@ pub(super) struct EventLoop {
     pub(super) reports: Mailbox<Report>,
     pub(super) log: LogHandle<Directory>,
     pub(super) snapshots: MailboxSender<SnapshotRequest>,
+    pub(super) jobs: JobThreads,
     /// The addresses of other nodes whose host is a name.
     pub(super) host_names: HostNames,
     /// Called once, when the node has a leader and accepts clients.
@@ -329,6 +331,7 @@ impl EventLoop {
             match report {
                 Report::Log(report) => self.take_log_report(now, report),
                 Report::Snapshot(report) => self.node.snapshot_report(now, report),
+                Report::Job(result) => self.node.job_done(now, result),
                 Report::HostLookedUp(name, address) => {
                     for (id, address) in self.host_names.looked_up(&name, address) {
                         self.open(now, id, &address);
@@ -431,6 +434,10 @@ impl Surroundings for EventLoop {
             }
         }
         Ok(())
+    }
+
+    fn start_job(&mut self, job: Job) {
+        self.jobs.start(job);
     }
 
     fn send(&mut self, now: Now) {

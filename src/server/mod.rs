@@ -15,6 +15,7 @@ mod certificates;
 mod event_loop;
 mod handshakes;
 mod host_names;
+mod job_threads;
 mod joining;
 mod listeners;
 mod log_handle;

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::net::Tls;
+use crate::node::JobResult;
 use crate::storage::workers::{LogReport, SnapshotReport};
 
 /// A message to the node thread.
@@ -12,6 +13,8 @@ pub(super) enum Report {
     Log(LogReport),
     /// A report of the snapshot thread.
     Snapshot(SnapshotReport),
+    /// The result of a job.
+    Job(JobResult),
     /// New certificates for new connections.
     Certificates(Box<Tls>),
     /// The result of a lookup: the host name and port, such as `node1:7000`, and their address. `None` if the

@@ -14,6 +14,7 @@ use signal_hook::iterator::Signals;
 use super::certificates::Certificates;
 use super::event_loop::{EventLoop, State, WAKE};
 use super::host_names::{self, HostNames};
+use super::job_threads::JobThreads;
 use super::listeners::{Listeners, clients_max};
 use super::log_handle::LogHandle;
 use super::log_thread::LogThread;
@@ -139,6 +140,7 @@ pub fn run(setup: Setup) -> io::Result<()> {
         let node = to_node.clone();
         runtime::spawn("certificates", move || certificates.watch(&reload_requests, &node, clock))?;
     }
+    let jobs = JobThreads::start_first(to_node.clone())?;
     listen_to_signals(signals, to_node, has_certificates.then_some(to_certificates))?;
     let request_timeout = config.election_timeout.times(2).clamp(REQUEST_TIMEOUT_MIN, REQUEST_TIMEOUT_MAX);
     let node = node::Setup {
@@ -164,8 +166,21 @@ pub fn run(setup: Setup) -> io::Result<()> {
     let node = Node::new(node, clock.present());
     let (snapshots, state, host_names) = (to_snapshots, State::default(), HostNames::new(to_lookups));
     service_manager::notify(service_manager::State::Started);
-    EventLoop { poll, clock, node, listeners, files, reports, log, snapshots, host_names, on_ready, state }
-        .run()
+    EventLoop {
+        poll,
+        clock,
+        node,
+        listeners,
+        files,
+        reports,
+        log,
+        snapshots,
+        jobs,
+        host_names,
+        on_ready,
+        state,
+    }
+    .run()
 }
 
 /// Fills a buffer with random bytes of the operating system.

@@ -51,7 +51,9 @@ impl World {
         let has_follower_reads = !waiting.is_empty()
             || question.is_some()
             || !replica.awaited_reads.is_empty()
-            || !replica.postponed_reads.is_empty();
+            || !replica.reads_after_entries.is_empty()
+            || !replica.postponed_reads.is_empty()
+            || replica.has_delayed_requests();
         if !node.group.leads()
             && !self.settings.clients.use_etcd
             && !has_follower_reads
@@ -60,8 +62,12 @@ impl World {
             return fail("C9", format!("read {number:?} waits at node {at}, which is not the leader"));
         }
         machine.requests.retain(|number, _| requests.contains_key(number));
-        for number in requests.keys() {
-            machine.requests.entry(*number).or_insert(now.monotonic);
+        for (number, request) in requests {
+            let since = machine.requests.entry(*number).or_insert(now.monotonic);
+            // While a request waits for a large command, its timeout begins again and again.
+            if request.is_large && self.settings.work_max.is_some() && now.monotonic <= request.deadline {
+                *since = now.monotonic;
+            }
         }
         // Nodes wait longer for large requests and replies. No pipeline is larger than `request_bytes_max`.
         let request_bytes_max =

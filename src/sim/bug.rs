@@ -264,6 +264,10 @@ named! {
     UnconfirmedReadIndex = "unconfirmed-read-index",
     /// Many elements are removed from a value one by one, and not at once.
     RemoveOneByOne = "remove-one-by-one",
+    /// While an entry waits for the job of its large command, reads do not wait for the entry.
+    ReadDuringJob = "read-during-job",
+    /// The result of a job does not reach the node.
+    LoseJob = "lose-job",
     /// A log write is lost if the log worker has no room for it.
     LoseRefusedWrite = "lose-refused-write",
     /// Messages that depend on a log write are sent before the log worker has room for it.
@@ -309,7 +313,12 @@ impl Bug {
 
     /// Whether the bug only has an effect on large collections.
     pub(super) fn is_about_collections(self) -> bool {
-        self == Bug::RemoveOneByOne
+        self == Bug::RemoveOneByOne || self.is_about_jobs()
+    }
+
+    /// Whether the bug only has an effect on large commands.
+    pub(super) fn is_about_jobs(self) -> bool {
+        matches!(self, Bug::ReadDuringJob | Bug::LoseJob)
     }
 
     /// Whether the bug only has an effect on streams.

@@ -299,6 +299,12 @@ impl World {
 
     /// In some runs, returns a request for a collection or a stream for some requests.
     fn random_collection_request(&mut self, number: u64) -> Option<(Batch, RequestKind)> {
+        let has_jobs = self.settings.work_max.is_some() && self.settings.clients.has_collections;
+        if has_jobs && self.prng.chance(600) {
+            let request = collections::random_for_jobs(&mut self.prng, self.settings.clients.keys);
+            let kind = if request.is_read_only() { RequestKind::Read } else { RequestKind::Once };
+            return Some((request, kind));
+        }
         if self.settings.clients.has_blocking && self.prng.chance(250) {
             let ClientSettings { keys, has_streams, has_collections, .. } = self.settings.clients;
             let random = match has_streams && (!has_collections || self.prng.chance(500)) {

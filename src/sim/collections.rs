@@ -42,6 +42,22 @@ pub(super) fn random_large_request(prng: &mut Prng) -> Batch {
     Batch::one(&["zadd", "zl"].into_iter().chain(pairs).collect::<Vec<_>>())
 }
 
+/// A random command that counts as large with a low limit, or that adds a member for such commands. They use
+/// few keys, so that they often depend on each other.
+pub(super) fn random_for_jobs(prng: &mut Prng, keys: u64) -> Batch {
+    let member = prng.below(MEMBERS).to_string();
+    let mut key = |letter: char, count: u64| format!("{letter}{}", prng.below(keys.min(count)));
+    let (destination, one, other, sorted_set) = (key(SET, 3), key(SET, 2), key(SET, 2), key(SORTED_SET, 1));
+    match prng.below(10) {
+        0 | 1 => Batch::one(&["sadd", &one, &member]),
+        2 => Batch::one(&["sunionstore", &destination, &one, &other]),
+        3 => Batch::one(&["sdiffstore", &destination, &one, &other]),
+        4 | 5 => Batch::one(&["zincrby", &sorted_set, "1", &member]),
+        6 => Batch::one(&["zpopmin", &sorted_set, "1"]),
+        _ => Batch::one(&["zrange", &sorted_set, "0", "-1", "WITHSCORES"]),
+    }
+}
+
 /// A random command for the request with this number. There are `keys` keys of each type.
 pub(super) fn random_request(prng: &mut Prng, number: u64, keys: u64) -> Batch {
     let number = number.to_string();

@@ -1,6 +1,7 @@
 //! The events of a run.
 
 use super::wires::{Path, Side, WireId};
+use crate::node::JobResult;
 use crate::raft::Span;
 use crate::storage::workers::{LogReport, SnapshotReport};
 
@@ -10,6 +11,7 @@ type ClientNumber = usize;
 type ProcessNumber = u64;
 type AttemptNumber = u64;
 type StepNumber = u64;
+type JobNumber = u64;
 
 /// An event in the queue. An event with the number of a process, attempt or step is ignored if a later one
 /// has begun.
@@ -33,6 +35,8 @@ pub(super) enum Event {
     LogStepDone(MachineNumber, ProcessNumber),
     /// The snapshot worker of a process has finished a step.
     SnapshotStepDone(MachineNumber, ProcessNumber),
+    /// Another thread of a process has finished a job.
+    JobDone(MachineNumber, ProcessNumber, JobNumber),
     /// A client creates its next requests.
     CreateRequests(ClientNumber),
     /// A client sends its unfinished requests. If it has no connection, it opens one first.
@@ -61,8 +65,9 @@ pub(super) enum Event {
     Upgrade(MachineNumber),
 }
 
-/// A report of a storage worker, which the node processes in its next turn.
+/// A report of a storage worker or a job, which the node processes in its next turn.
 pub(super) enum Report {
     Log(LogReport),
     Snapshot(SnapshotReport),
+    Job(JobResult),
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::node::{ConnectionId, Node};
+use crate::node::{ConnectionId, Job, Node};
 use crate::raft::{Config, Instant, NodeId, Span};
 use crate::replica::{Now, Replica, RequestNumber};
 use crate::sim::bug_state::BugState;
@@ -41,7 +41,9 @@ pub(in crate::sim) struct Machine {
     pub(super) drift: i64,
     /// When the wall clock was last wrong.
     pub(super) wrong_clock_at: Option<Instant>,
-    /// The reports of the storage workers for the next turn.
+    /// The jobs of the process that have not ended, by their numbers.
+    pub(super) jobs: BTreeMap<u64, Job>,
+    /// The reports of the storage workers and jobs for the next turn.
     pub(super) reports: Vec<Report>,
     /// Whether a turn is already scheduled because of new input. Further input waits for the same turn.
     pub(super) has_input: bool,
@@ -158,6 +160,7 @@ impl Machine {
             wall_error: i64::try_from(prng.below(100)).expect("small"),
             drift: settings.drifts[usize::from(id)],
             wrong_clock_at: None,
+            jobs: BTreeMap::new(),
             reports: Vec::new(),
             has_input: false,
             turn_at: None,

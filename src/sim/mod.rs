@@ -49,6 +49,7 @@ mod events;
 mod fault;
 mod faults;
 mod history;
+mod jobs;
 mod machine;
 mod members;
 mod named;

@@ -15,6 +15,11 @@ pub(super) fn inject_into_reads(bug: Bug, node: &mut Node, read_index: Option<i6
         Bug::IgnoreReadIndex => {
             node.group.replica.awaited_reads.iter_mut().for_each(|read| read.index = Index(0));
         }
+        Bug::ReadDuringJob if node.group.replica.large.is_stalled => {
+            let replica = &mut node.group.replica;
+            replica.awaited_reads.iter_mut().for_each(|read| read.index = Index(0));
+            replica.reads_after_entries.iter_mut().for_each(|(index, _)| *index = Index(0));
+        }
         Bug::JoinReadQuestion => {
             if let Some(question) = &mut reads.question {
                 question.reads.append(&mut reads.waiting);

@@ -83,9 +83,9 @@ pub fn run(options: &RunOptions) -> RunResult {
     let trace = Trace::new(options.trace.clone());
     let mut world = World::new(options, trace);
     let mut recovery_time = Span(0);
-    lower_limits::set(world.settings.reply_bytes_max);
+    lower_limits::set(world.settings.reply_bytes_max, world.settings.work_max);
     let violation = run_phases(&mut world, options, &mut recovery_time).err();
-    lower_limits::set(None);
+    lower_limits::set(None, None);
     let summary = RunStatistics {
         runs: 1,
         events: world.events,

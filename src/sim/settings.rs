@@ -64,6 +64,7 @@ const RELEASES_SEED: u64 = 0x0E1;
 
 /// Together with the seed of a run, this decides how long the cluster is idle at the end.
 const IDLE_SEED: u64 = 0x1D7E;
+const JOBS_SEED: u64 = 0x10B5;
 
 /// Together with the seed of a run, this decides how many requests wait for a disk.
 const LOG_REQUESTS_SEED: u64 = 0x109;
@@ -114,6 +115,8 @@ pub(super) struct Settings {
     pub(super) memory_limit: MemoryLimit,
     /// A lower limit for the replies in a transaction, in bytes, if there is one.
     pub(super) reply_bytes_max: Option<usize>,
+    /// A low limit for the work of a command, so that commands with small values count as large.
+    pub(super) work_max: Option<usize>,
     /// The versions that the first release of every node supports.
     pub(super) versions: SupportedVersions,
 }
@@ -231,6 +234,7 @@ impl Settings {
             interrupted_recoveries: prng.pick(&[0, 100, 500]),
             memory_limit: MemoryLimit::default(),
             reply_bytes_max: None,
+            work_max: None,
             versions: SupportedVersions::default(),
             config,
         };
@@ -291,6 +295,11 @@ impl Settings {
         self.clients.has_large_values = options.bug.is_none()
             && !self.clients.has_users
             && Prng::new(options.seed ^ LARGE_VALUES_SEED).chance(20);
+        let mut prng = Prng::new(options.seed ^ JOBS_SEED);
+        let has_jobs = prng.chance(500) && (self.clients.has_collections || self.clients.has_streams);
+        if options.bug.map_or(has_jobs, Bug::is_about_jobs) {
+            self.work_max = Some(prng.pick(&[3, 15, 150]));
+        }
         let mut prng = Prng::new(options.seed ^ REPLIES_SEED);
         let has_cut_replies = self.clients.has_streams && !self.clients.has_large_values;
         let is_limited = prng.chance(500) && has_cut_replies && options.bug.is_none();

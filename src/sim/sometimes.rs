@@ -101,6 +101,7 @@ counters! {
     replies_received = "requests answered",
     outputs_ended = "client connections half-closed after a pipeline",
     invalid_inputs = "invalid requests after a pipeline",
+    jobs = "large commands and long replies that another thread has handled",
     follower_reads = "turns in which a read waited for its read index on a follower",
     transactions_aborted = "transactions aborted because a watched key has changed",
     unnecessary_writes = "writes answered without a log entry, because they changed nothing",

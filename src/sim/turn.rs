@@ -13,7 +13,7 @@ use super::oracle::{Checked, ScriptUsage, StampInterval, Turn, Violation, fail, 
 use super::trace_text;
 use super::world::World;
 use crate::node::turn::{self, Step, Surroundings};
-use crate::node::{Action, ConnectionId, Node, Notice};
+use crate::node::{Action, ConnectionId, Job, Node, Notice};
 use crate::raft::{NodeId, Span, Status};
 use crate::replica::Now;
 use crate::storage::node_files::{MemberIdentity, NodeFiles};
@@ -159,6 +159,10 @@ impl Surroundings for SimulatedMachine<'_> {
         Ok(())
     }
 
+    fn start_job(&mut self, job: Job) {
+        self.world.start_job(self.at, job);
+    }
+
     fn send(&mut self, _: Now) {
         if !self.world.inject_bugs_before_output(self.at, self.step) {
             let sent = self.world.send_output(self.at);
@@ -231,6 +235,7 @@ impl World {
             let Some(process) = &mut self.machines[at].process else { return };
             match report {
                 Report::Log(report) => process.node.log_report(now, report),
+                Report::Job(result) => process.node.job_done(now, result),
                 Report::Snapshot(mut report) => {
                     self.inject_bugs_into_snapshot_report(at, &mut report);
                     let process = self.machines[at].process.as_mut().expect("it is running");

@@ -196,6 +196,7 @@ impl World {
             Event::CheckClosed(wire) => return self.check_closed(wire),
             Event::Wake(at) => return self.wake(at),
             Event::LogStepDone(at, process_number) => return self.log_done(at, process_number),
+            Event::JobDone(at, process_number, job) => self.job_done(at, process_number, job),
             Event::SnapshotStepDone(at, process_number) => return self.snapshot_done(at, process_number),
             Event::CreateRequests(client) if !self.faults_stopped => self.create_requests(client),
             Event::ClientSend(client, attempt) => self.client_send(client, attempt),
@@ -351,6 +352,7 @@ impl World {
         let machine = &mut self.machines[at];
         machine.process = None;
         machine.reports.clear();
+        machine.jobs.clear();
         machine.deferred.clear();
         machine.requests.clear();
         (machine.turn_at, machine.write_blocked_since, machine.has_input) = (None, None, false);

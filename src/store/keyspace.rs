@@ -75,8 +75,18 @@ pub struct Keyspace {
     changes: Changes,
     /// The entries before a script has changed them, while the script runs.
     pub(super) old_entries: OldEntries,
+    /// All writes, if this is an [`Excerpt`](super::Excerpt).
+    pub(super) writes: Option<Vec<Write>>,
     /// What the etcd API needs to know about the keys. `None` until an etcd client has used this database.
     etcd: Option<Box<EtcdKeys>>,
+}
+
+/// A call of [`Keyspace::put`], [`Keyspace::change`] or [`Keyspace::take`], with the new value.
+#[derive(Clone, Debug)]
+pub(super) enum Write {
+    Put(Key, Object, Expiry),
+    Change(Key, Object),
+    Take(Key),
 }
 
 /// A number of random choices. It is atomic, because commands that only read can make random choices, too.
@@ -446,6 +456,9 @@ impl Keyspace {
             self.take(&key);
             return;
         }
+        if let Some(writes) = &mut self.writes {
+            writes.push(Write::Put(key.clone(), value.clone(), expiry));
+        }
         self.revision.0 += 1;
         // Even if all keys are deleted again and again, garbage must not accumulate. So a new key, or a new
         // element of a collection, frees at least as much memory as it needs.
@@ -553,10 +566,20 @@ impl Keyspace {
             is_empty = entry.value().is_empty();
             None
         });
+        if self.writes.is_some() && result.is_ok() {
+            self.record_change(key);
+        }
         if is_empty {
             self.take(key);
         }
         result
+    }
+
+    /// Adds the present value of a key to `writes`.
+    #[cold]
+    fn record_change(&mut self, key: &Key) {
+        let value = self.entries.get(key).expect("the key was just changed").value().clone();
+        self.writes.get_or_insert_default().push(Write::Change(key.clone(), value));
     }
 
     /// Changes a string in place, and keeps its expiry time. A key that does not exist counts as an empty
@@ -611,6 +634,9 @@ impl Keyspace {
 
     /// Deletes a key. Returns its entry unless it has expired.
     pub fn take(&mut self, key: &Key) -> Option<Entry> {
+        if let Some(writes) = &mut self.writes {
+            writes.push(Write::Take(key.clone()));
+        }
         let entry = self.remove(key)?;
         if self.version >= ClusterVersion::V4 {
             self.deleted.add(key.hash(), entry.revision());
@@ -761,6 +787,12 @@ impl Keyspace {
             version: self.version,
             ..Keyspace::with_clock(self.clock, self.wall_offset, self.revision)
         }
+    }
+
+    /// Like [`Keyspace::without_keys`], but it records its writes, and makes other random choices each time.
+    pub(super) fn for_excerpt(&self) -> Keyspace {
+        let choices = Choices(AtomicU64::new(self.choices.0.fetch_add(1, Ordering::Relaxed)));
+        Keyspace { now: self.now, choices, writes: Some(Vec::new()), ..self.without_keys() }
     }
 
     /// An empty keyspace with these clocks and this revision.

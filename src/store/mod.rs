@@ -15,6 +15,7 @@
 //! * A [`Message`] was published in a channel, for the subscribers of this node.
 //! * A [`Change`] says how a log entry has changed a key. [`EventClasses`] select the changes that are
 //!   published as keyspace notifications.
+//! * An [`Excerpt`] has copies of a few keys, with which another thread executes a large command.
 //! * `session` remembers replies, so that a retried request takes effect only once ([`RequestId`]).
 //! * [`version`] says which features the nodes of a cluster may use, and how to gate a new one.
 //! * `snapshot` saves a [`Store`] in blocks while it continues to change. A [`Restorer`] loads it.
@@ -30,6 +31,7 @@ mod entry;
 pub mod etcd;
 mod event_classes;
 mod eviction;
+mod excerpt;
 mod garbage;
 mod key;
 mod keyspace;
@@ -54,6 +56,7 @@ pub use databases::Databases;
 pub use entry::{Entry, Revision};
 pub use event_classes::EventClasses;
 pub use eviction::Victims;
+pub use excerpt::{Excerpt, Precomputed};
 pub use key::Key;
 pub use keyspace::{Expiry, Keyspace};
 pub use messages::Message;

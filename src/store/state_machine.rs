@@ -9,6 +9,7 @@ use super::changes::{Change, OutdatedKey};
 use super::databases::Databases;
 use super::entry::{Entry, Revision};
 use super::event_classes::EventClasses;
+use super::excerpt::Precomputed;
 use super::messages::{Message, Messages};
 use super::scripts::{Interpreter, Scripts};
 use super::session::ClientSessions;
@@ -37,6 +38,8 @@ pub struct Store {
     outdated: Vec<OutdatedKey>,
     /// Whether clients of this node cache values. Otherwise `outdated` stays empty.
     keeps_outdated: bool,
+    /// Results that another thread has computed for the log entry that is being applied.
+    precomputed: Vec<Precomputed>,
 }
 
 /// A snapshot in progress.
@@ -110,6 +113,16 @@ impl Store {
     /// The interpreter of this node.
     pub fn interpreter(&self) -> &Interpreter {
         &self.interpreter
+    }
+
+    /// The results of large commands in the log entry that is being applied.
+    pub fn precomputed(&self) -> &[Precomputed] {
+        &self.precomputed
+    }
+
+    /// The same, to add or take them.
+    pub fn precomputed_mut(&mut self) -> &mut Vec<Precomputed> {
+        &mut self.precomputed
     }
 
     /// The active version of the cluster.

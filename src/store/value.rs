@@ -34,6 +34,9 @@ pub enum Value {
     NilArray,
     /// Keys and values in turn. In RESP2, each pair is an array.
     PairedMap(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>),
+    /// A long reply in the protocol of its client. It only exists on the node of that client.
+    #[serde(skip)]
+    Encoded(Vec<u8>),
 }
 
 const _: () = assert!(size_of::<Value>() <= 40, "lists of replies should stay small in memory");
@@ -54,12 +57,26 @@ impl Value {
         Value::Bytes(bytes.into())
     }
 
+    /// The replies in this one; `None` if it is not a list of them.
+    #[inline]
+    pub fn elements(&self) -> Option<&[Value]> {
+        match self {
+            Value::Array(values)
+            | Value::Map(values)
+            | Value::Set(values)
+            | Value::Pairs(values)
+            | Value::PairedMap(values) => Some(values),
+            _ => None,
+        }
+    }
+
     /// Approximate size in memory, in bytes.
     #[inline]
     pub fn size(&self) -> usize {
         let content_bytes = match self {
             Value::Okay | Value::Nil | Value::NilArray | Value::Integer(_) | Value::Double(_) => 0,
             Value::Bytes(bytes) => bytes.len(),
+            Value::Encoded(bytes) => bytes.len(),
             Value::Text(text) | Value::Error(text) => text.len(),
             Value::Array(values)
             | Value::Map(values)

@@ -124,6 +124,31 @@ pub const SCRIPT_STEPS_MAX: usize = 20_000_000;
 /// those of a turn have, the node applies the other entries in its next turns.
 pub const SCRIPT_STEPS_PER_ENTRY: u64 = SCRIPT_STEPS_MAX as u64 / 4;
 
+/// A command with more steps, of about ten nanoseconds each, is large: another thread executes it.
+pub const LARGE_COMMAND_STEPS: usize = 500_000;
+
+/// When the commands of a batch or of a turn have this many steps, the others are executed in later turns.
+pub const STEPS_PER_TURN: usize = 2_000_000;
+
+/// Maximum number of commands in a transaction that another thread executes.
+pub const JOB_COMMANDS_MAX: usize = 64;
+
+/// When their results have this size, in bytes, the thread of the node executes the others.
+pub const JOB_RESULT_BYTES_MAX: usize = 256 << 20;
+
+/// Maximum size of the committed entries that wait for a large command, in bytes. Beyond that, the thread of
+/// the node executes large commands itself.
+pub const UNAPPLIED_BYTES_MAX: usize = 64 << 20;
+
+/// Size of the entries that are applied in one turn after they have waited for a large command, in bytes.
+pub const CATCH_UP_BYTES_PER_TURN: usize = 512 << 10;
+
+/// Replies with more elements are encoded by another thread.
+pub const LONG_REPLY_VALUES: usize = 64 << 10;
+
+/// Maximum number of threads that encode replies.
+pub const ENCODING_JOBS_MAX: usize = CLIENT_PERMITS_MAX;
+
 /// Maximum size of the values that a script creates, in bytes.
 pub const SCRIPT_MEMORY_BYTES_MAX: usize = 128 << 20;
 

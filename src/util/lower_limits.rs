@@ -1,25 +1,28 @@
-//! Lower limits for simulated clusters, so that short replies exceed them. Without the feature `developer`,
-//! the limits in [`limits`](super::limits) apply.
+//! Lower limits for simulated clusters, so that short replies and small values exceed them. Without the
+//! feature `developer`, and outside of unit tests, the limits in [`limits`](super::limits) apply.
 
-#[cfg(feature = "developer")]
+#[cfg(any(test, feature = "developer"))]
 use std::cell::Cell;
 
-#[cfg(feature = "developer")]
+#[cfg(any(test, feature = "developer"))]
 thread_local! {
     static REPLY_BYTES_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
+    static WORK_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
 }
 
-/// Sets the limit for the replies to a log entry on this thread, in bytes. `None` stands for the usual one.
-#[cfg(feature = "developer")]
-pub fn set(reply_bytes_max: Option<usize>) {
+/// Sets the limits on this thread: for the replies to a log entry, in bytes, and for [`for_work`]. `None`
+/// stands for the usual one.
+#[cfg(any(test, feature = "developer"))]
+pub fn set(reply_bytes_max: Option<usize>, work_max: Option<usize>) {
     REPLY_BYTES_MAX.set(reply_bytes_max.unwrap_or(usize::MAX));
+    WORK_MAX.set(work_max.unwrap_or(usize::MAX));
 }
 
 /// The limits cannot be changed.
-#[cfg(not(feature = "developer"))]
-pub fn set(_: Option<usize>) {}
+#[cfg(not(any(test, feature = "developer")))]
+pub fn set(_: Option<usize>, _: Option<usize>) {}
 
-/// Whether the limits are lower than usual.
+/// Whether the limit for replies is lower than usual.
 pub fn are_active() -> bool {
     for_replies(usize::MAX) < usize::MAX
 }
@@ -27,7 +30,7 @@ pub fn are_active() -> bool {
 /// The limit for the replies to a log entry, in bytes.
 #[inline]
 pub fn for_replies(usual: usize) -> usize {
-    #[cfg(feature = "developer")]
+    #[cfg(any(test, feature = "developer"))]
     let usual = usual.min(REPLY_BYTES_MAX.get());
     usual
 }
@@ -36,4 +39,12 @@ pub fn for_replies(usual: usize) -> usize {
 #[inline]
 pub fn for_values(usual: usize) -> usize {
     usual.min(for_replies(usize::MAX) / 2)
+}
+
+/// The steps of a command, or the elements of a reply, above which another thread does the work.
+#[inline]
+pub fn for_work(usual: usize) -> usize {
+    #[cfg(any(test, feature = "developer"))]
+    let usual = usual.min(WORK_MAX.get());
+    usual
 }

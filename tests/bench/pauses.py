@@ -1,9 +1,9 @@
 """`run.py bench pauses`: how long a client waits while another one runs a large command.
 
-One client sends a PING after the other, and a second one runs each command that can touch many
-elements. The result is the CPU time that the node's main thread needs between a PING and its reply,
-because that does not depend on other programs. It includes the work after the command, such as
-freeing memory.
+One client sends a small write after the other, and a second one runs each command that can touch
+many elements. The result is the CPU time that the node's main thread needs between a write and its
+reply, because that does not depend on other programs. It includes the work after the command, such
+as freeing memory. The time on the clock is reported, too: it would show a wait for another thread.
 """
 
 import itertools
@@ -18,7 +18,8 @@ from .report.table import Table, figure
 from .systems.quorate import Quorate
 from .systems.system import Route
 
-ELEMENTS = 2_000_000
+# With more, the replies of most commands would be too long, and KEYS is refused.
+ELEMENTS = 1_000_000
 ELEMENTS_QUICK = 200_000
 # The longest time that a command may add to that of an idle node.
 LIMIT_MS = 50.0
@@ -28,6 +29,8 @@ PIPELINE = 10
 TIMEOUT = 300.0
 # How long to measure after the reply: a node frees memory in steps.
 AFTER_SECONDS = 0.5
+
+LONG_VALUE = b"\x01" * (16 << 20)
 
 Words = Tuple[Any, ...]
 
@@ -58,7 +61,7 @@ def data(count: int) -> Dict[str, Iterator[Words]]:
         "stream": (("XADD", "stream", "%d-1" % (number + 1), "field", "value")
                    for number in range(count)),
         "bits": iter([("SETRANGE", "bits", 0, b"\x01" * (15 << 20))]),
-        "{keys}": commands(("MSET",), lambda n: ("key:%d" % n, "value"), count),
+        "{keys}": commands(("MSET",), lambda n: ("key:%d" % n, "value"), count - 20),
     }
 
 
@@ -101,37 +104,50 @@ def cases(count: int) -> Sequence[Case]:
         ("places", "GEOSEARCH copy FROMLONLAT 0 0 BYRADIUS 30000 km ASC COUNT 1"),
         ("places", "GEOSEARCHSTORE other copy FROMLONLAT 0 0 BYRADIUS 30000 km"),
         ("places", "GEORADIUS copy 0 0 30000 km COUNT 1"),
-        ("stream", "XRANGE copy - +"), ("stream", "XTRIM copy MAXLEN 1"),
+        ("stream", "XRANGE copy - +"), ("stream", "XRANGE copy - + COUNT 300000"),
+        ("stream", "XTRIM copy MAXLEN 1"),
         ("stream", "XTRIM copy MAXLEN ~ 1"), ("stream", "XREAD STREAMS copy 0"),
         ("stream", "XINFO STREAM copy FULL COUNT 0"),
         ("stream", "XADD copy MAXLEN 1 * field value"), ("stream", "DEL copy"),
         ("bits", "BITCOUNT copy"), ("bits", "BITPOS copy 0"), ("bits", "BITOP NOT other copy"),
         ("bits", "APPEND copy x"), ("bits", "GET copy"), ("bits", "LCS copy copy LEN"),
-        ("{keys}", "DBSIZE"), ("{keys}", "RANDOMKEY"), ("{keys}", "KEYS none"),
+        ("bits", "SET copy {16MiB}"),
+        ("{keys}", "DBSIZE"), ("{keys}", "RANDOMKEY"), ("{keys}", "KEYS none"), ("{keys}", "KEYS *"),
         ("{keys}", "SCAN 0 COUNT %d" % count), ("{keys}", "SWAPDB 0 1"), ("{keys}", "SWAPDB 0 1"),
         ("{keys}", "FLUSHALL"),
     )]
 
 
+class Wait(NamedTuple):
+    """The time until the reply to a small write, in milliseconds."""
+
+    cpu: float
+    clock: float
+
+
 class Waits:
-    """Measures a client that sends PINGs, in a thread of its own. Use it in a `with` statement."""
+    """Measures a client that sends small writes, in a thread of its own. Use it in a `with`
+    statement.
+    """
 
     def __init__(self, address: Any, pid: int):
         self._path = "/proc/%d/task/%d/schedstat" % (pid, pid)
         self._connection = Connection(address, TIMEOUT)
-        self._waits: List[float] = []
+        self._waits: List[Wait] = []
         self._is_over = False
         self._thread = threading.Thread(target=self._run)
 
-    def _cpu_ms(self) -> float:
+    def _now(self) -> Wait:
         with open(self._path, encoding="ascii") as fields:
-            return int(fields.read().split()[0]) / 1e6
+            return Wait(int(fields.read().split()[0]) / 1e6, time.monotonic() * 1e3)
 
     def _run(self) -> None:
+        before = self._now()
         while not self._is_over:
-            before = self._cpu_ms()
-            self._connection.ask("PING")
-            self._waits.append(self._cpu_ms() - before)
+            self._connection.ask("INCR", "counter")
+            after = self._now()
+            self._waits.append(Wait(after.cpu - before.cpu, after.clock - before.clock))
+            before = after
 
     def __enter__(self) -> "Waits":
         self._thread.start()
@@ -142,15 +158,16 @@ class Waits:
         self._thread.join()
         self._connection.close()
 
-    def during(self, connection: Connection, words: Words) -> Tuple[float, Any]:
-        """The longest wait while another client runs a command and shortly after it, in
-        milliseconds, and the reply to the command.
+    def during(self, connection: Connection, words: Words) -> Tuple[Wait, Any]:
+        """The longest waits while another client runs a command and shortly after it, and the
+        error of the command, if there is one.
         """
         first = len(self._waits)
         connection.send(*words)
-        reply = connection.receive()
+        error = connection.skip_reply()
         time.sleep(AFTER_SECONDS)
-        return max(self._waits[first:], default=0.0), reply
+        waits = self._waits[first:]
+        return Wait(max(wait.cpu for wait in waits), max(wait.clock for wait in waits)), error
 
 
 def fill(connection: Connection, wanted: Iterator[Words]) -> None:
@@ -167,13 +184,14 @@ def fill(connection: Connection, wanted: Iterator[Words]) -> None:
 def run(program: str, home: str, options: List[str], count: int,
         progress: Progress) -> Tuple[Table, List[str]]:
     """Measures all commands. Returns a table, and the commands that exceed the limit."""
-    table = Table("{:,} elements".format(count), "longest wait, ms CPU time", "reply")
+    table = Table("{:,} elements".format(count), "longest wait, ms CPU time", "ms on the clock",
+                  "reply")
     too_long = []
     with Quorate(home, program, options=options, nodes=1) as system:
         address = system.endpoints(Route.TCP)[0].address
         with Connection(address, TIMEOUT) as connection, Waits(address, system.pids()[0]) as waits:
             idle, _ = waits.during(connection, ("PING",))
-            table.add("idle", figure(idle), "-")
+            table.add("idle", figure(idle.cpu), figure(idle.clock), "-")
             made = data(count)
             filled: Set[str] = set()
             for case in cases(count):
@@ -187,10 +205,11 @@ def run(program: str, home: str, options: List[str], count: int,
                     connection.ask("COPY", case.source, "copy", "REPLACE")
                     time.sleep(AFTER_SECONDS)
                 title = " ".join(case.words)
-                wait, reply = waits.during(connection, case.words)
-                error = str(reply)[:60] if isinstance(reply, ReplyError) else "ok"
-                table.add(title, figure(wait), error)
-                progress.say("%8.1f ms  %s  %s" % (wait, title, error))
-                if wait > idle + LIMIT_MS:
-                    too_long.append("%s: %.0f ms" % (title, wait))
+                words = tuple(LONG_VALUE if word == "{16MiB}" else word for word in case.words)
+                wait, reply = waits.during(connection, words)
+                error = "ok" if reply is None else str(reply)[:60]
+                table.add(title, figure(wait.cpu), figure(wait.clock), error)
+                progress.say("%8.1f ms  %8.1f ms  %s  %s" % (*wait, title, error))
+                if wait.cpu > idle.cpu + LIMIT_MS:
+                    too_long.append("%s: %.0f ms" % (title, wait.cpu))
     return table, too_long

@@ -72,6 +72,22 @@ class Connection:
             return None if rest == b"-1" else [self.receive() for _ in range(int(rest))]
         raise ConnectionError("unknown type of reply: %r" % line[:40])
 
+    def skip_reply(self) -> Any:
+        """Reads the next reply without keeping it, which is faster. Returns it if it is an error."""
+        missing = 1
+        while missing > 0:
+            line = self._file.readline()
+            if not line.endswith(b"\r\n"):
+                raise ConnectionError("the node has closed the connection")
+            missing -= 1
+            if line[:1] == b"-":
+                return ReplyError(line[1:-2].decode("utf-8", "replace"))
+            if line[:1] == b"*":
+                missing += max(0, int(line[1:]))
+            elif line[:1] == b"$" and line[1:2] != b"-":
+                self._bulk(int(line[1:]))
+        return None
+
     def _bulk(self, length: int) -> bytes:
         text = self._file.read(length + 2)
         if len(text) != length + 2:

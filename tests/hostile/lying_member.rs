@@ -177,6 +177,10 @@ impl Surroundings for Machine {
         }
     }
 
+    fn start_job(&mut self, job: quorate::node::Job) {
+        panic!("no value is large enough for {job:?}");
+    }
+
     fn store_identities(&mut self, _: &BTreeMap<NodeId, MemberIdentity>) -> Result<(), String> {
         Ok(())
     }

@@ -47,7 +47,7 @@ use super::invocation::Invocation;
 use super::keyspace::blocking::BLOCK;
 use super::keyspace::geo::{self, GEORADIUS_STORE};
 use super::keyspace::keys;
-use super::keyspace::transactions::{self, EXEC};
+use super::keyspace::transactions;
 use super::spec::{Command, Run};
 use super::table::find_name;
 use crate::store::{ClusterVersion, Database, Origin, UserId};
@@ -83,6 +83,8 @@ pub struct Batch {
     count: usize,
     /// Whether one of the commands may change something.
     has_writes: bool,
+    /// Whether one of the commands can be large.
+    may_be_large: bool,
     /// The cluster version that the commands need.
     version: ClusterVersion,
 }
@@ -208,6 +210,7 @@ impl Batch {
         arguments.iter().for_each(|argument| write_word(&mut self.bytes, argument));
         self.count += 1;
         self.has_writes |= command.is_write();
+        self.may_be_large |= command.may_be_large();
         self.version = self.version.max(needed_version(command, self.database, arguments));
         Ok(())
     }
@@ -226,7 +229,17 @@ impl Batch {
         self.bytes.extend_from_slice(&other.bytes);
         self.count += other.count;
         self.has_writes |= other.has_writes;
+        self.may_be_large |= other.may_be_large;
         self.version = self.version.max(other.version);
+    }
+
+    /// The first `count` commands.
+    #[must_use]
+    pub fn first(&self, count: usize) -> Batch {
+        let mut commands = self.commands();
+        commands.by_ref().take(count).for_each(drop);
+        let bytes = self.bytes[..self.bytes.len() - commands.bytes.len()].to_vec();
+        Batch::try_from(bytes).expect("a batch is one command after the other")
     }
 
     /// The batch without its first `count` commands.
@@ -267,6 +280,11 @@ impl Batch {
         !self.has_writes
     }
 
+    /// Whether one of the commands can be large; see [`large`](super::large).
+    pub fn may_be_large(&self) -> bool {
+        self.may_be_large
+    }
+
     /// Whether this is XREAD with a client that may have to wait. This needs a log entry, but changes
     /// nothing.
     pub fn is_blocking_read(&self) -> bool {
@@ -292,7 +310,9 @@ impl TryFrom<Vec<u8>> for Batch {
     fn try_from(bytes: Vec<u8>) -> Result<Batch, Malformed> {
         let mut commands = Commands::read(&bytes)?;
         let (mut count, mut has_writes, mut version) = (0, false, ClusterVersion::default());
+        let mut may_be_large = false;
         for invocation in commands.by_ref() {
+            may_be_large |= invocation.command.may_be_large();
             count += 1;
             has_writes |= invocation.command.is_write();
             let Invocation { command, database, words, .. } = &invocation;
@@ -303,7 +323,7 @@ impl TryFrom<Vec<u8>> for Batch {
         }
         let database = commands.database;
         version = version.max(commands.origin.map_or(version, |_| ORIGIN_VERSION));
-        Ok(Batch { bytes, database, count, has_writes, version })
+        Ok(Batch { bytes, database, count, has_writes, may_be_large, version })
     }
 }
 
@@ -345,32 +365,21 @@ impl<'a> Commands<'a> {
         Ok(commands)
     }
 
-    /// The database and the first argument of each command. The argument is usually a key, which can then be
-    /// loaded into the CPU caches. Skips transactions and commands without arguments.
-    pub(super) fn first_arguments(mut self) -> impl Iterator<Item = (Database, &'a [u8])> {
-        std::iter::from_fn(move || {
-            while !self.bytes.is_empty() {
-                if let Some(first) = self.first_argument().ok()? {
-                    return Some((self.database, first));
+    /// Calls `visit` with the database and the first argument of each command. The argument is usually a key,
+    /// which can then be loaded into the CPU caches. Skips transactions and commands without arguments.
+    /// Returns whether one of the commands can be large.
+    pub(super) fn visit_first_arguments(mut self, visit: &mut impl FnMut(Database, &[u8])) -> bool {
+        let mut may_be_large = false;
+        while let Ok(Some((command, count))) = self.read_command() {
+            may_be_large |= command.may_be_large();
+            for position in 0..count {
+                let Ok(word) = read_word(&mut self.bytes) else { return may_be_large };
+                if position == 0 && !matches!(command.run, Run::Transaction) {
+                    visit(self.database, word);
                 }
             }
-            None
-        })
-    }
-
-    /// Skips the next command, and returns its first argument. `None` for a transaction, for a command
-    /// without arguments, or if the next element is not a command but selects a database or an origin.
-    fn first_argument(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
-        let (count, name) = (read_length(&mut self.bytes)?, read_word(&mut self.bytes)?);
-        if count < 2 {
-            self.read_context(count, name);
-            return Ok(None);
         }
-        let first = read_word(&mut self.bytes)?;
-        for _ in 2..count {
-            read_word(&mut self.bytes)?;
-        }
-        Ok(Some(first).filter(|_| name != EXEC))
+        may_be_large
     }
 
     /// If an element selects the database or the origin of the next commands, stores that and returns `true`.

@@ -5,11 +5,13 @@
 //! | `transaction` | executes the commands between MULTI and EXEC |
 //! | `scripts` | runs scripts and functions |
 //! | `blocked_clients` | the queue of the clients that wait for an element |
+//! | [`large`] | commands that another thread executes |
 //! | `lookups` | counts how many keys reads have found |
 //! | `notifications` | messages about changed keys |
 //! | `unchanged` | writes that would change nothing, which need no log entry |
 
 mod blocked_clients;
+pub mod large;
 mod lookups;
 mod notifications;
 mod scripts;
@@ -20,7 +22,7 @@ use super::acl;
 use super::batch::{Commands, Update};
 use super::error::CommandError;
 use super::invocation::Invocation;
-use super::spec::{Outcome, Run};
+use super::spec::{Flags, Outcome, Run};
 use crate::store::{ClusterVersion, Database, Key, Store, UserId, Value};
 use crate::util::limits::{
     KEY_BYTES_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX, SCRIPT_STEPS_PER_ENTRY,
@@ -110,10 +112,8 @@ fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value
         }
         if version >= ClusterVersion::V4 && invocation.transaction().is_none() {
             // A command that removes several elements can have a reply longer than `value_reply_max`. So the
-            // command itself checks the size before it removes them. Here, too, the message has room for
-            // `REPLY_BYTES_BEFORE_TRANSACTION` more.
-            let limit = (room + REPLY_BYTES_BEFORE_TRANSACTION).saturating_sub(REPLY_HEAD_BYTES);
-            invocation.reply_bytes_max = invocation.reply_bytes_max.min(limit);
+            // command itself checks the size before it removes them.
+            invocation.reply_bytes_max = reply_limit(room);
         }
         let mut reply = reply(execute(store, &invocation));
         if !is_first && version >= ClusterVersion::V4 && invocation.command.is_write() && is_too_long(&reply)
@@ -139,6 +139,12 @@ fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value
     // All commands were executed. Malformed bytes after them are ignored: no correct leader writes them (rule
     // R27 in docs/raft.md).
     (replies, commands)
+}
+
+/// The limit for the reply to a command of a log entry, if `room` bytes are left for the replies. A message to
+/// another node has room for `REPLY_BYTES_BEFORE_TRANSACTION` more.
+fn reply_limit(room: usize) -> usize {
+    (room + REPLY_BYTES_BEFORE_TRANSACTION).saturating_sub(REPLY_HEAD_BYTES).min(REPLY_BYTES_MAX)
 }
 
 /// Executes a command that changes nothing.
@@ -167,18 +173,23 @@ pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
 }
 
 /// Loads the entries for the first arguments of these commands, usually keys, into the CPU caches. Otherwise
-/// the CPU would wait for the memory of one key after the other.
-pub fn prefetch<'a>(store: &Store, commands: impl Iterator<Item = Commands<'a>>) {
-    let (mut hashes, mut current) = (Vec::new(), Database::default());
-    for (database, key) in commands.flat_map(Commands::first_arguments) {
+/// the CPU would wait for the memory of one key after the other. Returns whether one of the commands can be
+/// large, which saves another pass over them.
+pub fn prefetch<'a>(store: &Store, batches: impl Iterator<Item = Commands<'a>>) -> bool {
+    let (mut hashes, mut current, mut may_be_large) = (Vec::with_capacity(128), Database::default(), false);
+    let mut add = |database, key: &[u8]| {
         if database != current {
             store.databases().get(current).prefetch(&hashes);
             hashes.clear();
             current = database;
         }
         hashes.push(Key::hash_of(key));
+    };
+    for commands in batches {
+        may_be_large |= commands.visit_first_arguments(&mut add);
     }
     store.databases().get(current).prefetch(&hashes);
+    may_be_large
 }
 
 /// Upper limit for the size of a reply without its elements, in bytes: the name of their key, and arrays.
@@ -238,7 +249,9 @@ pub(super) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), Co
 /// notifications.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     check(store, invocation)?;
-    let outcome = run(store, invocation);
+    let is_large = invocation.command.flags.has(Flags::LARGE);
+    let precomputed = if is_large { large::take_result(store, invocation) } else { None };
+    let outcome = precomputed.unwrap_or_else(|| run(store, invocation));
     lookups::count_returned(store, invocation, &outcome);
     blocked_clients::note_ready(store, invocation);
     notifications::publish(store, Some(invocation));

@@ -83,16 +83,22 @@ fn bitcount(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         3 | 4 => positions(units, args.integer(1)?, args.integer(2)?),
         _ => return Err(CommandError::syntax()),
     };
-    let count = |byte: &u8| byte.count_ones() as usize;
     if !in_bits || range.is_empty() {
-        return Ok(Value::count(value.get(range).unwrap_or_default().iter().map(count).sum()));
+        return Ok(Value::count(count_ones(value.get(range).unwrap_or_default())));
     }
     // Count the bits of all bytes that the range touches. Subtract those before and after the range.
     let (first, last) = (range.start / 8, (range.end - 1) / 8);
-    let all: usize = value[first..=last].iter().map(count).sum();
+    let all = count_ones(&value[first..=last]);
     let before = value[first] & !(u8::MAX >> (range.start % 8));
     let after = value[last] & !(u8::MAX << (7 - (range.end - 1) % 8));
-    Ok(Value::count(all - count(&before) - count(&after)))
+    Ok(Value::count(all - count_ones(&[before, after])))
+}
+
+/// The number of bits that are set.
+fn count_ones(bytes: &[u8]) -> usize {
+    let (words, rest) = bytes.as_chunks();
+    let in_words = words.iter().map(|word| u64::from_ne_bytes(*word).count_ones() as usize);
+    in_words.chain(rest.iter().map(|byte| byte.count_ones() as usize)).sum()
 }
 
 /// `BITPOS key bit [start [end [BYTE | BIT]]]`: returns the position of the first bit with this value, or -1.

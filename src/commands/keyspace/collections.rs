@@ -9,6 +9,7 @@ use crate::commands::spec::Outcome;
 use crate::resp::number::matches;
 use crate::store::{ClusterVersion, Collection, Key, Keyspace, Value};
 use crate::util::limits::{REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
+use crate::util::prng::Prng;
 
 /// HSCAN, SSCAN and ZSCAN return a collection with up to this many elements in one call, whatever COUNT is.
 /// Redis does the same with collections in its compact encoding.
@@ -60,12 +61,7 @@ pub(super) fn positions(length: usize, start: i64, end: i64) -> Range<usize> {
 
 /// The positions of random elements, for the `count` of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: up to
 /// `count` different ones, or, if it is negative, exactly `-count` that can be equal.
-pub(super) fn random_positions(
-    store: &Keyspace,
-    len: usize,
-    count: i64,
-) -> Box<dyn Iterator<Item = usize> + '_> {
-    let mut prng = store.random();
+pub(super) fn random_positions(mut prng: Prng, len: usize, count: i64) -> Box<dyn Iterator<Item = usize>> {
     let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
     if count < 0 {
         return Box::new((0..wanted).map(move |_| prng.place(len)));

@@ -4,7 +4,7 @@
 //! batch contains the internal command `_georadiusstore` instead. It has the arguments of GEOSEARCHSTORE,
 //! which [`storing`] returns.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use super::collections::reply;
 use super::geohash::{Position, Shape};
@@ -34,35 +34,35 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "geo" "3.2.0" "O(N) with N members requested"
         "Returns positions as longitudes and latitudes."
         => Run::Read(|store, args| of_members(store, args, coordinates, &Value::NilArray));
-    "geosearch" -7 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+    "geosearch" -7 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "6.2.0" "O(N) with N members near the area"
         "Returns the members in a circle or a box."
-        => Run::Read(|store, args| search(store, args, 1, Query::default()));
-    "geosearchstore" -8 [WRITE DENYOOM VERSION_5] [GEO] Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
+        => Run::Read(search);
+    "geosearchstore" -8 [WRITE DENYOOM LARGE VERSION_5] [GEO] Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
         "geo" "6.2.0" "O(N) with N members near the area"
         "Stores the members in a circle or a box, with their positions or distances."
         => Run::Write(search_and_store);
-    "_georadiusstore" -8 [WRITE DENYOOM INTERNAL VERSION_5] [GEO]
+    "_georadiusstore" -8 [WRITE DENYOOM INTERNAL LARGE VERSION_5] [GEO]
         Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
         "Stores the members in a circle; for GEORADIUS with STORE."
         => Run::Write(search_and_store);
-    "georadius" -6 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+    "georadius" -6 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
         "Returns or stores the members in a circle around a position."
-        => Run::Read(around_position);
-    "georadius_ro" -6 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+        => Run::Read(search);
+    "georadius_ro" -6 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.10" "O(N) with N members near the area"
         "Returns the members in a circle around a position."
-        => Run::Read(around_position);
-    "georadiusbymember" -5 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+        => Run::Read(search);
+    "georadiusbymember" -5 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
         "Returns or stores the members in a circle around a member."
-        => Run::Read(around_member);
-    "georadiusbymember_ro" -5 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+        => Run::Read(search);
+    "georadiusbymember_ro" -5 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.10" "O(N) with N members near the area"
         "Returns the members in a circle around a member."
-        => Run::Read(around_member);
+        => Run::Read(search);
 };
 
 /// The arguments of GEOSEARCH and GEORADIUS: the area, and the form of the result.
@@ -216,23 +216,19 @@ fn of_members(
 }
 
 /// `GEORADIUS key longitude latitude radius unit [option ...]`
-fn around_position(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    // As in Redis, a value of another type is reported before invalid arguments.
-    store.collection::<SortedSet>(&args.key(0)?)?;
+fn around_position<'a>(args: &Arguments<'a>) -> Result<Query<'a>, CommandError> {
     let center = Some(to_position(args[1], args[2])?);
     let (shape, unit) = to_circle(args[3], args[4])?;
-    search(store, args, 5, Query { center, shape: Some(shape), unit, ..Query::default() })
+    Ok(Query { center, shape: Some(shape), unit, ..Query::default() })
 }
 
 /// `GEORADIUSBYMEMBER key member radius unit [option ...]`
-fn around_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let Some(set) = store.collection::<SortedSet>(&args.key(0)?)? else {
-        // Nothing is found, but the options must be checked.
-        return search(store, args, 4, Query::default());
-    };
+fn around_member<'a>(set: Option<&SortedSet>, args: &Arguments<'a>) -> Result<Query<'a>, CommandError> {
+    // Without the key nothing is found, but the options must be checked.
+    let Some(set) = set else { return Ok(Query::default()) };
     let center = Some(position_of(set, args[1]).ok_or_else(no_member)?);
     let (shape, unit) = to_circle(args[2], args[3])?;
-    search(store, args, 4, Query { center, shape: Some(shape), unit, ..Query::default() })
+    Ok(Query { center, shape: Some(shape), unit, ..Query::default() })
 }
 
 /// The error for a center that is a member, if the member does not exist.
@@ -311,13 +307,21 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// The members in the area, in the requested order and number.
-    fn find<'s>(&self, set: &'s SortedSet, center: Position, shape: Shape) -> Vec<Found<'s>> {
+    /// The positions of the members in the area, and of some near it.
+    fn near(&self, set: &SortedSet) -> Vec<Range<usize>> {
         let to_score = |hash: u64| Score::new(hash as f64).unwrap_or_default();
-        let near = shape.ranges(center).into_iter().flat_map(|range| {
-            let bounds = (Bound::Included(to_score(range.start)), Bound::Excluded(to_score(range.end)));
-            set.range(set.positions_by_score(bounds.0, bounds.1))
-        });
+        let ranges = self.center.zip(self.shape).into_iter().flat_map(|(center, shape)| shape.ranges(center));
+        let bounds =
+            ranges.map(|it| (Bound::Included(to_score(it.start)), Bound::Excluded(to_score(it.end))));
+        bounds.map(|(min, max)| set.positions_by_score(min, max)).collect()
+    }
+
+    /// The members in the area, in the requested order and number.
+    fn find<'s>(&self, set: Option<&'s SortedSet>) -> Vec<Found<'s>> {
+        let (Some(set), Some(center), Some(shape)) = (set, self.center, self.shape) else {
+            return Vec::new();
+        };
+        let near = self.near(set).into_iter().flat_map(|positions| set.range(positions));
         // The ranges also contain positions near the area. `Shape::distance` returns `None` for them.
         let inside = near.filter_map(|(member, score)| {
             Some((member, score, shape.distance(center, decode_score(score))?))
@@ -360,14 +364,19 @@ fn stores_result(command: &str) -> bool {
     matches!(command, "geosearchstore" | "_georadiusstore")
 }
 
-/// Parses the arguments from `first` on as options, adds them to `query`, and returns the members that it
-/// selects.
-fn find<'s, 'a>(
-    set: Option<&'s SortedSet>,
+/// Parses the arguments of a search. Returns the query, and the sorted set if it exists.
+fn parse<'s, 'a>(
+    store: &'s Keyspace,
     args: &Arguments<'a>,
-    first: usize,
-    query: &mut Query<'a>,
-) -> Result<Vec<Found<'s>>, CommandError> {
+) -> Result<(Query<'a>, Option<&'s SortedSet>), CommandError> {
+    // As in Redis, a value of another type is reported before invalid arguments.
+    let key_at = usize::from(stores_result(args.command));
+    let set = store.collection(&args.key(key_at)?)?;
+    let (mut query, first) = match args.command {
+        "georadius" | "georadius_ro" => (around_position(args)?, 5),
+        "georadiusbymember" | "georadiusbymember_ro" => (around_member(set, args)?, 4),
+        _ => (Query::default(), key_at + 1),
+    };
     let (mut rest, is_geosearch) = (args.from(first), !args.command.starts_with("georadius"));
     while !rest.is_empty() {
         rest = if is_geosearch {
@@ -393,22 +402,27 @@ fn find<'s, 'a>(
     if query.is_any && query.count.is_none() {
         return Err(CommandError::new("the ANY argument requires COUNT argument"));
     }
-    let (Some(set), Some(center), Some(shape)) = (set, query.center, query.shape) else {
-        return Ok(Vec::new());
-    };
-    Ok(query.find(set, center, shape))
+    Ok((query, set))
 }
 
-/// Executes a search with the options from `first` on.
-fn search<'a>(store: &Keyspace, args: &Arguments<'a>, first: usize, mut query: Query<'a>) -> Outcome {
-    let found = find(store.collection(&args.key(0)?)?, args, first, &mut query)?;
+/// The number of members whose distance a search calculates.
+pub(super) fn members_near(store: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
+    let (query, set) = parse(store, args)?;
+    Ok(set.map_or(0, |set| query.near(set).iter().map(Range::len).sum()))
+}
+
+/// Executes a search.
+fn search(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
+    let (query, set) = parse(store, args)?;
+    let found = query.find(set);
     reply(found.into_iter().map(|found| query.show(found))).map(Value::Array)
 }
 
 /// `GEOSEARCHSTORE destination key option ...`
 fn search_and_store(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let (destination, mut query) = (args.key(0)?, Query::default());
-    let found = find(store.collection(&args.key(1)?)?, args, 2, &mut query)?;
+    let destination = args.key(0)?;
+    let (query, set) = parse(store, args)?;
+    let found = query.find(set);
     let result = SortedSet::of_members(found.iter().map(|(member, hash, distance)| {
         let distance = Score::new(distance / query.unit).unwrap_or_default();
         (*member, if query.stores_distances { distance } else { *hash })

@@ -30,15 +30,15 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "hash" "2.0.0" "O(N) with N fields requested"
         "Returns the values of several fields."
         => Run::Read(mget);
-    "hgetall" 2 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
+    "hgetall" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields and values of a hash."
         => Run::Read(|store, args| all(store, args, |field, value| [field, value]).map(Value::Map));
-    "hkeys" 2 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
+    "hkeys" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields of a hash."
         => Run::Read(|store, args| all(store, args, |field, _| [field]).map(Value::Array));
-    "hvals" 2 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
+    "hvals" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all values of a hash."
         => Run::Read(|store, args| all(store, args, |_, value| [value]).map(Value::Array));
@@ -66,7 +66,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "hash" "2.6.0" "O(1)"
         "Increments the floating-point value of a field."
         => Run::Write(incrbyfloat);
-    "hrandfield" -2 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
+    "hrandfield" -2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "6.2.0" "O(N) with N fields returned"
         "Returns random fields of a hash."
         => Run::Read(random_field);
@@ -172,7 +172,7 @@ fn random_field(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let hash = store.collection::<Hash>(&args.key(0)?)?;
     let Some(hash) = hash else { return Ok(count.map_or(Value::Nil, |_| Value::Array(vec![]))) };
     let field_at = |at| hash.range(at..at + 1).next().expect("the position exists");
-    let mut positions = random_positions(store, hash.len(), count.unwrap_or(1));
+    let mut positions = random_positions(store.random(), hash.len(), count.unwrap_or(1));
     if count.is_none() {
         return Ok(positions.next().map_or(Value::Nil, |at| Value::bytes(field_at(at).0)));
     }

@@ -23,15 +23,15 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "list" "2.2.0" "O(N) with N values"
         "Appends values to a list if the list exists."
         => Run::Write(|store, args| push(store, args, End::Right, true));
-    "lpop" -2 [WRITE FAST VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
+    "lpop" -2 [WRITE FAST LARGE VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
         "list" "1.0.0" "O(N) with N values returned"
         "Removes and returns the first values of a list."
         => Run::Write(|store, args| pop(store, args, End::Left));
-    "rpop" -2 [WRITE FAST VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
+    "rpop" -2 [WRITE FAST LARGE VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
         "list" "1.0.0" "O(N) with N values returned"
         "Removes and returns the last values of a list."
         => Run::Write(|store, args| pop(store, args, End::Right));
-    "lmpop" -4 [WRITE MOVABLEKEYS VERSION_4] [LIST] Keys::Numbered(usage::RW_ACCESS_DELETE),
+    "lmpop" -4 [WRITE MOVABLEKEYS LARGE VERSION_4] [LIST] Keys::Numbered(usage::RW_ACCESS_DELETE),
         "list" "7.0.0" "O(N+M) with N keys and M values returned"
         "Removes and returns values of the first list that exists."
         => Run::Write(pop_from_first);
@@ -43,11 +43,11 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "list" "1.0.0" "O(log N) with N values"
         "Returns the value at a position."
         => Run::Read(index);
-    "lrange" 4 [READONLY VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
+    "lrange" 4 [READONLY LARGE VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
         "list" "1.0.0" "O(log N+M) with N values, M of them returned"
         "Returns a part of a list."
         => Run::Read(range);
-    "lpos" -3 [READONLY VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
+    "lpos" -3 [READONLY LARGE VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
         "list" "6.0.6" "O(N) with N values"
         "Returns the positions of a value."
         => Run::Read(find);
@@ -55,11 +55,11 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "list" "1.0.0" "O(log N) with N values"
         "Replaces the value at a position."
         => Run::Write(set);
-    "linsert" 5 [WRITE DENYOOM VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
+    "linsert" 5 [WRITE DENYOOM LARGE VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
         "list" "2.2.0" "O(N) with N values before the position"
         "Inserts a value before or after another one."
         => Run::Write(insert);
-    "lrem" 4 [WRITE VERSION_4] [LIST] Keys::One(usage::RW_DELETE),
+    "lrem" 4 [WRITE LARGE VERSION_4] [LIST] Keys::One(usage::RW_DELETE),
         "list" "1.0.0" "O(N) with N values"
         "Removes values that are equal to the given one."
         => Run::Write(remove);

@@ -10,6 +10,7 @@
 //! | `geo`, `geohash` | sorted sets of positions |
 //! | `blocking` | commands that wait for an element |
 //! | `keys`, `expiry`, `objects`, `payloads`, `sort`, `transactions` | commands for all types |
+//! | `work` | estimates how long a command takes |
 //! | `options`, `decimal`, `scan`, `collections` | what several commands share |
 
 pub(super) mod bitfields;
@@ -38,3 +39,4 @@ pub(super) mod streams;
 pub(super) mod strings;
 pub(super) mod transactions;
 pub(super) mod weighted_sets;
+pub(super) mod work;

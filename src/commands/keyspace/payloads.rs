@@ -13,7 +13,7 @@ use crate::store::{
 use crate::util::limits::RESTORED_BYTES_MAX;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
-    "dump" 2 [READONLY VERSION_5] [KEYSPACE] Keys::One(usage::RO_ACCESS),
+    "dump" 2 [READONLY LARGE VERSION_5] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "2.6.0" "O(N) with N elements"
         "Returns the value of a key as a payload for RESTORE, also in Redis 7."
         => Run::Read(dump);

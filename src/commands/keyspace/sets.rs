@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::iter;
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::collections::{
     Scan, numbered_keys, random_positions, reply, reply_within, to_count, to_random_options,
 };
@@ -10,7 +12,8 @@ use super::set_operations::{difference, intersection, union};
 use crate::commands::arguments::{Arguments, to_integer, to_option};
 use crate::commands::error::CommandError;
 use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{Collection, Expiry, Key, Keyspace, Map, Set, Value};
+use crate::store::{ClusterVersion, Collection, Expiry, Key, Keyspace, Map, Set, Value};
+use crate::util::prng::Prng;
 use crate::util::tree::collect_tree;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
@@ -26,7 +29,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "set" "1.0.0" "O(1)"
         "Moves a member from one set to another."
         => Run::Write(move_member);
-    "spop" -2 [WRITE FAST VERSION_4] [SET] Keys::One(usage::RW_ACCESS_DELETE),
+    "spop" -2 [WRITE FAST LARGE VERSION_4] [SET] Keys::One(usage::RW_ACCESS_DELETE),
         "set" "1.0.0" "O(N) with N members returned"
         "Removes and returns random members of a set."
         => Run::Write(pop);
@@ -34,7 +37,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "set" "1.0.0" "O(1)"
         "Returns the number of members of a set."
         => Run::Read(|store, args| Ok(Value::count(set_of(store, args)?.map_or(0, |set| set.len()))));
-    "smembers" 2 [READONLY VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
+    "smembers" 2 [READONLY LARGE VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members"
         "Returns all members of a set."
         => Run::Read(|store, args| reply_with(Combination::Union, store, &[args.key(0)?]));
@@ -46,7 +49,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "set" "6.2.0" "O(N) with N members asked for"
         "Returns for each member whether a set has it."
         => Run::Read(are_members);
-    "srandmember" -2 [READONLY VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
+    "srandmember" -2 [READONLY LARGE VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members returned"
         "Returns random members of a set."
         => Run::Read(random_member);
@@ -54,33 +57,33 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "set" "2.8.0" "O(1) for a call, O(N) for all N members"
         "Iterates over the members of a set, some with each call."
         => Run::Read(scan);
-    "sinter" -2 [READONLY VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
+    "sinter" -2 [READONLY LARGE VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the smallest with N members"
         "Returns the members that all sets have."
         => Run::Read(|store, args| reply_with(Combination::Intersection, store, &args.keys(0)?));
-    "sunion" -2 [READONLY VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
+    "sunion" -2 [READONLY LARGE VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members of all sets"
         "Returns the members that any of the sets has."
         => Run::Read(|store, args| reply_with(Combination::Union, store, &args.keys(0)?));
-    "sdiff" -2 [READONLY VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
+    "sdiff" -2 [READONLY LARGE VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the first with N members"
         "Returns the members that only the first set has."
         => Run::Read(|store, args| reply_with(Combination::Difference, store, &args.keys(0)?));
-    "sintercard" -3 [READONLY MOVABLEKEYS VERSION_4] [SET] Keys::Numbered(usage::RO_ACCESS),
+    "sintercard" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SET] Keys::Numbered(usage::RO_ACCESS),
         "set" "7.0.0" "O(N*M) with M sets, the smallest with N members"
         "Returns the number of members that all sets have."
         => Run::Read(intersection_count);
-    "sinterstore" -3 [WRITE DENYOOM VERSION_4] [SET]
+    "sinterstore" -3 [WRITE DENYOOM LARGE VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the smallest with N members"
         "Stores the members that all sets have."
         => Run::Write(|store, args| store_combination(Combination::Intersection, store, args));
-    "sunionstore" -3 [WRITE DENYOOM VERSION_4] [SET]
+    "sunionstore" -3 [WRITE DENYOOM LARGE VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members of all sets"
         "Stores the members that any of the sets has."
         => Run::Write(|store, args| store_combination(Combination::Union, store, args));
-    "sdiffstore" -3 [WRITE DENYOOM VERSION_4] [SET]
+    "sdiffstore" -3 [WRITE DENYOOM LARGE VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the first with N members"
         "Stores the members that only the first set has."
@@ -141,7 +144,11 @@ fn pop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         return Ok(count.map_or(Value::Nil, |_| Value::Set(vec![])));
     };
     let wanted = i64::try_from(count.unwrap_or(1)).unwrap_or(i64::MAX);
-    let chosen = random_positions(store, set.len(), wanted).map(|at| Value::bytes(member_at(set, at)));
+    let prng = match store.get(&key).filter(|_| is_chosen_by_revision(store, count.unwrap_or(1))) {
+        Some(entry) => Prng::new(xxh3_64_with_seed(key.as_bytes(), entry.revision().0)),
+        None => store.random(),
+    };
+    let chosen = random_positions(prng, set.len(), wanted).map(|at| Value::bytes(member_at(set, at)));
     let members = reply_within(args.reply_bytes_max, chosen)?;
     let mut names: Vec<&[u8]> = Vec::with_capacity(members.len());
     for member in &members {
@@ -151,6 +158,12 @@ fn pop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     }
     store.change(&key, |set: &mut Set| set.remove_all(&names))?;
     Ok(if count.is_some() { Value::Set(members) } else { members.into_iter().next().unwrap_or(Value::Nil) })
+}
+
+/// Whether the members that SPOP chooses depend only on the revision of the set, and not on the log entry.
+/// Then another thread can choose them before the entry exists.
+pub(super) fn is_chosen_by_revision(store: &Keyspace, count: usize) -> bool {
+    count >= 1_000 && store.version() >= ClusterVersion::V5
 }
 
 /// `SISMEMBER key member`
@@ -174,8 +187,8 @@ fn random_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some(set) = set_of(store, args)? else {
         return Ok(count.map_or(Value::Nil, |_| Value::Array(vec![])));
     };
-    let mut members =
-        random_positions(store, set.len(), count.unwrap_or(1)).map(|at| Value::bytes(member_at(set, at)));
+    let mut members = random_positions(store.random(), set.len(), count.unwrap_or(1))
+        .map(|at| Value::bytes(member_at(set, at)));
     if count.is_none() {
         return Ok(members.next().unwrap_or(Value::Nil));
     }

@@ -13,11 +13,12 @@ use crate::store::{Collection, Entry, Expiry, Hash, Keyspace, List, Object, Valu
 use crate::util::limits::REPLY_BYTES_MAX;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
-    "sort" -2 [WRITE DENYOOM MOVABLEKEYS VERSION_4] [SET SORTEDSET LIST DANGEROUS] Keys::Sorted,
+    "sort" -2 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SET SORTEDSET LIST DANGEROUS] Keys::Sorted,
         "generic" "1.0.0" "O(N*log(N)+M) with N elements, M of them returned"
         "Sorts a list, a set or a sorted set; may store the result."
         => Run::Write(sort);
-    "sort_ro" -2 [READONLY MOVABLEKEYS VERSION_4] [SET SORTEDSET LIST DANGEROUS] Keys::One(usage::RO_ACCESS),
+    "sort_ro" -2 [READONLY MOVABLEKEYS LARGE VERSION_4] [SET SORTEDSET LIST DANGEROUS]
+        Keys::One(usage::RO_ACCESS),
         "generic" "7.0.0" "O(N*log(N)+M) with N elements, M of them returned"
         "Sorts a list, a set or a sorted set. Faster than SORT, because it is not replicated."
         => Run::Read(|store, args| Ok(Value::Array(sorted(store, args, &Options::parse(args)?)?)));

@@ -55,59 +55,60 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "sorted-set" "2.8.9" "O(log N) with N members"
         "Returns the number of members with a name in a range."
         => Run::Read(|store, args| count(store, args, By::Name));
-    "zrange" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zrange" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.2.0" "O(log N+M) with N members, M of them returned"
         "Returns the members in a range of positions, scores or names."
         => Run::Read(|store, args| range(store, args, &Query::parse(args, 1, store.version())?));
-    "zrevrange" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zrevrange" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.2.0" "O(log N+M) with N members, M of them returned"
         "Returns the members in a range of positions, from the highest score."
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Position, true)?));
-    "zrangebyscore" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zrangebyscore" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.0.5" "O(log N+M) with N members, M of them returned"
         "Returns the members with a score in a range."
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Score, false)?));
-    "zrevrangebyscore" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zrevrangebyscore" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.2.0" "O(log N+M) with N members, M of them returned"
         "Returns the members with a score in a range, from the highest score."
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Score, true)?));
-    "zrangebylex" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zrangebylex" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.9" "O(log N+M) with N members, M of them returned"
         "Returns the members with a name in a range, if all scores are equal."
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Name, false)?));
-    "zrevrangebylex" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zrevrangebylex" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.9" "O(log N+M) with N members, M of them returned"
         "Returns the members with a name in a range, in reverse order."
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Name, true)?));
-    "zrangestore" -5 [WRITE DENYOOM VERSION_4] [SORTEDSET] Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
+    "zrangestore" -5 [WRITE DENYOOM LARGE VERSION_4] [SORTEDSET]
+        Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(log N+M) with N members, M of them stored"
         "Stores the members in a range of positions, scores or names."
         => Run::Write(store_range);
-    "zremrangebyrank" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+    "zremrangebyrank" 4 [WRITE LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.0.0" "O(M log N) with N members, M of them removed"
         "Removes the members in a range of positions."
         => Run::Write(|store, args| remove_range(store, args, By::Position));
-    "zremrangebyscore" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+    "zremrangebyscore" 4 [WRITE LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "1.2.0" "O(M log N) with N members, M of them removed"
         "Removes the members with a score in a range."
         => Run::Write(|store, args| remove_range(store, args, By::Score));
-    "zremrangebylex" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+    "zremrangebylex" 4 [WRITE LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.8.9" "O(M log N) with N members, M of them removed"
         "Removes the members with a name in a range, if all scores are equal."
         => Run::Write(|store, args| remove_range(store, args, By::Name));
-    "zpopmin" -2 [WRITE FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
+    "zpopmin" -2 [WRITE FAST LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(M log N) with N members, M of them removed"
         "Removes and returns the members with the lowest scores."
         => Run::Write(|store, args| pop(store, args, false));
-    "zpopmax" -2 [WRITE FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
+    "zpopmax" -2 [WRITE FAST LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(M log N) with N members, M of them removed"
         "Removes and returns the members with the highest scores."
         => Run::Write(|store, args| pop(store, args, true));
-    "zmpop" -4 [WRITE MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RW_ACCESS_DELETE),
+    "zmpop" -4 [WRITE MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RW_ACCESS_DELETE),
         "sorted-set" "7.0.0" "O(K+M log N) with K keys and N members, M of them removed"
         "Removes and returns members of the first sorted set that exists."
         => Run::Write(pop_from_first);
-    "zrandmember" -2 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zrandmember" -2 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N) with N members returned"
         "Returns random members of a sorted set."
         => Run::Read(random_member);
@@ -115,33 +116,33 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "sorted-set" "2.8.0" "O(1) for a call, O(N) for all N members"
         "Iterates over the members of a sorted set, some with each call."
         => Run::Read(scan);
-    "zunion" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
+    "zunion" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N log N) with N members of all sets"
         "Returns the members that any of the sorted sets has."
         => Run::Read(|store, args| combined(store, args, Combination::Union));
-    "zinter" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
+    "zinter" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the smallest with N members, M of them returned"
         "Returns the members that all sorted sets have."
         => Run::Read(|store, args| combined(store, args, Combination::Intersection));
-    "zdiff" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
+    "zdiff" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the first with N members, M of them returned"
         "Returns the members that only the first sorted set has."
         => Run::Read(|store, args| combined(store, args, Combination::Difference));
-    "zintercard" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
+    "zintercard" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "7.0.0" "O(N*K) with K sets, the smallest with N members"
         "Returns the number of members that all sorted sets have."
         => Run::Read(intersection_count);
-    "zunionstore" -4 [WRITE DENYOOM MOVABLEKEYS VERSION_4] [SORTEDSET]
+    "zunionstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(N log N) with N members of all sets"
         "Stores the members that any of the sorted sets has."
         => Run::Write(|store, args| store_combined(store, args, Combination::Union));
-    "zinterstore" -4 [WRITE DENYOOM MOVABLEKEYS VERSION_4] [SORTEDSET]
+    "zinterstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(N*K+M log M) with K sets, the smallest with N members, M of them stored"
         "Stores the members that all sorted sets have."
         => Run::Write(|store, args| store_combined(store, args, Combination::Intersection));
-    "zdiffstore" -4 [WRITE DENYOOM MOVABLEKEYS VERSION_4] [SORTEDSET]
+    "zdiffstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the first with N members, M of them stored"
         "Stores the members that only the first sorted set has."
@@ -462,7 +463,7 @@ fn random_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         return Ok(count.map_or(Value::Nil, |_| Value::Array(vec![])));
     };
     let element = |at| set.range(at..at + 1).next().expect("the position exists");
-    let mut positions = random_positions(store, set.len(), count.unwrap_or(1));
+    let mut positions = random_positions(store.random(), set.len(), count.unwrap_or(1));
     if count.is_none() {
         return Ok(positions.next().map_or(Value::Nil, |at| Value::bytes(element(at).0)));
     }

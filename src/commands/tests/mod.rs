@@ -15,6 +15,7 @@ mod expiry;
 mod field_expiry;
 mod introspection;
 mod keys;
+mod large;
 mod notifications;
 mod once;
 mod replay;
@@ -115,6 +116,7 @@ fn unquoted(word: &str) -> &[u8] {
 fn format_reply(value: &Value) -> String {
     match value {
         Value::Okay => "OK".into(),
+        Value::Encoded(_) => unreachable!("no command returns an encoded reply"),
         Value::Nil => "nil".into(),
         Value::Integer(number) => number.to_string(),
         Value::Bytes(bytes) => format!("{bytes:?}"),

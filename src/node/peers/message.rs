@@ -67,4 +67,7 @@ pub enum PeerMessage {
     /// A follower asks for the read index, and is in this term. The leader replies with a `Response` that
     /// contains the index. Needs cluster version 5.
     ReadIndex(RequestNumber, Term),
+    /// These forwarded requests wait for a large command, so they must not time out. Repeated while they
+    /// wait. Needs cluster version 5.
+    InProgress(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<RequestNumber>),
 }

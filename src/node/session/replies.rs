@@ -52,6 +52,11 @@ impl Session {
         }
     }
 
+    /// Whether one of the next values from the store is the result of a transaction.
+    pub(in crate::node) fn awaits_transaction(&self) -> bool {
+        self.queue.iter().any(|reply| matches!(reply, QueuedReply::Exec(..)))
+    }
+
     /// Replies to a command with an error. In a transaction, EXEC will then execute nothing.
     pub(super) fn reject(&mut self, error: &CommandError, output: &mut Vec<u8>) {
         if let Some(transaction) = &mut self.transaction {
@@ -152,11 +157,14 @@ impl Session {
             return None;
         }
         if let QueuedReply::Values(count) = reply {
-            let mut writer = ReplyWriter::new(output, self.state.protocol);
             for missing in (1..=count).rev() {
                 let Some(value) = values.next() else { return Some(QueuedReply::Values(missing)) };
                 self.errors.note_value(&value);
-                write_value(&mut writer, &value);
+                match value {
+                    // Copying a long reply would delay other clients.
+                    Value::Encoded(bytes) if output.is_empty() => *output = bytes,
+                    value => write_value(&mut ReplyWriter::new(output, self.state.protocol), &value),
+                }
             }
             return None;
         }
@@ -315,5 +323,6 @@ pub(crate) fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
         }
         Value::Double(number) => writer.double(number.get()),
         Value::NilArray => writer.null_array(),
+        Value::Encoded(bytes) => writer.encoded(bytes),
     }
 }

@@ -50,6 +50,14 @@ pub(super) fn execute(invocation: &Invocation<'_>, value: impl Fn(&[u8]) -> Valu
         "lmove" => return Some(move_element(args[0], args[1], value)),
         "sadd" => change_member(&mut elements, args[1], true),
         "srem" => change_member(&mut elements, args[1], false),
+        name @ ("sunionstore" | "sdiffstore") => {
+            elements = self::elements(&value(args[1]));
+            for member in self::elements(&value(args[2])) {
+                let Value::Bytes(member) = member else { return None };
+                change_member(&mut elements, &member, name == "sunionstore");
+            }
+            Value::count(elements.len())
+        }
         "hincrby" => add(&mut elements, args[1], args[2])?,
         "hdel" => match position(&elements, args[1]) {
             None => Value::Integer(0),

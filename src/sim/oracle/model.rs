@@ -246,7 +246,9 @@ impl ReferenceModel {
                 format!("request {number}, repeated by entry {index}")
             });
         }
-        let is_allowed = self.is_allowed(&request, self.state);
+        // If the memory is full, a function is refused before it reaches a forbidden command.
+        let is_refused = invocation.is_memory_full && invocation.command.name == "fcall" && !is_denial(value);
+        let is_allowed = is_refused || self.is_allowed(&request, self.state);
         if is_allowed == is_denial(value) {
             let permission = if is_allowed { "allowed" } else { "forbidden" };
             return fail(

@@ -12,11 +12,6 @@
 //!
 //! Every collection updates its digest with each change, so the digest is available at once, even if the
 //! collection is large.
-//!
-//! # Known limitations
-//!
-//! * Removing a part of a sorted set by rank, score or name can read the scores of all members. With more
-//!   than a million members, other commands wait for more than 50 ms.
 
 mod expiring_hash;
 mod list;
@@ -176,6 +171,25 @@ impl Collection for Hash {
     }
 }
 
+/// Any value, to replace it as a whole.
+impl Collection for Object {
+    fn of(object: &Object) -> Option<&Object> {
+        Some(object)
+    }
+    fn of_mut(object: &mut Object) -> Option<&mut Object> {
+        Some(object)
+    }
+    fn into_object(self) -> Object {
+        self
+    }
+}
+
+impl Default for Object {
+    fn default() -> Object {
+        Object::String(Bytes::default())
+    }
+}
+
 impl Deref for Hash {
     type Target = Map;
     fn deref(&self) -> &Map {
@@ -220,6 +234,11 @@ impl Object {
             Object::SortedSet(_) => ObjectType::SortedSet,
             Object::Stream(_) => ObjectType::Stream,
         }
+    }
+
+    /// Whether it is not a string.
+    pub fn is_collection(&self) -> bool {
+        !matches!(self, Object::String(_))
     }
 
     /// The number of elements of a collection; 1 for a string.

@@ -199,6 +199,24 @@ pub(super) fn reply_entry(entry: &StreamEntry<'_>) -> Value {
 
 /// `XRANGE key start end [COUNT count]`, and XREVRANGE with the end first.
 pub(super) fn range(store: &Keyspace, args: &Arguments<'_>, is_reversed: bool) -> Outcome {
+    let (first, last, count) = to_range(args, is_reversed)?;
+    let Some(stream) = stream_of(store, args)? else { return Ok(Value::Array(Vec::new())) };
+    if count == 0 {
+        return Ok(Value::NilArray);
+    }
+    let entries = if is_reversed {
+        reply(stream.range_back(first, last).take(count).map(|entry| reply_entry(&entry)))
+    } else {
+        reply(stream.range(first, last).take(count).map(|entry| reply_entry(&entry)))
+    };
+    entries.map(Value::Array)
+}
+
+/// Parses the arguments of XRANGE or XREVRANGE: the lowest id, the highest id, and the count.
+pub(super) fn to_range(
+    args: &Arguments<'_>,
+    is_reversed: bool,
+) -> Result<(StreamId, StreamId, usize), CommandError> {
     let (first, last) = if is_reversed { (args[2], args[1]) } else { (args[1], args[2]) };
     let (first, last) = (to_start(first)?, to_end(last)?);
     let mut count = usize::MAX;
@@ -210,16 +228,7 @@ pub(super) fn range(store: &Keyspace, args: &Arguments<'_>, is_reversed: bool) -
             _ => return Err(CommandError::syntax()),
         }
     }
-    let Some(stream) = stream_of(store, args)? else { return Ok(Value::Array(Vec::new())) };
-    if count == 0 {
-        return Ok(Value::NilArray);
-    }
-    let entries = if is_reversed {
-        reply(stream.range_back(first, last).take(count).map(|entry| reply_entry(&entry)))
-    } else {
-        reply(stream.range(first, last).take(count).map(|entry| reply_entry(&entry)))
-    };
-    entries.map(Value::Array)
+    Ok((first, last, count))
 }
 
 /// `XSETID key last-id [ENTRIESADDED number] [MAXDELETEDID id]`

@@ -6,6 +6,7 @@
 //! | `read` | XREAD, XREADGROUP |
 //! | `groups` | XGROUP, XACK, XPENDING, XCLAIM, XAUTOCLAIM |
 //! | `info` | XINFO |
+//! | `work` | estimates how many entries a read returns |
 //!
 //! Times and generated ids come from the log entry of the command, so they are the same on all nodes.
 
@@ -21,8 +22,10 @@ mod groups;
 mod ids;
 mod info;
 mod read;
+mod work;
 
 pub(in crate::commands) use read::{StreamRead, reading_group, wait_time};
+pub(super) use work::returned_entries;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
     "xadd" -5 [WRITE DENYOOM FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
@@ -33,11 +36,11 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "stream" "5.0.0" "O(1)"
         "Returns the number of entries."
         => Run::Read(|store, args| Ok(Value::count(stream_of(store, args)?.map_or(0, Stream::len))));
-    "xrange" -4 [READONLY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
+    "xrange" -4 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N entries, M of them returned"
         "Returns the entries between two ids."
         => Run::Read(|store, args| entries::range(store, args, false));
-    "xrevrange" -4 [READONLY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
+    "xrevrange" -4 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N entries, M of them returned"
         "Returns the entries between two ids, in reverse order."
         => Run::Read(|store, args| entries::range(store, args, true));
@@ -53,7 +56,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "stream" "5.0.0" "O(1)"
         "Sets the last id. New entries must have a higher one."
         => Run::Write(entries::set_last_id);
-    "xread" -4 [READONLY BLOCKING MOVABLEKEYS VERSION_5] [STREAM] Keys::Streams(usage::RO_ACCESS, 1),
+    "xread" -4 [READONLY BLOCKING MOVABLEKEYS LARGE VERSION_5] [STREAM] Keys::Streams(usage::RO_ACCESS, 1),
         "stream" "5.0.0" "O(log N+M) with N entries, M of them returned"
         "Returns the entries of streams after an id. Can wait until there are some."
         => Run::Read(read::read);
@@ -93,7 +96,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "stream" "5.0.0" "O(M log N) with N pending entries, M of them acknowledged"
         "Acknowledges entries. Returns how many of them were pending."
         => Run::Write(groups::acknowledge);
-    "xpending" -3 [READONLY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
+    "xpending" -3 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N pending entries, M of them returned"
         "Returns the entries that a group has not acknowledged."
         => Run::Read(groups::pending);
@@ -121,7 +124,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "stream" "5.0.0" "O(1)"
         "Lists the subcommands."
         => Run::Local(|call| help(call, COMMANDS));
-    "xinfo|stream" -3 [READONLY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
+    "xinfo|stream" -3 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(1), or O(N) for N entries with FULL"
         "Returns the properties of a stream."
         => Run::Read(info::stream);

@@ -148,6 +148,18 @@ impl<'a> StreamRead<'a> {
         Ok(words)
     }
 
+    /// For each stream of XREAD: its key, the lowest id to read, and the maximum number of entries.
+    pub(super) fn ranges(
+        &self,
+        store: &Keyspace,
+    ) -> Result<impl Iterator<Item = (Key, StreamId, usize)>, CommandError> {
+        let count = self.count.unwrap_or(usize::MAX);
+        Ok(self.keys()?.into_iter().zip(self.starts(store)?).filter_map(move |(key, start)| match start {
+            Start::After(id) => Some((key, id.next()?, count)),
+            Start::New => None,
+        }))
+    }
+
     /// XREAD: the new entries of all streams. `None` if there are none.
     pub(in crate::commands) fn read(&self, store: &Keyspace) -> Result<Option<Value>, CommandError> {
         let mut bytes_max = self.reply_bytes_max;

@@ -1,0 +1,203 @@
+//! Commands that touch so many elements that another thread executes them.
+//!
+//! A [`Job`] has the commands, and an [`Excerpt`] with the keys of each. For a read, its result is the reply.
+//! For a log entry, the results are a cache: when the entry is applied, [`take_result`] uses a result if the
+//! keys of its command have not changed. Otherwise the command is executed as usual. So the effect of a log
+//! entry is the same on all nodes, whether they have used a job or not.
+//!
+//! A command with the flag `LARGE` must use only the keys that it names, and must not read strings. If it
+//! writes, it must not depend on the time or on random numbers of the store.
+//!
+//! # Known limitations
+//!
+//! * Commands of scripts, commands that wait (BLMPOP), XREADGROUP, KEYS, and SORT with patterns are always
+//!   executed by the thread of the node. So is a command whose keys an earlier one of its transaction has
+//!   changed.
+
+use super::{check, is_too_long, reply};
+use crate::commands::batch::{Batch, Commands};
+use crate::commands::error::CommandError;
+use crate::commands::invocation::Invocation;
+use crate::commands::keyspace::work;
+use crate::commands::spec::{Flags, Outcome, Run};
+use crate::store::{Database, Excerpt, Key, Precomputed, Store, Value};
+use crate::util::limits::{
+    JOB_COMMANDS_MAX, JOB_RESULT_BYTES_MAX, LARGE_COMMAND_STEPS, REPLY_BYTES_MAX, STEPS_PER_TURN,
+};
+use crate::util::lower_limits;
+
+/// Whether work with this number of steps is done by another thread.
+pub fn is_large(steps: usize) -> bool {
+    steps > lower_limits::for_work(LARGE_COMMAND_STEPS)
+}
+
+/// The estimated steps of a command, of about ten nanoseconds each. 0 for commands that are always short.
+#[inline]
+pub fn steps(store: &Store, invocation: &Invocation<'_>) -> usize {
+    if invocation.command.may_be_large() { estimate(store, invocation) } else { 0 }
+}
+
+fn estimate(store: &Store, invocation: &Invocation<'_>) -> usize {
+    match invocation.transaction() {
+        Some(commands) => commands.map(|inner| own_steps(store, &inner)).fold(0, usize::saturating_add),
+        None => own_steps(store, invocation),
+    }
+}
+
+/// Like [`steps`], but a transaction counts as short.
+fn own_steps(store: &Store, invocation: &Invocation<'_>) -> usize {
+    if !invocation.command.flags.has(Flags::LARGE) {
+        return 0;
+    }
+    let space = store.databases().get(invocation.database);
+    let steps = work::steps(space, invocation.command, &invocation.arguments());
+    if steps > 0 && check(store, invocation).is_ok() { steps } else { 0 }
+}
+
+/// How many commands at the start of a batch belong into one log entry, and whether that is a single large
+/// command. In an entry of its own, such a command sees the writes before it when its job begins.
+pub fn first_part(store: &Store, batch: &Batch) -> (usize, bool) {
+    if !batch.may_be_large() {
+        return (batch.len(), false);
+    }
+    let mut total = 0;
+    for (count, invocation) in batch.commands().enumerate() {
+        let steps = steps(store, &invocation);
+        if is_large(steps) || total > STEPS_PER_TURN {
+            return (count.max(1), count == 0);
+        }
+        total += steps;
+    }
+    (batch.len(), false)
+}
+
+/// Calls `visit` with the keys that a command names, or the commands in it.
+pub fn visit_keys(invocation: &Invocation<'_>, visit: &mut dyn FnMut(Database, Key)) {
+    let mut visit_own = |invocation: &Invocation<'_>| {
+        let keys = work::keys(invocation.command, &invocation.arguments());
+        keys.into_iter().for_each(|key| visit(invocation.database, key));
+    };
+    match invocation.transaction().or_else(|| invocation.blocking()) {
+        Some(commands) => commands.for_each(|inner| visit_own(&inner)),
+        None => visit_own(invocation),
+    }
+}
+
+/// Large commands with copies of their keys.
+#[derive(Debug, Default)]
+pub struct Job {
+    /// Each command, the limit for its reply in bytes, and its keys.
+    commands: Vec<(Batch, usize, Excerpt)>,
+}
+
+impl Job {
+    /// The job for a command that only reads.
+    pub fn of_read(store: &Store, invocation: &Invocation<'_>) -> Job {
+        let mut job = Job::default();
+        job.add(store, invocation, REPLY_BYTES_MAX);
+        job
+    }
+
+    /// The job for the commands of a log entry. `None` if it would be empty.
+    pub fn of_entry<'a>(store: &Store, commands: impl Iterator<Item = Invocation<'a>>) -> Option<Job> {
+        let mut job = Job::default();
+        // In a transaction, the limit depends on the earlier replies. Usually it is higher than this one.
+        let inner_limit = store.version().reply_bytes_max() / 16 * 15;
+        let mut add = |invocation: &Invocation<'_>, reply_bytes_max| {
+            // These replies depend on the random numbers or the time of the log entry.
+            let needs_entry = matches!(
+                invocation.command.name,
+                "hrandfield" | "srandmember" | "zrandmember" | "xpending" | "xinfo|stream"
+            );
+            let is_worthwhile = is_large(own_steps(store, invocation).saturating_mul(8));
+            if is_worthwhile && !needs_entry && job.commands.len() < JOB_COMMANDS_MAX {
+                job.add(store, invocation, reply_bytes_max);
+            }
+        };
+        for invocation in commands {
+            match invocation.transaction() {
+                Some(commands) => commands.for_each(|inner| add(&inner, inner_limit)),
+                None => add(&invocation, super::reply_limit(store.version().reply_bytes_max())),
+            }
+        }
+        Some(job).filter(|job| !job.commands.is_empty())
+    }
+
+    fn add(&mut self, store: &Store, invocation: &Invocation<'_>, reply_bytes_max: usize) {
+        let keys = work::keys(invocation.command, &invocation.arguments());
+        let excerpt = Excerpt::new(store.databases().get(invocation.database), keys);
+        self.commands.push((encode(invocation), reply_bytes_max, excerpt));
+    }
+
+    /// Executes the commands, until their results use too much memory. This can take seconds.
+    pub fn run(self) -> Vec<Precomputed> {
+        let (mut results, mut bytes) = (Vec::new(), 0);
+        for (command, reply_bytes_max, excerpt) in self.commands {
+            if bytes > JOB_RESULT_BYTES_MAX {
+                break;
+            }
+            let invocation = command.commands().next().expect("it was added");
+            let invocation = Invocation { reply_bytes_max, ..invocation };
+            let result = excerpt.execute(command.as_bytes().to_vec(), reply_bytes_max, &|space| {
+                reply(match invocation.command.run {
+                    Run::Read(run) => run(space, &invocation.arguments()),
+                    Run::Write(run) => run(space, &invocation.arguments()),
+                    _ => unreachable!("a large command uses one database"),
+                })
+            });
+            bytes += result.bytes();
+            results.push(result);
+        }
+        results
+    }
+}
+
+/// A command without its user and database.
+fn encode(invocation: &Invocation<'_>) -> Batch {
+    let mut batch = Batch::default();
+    batch.push(invocation.command, &invocation.arguments()).expect("it was in a batch already");
+    batch
+}
+
+/// Whether the keys of these results are still the same. `commands`: those of their log entry.
+pub fn are_current(store: &Store, results: &[Precomputed], commands: Commands<'_>) -> bool {
+    let mut databases = Vec::new();
+    for invocation in commands {
+        match invocation.transaction() {
+            Some(commands) => databases.extend(commands.map(|inner| inner.database)),
+            None => databases.push(invocation.database),
+        }
+    }
+    databases.dedup();
+    results.iter().all(|result| databases.iter().any(|it| result.is_current(store.databases().get(*it))))
+}
+
+/// The reply of a read that a job has executed.
+pub fn finish_read(store: &Store, result: Precomputed) -> Value {
+    let (hits, misses) = result.lookups();
+    store.databases().count_read(hits, misses);
+    result.reply
+}
+
+/// If a job has executed this command with the same keys, repeats its writes and returns its outcome.
+pub(super) fn take_result(store: &mut Store, invocation: &Invocation<'_>) -> Option<Outcome> {
+    if store.precomputed().is_empty() || invocation.is_in_script {
+        return None;
+    }
+    let (command, space) = (encode(invocation), store.databases().get(invocation.database));
+    let position = store.precomputed().iter().position(|result| {
+        // A higher limit changes nothing, unless the reply has exceeded the lower one.
+        let has_same_limit = result.reply_bytes_max == invocation.reply_bytes_max
+            || result.reply_bytes_max < invocation.reply_bytes_max && !is_too_long(&result.reply);
+        result.command == command.as_bytes() && has_same_limit && result.is_current(space)
+    })?;
+    let result = store.precomputed_mut().swap_remove(position);
+    let reply = match invocation.command.is_write() {
+        true => store.databases_mut().change(invocation.database, |space| result.replay(space)),
+        false => finish_read(store, result),
+    };
+    Some(match reply {
+        Value::Error(text) => Err(CommandError(text)),
+        reply => Ok(reply),
+    })
+}

@@ -1,0 +1,248 @@
+//! Large commands, which other threads execute, so that other clients do not wait for them.
+//!
+//! * **A read** waits for its read index as usual. Then a job executes it with copies of its keys.
+//! * **A write** waits on the leader until the earlier entries are applied. Then a job computes its result,
+//!   and only after that the leader appends it to the log. Meanwhile, other writes to the same keys are held
+//!   back, so that the result is still valid when the entry is applied. All other requests continue.
+//! * **A committed entry without a valid result** gets a job, too, and later entries wait for it. That is the
+//!   usual case on a follower, which continues to store and acknowledge entries, and forwards the reads of
+//!   its clients to the leader.
+//!
+//! There is at most one job of each kind at a time.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::mem;
+
+use super::Replica;
+use super::events::{Job, Now, Output, Purpose, Reply, ReplyTo, Request, Response};
+use crate::commands::{Batch, Commands, large};
+use crate::raft::Index;
+use crate::store::{Database, Key, Precomputed, Value};
+use crate::util::limits::{CATCH_UP_BYTES_PER_TURN, UNAPPLIED_BYTES_MAX};
+
+/// The results of a job, until their log entry is applied.
+#[derive(Debug)]
+struct EntryResults {
+    index: Index,
+    results: Vec<Precomputed>,
+    /// Whether the job has begun directly before the entry. Then another job would have the same results.
+    is_final: bool,
+}
+
+/// The large commands in progress.
+#[derive(Debug, Default)]
+pub(crate) struct LargeCommands {
+    /// Confirmed reads whose first command is large.
+    reads: VecDeque<(ReplyTo, Batch)>,
+    /// If a job executes the first of them: the last entry that its keys take into account.
+    read_at: Option<Index>,
+    /// Replies to such reads, with that index.
+    read_replies: Vec<(Index, Reply)>,
+    /// A large write, followed by the writes that wait for it.
+    writes: VecDeque<(ReplyTo, Request)>,
+    /// The keys of the large write.
+    keys: BTreeSet<(Database, Key)>,
+    /// The entry that must be applied before its job begins. `None` once the job has begun.
+    awaited_entry: Option<Index>,
+    /// Whether a job for a write is running. The write may have been rejected since.
+    has_proposal_job: bool,
+    /// Whether the next committed entry waits for a job.
+    pub(crate) is_stalled: bool,
+    results: Vec<EntryResults>,
+    jobs: Vec<Job>,
+    /// The estimated steps of the commands that this thread has executed in this turn.
+    pub(super) turn_steps: usize,
+}
+
+impl LargeCommands {
+    /// The number of requests that wait for a job.
+    pub(super) fn request_count(&self) -> usize {
+        self.reads.len() + self.writes.len()
+    }
+
+    /// Whether writes wait that are not in the log yet.
+    pub(super) fn has_writes(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
+    /// Adds a confirmed read whose first command is large.
+    pub(super) fn add_read(&mut self, reply_to: ReplyTo, batch: Batch) {
+        self.reads.push_back((reply_to, batch));
+    }
+
+    /// Lets another thread free this memory.
+    pub(super) fn free(&mut self, results: Vec<Precomputed>, replies: Vec<Value>) {
+        if !results.is_empty() || !replies.is_empty() {
+            self.jobs.push(Job::Free(results, replies));
+        }
+    }
+
+    /// Whether these commands name a key of the large write.
+    fn has_conflict(&self, batch: &Batch) -> bool {
+        let mut has_conflict = false;
+        for invocation in batch.commands() {
+            large::visit_keys(&invocation, &mut |database, key| {
+                has_conflict |= self.keys.contains(&(database, key));
+            });
+        }
+        has_conflict
+    }
+}
+
+impl Replica {
+    /// Proposes the commands of a client, unless they have to wait for a job.
+    pub(super) fn write_or_hold(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
+        let (count, is_large) = large::first_part(&self.store, &request.batch);
+        if self.large.has_writes() && (is_large || self.large.has_conflict(&request.batch)) {
+            self.large.writes.push_back((reply_to, request));
+        } else if is_large {
+            let keys = &mut self.large.keys;
+            for first in request.batch.commands().take(1) {
+                large::visit_keys(&first, &mut |database, key| keys.extend([(database, key)]));
+            }
+            self.large.awaited_entry = Some(self.raft.status().last.index);
+            self.large.writes.push_back((reply_to, request));
+        } else {
+            self.write(now, reply_to, request, count);
+        }
+    }
+
+    /// Whether the job for the large write can begin.
+    pub(super) fn can_begin_large_write(&self) -> bool {
+        let is_applied = |index| index <= self.raft.status().applied;
+        !self.large.has_proposal_job && self.large.awaited_entry.is_some_and(is_applied)
+    }
+
+    /// Begins the job for the large write when it can. Rejects the writes that wait if this replica does not
+    /// lead any more.
+    pub(super) fn continue_large_write(&mut self, now: Now) {
+        let Some((_, request)) = self.large.writes.front() else { return };
+        if !self.raft.is_leader() {
+            self.release_writes(now);
+        } else if self.can_begin_large_write() {
+            self.large.awaited_entry = None;
+            match large::Job::of_entry(&self.store, request.batch.commands().take(1)) {
+                Some(job) => {
+                    self.large.has_proposal_job = true;
+                    self.large.jobs.push(Job::Execute(Purpose::Proposal, job));
+                }
+                None => self.propose_large_write(now, Vec::new()),
+            }
+        }
+    }
+
+    /// Appends the large write to the log, and keeps its results until the entry is applied.
+    fn propose_large_write(&mut self, now: Now, results: Vec<Precomputed>) {
+        let (reply_to, request) = self.large.writes.pop_front().expect("a write waits");
+        let index = if self.can_propose_writes(now) {
+            self.write(now, reply_to, request, 1)
+        } else {
+            self.reply(reply_to, Response::NotLeader(request));
+            None
+        };
+        match index {
+            Some(index) => self.large.results.push(EntryResults { index, results, is_final: false }),
+            None => self.large.free(results, Vec::new()),
+        }
+        self.release_writes(now);
+    }
+
+    /// Handles the writes that were held back like new requests.
+    fn release_writes(&mut self, now: Now) {
+        self.large.keys.clear();
+        self.large.awaited_entry = None;
+        for (reply_to, request) in mem::take(&mut self.large.writes) {
+            self.request(now, reply_to, request);
+        }
+    }
+
+    /// Whether a committed entry can be applied now. If so, passes its results to the store. Otherwise begins
+    /// a job for it.
+    pub(super) fn prepare_entry(&mut self, index: Index, commands: Commands<'_>) -> bool {
+        if let Some(position) = self.large.results.iter().rposition(|found| found.index == index) {
+            let EntryResults { results, is_final, .. } = self.large.results.swap_remove(position);
+            if is_final || large::are_current(&self.store, &results, commands) {
+                *self.store.precomputed_mut() = results;
+                return true;
+            }
+            self.large.free(results, Vec::new());
+        }
+        let (mut total, mut has_large): (usize, bool) = (0, false);
+        for steps in commands.map(|invocation| large::steps(&self.store, &invocation)) {
+            (total, has_large) = (total.saturating_add(steps), has_large || large::is_large(steps));
+        }
+        // A node that is too far behind blocks instead. That slows down the leader, and limits the memory for
+        // entries that wait.
+        let may_stall = has_large && self.raft.committed_bytes_from(index) <= UNAPPLIED_BYTES_MAX;
+        if may_stall && let Some(job) = large::Job::of_entry(&self.store, commands) {
+            self.large.jobs.push(Job::Execute(Purpose::Entry(index), job));
+            self.large.is_stalled = true;
+            self.raft.limit_committed(0);
+            return false;
+        }
+        self.large.turn_steps = self.large.turn_steps.saturating_add(total);
+        true
+    }
+
+    /// Handles the results of a job.
+    pub fn job_done(&mut self, now: Now, purpose: Purpose, mut results: Vec<Precomputed>) {
+        match purpose {
+            Purpose::Read => {
+                let (reply_to, batch) = self.large.reads.pop_front().expect("the job is for the first read");
+                let index = self.large.read_at.take().expect("it was set when the job began");
+                let value = large::finish_read(&self.store, results.pop().expect("a read has one result"));
+                let response = Response::to_first(vec![value], &batch);
+                self.large.read_replies.push((index, Reply { reply_to, response }));
+            }
+            Purpose::Proposal => {
+                self.large.has_proposal_job = false;
+                // Otherwise the write was rejected, and another one may have taken its place.
+                if self.large.has_writes() && self.large.awaited_entry.is_none() {
+                    self.propose_large_write(now, results);
+                } else {
+                    self.large.free(results, Vec::new());
+                }
+            }
+            Purpose::Entry(index) => {
+                self.large.results.push(EntryResults { index, results, is_final: true });
+                self.large.is_stalled = false;
+                // Many entries may have been committed meanwhile.
+                self.raft.limit_committed(CATCH_UP_BYTES_PER_TURN);
+            }
+        }
+    }
+
+    /// At the end of a turn: begins the job for the next read, and returns the jobs and their replies.
+    pub(super) fn end_large_turn(&mut self, output: &mut Output) {
+        let applied = self.raft.status().applied;
+        if let (None, Some((_, batch))) = (self.large.read_at, self.large.reads.front()) {
+            let job = large::Job::of_read(&self.store, &batch.commands().next().expect("it has a command"));
+            self.large.read_at = Some(applied);
+            self.large.jobs.push(Job::Execute(Purpose::Read, job));
+        }
+        // A snapshot or the entry of another leader has replaced the entries of these results.
+        let unused = self.large.results.extract_if(.., |results| results.index <= applied);
+        self.large.jobs.extend(unused.map(|unused| Job::Free(unused.results, Vec::new())));
+        if !self.large.is_stalled && !self.raft.has_unapplied() {
+            self.raft.limit_committed(usize::MAX);
+        }
+        output.jobs.append(&mut self.large.jobs);
+        output.read_replies.append(&mut self.large.read_replies);
+    }
+
+    /// Whether requests wait for a job; see [`Replica::delayed_requests`].
+    pub fn has_delayed_requests(&self) -> bool {
+        self.large.request_count() > 0 || self.large.is_stalled
+    }
+
+    /// The requests that wait for a job. Their clients must not get a timeout.
+    pub fn delayed_requests(&self) -> Vec<&ReplyTo> {
+        let mut delayed: Vec<&ReplyTo> = self.large.reads.iter().map(|(reply_to, _)| reply_to).collect();
+        delayed.extend(self.large.writes.iter().map(|(reply_to, _)| reply_to));
+        if self.large.is_stalled {
+            delayed.extend(self.pending_writes.iter().map(|write| &write.reply_to));
+            delayed.extend(self.pending_reads.iter().map(|read| &read.reply_to));
+        }
+        delayed
+    }
+}

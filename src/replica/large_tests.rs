@@ -1,0 +1,137 @@
+//! Tests of large commands with a replica that is alone in its cluster.
+
+use super::*;
+use crate::util::limits::READ_REPLY_BYTES;
+
+/// A leader whose jobs end when the test says so.
+struct Leader {
+    replica: Replica,
+    output: Output,
+    milliseconds: u64,
+}
+
+impl Leader {
+    /// A leader with the sorted set `z`, which has 6,000 members. Combining it is a large command.
+    fn new() -> Leader {
+        let config = Config::for_tests(NodeId(1), vec![NodeId(1)]);
+        let replica = Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1);
+        let mut leader = Leader { replica, output: Output::default(), milliseconds: 0 };
+        (0..200).for_each(|_| drop(leader.replies()));
+        leader.replica.activate(leader.now(), ClusterVersion::V5);
+        let members: Vec<String> = (0..6_000).map(|member| format!("1 {member}")).collect();
+        leader.send(0, &format!("zadd z {}", members.join(" ")));
+        assert_eq!(leader.replies(), ["0: [Integer(6000)]"]);
+        leader
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic: Instant(self.milliseconds * 1_000), wall: WallClock(self.milliseconds) }
+    }
+
+    /// Sends commands that are separated by commas.
+    fn send(&mut self, number: u64, commands: &str) {
+        self.send_with_limit(number, commands, READ_REPLY_BYTES);
+    }
+
+    fn send_with_limit(&mut self, number: u64, commands: &str, reply_bytes_max: usize) {
+        let mut batch = Batch::default();
+        commands.split(", ").for_each(|command| batch.add(&command.split(' ').collect::<Vec<_>>()));
+        let request = Request { reply_bytes_max, ..Request::new(batch) };
+        self.replica.on(self.now(), Event::Request(ReplyTo::Local(RequestNumber(number)), request));
+    }
+
+    /// Runs some turns, and returns the replies.
+    fn replies(&mut self) -> Vec<String> {
+        for _ in 0..6 {
+            self.milliseconds += 1;
+            self.replica.turn(self.now(), &mut self.output);
+            if let Some(write) = self.output.write.take() {
+                self.replica.write_completed(WriteAck(write.sequence));
+            }
+        }
+        let replies = self.output.replies.drain(..).map(|Reply { reply_to, response }| {
+            let ReplyTo::Local(RequestNumber(number)) = reply_to else { panic!("{reply_to:?}") };
+            match response {
+                Response::Done(values) => format!("{number}: {values:?}"),
+                Response::Partial(values, rest) => format!("{number}: {values:?} and {:?}", rest.batch),
+                other => panic!("{other:?}"),
+            }
+        });
+        replies.collect()
+    }
+
+    /// Ends the only job that has a result, and returns what it was for.
+    fn end_job(&mut self) -> Purpose {
+        self.output.jobs.retain(|job| matches!(job, Job::Execute(..)));
+        let (Some(Job::Execute(purpose, job)), 0) = (self.output.jobs.pop(), self.output.jobs.len()) else {
+            panic!("there must be one job");
+        };
+        self.replica.job_done(self.now(), purpose, job.run());
+        purpose
+    }
+}
+
+#[test]
+fn only_writes_to_the_same_keys_wait_for_a_large_write() {
+    let mut leader = Leader::new();
+    leader.send(1, "zadd z 1 earlier");
+    leader.send(2, "zunionstore union 1 z");
+    leader.send(3, "zadd z 1 later");
+    leader.send(4, "set other 1");
+    assert_eq!(leader.replies(), ["1: [Integer(1)]", "4: [Okay]"]);
+    leader.send(5, "zcard z, exists union");
+    assert_eq!(leader.replies(), ["5: [Integer(6001), Integer(0)]"]);
+    assert_eq!(leader.replica.delayed_requests().len(), 2);
+    assert_eq!(leader.end_job(), Purpose::Proposal);
+    assert_eq!(leader.replies(), ["2: [Integer(6001)]", "3: [Integer(1)]"]);
+    assert!(!leader.replica.has_delayed_requests());
+}
+
+#[test]
+fn an_entry_whose_keys_have_changed_gets_another_job() {
+    let mut leader = Leader::new();
+    leader.send(1, "zunionstore union 1 z");
+    assert!(leader.replies().is_empty());
+    // This script does not declare its key, so it is not held back.
+    leader.send(2, "eval return(redis.call('zadd','z',1,'new')) 0");
+    assert_eq!(leader.replies(), ["2: [Integer(1)]"]);
+    assert_eq!(leader.end_job(), Purpose::Proposal);
+    leader.send(3, "set other 1");
+    assert!(leader.replies().is_empty());
+    leader.send(4, "zcard z");
+    assert!(leader.replies().is_empty(), "the read must see the committed entries");
+    assert!(leader.replica.deadline() > leader.now().monotonic, "nothing can be done meanwhile");
+    assert!(matches!(leader.end_job(), Purpose::Entry(_)));
+    assert_eq!(leader.replies(), ["1: [Integer(6001)]", "3: [Okay]", "4: [Integer(6001)]"]);
+}
+
+#[test]
+fn a_large_write_in_a_pipeline_gets_an_entry_of_its_own() {
+    let mut leader = Leader::new();
+    leader.send(1, "zadd z 1 new, zunionstore union 1 z, zcard union");
+    assert_eq!(leader.replies(), ["1: [Integer(1)] and [zunionstore union 1 z, zcard union]"]);
+    leader.send(1, "zunionstore union 1 z, zcard union");
+    assert!(leader.replies().is_empty());
+    leader.end_job();
+    assert_eq!(leader.replies(), ["1: [Integer(6001)] and [zcard union]"]);
+}
+
+#[test]
+fn a_large_read_returns_the_keys_at_the_start_of_its_job() {
+    let mut leader = Leader::new();
+    leader.send_with_limit(1, "zintercard 1 z", 100);
+    assert_eq!(leader.replies(), ["1: [] and [zintercard 1 z]"], "it needs a permit");
+    leader.send(1, "zintercard 1 z, zcard z");
+    assert!(leader.replies().is_empty());
+    let began_at = leader.replica.status().applied;
+    leader.send(2, "del z");
+    assert_eq!(leader.replies(), ["2: [Integer(1)]"]);
+    assert_eq!(leader.end_job(), Purpose::Read);
+    assert!(leader.replies().is_empty());
+    let [(index, Reply { response: Response::Partial(values, _), .. })] = &leader.output.read_replies[..]
+    else {
+        panic!("{:?}", leader.output.read_replies);
+    };
+    // A client that caches the reply must still be told of the deletion.
+    assert_eq!((*index, &values[..]), (began_at, &[Value::Integer(6_000)][..]));
+}

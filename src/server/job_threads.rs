@@ -1,0 +1,57 @@
+//! The threads that execute large commands and encode long replies.
+//!
+//! A job can take seconds, and other jobs should not wait for it. So each gets a thread of its own, which
+//! ends with the job. The node limits the number of jobs.
+
+use std::io;
+
+use crossbeam_channel::{Receiver, Sender};
+use log::warn;
+
+use super::report::Report;
+use crate::node::Job;
+use crate::runtime::{self, MailboxSender};
+
+/// Passes jobs to other threads.
+pub(super) struct JobThreads {
+    jobs: Sender<Job>,
+}
+
+impl JobThreads {
+    /// Starts the thread that starts the others. They report to `node`.
+    pub(super) fn start_first(node: MailboxSender<Report>) -> io::Result<JobThreads> {
+        let (jobs, queue) = crossbeam_channel::unbounded();
+        runtime::spawn("jobs", move || {
+            queue.iter().for_each(|job| run_on_new_thread(job, &node));
+            Ok(())
+        })?;
+        Ok(JobThreads { jobs })
+    }
+
+    pub(super) fn start(&self, job: Job) {
+        self.jobs.send(job).expect("the process ends if one of its threads does");
+    }
+}
+
+/// Begins a job. If the system has no further thread, executes it on this one.
+fn run_on_new_thread(job: Job, node: &MailboxSender<Report>) {
+    // A closure that owns the job would drop it if its thread cannot be started.
+    let (sender, receiver) = crossbeam_channel::bounded(1);
+    sender.send(job).expect("there is room for one job");
+    let (for_thread, to_node) = (receiver.clone(), node.clone());
+    let started = runtime::spawn("job", move || {
+        run(&for_thread, &to_node);
+        Ok(())
+    });
+    if let Err(error) = started {
+        warn!("cannot start a thread for a large command, so others wait for it: {error}");
+        run(&receiver, node);
+    }
+}
+
+fn run(job: &Receiver<Job>, node: &MailboxSender<Report>) {
+    if let Some(result) = job.recv().expect("the job was sent").run() {
+        // This fails only if the node has ended.
+        let _ = node.send(Report::Job(result));
+    }
+}

@@ -1,0 +1,106 @@
+//! Copies of a few keys, with which another thread executes a large command.
+//!
+//! A copy of a collection is cheap: it shares its memory with the original, except for what changes. An
+//! excerpt records the writes of the command. If the original keys have not changed meanwhile, repeating
+//! these writes has the same effect as executing the command, and takes almost no time.
+
+use std::mem;
+
+use super::bytes::Bytes;
+use super::entry::{Entry, Revision};
+use super::key::Key;
+use super::keyspace::{Keyspace, Write};
+use super::object::Object;
+use super::value::Value;
+
+/// A keyspace with only the keys that one command names.
+#[derive(Debug)]
+pub struct Excerpt {
+    keys: Keyspace,
+    /// The revision of each key; `None` if it did not exist.
+    revisions: Vec<(Key, Option<Revision>)>,
+}
+
+/// The result of a command that was executed with an [`Excerpt`].
+#[derive(Clone, Debug)]
+pub struct Precomputed {
+    /// The name and the arguments of the command, encoded.
+    pub command: Vec<u8>,
+    /// The limit for the size of the reply, in bytes.
+    pub reply_bytes_max: usize,
+    /// The reply, which can be an error.
+    pub reply: Value,
+    revisions: Vec<(Key, Option<Revision>)>,
+    writes: Vec<Write>,
+}
+
+impl Excerpt {
+    /// Copies these keys. Strings become empty, because a copy of them is not cheap: large commands only need
+    /// to know that a key has this type.
+    pub fn new(space: &Keyspace, mut keys: Vec<Key>) -> Excerpt {
+        keys.sort();
+        keys.dedup();
+        let mut copy = space.for_excerpt();
+        let revisions = keys.into_iter().map(|key| {
+            let Some(entry) = space.get(&key) else { return (key, None) };
+            let value = match entry.value() {
+                Object::String(_) => Object::String(Bytes::default()),
+                collection => collection.clone(),
+            };
+            let entry = Entry::new(&key, value, entry.expires_at(), entry.revision());
+            let revision = entry.revision();
+            copy.restore(key.clone(), entry).expect("each key is added once");
+            (key, Some(revision))
+        });
+        Excerpt { revisions: revisions.collect(), keys: copy }
+    }
+
+    /// Executes a command with the function `run`, which returns its reply.
+    pub fn execute(
+        mut self,
+        command: Vec<u8>,
+        reply_bytes_max: usize,
+        run: &dyn Fn(&mut Keyspace) -> Value,
+    ) -> Precomputed {
+        let reply = run(&mut self.keys);
+        let writes = self.keys.writes.take().expect("an excerpt records its writes");
+        Precomputed { command, reply_bytes_max, reply, revisions: self.revisions, writes }
+    }
+}
+
+impl Precomputed {
+    /// Whether the keys of the command are still the same.
+    pub fn is_current(&self, space: &Keyspace) -> bool {
+        self.revisions.iter().all(|(key, revision)| space.get(key).map(Entry::revision) == *revision)
+    }
+
+    /// How many keys of the command existed, and how many did not.
+    pub fn lookups(&self) -> (u64, u64) {
+        let found = self.revisions.iter().filter(|(_, revision)| revision.is_some()).count();
+        (found as u64, (self.revisions.len() - found) as u64)
+    }
+
+    /// The size of the reply and of the written values, in bytes.
+    pub fn bytes(&self) -> usize {
+        let written = self.writes.iter().map(|write| match write {
+            Write::Put(_, value, _) | Write::Change(_, value) => value.heap_bytes(),
+            Write::Take(_) => 0,
+        });
+        self.reply.size() + written.sum::<usize>()
+    }
+
+    /// Repeats the writes of the command, and returns its reply. The result must be current.
+    pub fn replay(self, space: &mut Keyspace) -> Value {
+        for write in self.writes {
+            match write {
+                Write::Put(key, value, expiry) => space.put(key, value, expiry),
+                Write::Take(key) => drop(space.take(&key)),
+                Write::Change(key, value) => {
+                    let replaced = space.change(&key, |old: &mut Object| mem::replace(old, value).garbage());
+                    space.discard(replaced.expect("every value is an object"));
+                }
+            }
+        }
+        self.reply
+    }
+}

@@ -2,6 +2,10 @@
 
 use std::process::ExitCode;
 
+/// `src/server/allocator.rs` says how a node returns unused memory.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     quorate::cli::main(std::env::args_os().skip(1))
 }

@@ -62,6 +62,7 @@ fn a_real_cluster_is_linearizable() {
     for line in [
         "--mix set=1,get=1 --keys 50 --fill --clients 12 --requests 6000 --check",
         "--mix set=1,get=2,incr=1 --keys 200 --clients 9 --pipeline 8 --requests 6000 --check --value 16-300",
+        "--mix set=1,get=1 --keys 50 --clients 4 --pipeline 2 --requests 500 --check --wait 1",
         "--mix set,get --distribution zipf --keys 300 --rate 2000 --seconds 1.5 --warmup 0.2 --check",
     ] {
         let (report, code) = measure(&cluster.addresses(), line);

@@ -37,6 +37,7 @@ mod faults {
     mod identity;
     mod idle;
     mod import;
+    mod large_commands;
     mod large_replies;
     mod large_values;
     mod like_redis;

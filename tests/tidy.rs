@@ -122,7 +122,8 @@ const BANS: &[Ban] = &[
     },
     Ban {
         within: "",
-        except: "bench/timer.rs, storage/disk/direct.rs, cli/demo/process.rs, server/process_info.rs",
+        except: "bench/timer.rs, storage/disk/direct.rs, cli/demo/process.rs, server/process_info.rs, \
+                 server/allocator.rs",
         words: "rustix",
         why: "only these files need system calls that the standard library lacks",
     },

@@ -114,6 +114,8 @@ pub(super) struct Connection {
     login: Secret,
     /// Whether the reply to `login` has not arrived yet.
     awaits_login: bool,
+    /// The encoded `WAIT` that follows each request; empty if there is none.
+    wait: Vec<u8>,
     /// Encoded requests that were not completely written yet.
     output: Vec<u8>,
     /// How many bytes of `output` were written.
@@ -136,6 +138,7 @@ impl Connection {
             input: Vec::new(),
             login: plan.login.clone(),
             awaits_login: false,
+            wait: plan.wait.map(|count| format!("WAIT {count} 0\r\n").into()).unwrap_or_default(),
             output: Vec::new(),
             written: 0,
             is_read_closed: false,
@@ -237,6 +240,7 @@ impl Connection {
     /// Adds a request, which `encode` appends to the output.
     pub(super) fn add(&mut self, pending: Pending, now: u64, encode: impl FnOnce(&mut Vec<u8>)) {
         encode(&mut self.output);
+        self.output.extend_from_slice(&self.wait);
         if self.pending.is_empty() {
             self.active_at = now;
         }
@@ -302,6 +306,7 @@ impl Connection {
         bytes: &[u8],
         handle: impl FnMut(Pending, ReplyView<'_>),
     ) -> Result<(), ConnectionError> {
+        let has_wait = !self.wait.is_empty();
         if self.awaits_login {
             self.input.extend_from_slice(bytes);
             match ReplyView::parse(&self.input).map_err(ConnectionError::InvalidReply)? {
@@ -312,15 +317,15 @@ impl Connection {
                 Some((_, length)) => drop(self.input.drain(..length)),
             }
             self.awaits_login = false;
-            let used = parse_replies(&self.input, &mut self.pending, handle)?;
+            let used = parse_replies(&self.input, &mut self.pending, has_wait, handle)?;
             self.input.drain(..used);
         } else if self.input.is_empty() {
             // Complete replies are not copied.
-            let used = parse_replies(bytes, &mut self.pending, handle)?;
+            let used = parse_replies(bytes, &mut self.pending, has_wait, handle)?;
             self.input.extend_from_slice(&bytes[used..]);
         } else {
             self.input.extend_from_slice(bytes);
-            let used = parse_replies(&self.input, &mut self.pending, handle)?;
+            let used = parse_replies(&self.input, &mut self.pending, has_wait, handle)?;
             self.input.drain(..used);
         }
         self.failures = 0;
@@ -329,16 +334,26 @@ impl Connection {
 }
 
 /// Passes each complete reply with its request to `handle`. Returns the number of parsed bytes.
+/// `has_wait`: whether a reply is only complete with the next one, that to `WAIT`.
 fn parse_replies(
     bytes: &[u8],
     pending: &mut VecDeque<Pending>,
+    has_wait: bool,
     mut handle: impl FnMut(Pending, ReplyView<'_>),
 ) -> Result<usize, ConnectionError> {
     let mut used = 0;
-    while let Some((view, length)) =
+    while let Some((mut view, length)) =
         ReplyView::parse(&bytes[used..]).map_err(ConnectionError::InvalidReply)?
     {
-        let end = used + length;
+        let mut end = used + length;
+        if has_wait {
+            let wait = ReplyView::parse(&bytes[end..]).map_err(ConnectionError::InvalidReply)?;
+            let Some((wait, length)) = wait else { break };
+            if let ReplyView::Error(_) = wait {
+                view = wait;
+            }
+            end += length;
+        }
         let unexpected = || ConnectionError::UnexpectedReply(printable(&bytes[used..end]));
         handle(pending.pop_front().ok_or_else(unexpected)?, view);
         used = end;

@@ -140,6 +140,7 @@ mod tests {
             tls: TlsConnector::default(),
             clients: 1,
             pipeline: 1,
+            wait: None,
             mix: "set".parse().unwrap(),
             keys: 10,
             prefix: String::new(),

@@ -32,6 +32,8 @@ pub struct Plan {
     pub clients: usize,
     /// Maximum number of requests in flight per connection.
     pub pipeline: usize,
+    /// If set, each request is followed by `WAIT` for this number of replicas, and ends with its reply.
+    pub wait: Option<u64>,
     /// The kinds of requests.
     pub mix: Mix,
     /// The number of keys. Values and counters have separate keys.

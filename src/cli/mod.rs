@@ -4,7 +4,6 @@
 //! invalid arguments from a broken disk.
 
 mod access;
-mod allocator;
 mod backup;
 mod bench;
 mod bootstrap;

@@ -9,12 +9,13 @@ use log::{LevelFilter, info, warn};
 use super::bootstrap::{self, Opened};
 use super::password::PASSWORD_VARIABLE;
 use super::settings::{self, Action, Settings};
-use super::{Failure, allocator, announce, password, show, start_log};
+use super::{Failure, announce, password, show, start_log};
 use crate::commands;
 use crate::net::{Address, Listener, Tls, TlsFiles};
 use crate::node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process};
 use crate::raft::{Config, NodeId, Payload, ReadMode, Recovered, Replication, Span, Transport};
 use crate::runtime::arbitrary_seed;
+use crate::server::allocator::{self, Pages};
 use crate::server::{self, Certificates, Listeners, Setup};
 use crate::storage::disk::{Directory, LockError, sync_directories_above};
 use crate::storage::node_files::NodeIdentity;
@@ -26,7 +27,7 @@ use crate::util::limits::{FOLLOWER_INFLIGHT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
 
 /// Runs a node until a signal arrives or an error occurs.
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    allocator::configure();
+    allocator::restart_with_small_pages();
     match settings::read(arguments, std::env::vars_os())? {
         Action::Serve(settings) => serve(&settings).map(|()| ExitCode::SUCCESS),
         Action::Check(settings, text) => check(&settings, &text),
@@ -48,6 +49,8 @@ pub(super) fn check(settings: &Settings, text: &str) -> Result<ExitCode, Failure
 /// directory; with `--join`, it first waits until the node is added to a cluster.
 fn serve(settings: &Settings) -> Result<(), Failure> {
     let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
+    let pages = Pages::start(snapshot_bytes(data));
+    let pages = pages.map_err(|error| Failure::io(format!("cannot start a thread: {error}")))?;
     start_log(&id.0.to_string(), LevelFilter::Info)?;
     let mut signals =
         server::catch_signals().map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
@@ -92,6 +95,7 @@ fn serve(settings: &Settings) -> Result<(), Failure> {
         data: data.to_owned(),
         files,
         storage,
+        pages,
         certificates,
         listeners,
         snapshot_bytes: settings.snapshot_bytes,
@@ -230,6 +234,13 @@ pub(super) fn read_first_password(settings: &Settings) -> Result<Option<Password
     let source = file.map_or(PASSWORD_VARIABLE.into(), |file| file.display().to_string());
     password::check_ends(&password, &source, settings.is_new_cluster())?;
     Ok(Some(commands::hash_password(&password)))
+}
+
+/// The size of the largest snapshot in a data directory, in bytes; 0 if none can be found.
+fn snapshot_bytes(data: &Path) -> usize {
+    let files = fs::read_dir(data.join(SNAPSHOT_DIRECTORY)).into_iter().flatten().flatten();
+    let largest = files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).max();
+    usize::try_from(largest.unwrap_or(0)).unwrap_or(usize::MAX)
 }
 
 /// Opens the Raft log and the snapshots, and logs which damage was repaired.

@@ -23,20 +23,22 @@ pub enum Words<'a> {
 
 impl<'a> Words<'a> {
     /// Collects words.
-    #[inline]
-    pub fn new(words: impl ExactSizeIterator<Item = &'a [u8]>) -> Words<'a> {
+    #[inline(always)]
+    #[allow(clippy::inline_always, reason = "otherwise the result is copied")]
+    pub fn new(mut words: impl ExactSizeIterator<Item = &'a [u8]>) -> Words<'a> {
         let count = words.len();
         if count > INLINE_WORDS {
             return Words::Many(words.collect());
         }
-        let mut few = [&[][..]; INLINE_WORDS];
-        few.iter_mut().zip(words).for_each(|(slot, word)| *slot = word);
-        Words::Few(few, count)
+        // Unlike a loop, this stores the words directly in their final place.
+        let mut next = || words.next().unwrap_or_default();
+        Words::Few([next(), next(), next(), next()], count)
     }
 }
 
 impl<'a> Deref for Words<'a> {
     type Target = [&'a [u8]];
+    #[inline]
     fn deref(&self) -> &[&'a [u8]] {
         match self {
             Words::Few(words, count) => &words[..*count],
@@ -63,6 +65,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// The key at `index`.
+    #[inline]
     pub(super) fn key(&self, index: usize) -> Result<Key, CommandError> {
         to_key(self[index])
     }
@@ -78,6 +81,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// The value at `index`.
+    #[inline]
     pub(super) fn value(&self, index: usize) -> Result<&'a [u8], CommandError> {
         check_value(self.words[index])
     }
@@ -95,6 +99,7 @@ impl<'a> Arguments<'a> {
 
 impl<'a> Deref for Arguments<'a> {
     type Target = [&'a [u8]];
+    #[inline]
     fn deref(&self) -> &[&'a [u8]] {
         self.words
     }
@@ -119,6 +124,7 @@ pub(super) fn to_keys(words: &[&[u8]]) -> Result<Vec<Key>, CommandError> {
     words.iter().copied().map(to_key).collect()
 }
 
+#[inline]
 fn check_value(word: &[u8]) -> Result<&[u8], CommandError> {
     if word.len() > VALUE_BYTES_MAX { Err(CommandError::value_too_long()) } else { Ok(word) }
 }

@@ -30,19 +30,23 @@ pub struct Invocation<'a> {
 
 impl<'a> Invocation<'a> {
     /// A command of a script, which runs as the user of the script.
+    #[inline]
     pub(super) fn in_script(
         script: &Invocation<'a>,
         command: &'static Command,
         database: Database,
-        words: Words<'a>,
+        arguments: &[&'a [u8]],
     ) -> Invocation<'a> {
         let (reply_bytes_max, is_in_script) = (REPLY_BYTES_MAX, true);
-        Invocation { command, database, words, reply_bytes_max, is_in_script, ..script.clone() }
+        let Invocation { user, origin, is_memory_full, .. } = *script;
+        let words = Words::new(arguments.iter().copied());
+        Invocation { command, user, database, origin, reply_bytes_max, is_memory_full, is_in_script, words }
     }
 }
 
 impl Invocation<'_> {
     /// The arguments.
+    #[inline]
     pub fn arguments(&self) -> Arguments<'_> {
         let mut arguments = Arguments::new(self.command.name, &self.words);
         arguments.reply_bytes_max = self.reply_bytes_max;

@@ -51,6 +51,7 @@ impl Command {
     /// Whether the command may visit all keys of the store, like KEYS and FLUSHALL. It can then take long, so
     /// a client's batch ends with it. This also applies to SWAPDB, although it has the flag `FAST`: after it,
     /// all keys for which clients wait (BLPOP) must be checked.
+    #[inline]
     pub fn visits_all_keys(&self) -> bool {
         let is_fast = self.flags.has(Flags::FAST) && !matches!(self.run, Run::WriteDatabases(_));
         matches!(self.keys, Keys::None) && !is_fast
@@ -490,17 +491,20 @@ impl Command {
     }
 
     /// Whether a request may have this number of words.
+    #[inline]
     pub fn accepts(&self, words: usize) -> bool {
         let words = i64::try_from(words).unwrap_or(i64::MAX);
         if self.arity >= 0 { words == self.arity } else { words >= -self.arity }
     }
 
     /// The words of a request after the name. The name of a subcommand has two words, such as CONFIG GET.
+    #[inline]
     pub fn arguments<'w, 'a>(&self, words: &'w [&'a [u8]]) -> &'w [&'a [u8]] {
         &words[self.name_words()..]
     }
 
     /// The number of words in its name.
+    #[inline]
     pub(super) fn name_words(&self) -> usize {
         1 + usize::from(self.is_subcommand())
     }
@@ -531,6 +535,7 @@ impl Command {
     }
 
     /// Whether it is executed by the state machine.
+    #[inline]
     pub fn uses_store(&self) -> bool {
         !matches!(self.run, Run::Local(_) | Run::Subscription(_) | Run::Special(_))
     }
@@ -544,6 +549,7 @@ impl Command {
     }
 
     /// The cluster version that it needs.
+    #[inline]
     pub(super) fn version(&self) -> ClusterVersion {
         if self.flags.has(Flags::VERSION_5) {
             ClusterVersion::V5
@@ -555,6 +561,7 @@ impl Command {
     }
 
     /// Whether it may change something. Then it usually needs a log entry; see `execute::unchanged`.
+    #[inline]
     pub fn is_write(&self) -> bool {
         match self.run {
             Run::Write(_)

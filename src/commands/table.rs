@@ -114,6 +114,7 @@ pub fn find(words: &[&[u8]]) -> Result<&'static Command, CommandError> {
 /// # Errors
 ///
 /// See [`find`].
+#[inline]
 pub fn find_again(last: Option<&'static Command>, words: &[&[u8]]) -> Result<&'static Command, CommandError> {
     // The first word is not enough to find a subcommand, so subcommands and their containers are excluded.
     let is_repeated = |last: &&Command| {
@@ -255,8 +256,13 @@ fn find_row(name: &[u8], subcommand: Option<&[u8]>) -> Option<&'static Command> 
 }
 
 /// Whether `full`, the name in a row, is `name` or, with a subcommand, `name|subcommand`. Ignores case.
+#[inline]
 fn is_named(full: &[u8], name: &[u8], subcommand: Option<&[u8]>) -> bool {
-    let Some(subcommand) = subcommand else { return full == name || full.eq_ignore_ascii_case(name) };
+    let Some(subcommand) = subcommand else {
+        // Names in rows are in lower case.
+        return full.len() == name.len()
+            && full.iter().zip(name).all(|(one, other)| *one == other.to_ascii_lowercase());
+    };
     full.len() == name.len() + 1 + subcommand.len()
         && full[name.len()] == b'|'
         && full[..name.len()].eq_ignore_ascii_case(name)

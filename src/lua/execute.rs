@@ -186,7 +186,7 @@ impl Machine {
                 self.stack[place.register(to)] = self.index(host, object, key)?;
             }
             Instruction::Set { object, key, value } => {
-                let [key, value] = [key, value].map(|it| place.operand(self, it));
+                let (key, value) = (place.operand(self, key), place.operand(self, value));
                 self.set_index(host, self.stack[place.register(object)], key, value)?;
                 self.check_memory()?;
             }
@@ -417,7 +417,8 @@ impl Machine {
     #[inline]
     fn advance_loop(&mut self, from: usize) -> bool {
         let number = |value| if let Value::Number(number) = value { number } else { f64::NAN };
-        let [index, limit, step] = [0, 1, 2].map(|offset| number(self.stack[from + offset]));
+        let (index, limit, step) =
+            (number(self.stack[from]), number(self.stack[from + 1]), number(self.stack[from + 2]));
         let index = index + step;
         let continues = if step > 0.0 { index <= limit } else { limit <= index };
         if continues {

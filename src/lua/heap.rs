@@ -45,6 +45,8 @@ pub struct Heap {
     collect_at: usize,
     /// The number of steps for work on tables that was not counted yet.
     pub(super) work: usize,
+    /// Empty arrays of the last script, whose memory the next one uses for KEYS and ARGV.
+    spare_arrays: Vec<Vec<Value>>,
 }
 
 /// Garbage is collected for the first time when a script has created objects of this size, in bytes.
@@ -73,11 +75,6 @@ impl Heap {
 
     /// Adds a string.
     pub fn string(&mut self, bytes: &[u8]) -> Value {
-        self.shared_string(bytes.into())
-    }
-
-    /// Adds a string without a copy.
-    pub fn shared_string(&mut self, bytes: Arc<[u8]>) -> Value {
         self.bytes += OBJECT_BYTES + bytes.len();
         Value::String(self.strings.add(bytes))
     }
@@ -87,6 +84,15 @@ impl Heap {
         let table = Table::with_room(values, fields);
         self.bytes += table.bytes();
         TableId(self.tables.add(table))
+    }
+
+    /// Adds a table with these strings for the keys from 1 on.
+    pub fn list_of_strings(&mut self, strings: &[&[u8]]) -> Value {
+        let mut values = self.spare_arrays.pop().unwrap_or_default();
+        for string in strings {
+            values.push(self.string(string));
+        }
+        self.list(values)
     }
 
     /// Adds a table with these values for the keys from 1 on.
@@ -172,6 +178,10 @@ impl Heap {
     /// Removes everything that is not permanent.
     pub(super) fn clear(&mut self) {
         self.strings.clear();
+        let wanted = 2 - self.spare_arrays.len();
+        for table in self.tables.temporary_mut().iter_mut().take(wanted) {
+            self.spare_arrays.extend(table.take_short_array());
+        }
         self.tables.clear();
         self.functions.clear();
         self.cells.clear();

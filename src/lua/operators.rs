@@ -226,7 +226,7 @@ impl Machine {
     #[inline]
     fn charge_comparison(&mut self, left: Value, right: Value) -> Result<(), Error> {
         let (Value::String(left), Value::String(right)) = (left, right) else { return Ok(()) };
-        let [left, right] = [left, right].map(|id| self.heap.strings.bytes(id).len());
+        let (left, right) = (self.heap.strings.bytes(left).len(), self.heap.strings.bytes(right).len());
         self.charge(left.min(right) / COMPARED_BYTES_PER_STEP)
     }
 
@@ -260,7 +260,7 @@ impl Machine {
     ) -> Result<bool, Error> {
         if let (Value::String(one), Value::String(other)) = (left, right) {
             self.charge_comparison(left, right)?;
-            let [one, other] = [one, other].map(|id| self.heap.strings.bytes(id));
+            let (one, other) = (self.heap.strings.bytes(one), self.heap.strings.bytes(other));
             return Ok(if comparison == Comparison::Less { one < other } else { one <= other });
         }
         if let Value::Table(_) = left

@@ -20,6 +20,7 @@ impl<T> Default for Slots<T> {
 }
 
 impl<T: Default> Slots<T> {
+    #[inline]
     pub(super) fn add(&mut self, item: T) -> u32 {
         if let Some(at) = self.free.pop() {
             self.items[at as usize] = item;
@@ -39,12 +40,18 @@ impl<T: Default> Slots<T> {
         &mut self.items[at as usize]
     }
 
+    /// The objects that are not permanent.
+    pub(super) fn temporary_mut(&mut self) -> &mut [T] {
+        &mut self.items[self.permanent..]
+    }
+
     /// The present objects become permanent.
     pub(super) fn make_permanent(&mut self) {
         self.permanent = self.items.len();
     }
 
     /// Removes all objects that are not permanent.
+    #[inline]
     pub(super) fn clear(&mut self) {
         self.items.truncate(self.permanent);
         self.free.clear();

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, OnceCell};
 use std::collections::HashMap;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use super::slots::{OBJECT_BYTES, Slots};
@@ -26,9 +27,36 @@ pub struct Strings {
     visited_nodes: Cell<usize>,
 }
 
+/// Strings up to this length need no allocation.
+const INLINE_BYTES_MAX: usize = 22;
+
+/// The bytes of a string.
+#[derive(Clone, Debug)]
+enum Text {
+    Inline(u8, [u8; INLINE_BYTES_MAX]),
+    Shared(Arc<[u8]>),
+}
+
+impl Default for Text {
+    fn default() -> Text {
+        Text::Inline(0, [0; INLINE_BYTES_MAX])
+    }
+}
+
+impl Deref for Text {
+    type Target = [u8];
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Text::Inline(length, bytes) => &bytes[..usize::from(*length)],
+            Text::Shared(bytes) => bytes,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 struct LuaString {
-    bytes: Arc<[u8]>,
+    bytes: Text,
     /// Computed when the string is used as a key for the first time. Most strings never are.
     hash: OnceCell<u32>,
 }
@@ -42,7 +70,10 @@ impl Strings {
 
     /// The bytes of a string, shared.
     pub fn shared(&self, id: StringId) -> Arc<[u8]> {
-        Arc::clone(&self.slots.get(id.0).bytes)
+        match &self.slots.get(id.0).bytes {
+            Text::Shared(bytes) => Arc::clone(bytes),
+            short => Arc::from(&**short),
+        }
     }
 
     #[inline]
@@ -67,10 +98,10 @@ impl Strings {
     }
 
     fn is_same_string(&self, one: StringId, other: StringId) -> bool {
-        let [one, other] = [one, other].map(|id| self.slots.get(id.0));
+        let (one, other) = (self.slots.get(one.0), self.slots.get(other.0));
         // Keys of tables have hash values, which are compared faster.
         let have_other_hashes = one.hash.get().zip(other.hash.get()).is_some_and(|(one, other)| one != other);
-        !have_other_hashes && one.bytes == other.bytes
+        !have_other_hashes && *one.bytes == *other.bytes
     }
 
     /// Must be called for each node that a long search in a table visits.
@@ -142,13 +173,24 @@ impl Strings {
             self.interned_bytes += OBJECT_BYTES + bytes.len();
         }
         let bytes: Arc<[u8]> = bytes.into();
-        let id = self.add(Arc::clone(&bytes));
+        let id = self.add_text(Text::Shared(Arc::clone(&bytes)));
         let names = if self.is_setup { &mut self.permanent } else { &mut self.temporary };
         names.insert(bytes, id);
         id
     }
 
-    pub(super) fn add(&mut self, bytes: Arc<[u8]>) -> StringId {
+    /// Adds a copy of these bytes.
+    pub(super) fn add(&mut self, bytes: &[u8]) -> StringId {
+        let mut inline = [0; INLINE_BYTES_MAX];
+        let Some((part, length)) = inline.get_mut(..bytes.len()).zip(u8::try_from(bytes.len()).ok()) else {
+            return self.add_text(Text::Shared(bytes.into()));
+        };
+        part.copy_from_slice(bytes);
+        self.add_text(Text::Inline(length, inline))
+    }
+
+    #[inline]
+    fn add_text(&mut self, bytes: Text) -> StringId {
         StringId(self.slots.add(LuaString { bytes, hash: OnceCell::new() }))
     }
 }

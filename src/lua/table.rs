@@ -64,6 +64,12 @@ impl Table {
         Table { array: values, ..Table::default() }
     }
 
+    /// Removes all values of the array, and returns its memory unless that is large.
+    pub(super) fn take_short_array(&mut self) -> Option<Vec<Value>> {
+        self.array.clear();
+        Some(std::mem::take(&mut self.array)).filter(|array| array.capacity() <= 64)
+    }
+
     /// The approximate size in memory, in bytes, which is the same on all platforms.
     pub(super) fn bytes(&self) -> usize {
         64 + 16 * self.array.len() + 40 * self.nodes.len()
@@ -176,10 +182,21 @@ impl Table {
     }
 
     /// The node that has this key.
+    #[inline]
     fn find(&self, strings: &Strings, key: Value) -> Option<usize> {
-        if self.nodes.is_empty() {
-            return None;
+        let mask = self.nodes.len().checked_sub(1)?;
+        // Most keys are names, which exist only once, and are in the node where they belong.
+        if let Value::String(name) = key {
+            let at = strings.hash(name) as usize & mask;
+            if matches!(self.nodes[at].key, Value::String(found) if found == name) {
+                return Some(at);
+            }
         }
+        self.search(strings, key)
+    }
+
+    /// Like [`Table::find`], in a table that has nodes.
+    fn search(&self, strings: &Strings, key: Value) -> Option<usize> {
         let mut at = self.main_position(strings, key);
         for visited in 0.. {
             let node = &self.nodes[at];

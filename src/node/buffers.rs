@@ -82,6 +82,7 @@ impl Buffers {
     }
 
     /// Input that is not parsed yet.
+    #[inline]
     pub fn input(&self) -> &[u8] {
         &self.input[self.consumed..]
     }
@@ -98,6 +99,7 @@ impl Buffers {
     }
 
     /// The first `count` bytes of the input have been parsed.
+    #[inline]
     pub fn consume(&mut self, count: usize) {
         self.consumed += count;
         assert!(self.consumed <= self.input.len(), "only what was received can be parsed");
@@ -126,11 +128,13 @@ impl Buffers {
     }
 
     /// Input and output at once, to encode replies while a request is parsed.
+    #[inline]
     pub fn both(&mut self) -> (&[u8], &mut Vec<u8>) {
         (&self.input[self.consumed..], &mut self.output)
     }
 
     /// Output that was not sent yet.
+    #[inline]
     pub fn unsent(&self) -> &[u8] {
         &self.output[self.sent..]
     }

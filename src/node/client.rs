@@ -156,6 +156,7 @@ impl ClientBatch {
 
     /// Whether no further command may be added. An idempotent request is not batched with other commands,
     /// because its stored reply must not contain theirs. A membership change is not batched either.
+    #[inline]
     fn is_full(&self, bytes_max: usize) -> bool {
         self.request.once.is_some()
             || self.admin.is_some()
@@ -249,6 +250,7 @@ impl Client {
     /// not read its replies, and while messages for a subscriber wait. After the reply to UNSUBSCRIBE, for
     /// example, the client expects no messages. After QUIT or a protocol error, only the rest of a batch that
     /// was executed in part is handled.
+    #[inline]
     pub(super) fn takes_requests(&self) -> bool {
         self.in_progress.is_none()
             && !self.is_blocked
@@ -499,6 +501,7 @@ impl Client {
 
     /// Whether to handle no further requests in this turn: the batch is complete, or other clients would have
     /// to wait for too long.
+    #[inline]
     fn has_handled_enough(&self, batch: &ClientBatch) -> bool {
         let bytes_max =
             if self.permit == Permit::Assigned { CLIENT_BATCH_BYTES } else { self.share.turn_bytes };

@@ -80,6 +80,8 @@ pub struct Group {
     next_timeout_restart: Instant,
     /// The number of replies and log entries since the last `Node::take_activity`.
     pub(super) activity: usize,
+    /// The number of questions for the read index in this turn.
+    questions: usize,
 }
 
 impl Group {
@@ -114,6 +116,7 @@ impl Group {
             next_transfer: Instant(0),
             next_timeout_restart: Instant(0),
             activity: 0,
+            questions: 0,
         }
     }
 
@@ -204,6 +207,7 @@ impl Group {
                 }
             }
             PeerMessage::ReadIndex(number, term) => {
+                self.questions += 1;
                 self.replica.on(now, Event::ReadIndex(from, number, term));
             }
             PeerMessage::Admin(number, admin, user) => {
@@ -526,7 +530,9 @@ impl Group {
 
     /// Sends the replies and messages of this turn, and ends the requests that have timed out.
     pub(super) fn deliver(&mut self, now: Now, peers: &mut Peers) {
-        self.activity += self.output.replies.len();
+        // A follower asks for the read index once for all its clients, so the question says nothing about
+        // their number.
+        self.activity += self.output.replies.len().saturating_sub(std::mem::take(&mut self.questions));
         let executed = self.replica.status().applied;
         let mut replies = std::mem::take(&mut self.output.replies);
         self.deliver_replies(now, executed, &mut replies, peers);
@@ -575,7 +581,7 @@ impl Group {
         self.pending.executed = None;
     }
 
-    /// Prevents the timeouts of requests that wait for large commands, here and on the nodes of their clients.
+    /// Keeps requests that wait for large commands from timing out, here and on the nodes of their clients.
     fn restart_timeouts(&mut self, now: Instant, peers: &mut Peers) {
         if !self.replica.has_delayed_requests() || now < self.next_timeout_restart {
             return;

@@ -5,13 +5,10 @@
 
 use super::Node;
 use super::buffers::ConnectionId;
-use super::pending::Outcome;
-use super::session::replies::write_value;
+use super::encoding::write_value;
 use crate::replica::{self, Now, Purpose};
 use crate::resp::{Protocol, ReplyWriter};
 use crate::store::{Precomputed, Value};
-use crate::util::limits::{ENCODING_JOBS_MAX, LONG_REPLY_VALUES};
-use crate::util::lower_limits;
 
 /// Work for another thread.
 #[derive(Debug)]
@@ -23,7 +20,7 @@ enum Work {
     /// Encode the replies to a client.
     Encode {
         client: ConnectionId,
-        outcome: Outcome,
+        values: Vec<Value>,
         protocol: Protocol,
         /// Whether a reply can be that of a transaction, into which the node still inserts other replies.
         has_transaction: bool,
@@ -37,7 +34,7 @@ pub struct JobResult(Done);
 #[derive(Debug)]
 enum Done {
     Executed(Purpose, Vec<Precomputed>),
-    Encoded(ConnectionId, Outcome),
+    Encoded(ConnectionId, Vec<Value>),
 }
 
 impl From<replica::Job> for Job {
@@ -47,6 +44,16 @@ impl From<replica::Job> for Job {
 }
 
 impl Job {
+    /// A job that encodes the replies to a client.
+    pub(super) fn encode(
+        client: ConnectionId,
+        values: Vec<Value>,
+        protocol: Protocol,
+        has_transaction: bool,
+    ) -> Job {
+        Job(Work::Encode { client, values, protocol, has_transaction })
+    }
+
     /// Does the work, which can take seconds. `None` if the node needs no result.
     pub fn run(self) -> Option<JobResult> {
         match self.0 {
@@ -54,8 +61,8 @@ impl Job {
             Work::Replica(replica::Job::Execute(purpose, job)) => {
                 Some(JobResult(Done::Executed(purpose, job.run())))
             }
-            Work::Encode { client, mut outcome, protocol, has_transaction } => {
-                for value in outcome.values_mut() {
+            Work::Encode { client, mut values, protocol, has_transaction } => {
+                for value in &mut values {
                     match value {
                         Value::Array(replies) if has_transaction => {
                             replies.iter_mut().for_each(|reply| encode(reply, protocol));
@@ -63,7 +70,7 @@ impl Job {
                         _ => encode(value, protocol),
                     }
                 }
-                Some(JobResult(Done::Encoded(client, outcome)))
+                Some(JobResult(Done::Encoded(client, values)))
             }
         }
     }
@@ -78,44 +85,12 @@ fn encode(value: &mut Value, protocol: Protocol) {
     }
 }
 
-/// Subtracts the number of nested replies from `room`. `None` if there are more.
-fn count_nested(values: &[Value], mut room: usize) -> Option<usize> {
-    for elements in values.iter().filter_map(Value::elements) {
-        room = count_nested(elements, room.checked_sub(elements.len())?)?;
-    }
-    Some(room)
-}
-
 impl Node {
-    /// Passes the outcome of a request to a Redis client. A job encodes long replies first. Until then, the
-    /// request of the client is still in progress.
-    pub(super) fn reply_to_client(&mut self, now: Now, client: ConnectionId, mut outcome: Outcome) {
-        let is_long = count_nested(outcome.values_mut(), lower_limits::for_work(LONG_REPLY_VALUES)).is_none();
-        if is_long
-            && self.encoding_jobs < ENCODING_JOBS_MAX
-            && let Some(session) = self.clients.get_mut(client).map(|client| &client.session)
-        {
-            let (protocol, has_transaction) = (session.state().protocol, session.awaits_transaction());
-            self.encoding_jobs += 1;
-            self.storage.jobs.push(Job(Work::Encode { client, outcome, protocol, has_transaction }));
-        } else {
-            self.clients.reply(now, client, outcome);
-        }
-    }
-
     /// Handles the result of a job.
     pub fn job_done(&mut self, now: Now, JobResult(done): JobResult) {
         match done {
             Done::Executed(purpose, results) => self.group.replica.job_done(now, purpose, results),
-            Done::Encoded(client, outcome) => self.encoded_replies.push((client, outcome)),
-        }
-    }
-
-    /// Passes the replies that jobs have encoded to their clients.
-    pub(super) fn deliver_encoded(&mut self, now: Now) {
-        for (client, outcome) in std::mem::take(&mut self.encoded_replies) {
-            self.encoding_jobs -= 1;
-            self.clients.reply(now, client, outcome);
+            Done::Encoded(client, values) => self.long_replies.encoded(client, values),
         }
     }
 }

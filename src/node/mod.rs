@@ -25,6 +25,7 @@ mod client_memory;
 mod clients;
 mod clock_check;
 mod connections;
+mod encoding;
 mod etcd;
 mod first_password;
 mod follower_reads;
@@ -35,6 +36,7 @@ mod invalidation;
 mod jobs;
 mod leader_history;
 mod login;
+mod long_replies;
 mod membership_commands;
 mod metrics;
 mod monitoring;
@@ -66,6 +68,7 @@ use crate::node::etcd::EtcdConnections;
 use crate::node::first_password::FirstPassword;
 use crate::node::http::HttpConnections;
 use crate::node::leader_history::LeaderHistory;
+use crate::node::long_replies::LongReplies;
 use crate::node::peers::{PeerMessage, PeerSettings, Peers};
 use crate::node::pending::Outcome;
 use crate::node::report::Reports;
@@ -79,13 +82,13 @@ use crate::store::{
 pub(crate) use blocking::BlockedRequest;
 pub use buffers::{Buffers, ConnectionId, Received};
 pub(crate) use client::ClientBatch;
+pub(crate) use encoding::write_value;
 pub(crate) use follower_reads::FollowerReads;
 pub use group::Group;
 pub use jobs::{Job, JobResult};
 pub use notice::{LeaderLoss, Notice};
 pub use output::{Action, Read, StorageRequests};
 pub(crate) use pending::{NO_LEADER, REMOVED};
-pub(crate) use session::replies::write_value;
 pub use snapshot_schedule::SnapshotSchedule;
 
 /// How long a node that is shutting down waits for the end of requests and for its successor.
@@ -154,10 +157,7 @@ pub struct Node {
     pub group: Group,
     /// Work for the disks and for other threads.
     pub storage: StorageRequests,
-    /// The number of clients whose replies are being encoded by a job, or are in `encoded_replies`.
-    encoding_jobs: usize,
-    /// Replies that jobs have encoded since the last turn.
-    encoded_replies: Vec<(ConnectionId, Outcome)>,
+    long_replies: LongReplies,
     /// All members with their addresses, this node included.
     members: Arc<[Member]>,
     /// The same, with the addresses for clients that use TLS.
@@ -232,8 +232,7 @@ impl Node {
             reports: Reports::default(),
             group: Group::new(id, replica, snapshots, setup.request_timeout, seed),
             storage: StorageRequests::default(),
-            encoding_jobs: 0,
-            encoded_replies: Vec::new(),
+            long_replies: LongReplies::default(),
             members: Arc::default(),
             members_for_tls: Arc::default(),
             process: setup.process,
@@ -651,7 +650,7 @@ impl Node {
         let is_replaced = successor.is_none() || leader.is_some_and(|leader| leader != self.id);
         let is_done = is_replaced
             && self.group.is_idle()
-            && self.encoding_jobs == 0
+            && self.long_replies.is_empty()
             && self.peers.is_flushed()
             && self.clients.is_flushed()
             && self.etcd.is_flushed();

@@ -68,10 +68,10 @@ pub(crate) enum Outcome {
 
 impl Outcome {
     /// The replies of the commands that were executed.
-    pub(super) fn values_mut(&mut self) -> &mut [Value] {
+    pub(super) fn values_mut(&mut self) -> Option<&mut Vec<Value>> {
         match self {
-            Outcome::Done(values) | Outcome::Partial(values, _) => values,
-            Outcome::Blocked | Outcome::Failed(_) => &mut [],
+            Outcome::Done(values) | Outcome::Partial(values, _) => Some(values),
+            Outcome::Blocked | Outcome::Failed(_) => None,
         }
     }
 }

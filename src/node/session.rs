@@ -179,6 +179,7 @@ impl Session {
 
     /// Checks whether the client may send a command, and handles it according to its kind ([`Run`]).
     /// `previous` is the client's command before this one.
+    #[inline]
     fn handle_command(
         &mut self,
         command: &'static Command,
@@ -352,6 +353,7 @@ impl Session {
 
     /// Whether the client may send this command. For commands that the store executes, the store checks the
     /// permissions of the user.
+    #[inline]
     fn check(&self, command: &Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
         self.state.check_subscriptions(command)?;
         // The usual case, in which no permission is needed.

@@ -203,7 +203,7 @@ impl Replica {
                 self.raft.read_for(id, from, term);
             }
             Event::Admin(reply_to, AdminRequest::ReadIndex) => {
-                self.request(now, reply_to, Request::default())
+                self.request(now, reply_to, Request::default());
             }
         }
     }

@@ -49,18 +49,23 @@ impl Replica {
         }
     }
 
+    /// Answers a request for the read index, after it was confirmed that this replica still leads.
+    fn reply_with_read_index(&mut self, now: Now, reply_to: ReplyTo) {
+        if matches!(reply_to, ReplyTo::Peer(..)) {
+            // That node executes its reads when it knows that this entry is committed.
+            self.raft.announce_commit_at(now.monotonic);
+        }
+        let index = i64::try_from(self.raft.status().applied.0).unwrap_or(i64::MAX);
+        self.reply(reply_to, Response::Done(vec![Value::Integer(index)]));
+    }
+
     /// Executes a read after it was confirmed that this replica still leads. Returns the size of the reply
     /// in bytes.
     pub(super) fn execute_read(&mut self, now: Now, read: ReadId) -> usize {
         let PendingRead { reply_to, request: Request { batch, reply_bytes_max, .. }, .. } =
             self.take_read(read);
         if batch.is_empty() {
-            if matches!(reply_to, ReplyTo::Peer(..)) {
-                // That node executes its reads when it knows that this entry is committed.
-                self.raft.announce_commit_at(now.monotonic);
-            }
-            let index = i64::try_from(self.raft.status().applied.0).unwrap_or(i64::MAX);
-            self.reply(reply_to, Response::Done(vec![Value::Integer(index)]));
+            self.reply_with_read_index(now, reply_to);
             return 0;
         }
         if !batch.is_read_only() {

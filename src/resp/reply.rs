@@ -95,6 +95,8 @@ impl<'a> ReplyWriter<'a> {
     /// A bulk string.
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.header(b'$', bytes.len());
+        // Otherwise the end could make the buffer grow once more, which copies a long value.
+        self.buffer.reserve(bytes.len() + 2);
         self.buffer.extend_from_slice(bytes);
         self.end();
     }
@@ -169,9 +171,18 @@ impl<'a> ReplyWriter<'a> {
     }
 
     fn header(&mut self, kind: u8, count: usize) {
-        self.buffer.push(kind);
-        format_u64(count as u64, self.buffer);
-        self.end();
+        match u8::try_from(count) {
+            // Most counts are short. Appending a fixed number of bytes needs no call.
+            Ok(count @ ..10) => self.buffer.extend_from_slice(&[kind, b'0' + count, b'\r', b'\n']),
+            Ok(count @ ..100) => {
+                self.buffer.extend_from_slice(&[kind, b'0' + count / 10, b'0' + count % 10, b'\r', b'\n']);
+            }
+            _ => {
+                self.buffer.push(kind);
+                format_u64(count as u64, self.buffer);
+                self.end();
+            }
+        }
     }
 
     /// Appends a simple string or an error. Line ends in it become spaces.

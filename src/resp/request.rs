@@ -128,12 +128,14 @@ struct Span {
 }
 
 impl Span {
+    #[inline]
     fn new(start: usize, length: usize) -> Span {
         let to_u32 = |number| u32::try_from(number).expect("no request reaches 4 GiB");
         Span { start: to_u32(start), length: to_u32(length) }
     }
 
     /// The argument at this position in `bytes`.
+    #[inline]
     fn slice(self, bytes: &[u8]) -> &[u8] {
         &bytes[self.start as usize..][..self.length as usize]
     }
@@ -164,6 +166,7 @@ impl<'a> Request<'a> {
     }
 
     /// All arguments, including the name.
+    #[inline]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
         let bytes = self.bytes;
         self.spans.iter().map(move |span| span.slice(bytes))
@@ -306,6 +309,13 @@ impl RequestParser {
             return Err(error);
         }
         self.free_memory();
+        // `scanned` is 0 unless the start of this request was parsed before.
+        if self.scanned == 0
+            && self.discarded.is_none()
+            && let Some(used) = self.short_array(bytes, bounds)
+        {
+            return Ok(Step { used, request: Some(Request { bytes, spans: &self.spans }), oversized: None });
+        }
         let mut used = 0;
         loop {
             let rest = &bytes[used..];
@@ -356,6 +366,7 @@ impl RequestParser {
     }
 
     /// Before a new request, removes the previous one, and frees its memory if it was large.
+    #[inline]
     fn free_memory(&mut self) {
         if self.cursor == 0 {
             self.spans.clear();
@@ -363,6 +374,25 @@ impl RequestParser {
             self.unquoted.clear();
             self.unquoted.shrink_to(RESP_SPANS_KEPT_MAX);
         }
+    }
+
+    /// A faster way for most requests: a complete array with few and short arguments, from a client that has
+    /// authenticated. Returns its length. `None` for everything else, which is then parsed in steps.
+    fn short_array(&mut self, bytes: &[u8], bounds: &Bounds) -> Option<usize> {
+        let (count, mut rest) = short_header(bytes, b'*').filter(|_| bounds.authenticated)?;
+        let is_complete = (0..count).all(|_| {
+            let Some((length, argument)) = short_header(rest, b'$') else { return false };
+            let Some(after) = argument.get(length + END_BYTES..) else { return false };
+            self.spans.push(Span::new(bytes.len() - argument.len(), length));
+            rest = after;
+            length <= bounds.bulk_bytes_max
+        });
+        let used = bytes.len() - rest.len();
+        if is_complete && count > 0 && used <= bounds.request_bytes_max {
+            return Some(used);
+        }
+        self.spans.clear();
+        None
     }
 
     /// Parses the request at the start of `bytes`, which is an array. Returns its length if it is complete.
@@ -456,30 +486,21 @@ impl RequestParser {
     /// Parses the header line at the cursor, such as `$3`, and moves the cursor behind it. Returns `None` if
     /// the line is incomplete, and `Some(None)` if it contains no valid number. `too_long` is the error for a
     /// line without an end.
-    #[inline]
     fn header(
         &mut self,
         bytes: &[u8],
         too_long: ProtocolError,
     ) -> Result<Option<Option<i64>>, ProtocolError> {
-        // A faster way for most headers, which have a number with one or two digits.
-        let (number, length) = match bytes[self.cursor..] {
-            [_, ones @ b'0'..=b'9', b'\r', _, ..] => (ones - b'0', 4),
-            [_, tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', _, ..] => {
-                ((tens - b'0') * 10 + (ones - b'0'), 5)
-            }
-            _ => {
-                let line = self.line(bytes, too_long)?;
-                return Ok(line.map(|line| parse_i64(line.get(1..)?)));
-            }
+        let start = &bytes[self.cursor..];
+        let Some((number, rest)) = start.first().and_then(|kind| short_header(start, *kind)) else {
+            return Ok(self.line(bytes, too_long)?.map(|line| parse_i64(line.get(1..)?)));
         };
-        self.cursor += length;
+        self.cursor = bytes.len() - rest.len();
         self.scanned = self.cursor;
-        Ok(Some(Some(number.into())))
+        Ok(Some(i64::try_from(number).ok()))
     }
 
     /// Returns the line at the cursor without its end, if it is complete, and moves the cursor behind it.
-    #[inline(never)]
     fn line<'a>(
         &mut self,
         bytes: &'a [u8],
@@ -518,6 +539,25 @@ impl RequestParser {
         split_words(line.strip_suffix(b"\r").unwrap_or(line), &mut self.unquoted, &mut self.spans)?;
         Ok(Some(end + 1))
     }
+}
+
+/// Parses a header that begins with `kind` and has a number with up to three digits. Returns the number, and
+/// the bytes after the header.
+#[inline]
+fn short_header(bytes: &[u8], kind: u8) -> Option<(usize, &[u8])> {
+    let digit = |byte: &u8| usize::from(byte - b'0');
+    let (first, bytes) = bytes.split_first()?;
+    let header = match bytes {
+        [ones @ b'0'..=b'9', b'\r', _, rest @ ..] => (digit(ones), rest),
+        [tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', _, rest @ ..] => {
+            (10 * digit(tens) + digit(ones), rest)
+        }
+        [hundreds @ b'1'..=b'9', tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'\r', _, rest @ ..] => {
+            (100 * digit(hundreds) + 10 * digit(tens) + digit(ones), rest)
+        }
+        _ => return None,
+    };
+    (*first == kind).then_some(header)
 }
 
 /// The number of arguments. Negative numbers count as zero.

@@ -12,6 +12,7 @@ use log::{info, warn};
 use mio::event::Event;
 use mio::{Events, Poll, Registry, Token};
 
+use super::allocator::Pages;
 use super::handshakes::Handshakes;
 use super::host_names::HostNames;
 use super::job_threads::JobThreads;
@@ -71,6 +72,7 @@ pub(super) struct EventLoop {
     pub(super) log: LogHandle<Directory>,
     pub(super) snapshots: MailboxSender<SnapshotRequest>,
     pub(super) jobs: JobThreads,
+    pub(super) pages: Pages,
     /// The addresses of other nodes whose host is a name.
     pub(super) host_names: HostNames,
     /// Called once, when the node has a leader and accepts clients.
@@ -176,6 +178,7 @@ impl EventLoop {
         self.continue_handshakes(now);
         turn::run(self, now)?;
         self.note_readiness();
+        self.pages.adapt(now.monotonic, self.node.group.replica.store().databases().memory());
         // Writes the Raft log, if that is this thread's task.
         let reports = self.log.work()?;
         self.state.has_log_reports = !reports.is_empty();

@@ -8,6 +8,7 @@ use std::thread;
 
 use parking_lot::Mutex;
 
+use super::allocator;
 use super::report::Report;
 use super::spin::SpinPolicy;
 use crate::raft::Span;
@@ -82,6 +83,12 @@ impl<D: Disk> LogThread<D> {
                 thread::yield_now();
             }
         }
-        self.inbox.receive(self.clock.real(self.clock.now() + pause))
+        let now = self.clock.now();
+        let request = self.inbox.receive(self.clock.real(now + pause.min(allocator::IDLE_AFTER)))?;
+        if request.is_some() || pause <= allocator::IDLE_AFTER {
+            return Ok(request);
+        }
+        allocator::return_own_memory();
+        self.inbox.receive(self.clock.real(now + pause))
     }
 }

@@ -11,6 +11,7 @@
 //! Known limitation: the node thread also executes all commands, so more processor cores do not make them
 //! faster.
 
+pub mod allocator;
 mod certificates;
 mod event_loop;
 mod handshakes;

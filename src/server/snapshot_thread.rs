@@ -2,6 +2,7 @@
 
 use std::io;
 
+use super::allocator;
 use super::report::Report;
 use crate::runtime::{self, Clock, Gone, Mailbox, MailboxSender};
 use crate::storage::disk::Disk;
@@ -33,15 +34,21 @@ impl<D: Disk> SnapshotThread<D> {
     /// If the disk fails, unless it is only full.
     pub(super) fn run(mut self) -> io::Result<()> {
         runtime::run_in_background();
+        let mut has_worked = false;
         loop {
-            match self.inbox.receive(self.clock.real(self.clock.now() + IDLE)) {
+            let pause = if has_worked { allocator::IDLE_AFTER } else { IDLE };
+            match self.inbox.receive(self.clock.real(self.clock.now() + pause)) {
                 Ok(Some(request)) => {
                     if let Some(report) = self.worker.work(request)? {
                         // This fails if the node thread has ended. Then the next `receive` returns `Gone`.
                         let _ = self.node.send(Report::Snapshot(report));
                     }
+                    has_worked = true;
                 }
-                Ok(None) => {}
+                Ok(None) => {
+                    has_worked = false;
+                    allocator::return_own_memory();
+                }
                 Err(Gone) => return Ok(()),
             }
         }

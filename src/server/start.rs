@@ -11,6 +11,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
+use super::allocator::Pages;
 use super::certificates::Certificates;
 use super::event_loop::{EventLoop, State, WAKE};
 use super::host_names::{self, HostNames};
@@ -48,6 +49,8 @@ pub struct Setup {
     pub files: NodeFiles<Directory>,
     /// The opened log and snapshots.
     pub storage: Storage<Directory>,
+    /// The size of the memory pages.
+    pub pages: Pages,
     /// The sockets on which the node listens.
     pub listeners: Listeners,
     /// The certificates in `listeners`, if there are any, to read them again when they change.
@@ -102,7 +105,7 @@ const REQUEST_TIMEOUT_MAX: Span = Span::milliseconds(8_000);
 ///
 /// An error of the event loop, of a disk, or of a thread that cannot be started.
 pub fn run(setup: Setup) -> io::Result<()> {
-    let Setup { config, peers, files, storage, listeners, signals, on_ready, .. } = setup;
+    let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
     let Storage { recovered, store, written_at_snapshot, writer, snapshots, .. } = storage;
@@ -111,18 +114,7 @@ pub fn run(setup: Setup) -> io::Result<()> {
     let schedule = SnapshotSchedule::new(setup.snapshot_bytes, last_snapshot_bytes, written_at_snapshot);
     let (has_http, has_etcd) = (!listeners.http.is_empty(), !listeners.etcd.is_empty());
     let clients_max = clients_max(peers.addresses.len(), has_http, has_etcd).min(setup.clients_max);
-    let addresses = |listeners: &[Listener]| {
-        let addresses = listeners.iter().filter_map(|listener| listener.address().ok());
-        addresses.map(|address| address.to_string()).collect::<Vec<_>>().join(", ")
-    };
-    info!("listening for clients at {}; client limit: {clients_max}", addresses(&listeners.clients));
-    info!("listening for other nodes at {}", addresses(&listeners.peers));
-    if has_http {
-        info!("listening for HTTP at {}", addresses(&listeners.http));
-    }
-    if has_etcd {
-        info!("listening for clients of the etcd API at {}", addresses(&listeners.etcd));
-    }
+    log_addresses(&listeners, clients_max);
     let poll = Poll::new()?;
     let waker = Waker::new(poll.registry(), WAKE)?;
     let (to_node, reports) = mailbox(MAILBOX_BATCHES_MAX, Some(waker));
@@ -176,11 +168,28 @@ pub fn run(setup: Setup) -> io::Result<()> {
         log,
         snapshots,
         jobs,
+        pages,
         host_names,
         on_ready,
         state,
     }
     .run()
+}
+
+/// Logs where the node listens.
+fn log_addresses(listeners: &Listeners, clients_max: usize) {
+    let addresses = |listeners: &[Listener]| {
+        let addresses = listeners.iter().filter_map(|listener| listener.address().ok());
+        addresses.map(|address| address.to_string()).collect::<Vec<_>>().join(", ")
+    };
+    info!("listening for clients at {}; client limit: {clients_max}", addresses(&listeners.clients));
+    info!("listening for other nodes at {}", addresses(&listeners.peers));
+    if !listeners.http.is_empty() {
+        info!("listening for HTTP at {}", addresses(&listeners.http));
+    }
+    if !listeners.etcd.is_empty() {
+        info!("listening for clients of the etcd API at {}", addresses(&listeners.etcd));
+    }
 }
 
 /// Fills a buffer with random bytes of the operating system.

@@ -53,8 +53,8 @@ impl World {
         }
     }
 
-    /// Whether a disk worker or a job can end its step now. It cannot if its process has ended since. On a paused
-    /// machine, the step ends when the machine continues.
+    /// Whether a disk worker or a job can end its step now. It cannot if its process has ended since. On a
+    /// paused machine, the step ends when the machine continues.
     pub(super) fn can_end_step(&mut self, at: usize, process_number: u64, step: Event) -> bool {
         let machine = &mut self.machines[at];
         let is_running = machine.process.is_some() && machine.process_number == process_number;

@@ -7,7 +7,6 @@
 //! A bucket is a sorted list of up to nine entries. If there are more, because their hashes are too similar
 //! for a split, it becomes a tree.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -104,17 +103,22 @@ impl Bucket {
     }
 
     /// The number of entries with a lower hash.
+    #[inline]
     fn count_below(&self, hash: u32) -> usize {
-        self.hashes.iter().map(|other| usize::from(*other < hash)).sum()
+        // The compiler would not unroll a loop. Without one, more lookups wait for memory at the same time.
+        let below = |at: usize| usize::from(self.hashes[at] < hash);
+        const { assert!(KEYS_MAX == 9) };
+        below(0) + below(1) + below(2) + below(3) + below(4) + below(5) + below(6) + below(7) + below(8)
     }
 
     /// Reads the memory that `get` would read for a key with this hash. Returns a value that depends on it,
     /// so that the compiler cannot remove the reads. Does nothing for a tree, because trees are rare.
+    #[inline]
     pub(super) fn prefetch(&self, hash: u32) -> u64 {
         match &self.entries {
-            Entries::List(list) => list
-                .get(self.count_below(hash))
-                .map_or(0, |(other, entry)| u64::from(other.hash()) ^ entry.revision().0),
+            Entries::List(list) => list.get(self.count_below(hash)).map_or(0, |(other, entry)| {
+                u64::from(other.hash()) ^ entry.revision().0 ^ entry.expires_at().map_or(0, |at| at.0)
+            }),
             Entries::Tree(_) => 0,
         }
     }
@@ -127,6 +131,7 @@ impl Bucket {
         }
     }
 
+    #[inline]
     pub(super) fn get(&self, key: &Key) -> Option<&Entry> {
         match &self.entries {
             Entries::List(list) => find(list, self.count_below(key.hash()), key).ok().map(|at| &list[at].1),
@@ -134,6 +139,7 @@ impl Bucket {
         }
     }
 
+    #[inline]
     pub(super) fn get_mut(&mut self, key: &Key) -> Option<&mut Entry> {
         let below = self.count_below(key.hash());
         match &mut self.entries {
@@ -258,12 +264,14 @@ impl Entries {
 
 /// Finds a key from position `from` on; all earlier keys are lower. Returns its position, or as an error the
 /// position at which it can be inserted.
+#[inline]
 fn find(list: &[(Key, Entry)], from: usize, key: &Key) -> Result<usize, usize> {
     for (at, (other, _)) in list.iter().enumerate().skip(from) {
-        match other.cmp(key) {
-            Ordering::Less => {}
-            Ordering::Equal => return Ok(at),
-            Ordering::Greater => return Err(at),
+        if other == key {
+            return Ok(at);
+        }
+        if other > key {
+            return Err(at);
         }
     }
     Err(list.len())

@@ -46,17 +46,20 @@ const _: () = assert!(size_of::<Bytes>() == 40, "tag, length and the bytes fill 
 impl Bytes {
     /// The size of the data outside of this value, in bytes; 0 if it is stored inline. Unused capacity does
     /// not count, because it can differ between nodes, and all nodes must calculate the same memory usage.
+    #[inline]
     pub(super) fn heap_bytes(&self) -> usize {
         if let Form::Heap { bytes, .. } = &self.0 { bytes.len() } else { 0 }
     }
 
     /// Whether the digest is that of the chunks.
+    #[inline]
     pub(super) fn is_hashed_in_chunks(&self) -> bool {
         self.len() > VALUE_BYTES_MAX_V3
     }
 
     /// Calculates and stores the digest, if the data is not inline. `of_all` hashes data that is not divided
     /// into chunks.
+    #[inline]
     pub(super) fn update_digest(&mut self, of_all: impl FnOnce(&[u8]) -> u64) {
         let is_hashed_in_chunks = self.is_hashed_in_chunks();
         if let Form::Heap { bytes, digest } = &mut self.0 {
@@ -69,6 +72,7 @@ impl Bytes {
     }
 
     /// The digest that [`Bytes::update_digest`] has stored. `None` for inline data.
+    #[inline]
     pub(super) fn digest(&self) -> Option<u64> {
         if let Form::Heap { digest, .. } = &self.0 { Some(*digest) } else { None }
     }
@@ -130,6 +134,7 @@ impl Default for Bytes {
 
 impl Deref for Bytes {
     type Target = [u8];
+    #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
             Form::Inline { length, bytes } => &bytes[..usize::from(*length)],
@@ -184,6 +189,7 @@ impl From<&[u8]> for Bytes {
 }
 
 /// Copies the bytes into an array, if they fit. Returns their number and the array.
+#[inline]
 pub(super) fn inline<const MAX: usize>(bytes: &[u8]) -> Option<(u8, [u8; MAX])> {
     let mut inline = [0; MAX];
     inline.get_mut(..bytes.len())?.copy_from_slice(bytes);

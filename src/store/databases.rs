@@ -77,6 +77,7 @@ impl Databases {
     }
 
     /// The keys of a database.
+    #[inline]
     pub fn get(&self, database: Database) -> &Keyspace {
         self.spaces.get(index_of(database)).unwrap_or_else(|| &EMPTY)
     }

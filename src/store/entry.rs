@@ -51,6 +51,7 @@ const INDEX_BYTES: usize = 24;
 const _: () = assert!(size_of::<Entry>() == 48, "six machine words");
 
 impl Entry {
+    #[inline]
     pub(super) fn new(
         key: &Key,
         mut value: Object,
@@ -66,6 +67,7 @@ impl Entry {
     }
 
     /// The value.
+    #[inline]
     pub fn value(&self) -> &Object {
         match &self.content {
             Content::Persistent(value) => value,
@@ -146,6 +148,7 @@ impl Entry {
     }
 
     /// The expiry time, if the key expires.
+    #[inline]
     pub fn expires_at(&self) -> Option<ClusterTime> {
         match &self.content {
             Content::Persistent(_) => None,
@@ -154,6 +157,7 @@ impl Entry {
     }
 
     /// When the next field expires, if the value is a hash with fields that expire.
+    #[inline]
     pub fn next_field_expiry(&self) -> Option<ClusterTime> {
         match self.value() {
             Object::ExpiringHash(hash) => hash.next_expiry(),
@@ -190,12 +194,14 @@ impl Entry {
     }
 
     /// Whether the key has expired. It may still exist in memory.
+    #[inline]
     pub fn is_expired(&self, clock: ClusterTime) -> bool {
         self.expires_at().is_some_and(|expires_at| expires_at <= clock)
     }
 }
 
 /// Stores the digest of a new or changed string with its bytes, so that [`Entry::digest`] does not read them.
+#[inline]
 fn update_digest(key: &Key, value: &mut Object, expires_at: Option<ClusterTime>, revision: Revision) {
     if let Object::String(bytes) = value {
         bytes.update_digest(|bytes| xxh3_64_with_seed(bytes, digest_seed(key, expires_at, revision)));
@@ -203,6 +209,7 @@ fn update_digest(key: &Key, value: &mut Object, expires_at: Option<ClusterTime>,
 }
 
 /// The seed for hashing a value. It contains everything else that the digest of an entry depends on.
+#[inline]
 fn digest_seed(key: &Key, expires_at: Option<ClusterTime>, revision: Revision) -> u64 {
     let expires_at = expires_at.map_or(0, |expires_at| expires_at.0);
     // The rotation and the multiplication spread the numbers over all bits. Otherwise different entries could

@@ -55,6 +55,7 @@ impl Key {
     }
 
     /// The key as the client sent it.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Form::Inline { length, bytes, .. } => &bytes[..usize::from(*length)],
@@ -63,12 +64,14 @@ impl Key {
     }
 
     /// The memory that the key uses, in bytes, without the overhead of the allocator.
+    #[inline]
     pub fn memory(&self) -> usize {
         let heap = if let Form::Heap { bytes, .. } = &self.0 { bytes.len() } else { 0 };
         size_of::<Key>() + heap
     }
 
     /// The hash, which determines the order of keys.
+    #[inline]
     pub fn hash(&self) -> u32 {
         match self.0 {
             Form::Inline { hash, .. } | Form::Heap { hash, .. } => hash,
@@ -94,8 +97,16 @@ impl PartialOrd for Key {
 }
 
 impl PartialEq for Key {
+    #[inline]
     fn eq(&self, other: &Key) -> bool {
-        self.cmp(other) == Ordering::Equal
+        match (&self.0, &other.0) {
+            // The unused bytes are zero. A comparison of a fixed length needs no call.
+            (
+                Form::Inline { hash, length, bytes },
+                Form::Inline { hash: other_hash, length: other_length, bytes: other_bytes },
+            ) => (hash, length, bytes) == (other_hash, other_length, other_bytes),
+            _ => self.hash() == other.hash() && self.as_bytes() == other.as_bytes(),
+        }
     }
 }
 

@@ -163,7 +163,7 @@ impl Keyspace {
     /// without keys: that database may exist only on some nodes, and only there would the next choice change.
     pub fn random(&self) -> Prng {
         let choice = self.choices.0.fetch_add(1, Ordering::Relaxed);
-        let state = [self.revision.0, self.clock.0, choice].map(u64::to_le_bytes);
+        let state = [self.revision.0.to_le_bytes(), self.clock.0.to_le_bytes(), choice.to_le_bytes()];
         Prng::new(xxh3_64_with_seed(state.as_flattened(), 0))
     }
 
@@ -720,9 +720,7 @@ impl Keyspace {
     /// Ends the recording of old entries. If a large collection was deleted meanwhile, the recording had the
     /// last copy.
     pub(super) fn forget_old_entries(&mut self) {
-        for entry in self.old_entries.end().filter_map(|(_, entry)| entry) {
-            self.garbage.add_elements(entry.into_value().garbage());
-        }
+        self.old_entries.forget(|entry| self.garbage.add_elements(entry.value().garbage()));
     }
 
     /// Frees the memory of removed elements in steps. Returns their number.

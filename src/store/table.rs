@@ -217,6 +217,7 @@ impl Table {
     }
 
     /// The slot of the directory for a hash.
+    #[inline]
     fn slot_of(&self, hash: u32) -> usize {
         // Shifts a 64-bit number, because a 32-bit number cannot be shifted by 32 bits. This is necessary if
         // `bits` is 0.
@@ -232,11 +233,13 @@ impl Table {
     }
 
     /// The bucket to which a slot of the directory refers.
+    #[inline]
     fn bucket_at(&self, slot: usize) -> &Bucket {
         &self.buckets[self.directory[slot] as usize]
     }
 
     /// The position in `buckets` of the bucket for a key.
+    #[inline]
     fn bucket_of(&self, key: &Key) -> usize {
         self.directory[self.slot_of(key.hash())] as usize
     }

@@ -73,6 +73,16 @@ impl OldEntries {
         self.recording != Recording::GivenUp
     }
 
+    /// Ends the recording. Calls `visit` with each old entry before it is dropped.
+    pub(super) fn forget(&mut self, mut visit: impl FnMut(&Entry)) {
+        self.recording = Recording::Off;
+        self.listed.iter().filter_map(|(_, entry)| entry.as_ref()).for_each(&mut visit);
+        self.listed.clear();
+        if !self.more.is_empty() {
+            mem::take(&mut self.more).values().flatten().for_each(visit);
+        }
+    }
+
     /// Ends the recording, and returns the old entries.
     pub(super) fn end(&mut self) -> impl Iterator<Item = (Key, Option<Entry>)> {
         self.recording = Recording::Off;

@@ -13,7 +13,7 @@ pub fn decode<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
     let pairs: &[[u8; 2]; N] = pairs.try_into().ok()?;
     let (mut bytes, mut all) = ([0; N], 0);
     for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
-        let [high, low] = [VALUES[usize::from(*high)], VALUES[usize::from(*low)]];
+        let (high, low) = (VALUES[usize::from(*high)], VALUES[usize::from(*low)]);
         *byte = high << 4 | low;
         all |= high | low;
     }

@@ -7,7 +7,7 @@ as freeing memory. The time on the clock is reported, too: it would show a wait 
 """
 
 import itertools
-import threading
+import multiprocessing
 import time
 from typing import Any, Callable, Dict, Iterator, List, NamedTuple, Sequence, Set, Tuple
 
@@ -50,7 +50,7 @@ def data(count: int) -> Dict[str, Iterator[Words]]:
         return ("member:%d" % number,)
 
     return {
-        "hash": commands(("HSET", "hash"), lambda n: ("field:%d" % n, "value"), count),
+        "hash": commands(("HSET", "hash"), lambda n: (n, ""), count * 96 // 100),
         "list": commands(("RPUSH", "list"), member, count),
         "set": commands(("SADD", "set"), member, count),
         "numbers": commands(("SADD", "numbers"), lambda n: (n,), count),
@@ -96,15 +96,15 @@ def cases(count: int) -> Sequence[Case]:
         ("sorted", "ZRANGEBYSCORE copy -inf +inf"), ("equal", "ZRANGEBYLEX copy - +"),
         ("sorted", "ZREMRANGEBYRANK copy 0 -1"), ("sorted", "ZREMRANGEBYRANK copy 1 -2"),
         ("sorted", "ZREMRANGEBYSCORE copy 1 %d" % (count - 2)),
-        ("equal", "ZREMRANGEBYLEX copy [member:00000001 +"), ("sorted", "ZPOPMIN copy %d" % count),
-        ("sorted", "ZMPOP 1 copy MAX COUNT %d" % count), ("sorted", "ZRANDMEMBER copy %d" % count),
+        ("equal", "ZREMRANGEBYLEX copy [member:00000001 +"), ("sorted", "ZPOPMIN copy %d" % half),
+        ("sorted", "ZMPOP 1 copy MAX COUNT %d" % half), ("sorted", "ZRANDMEMBER copy %d" % count),
         ("sorted", "ZUNION 2 copy equal"), ("sorted", "ZINTERCARD 2 copy sorted"),
         ("sorted", "ZUNIONSTORE other 2 copy equal"),
         ("sorted", "ZINTERSTORE other 2 copy sorted"), ("sorted", "ZDIFFSTORE other 2 copy set"),
         ("places", "GEOSEARCH copy FROMLONLAT 0 0 BYRADIUS 30000 km ASC COUNT 1"),
         ("places", "GEOSEARCHSTORE other copy FROMLONLAT 0 0 BYRADIUS 30000 km"),
         ("places", "GEORADIUS copy 0 0 30000 km COUNT 1"),
-        ("stream", "XRANGE copy - +"), ("stream", "XRANGE copy - + COUNT 300000"),
+        ("stream", "XRANGE copy - +"), ("stream", "XRANGE copy - + COUNT %d" % (count // 4)),
         ("stream", "XTRIM copy MAXLEN 1"),
         ("stream", "XTRIM copy MAXLEN ~ 1"), ("stream", "XREAD STREAMS copy 0"),
         ("stream", "XINFO STREAM copy FULL COUNT 0"),
@@ -112,7 +112,8 @@ def cases(count: int) -> Sequence[Case]:
         ("bits", "BITCOUNT copy"), ("bits", "BITPOS copy 0"), ("bits", "BITOP NOT other copy"),
         ("bits", "APPEND copy x"), ("bits", "GET copy"), ("bits", "LCS copy copy LEN"),
         ("bits", "SET copy {16MiB}"),
-        ("{keys}", "DBSIZE"), ("{keys}", "RANDOMKEY"), ("{keys}", "KEYS none"), ("{keys}", "KEYS *"),
+        ("{keys}", "DBSIZE"), ("{keys}", "RANDOMKEY"), ("{keys}", "KEYS none"),
+        ("{keys}", "KEYS *"),
         ("{keys}", "SCAN 0 COUNT %d" % count), ("{keys}", "SWAPDB 0 1"), ("{keys}", "SWAPDB 0 1"),
         ("{keys}", "FLUSHALL"),
     )]
@@ -125,49 +126,53 @@ class Wait(NamedTuple):
     clock: float
 
 
+def probe(address: Any, pid: int, longest: Any, is_over: Any) -> None:
+    """Sends small writes, and keeps the longest waits in the shared array `longest`."""
+    def now() -> Wait:
+        with open("/proc/%d/task/%d/schedstat" % (pid, pid), encoding="ascii") as fields:
+            return Wait(int(fields.read().split()[0]) / 1e6, time.monotonic() * 1e3)
+
+    with Connection(address, TIMEOUT) as connection:
+        before = now()
+        while not is_over.is_set():
+            connection.ask("INCR", "counter")
+            after = now()
+            with longest.get_lock():
+                longest[:] = [max(old, end - start)
+                              for old, start, end in zip(longest[:], before, after)]
+            before = after
+
+
 class Waits:
-    """Measures a client that sends small writes, in a thread of its own. Use it in a `with`
-    statement.
+    """Runs `probe` in another process, so that it does not wait while this one parses a long reply.
+    Use it in a `with` statement.
     """
 
     def __init__(self, address: Any, pid: int):
-        self._path = "/proc/%d/task/%d/schedstat" % (pid, pid)
-        self._connection = Connection(address, TIMEOUT)
-        self._waits: List[Wait] = []
-        self._is_over = False
-        self._thread = threading.Thread(target=self._run)
-
-    def _now(self) -> Wait:
-        with open(self._path, encoding="ascii") as fields:
-            return Wait(int(fields.read().split()[0]) / 1e6, time.monotonic() * 1e3)
-
-    def _run(self) -> None:
-        before = self._now()
-        while not self._is_over:
-            self._connection.ask("INCR", "counter")
-            after = self._now()
-            self._waits.append(Wait(after.cpu - before.cpu, after.clock - before.clock))
-            before = after
+        self._longest: Any = multiprocessing.Array("d", 2)
+        self._is_over = multiprocessing.Event()
+        self._process = multiprocessing.Process(
+            target=probe, args=(address, pid, self._longest, self._is_over), daemon=True)
 
     def __enter__(self) -> "Waits":
-        self._thread.start()
+        self._process.start()
         return self
 
     def __exit__(self, *_: Any) -> None:
-        self._is_over = True
-        self._thread.join()
-        self._connection.close()
+        self._is_over.set()
+        self._process.join()
 
     def during(self, connection: Connection, words: Words) -> Tuple[Wait, Any]:
         """The longest waits while another client runs a command and shortly after it, and the
         error of the command, if there is one.
         """
-        first = len(self._waits)
+        self._longest[:] = [0.0, 0.0]
         connection.send(*words)
         error = connection.skip_reply()
         time.sleep(AFTER_SECONDS)
-        waits = self._waits[first:]
-        return Wait(max(wait.cpu for wait in waits), max(wait.clock for wait in waits)), error
+        if not self._process.is_alive():
+            raise ConnectionError("the client that measures has failed")
+        return Wait(*self._longest[:]), error
 
 
 def fill(connection: Connection, wanted: Iterator[Words]) -> None:

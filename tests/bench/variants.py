@@ -22,6 +22,7 @@ QUORATE = Variant("quorate", "quorate, 3 nodes", "quorate")
 OTHER_BUILD = Variant("other-build", "quorate, other build", "other-build")
 QUORATE_LEASES = Variant("quorate-leases", "quorate, leases", "quorate-leases")
 QUORATE_ALL = Variant("quorate-all", "quorate, clients on all nodes", "quorate", Route.ALL_NODES)
+QUORATE_WAIT = Variant("quorate-wait", "quorate, WAIT 1", "quorate", Route.WAIT)
 QUORATE_TLS = Variant("quorate-tls", "quorate, TLS", "quorate", Route.TLS)
 QUORATE_SOCKET = Variant("quorate-unix", "quorate, Unix socket", "quorate", Route.UNIX_SOCKET)
 REDIS_ALWAYS = Variant("redis-always", "Redis, appendfsync always", "redis-always")
@@ -31,6 +32,8 @@ REDIS_ALWAYS_TLS = Variant("redis-always-tls", "Redis, appendfsync always, TLS",
                            Route.TLS)
 REDIS_REPLICAS = Variant("redis-replicas", "Redis, appendfsync always, 2 replicas",
                          "redis-replicas")
+REDIS_WAIT = Variant("redis-wait", "Redis, appendfsync always, 2 replicas, WAIT 1",
+                     "redis-replicas", Route.WAIT)
 REDIS = Variant("redis", "Redis, nothing durable", "redis")
 REDIS_SOCKET = Variant("redis-unix", "Redis, nothing durable, Unix socket", "redis",
                        Route.UNIX_SOCKET)
@@ -38,8 +41,8 @@ ETCD = Variant("etcd", "etcd, 3 nodes", "etcd")
 
 MAIN: Sequence[Variant] = (QUORATE, OTHER_BUILD, QUORATE_LEASES, REDIS_ALWAYS, REDIS_REPLICAS,
                            REDIS, ETCD)
-MORE: Sequence[Variant] = (QUORATE_ALL, QUORATE_SOCKET, REDIS_ALWAYS_SOCKET, REDIS_SOCKET,
-                           QUORATE_TLS, REDIS_ALWAYS_TLS)
+MORE: Sequence[Variant] = (QUORATE_WAIT, REDIS_WAIT, QUORATE_ALL, QUORATE_SOCKET,
+                           REDIS_ALWAYS_SOCKET, REDIS_SOCKET, QUORATE_TLS, REDIS_ALWAYS_TLS)
 BY_NAME: Dict[str, Variant] = {variant.name: variant for variant in (*MAIN, *MORE)}
 
 Cell = Tuple[Load, Variant]
@@ -49,6 +52,8 @@ def is_measured(variant: Variant, load: Load) -> bool:
     """Whether to measure a load with this variant."""
     if variant is QUORATE_LEASES:
         return load.is_read
+    if variant.route is Route.WAIT:
+        return not load.is_read
     if variant is QUORATE_ALL:
         return not load.is_alone
     return True

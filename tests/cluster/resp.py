@@ -73,7 +73,7 @@ class Connection:
         raise ConnectionError("unknown type of reply: %r" % line[:40])
 
     def skip_reply(self) -> Any:
-        """Reads the next reply without keeping it, which is faster. Returns it if it is an error."""
+        """Reads the next reply faster, without keeping it. Returns it if it is an error."""
         missing = 1
         while missing > 0:
             line = self._file.readline()

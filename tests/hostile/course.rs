@@ -47,7 +47,7 @@ pub(crate) fn check(input: &[u8]) -> Verdict {
             check_envelope(&envelope);
         }
         (Ok(Incoming::Client(reply_to, request)), Some(Event::Request(..))) => {
-            check_request(&reply_to, &request)
+            check_request(&reply_to, &request);
         }
         (Err(_), None) => {}
         (incoming, event) => panic!("{incoming:?}, but the adapter returned {event:?}"),

@@ -14,6 +14,7 @@ use crate::net::TlsConnector;
 use crate::runtime::arbitrary_seed;
 use crate::util::limits::{
     LOAD_CLIENTS_MAX, LOAD_HISTORY_MAX, LOAD_IN_FLIGHT_BYTES_MAX, LOAD_IN_FLIGHT_MAX, LOAD_KEYS_MAX,
+    REPLICAS_MAX,
 };
 use crate::util::units::parse_milliseconds;
 
@@ -48,6 +49,7 @@ Requests:
 Load:
   --clients N             number of connections (default: 50)
   --pipeline N            requests in flight per connection (default: 1)
+  --wait N                send WAIT N 0 after each request, and include its reply in the latency
   --rate N                open loop: N requests per second on a fixed schedule, with latencies
                           measured from the scheduled time; default: closed loop, a connection
                           sends its next requests when it has received the replies
@@ -134,6 +136,7 @@ fn default_plan() -> Plan {
         login: Secret::default(),
         clients: 50,
         pipeline: 1,
+        wait: None,
         mix: "set=1".parse().expect("it is a mix"),
         keys: 100_000,
         prefix: String::new(),
@@ -154,6 +157,7 @@ fn parse_plan(plan: &mut Plan, name: &str, parser: &mut Parser) -> Result<(), St
     match name {
         "clients" => plan.clients = size(number(parser, "--clients", 1, LOAD_CLIENTS_MAX as u64)?),
         "pipeline" => plan.pipeline = size(number(parser, "--pipeline", 1, LOAD_IN_FLIGHT_MAX as u64)?),
+        "wait" => plan.wait = Some(number(parser, "--wait", 1, REPLICAS_MAX as u64)?),
         "keys" => {
             let keys = number(parser, "--keys", 1, u64::from(LOAD_KEYS_MAX))?;
             plan.keys = u32::try_from(keys).expect("the bound is small");

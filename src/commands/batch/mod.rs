@@ -165,6 +165,7 @@ impl Batch {
     }
 
     /// Selects the database of all further commands.
+    #[inline]
     pub fn select(&mut self, database: Database) {
         if database != self.database {
             self.database = database;
@@ -365,16 +366,21 @@ impl<'a> Commands<'a> {
         Ok(commands)
     }
 
-    /// Calls `visit` with the database and the first argument of each command. The argument is usually a key,
-    /// which can then be loaded into the CPU caches. Skips transactions and commands without arguments.
+    /// Calls `visit` with the database of each command and the argument that is usually its first key, which
+    /// can then be loaded into the CPU caches. Skips transactions and commands without arguments.
     /// Returns whether one of the commands can be large.
-    pub(super) fn visit_first_arguments(mut self, visit: &mut impl FnMut(Database, &[u8])) -> bool {
+    pub(super) fn visit_first_keys(mut self, visit: &mut impl FnMut(Database, &[u8])) -> bool {
         let mut may_be_large = false;
         while let Ok(Some((command, count))) = self.read_command() {
             may_be_large |= command.may_be_large();
+            let key_at = match command.run {
+                Run::Transaction => usize::MAX,
+                Run::Script { .. } => 2,
+                _ => 0,
+            };
             for position in 0..count {
                 let Ok(word) = read_word(&mut self.bytes) else { return may_be_large };
-                if position == 0 && !matches!(command.run, Run::Transaction) {
+                if position == key_at {
                     visit(self.database, word);
                 }
             }
@@ -382,21 +388,21 @@ impl<'a> Commands<'a> {
         may_be_large
     }
 
-    /// If an element selects the database or the origin of the next commands, stores that and returns `true`.
-    /// Returns `false` if the element is a command. `count` is the number of words in the element, and `name`
-    /// is the first one.
-    fn read_context(&mut self, count: usize, name: &[u8]) -> bool {
+    /// If an element of one word selects the database or the origin of the next commands, stores that and
+    /// returns `true`. Returns `false` if the element is a command.
+    #[inline(never)]
+    fn read_context(&mut self, name: &[u8]) -> bool {
         match name {
-            [number] if count == 1 => {
+            [number] => {
                 let selected = Database::new(*number);
                 self.database = selected.unwrap_or(self.database);
                 selected.is_some()
             }
-            MEMORY_FULL if count == 1 => {
+            MEMORY_FULL => {
                 self.is_memory_full = true;
                 true
             }
-            [0, number @ ..] if count == 1 => {
+            [0, number @ ..] => {
                 let origin = number.try_into().ok().map(|number| Origin(u64::from_le_bytes(number)));
                 self.origin = origin.or(self.origin);
                 origin.is_some()
@@ -412,12 +418,13 @@ impl<'a> Commands<'a> {
 
     /// Finds the row of the next command in the command table, and reads the number of its arguments. `None`
     /// after the last command.
+    #[inline]
     fn read_command(&mut self) -> Result<Option<(&'static Command, usize)>, Malformed> {
         if self.bytes.is_empty() {
             return Ok(None);
         }
         let (mut count, mut name) = (read_length(&mut self.bytes)?, read_word(&mut self.bytes)?);
-        while self.read_context(count, name) {
+        while count == 1 && self.read_context(name) {
             if self.bytes.is_empty() {
                 return Ok(None);
             }
@@ -425,7 +432,13 @@ impl<'a> Commands<'a> {
         }
         let count = count.checked_sub(1).ok_or(Malformed)?;
         let command = match self.last {
-            Some(last) if last.name.as_bytes() == name => last,
+            // Names are so short that a call of `memcmp` would take longer.
+            Some(last)
+                if last.name.len() == name.len()
+                    && last.name.bytes().zip(name).all(|(one, other)| one == *other) =>
+            {
+                last
+            }
             _ => find_name(name).filter(|command| command.uses_store()).ok_or(Malformed)?,
         };
         self.last = Some(command);
@@ -551,11 +564,13 @@ fn version_of_transaction(arguments: &[&[u8]]) -> ClusterVersion {
 
 /// The approximate size of encoded words, in bytes. Counts one byte for the length of each word, which is
 /// enough for most.
+#[inline]
 fn size_of_words(words: &[&[u8]]) -> usize {
     words.iter().map(|word| word.len() + 1).sum()
 }
 
 /// Whether a command exceeds the size limits of cluster versions below 4.
+#[inline]
 fn is_large(command: &Command, arguments: &[&[u8]]) -> bool {
     let bytes = size_of_words(arguments);
     // The first argument of a transaction contains all its commands, and can be longer than a value.
@@ -564,7 +579,16 @@ fn is_large(command: &Command, arguments: &[&[u8]]) -> bool {
     bytes > COMMAND_BYTES_MAX_V3 || bytes > VALUE_BYTES_MAX_V3 && !is_transaction && has_long_value()
 }
 
-fn write_length(bytes: &mut Vec<u8>, mut length: usize) {
+#[inline]
+fn write_length(bytes: &mut Vec<u8>, length: usize) {
+    match u8::try_from(length) {
+        Ok(length @ ..0x80) => bytes.push(length),
+        _ => write_long_length(bytes, length),
+    }
+}
+
+#[inline(never)]
+fn write_long_length(bytes: &mut Vec<u8>, mut length: usize) {
     while length >= 0x80 {
         bytes.push(0x80 | length.to_le_bytes()[0]);
         length >>= 7;
@@ -572,6 +596,7 @@ fn write_length(bytes: &mut Vec<u8>, mut length: usize) {
     bytes.push(length.to_le_bytes()[0]);
 }
 
+#[inline]
 fn write_word(bytes: &mut Vec<u8>, word: &[u8]) {
     write_length(bytes, word.len());
     bytes.extend_from_slice(word);

@@ -9,6 +9,7 @@ use crate::commands::spec::{Flags, Keys, Outcome};
 use crate::store::{Keyspace, Store, Value};
 
 /// Executes a command that reads, and counts its keys.
+#[inline]
 pub(super) fn read(
     store: &Store,
     invocation: &Invocation<'_>,
@@ -35,6 +36,7 @@ pub(super) fn read(
 }
 
 /// Counts the key of a command that changes it and returns its old value.
+#[inline]
 pub(super) fn count_returned(store: &Store, invocation: &Invocation<'_>, outcome: &Outcome) {
     if matches!(invocation.command.name, "getdel" | "getex" | "getset") {
         let is_found = !matches!(outcome, Ok(Value::Nil));

@@ -141,8 +141,9 @@ fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value
     (replies, commands)
 }
 
-/// The limit for the reply to a command of a log entry, if `room` bytes are left for the replies. A message to
-/// another node has room for `REPLY_BYTES_BEFORE_TRANSACTION` more.
+/// The limit for the reply to a command of a log entry, if `room` bytes are left for the replies. A message
+/// to another node has room for `REPLY_BYTES_BEFORE_TRANSACTION` more.
+#[inline]
 fn reply_limit(room: usize) -> usize {
     (room + REPLY_BYTES_BEFORE_TRANSACTION).saturating_sub(REPLY_HEAD_BYTES).min(REPLY_BYTES_MAX)
 }
@@ -172,9 +173,9 @@ pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
     value
 }
 
-/// Loads the entries for the first arguments of these commands, usually keys, into the CPU caches. Otherwise
-/// the CPU would wait for the memory of one key after the other. Returns whether one of the commands can be
-/// large, which saves another pass over them.
+/// Loads the entries for the first keys of these commands into the CPU caches. Otherwise the CPU would wait
+/// for the memory of one key after the other. Returns whether one of the commands can be large, which saves
+/// another pass over them.
 pub fn prefetch<'a>(store: &Store, batches: impl Iterator<Item = Commands<'a>>) -> bool {
     let (mut hashes, mut current, mut may_be_large) = (Vec::with_capacity(128), Database::default(), false);
     let mut add = |database, key: &[u8]| {
@@ -186,7 +187,7 @@ pub fn prefetch<'a>(store: &Store, batches: impl Iterator<Item = Commands<'a>>) 
         hashes.push(Key::hash_of(key));
     };
     for commands in batches {
-        may_be_large |= commands.visit_first_arguments(&mut add);
+        may_be_large |= commands.visit_first_keys(&mut add);
     }
     store.databases().get(current).prefetch(&hashes);
     may_be_large
@@ -199,6 +200,7 @@ const REPLY_HEAD_BYTES: usize = KEY_BYTES_MAX + 8 * size_of::<Value>();
 const LONG_REPLIES_MAX: usize = 8;
 
 /// Whether a command returned the error for a reply that would be too long. Then it has changed nothing.
+#[inline]
 fn is_too_long(reply: &Value) -> bool {
     matches!(reply, Value::Error(_)) && *reply == Value::from(CommandError::reply_too_long())
 }
@@ -232,6 +234,7 @@ pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>) -> Vec<Valu
 
 /// Whether a command needs no permission check, because its client has not authenticated and the default user
 /// may do everything.
+#[inline]
 pub(super) fn is_open(store: &Store, user: Option<UserId<'_>>) -> bool {
     user.is_none() && store.users().is_open()
 }
@@ -293,6 +296,7 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     }
 }
 
+#[inline]
 fn reply(outcome: Outcome) -> Value {
     outcome.unwrap_or_else(Value::from)
 }

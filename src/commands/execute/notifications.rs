@@ -21,6 +21,7 @@ use crate::store::{Change, Database, Effect, EventClasses, Key, Store};
 
 /// Publishes the events for the changes that a command has made. `None`: no command was executed, but the
 /// clock has advanced, which deletes expired fields of hashes and expired keys of the etcd API.
+#[inline]
 pub(super) fn publish(store: &mut Store, invocation: Option<&Invocation<'_>>) {
     if store.events().is_enabled() || store.databases().has_changes() {
         publish_changes(store, invocation);

@@ -70,10 +70,11 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
 
 /// Whether a client may have to wait for the reply of this command. XREAD and XREADGROUP only wait with the
 /// option `BLOCK`.
+#[inline]
 pub fn may_wait(command: &Command, arguments: &[&[u8]]) -> bool {
-    let is_read = command.categories().has(Categories::STREAM);
     command.flags.has(Flags::BLOCKING)
-        && (!is_read || wait_time(&Arguments::new(command.name, arguments)).is_some())
+        && (!command.categories().has(Categories::STREAM)
+            || wait_time(&Arguments::new(command.name, arguments)).is_some())
 }
 
 /// The timeout of a command for which [`may_wait`] is true; `None` without a limit.

@@ -435,9 +435,15 @@ fn search_and_store(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// For GEORADIUS and GEORADIUSBYMEMBER with the option STORE or STOREDIST: the arguments of
 /// [`GEORADIUS_STORE`], which replaces them. `None` for all other commands, and if an argument is not valid:
 /// then GEORADIUS returns the error.
+#[inline]
 pub(in crate::commands) fn storing<'a>(command: &Command, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
+    if command.group == "geo" { storing_arguments(command, arguments) } else { None }
+}
+
+/// The part of [`storing`] that is only needed for commands about positions. It is not inlined.
+fn storing_arguments<'a>(command: &Command, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
     let is_store = |word: &&[u8]| matches!(&*to_option(word), "store" | "storedist");
-    if command.group != "geo" || !arguments.iter().any(is_store) {
+    if !arguments.iter().any(is_store) {
         return None;
     }
     let (center, rest) = match (command.name, arguments) {

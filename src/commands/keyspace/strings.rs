@@ -303,7 +303,7 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>, increment: i64) -> Outcome {
     let number = store.string(&key)?.map_or(Some(0), parse_i64);
     let sum = number.ok_or_else(CommandError::not_an_integer)?.checked_add(increment);
     let sum = sum.ok_or_else(|| CommandError::new("increment or decrement would overflow"))?;
-    store.put(key, Bytes::from(write_i64(sum, &mut IntegerText::default())).into(), Expiry::Keep);
+    store.change_string(key, |value| *value = write_i64(sum, &mut IntegerText::default()).into())?;
     Ok(Value::Integer(sum))
 }
 

@@ -152,8 +152,8 @@ fn observe(store: &mut Store, stamp: u64, batch: &Batch) -> (Vec<Value>, Vec<Mes
     )
 }
 
-/// Applies `between` and `batch` to two copies of the store. One of them has the results of a job from before.
-/// Returns whether these were used.
+/// Applies `between` and `batch` to two copies of the store. One of them has the results of a job from
+/// before. Returns whether these were used.
 fn compare(shell: &Shell, between: &str, batch: &Batch) -> bool {
     let results = large::Job::of_entry(&shell.store, batch.commands()).expect("it is large").run();
     let (mut plain, mut with_job) = (shell.store.clone(), shell.store.clone());

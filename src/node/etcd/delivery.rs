@@ -80,6 +80,7 @@ impl Node {
         if self.etcd.delivered == delivered && !must_end_all && !must_notify {
             return;
         }
+        self.group.activity += self.etcd.watching.len();
         let mut etcd = std::mem::take(&mut self.etcd);
         let have_users_changed = etcd.delivered.users != users;
         for id in etcd.watching.clone() {

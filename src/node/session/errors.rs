@@ -17,6 +17,7 @@ pub(in crate::node) struct Errors {
 
 impl Errors {
     /// The store will reply to this command.
+    #[inline]
     pub(super) fn await_reply(&mut self, command: &'static Command) {
         match self.awaited.back_mut().filter(|(last, _)| ptr::eq(*last, command)) {
             Some((_, count)) => *count += 1,
@@ -25,6 +26,7 @@ impl Errors {
     }
 
     /// The store has replied to the next awaited command.
+    #[inline]
     pub(super) fn note_value(&mut self, value: &Value) {
         let Some((command, count)) = self.awaited.front_mut() else { return };
         let command = *command;
@@ -36,6 +38,7 @@ impl Errors {
     }
 
     /// The reply to a command, or to one of a transaction.
+    #[inline]
     pub(super) fn note(&mut self, command: Option<&'static Command>, value: &Value) {
         match value {
             Value::Error(error) => self.replies.push((command, error.clone())),

@@ -1,6 +1,7 @@
 //! The replies to a client, in the order of its commands.
 
 use crate::commands::{self, Command, CommandError};
+use crate::node::encoding::write_value;
 use crate::node::login::Login;
 use crate::node::session::Session;
 use crate::node::session::transaction::PendingWatch;
@@ -44,6 +45,7 @@ pub(super) const MISSING_REPLY: &str =
 
 impl Session {
     /// Queues a reply for which the store has to return a value.
+    #[inline]
     pub(super) fn await_value(&mut self) {
         self.last_command.into_iter().for_each(|command| self.errors.await_reply(command));
         match self.queue.last_mut() {
@@ -274,55 +276,5 @@ fn write_transaction(protocol: Protocol, value: Value, replies: Vec<ExecReply>, 
                 write_value(&mut ReplyWriter::new(output, protocol), &value);
             }
         }
-    }
-}
-
-/// Writes a value of the store as a reply.
-pub(crate) fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
-    match value {
-        Value::Okay => writer.ok(),
-        Value::Nil => writer.null(),
-        Value::Integer(number) => writer.integer(*number),
-        Value::Bytes(bytes) => writer.bulk(bytes.as_ref()),
-        Value::Text(text) => writer.simple(text),
-        // Some errors have a second line for ACL LOG.
-        Value::Error(text) => writer.error(text.lines().next().unwrap_or_default()),
-        Value::Array(values) => {
-            writer.array(values.len());
-            values.iter().for_each(|value| write_value(writer, value));
-        }
-        Value::Map(values) => {
-            writer.map(values.len() / 2);
-            values.iter().for_each(|value| write_value(writer, value));
-        }
-        Value::Set(values) => {
-            writer.set(values.len());
-            values.iter().for_each(|value| write_value(writer, value));
-        }
-        // RESP3 has a list for each pair, and RESP2 one list of all elements.
-        Value::Pairs(values) => {
-            let is_nested = writer.protocol() == Protocol::Resp3;
-            writer.array(if is_nested { values.len() / 2 } else { values.len() });
-            for pair in values.chunks(2) {
-                if is_nested {
-                    writer.array(pair.len());
-                }
-                pair.iter().for_each(|value| write_value(writer, value));
-            }
-        }
-        Value::PairedMap(values) if writer.protocol() == Protocol::Resp3 => {
-            writer.map(values.len() / 2);
-            values.iter().for_each(|value| write_value(writer, value));
-        }
-        Value::PairedMap(values) => {
-            writer.array(values.len() / 2);
-            for pair in values.chunks(2) {
-                writer.array(pair.len());
-                pair.iter().for_each(|value| write_value(writer, value));
-            }
-        }
-        Value::Double(number) => writer.double(number.get()),
-        Value::NilArray => writer.null_array(),
-        Value::Encoded(bytes) => writer.encoded(bytes),
     }
 }

@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 
 use crate::commands::{self, Command, CommandError, NodeInfo, Run, Special, WatchedKey, Words};
 use crate::node::client::ClientBatch;
+use crate::node::encoding::write_value;
 use crate::node::session::Session;
-use crate::node::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected, write_value};
+use crate::node::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected};
 use crate::resp::number::parse_i64;
 use crate::resp::{OwnedRequest, ReplyWriter, Request};
 use crate::store::{Database, Key, Revision, Value};
@@ -137,6 +138,7 @@ impl Session {
     }
 
     /// Adds a command for the store to the batch.
+    #[inline]
     pub(super) fn add_to_batch(
         &self,
         command: &Command,

@@ -260,6 +260,18 @@ impl ReferenceModel {
             self.note_stored_script(invocation, false);
             return self.set_effect(number, Some(value.clone()));
         }
+        self.check_allowed_effect(index, number, &request, invocation, value)
+    }
+
+    /// Checks the reply to a command that a request may execute.
+    fn check_allowed_effect(
+        &mut self,
+        index: u64,
+        number: u64,
+        request: &RequestRecord,
+        invocation: &Invocation<'_>,
+        value: &Value,
+    ) -> Checked {
         if let Some((key, seen)) = &request.watched {
             // An aborted transaction is always accepted. The key may have changed between `WATCH` and `GET`:
             // then the abort is right, although the key still has the value that the client has seen.

@@ -261,6 +261,7 @@ impl Object {
 
     /// The size of the value's allocations, in bytes, without the inner nodes of a large collection. Takes
     /// constant time.
+    #[inline]
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
             Object::String(bytes) => bytes.heap_bytes(),

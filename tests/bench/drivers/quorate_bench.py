@@ -42,13 +42,13 @@ def is_there(program: str) -> bool:
 
 
 def run(program: str, endpoints: Sequence[Endpoint], load: Load, seconds: float,
-        rate: Optional[float] = None) -> Report:
-    """Runs an open loop with this rate, or a closed loop."""
+        rate: Optional[float] = None, options: Sequence[str] = ()) -> Report:
+    """Runs an open loop with this rate, or a closed loop. `options` replace the usual ones."""
     command = [program, "bench", *(endpoint.text for endpoint in endpoints), "--json",
                "--mix", "%s=1" % load.verb, "--clients", str(load.connections),
                "--pipeline", str(load.pipeline), "--keys", str(load.keys),
                "--value", str(load.value_bytes), "--seconds", "%g" % seconds,
-               "--warmup", "%g" % (seconds / 4)]
+               "--warmup", "%g" % (seconds / 4), *options]
     return parse(run_all([command + _pace(rate)])[0])
 
 

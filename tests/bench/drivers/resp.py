@@ -25,3 +25,12 @@ def run(endpoints: Sequence[Endpoint], load: Load, seconds: float, rate: float) 
     if found.lost:
         raise LoadFailed("%d requests got no successful reply" % found.lost)
     return Outcome(found.answered, found.rate, found.p50, found.p99, found.p999)
+
+
+def run_with_wait(endpoints: Sequence[Endpoint], load: Load, seconds: float) -> Outcome:
+    """Sends WAIT 1 after each request. redis-benchmark cannot do that."""
+    report = quorate_bench.run(build.BINARY, endpoints, load, seconds,
+                               options=("--wait", "1", "--warmup", "0"))
+    if report.lost:
+        raise LoadFailed("%d requests got no successful reply" % report.lost)
+    return Outcome(report.answered, report.rate, report.p50, report.p99, report.p999)

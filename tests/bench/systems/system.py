@@ -18,6 +18,7 @@ class Route(enum.Enum):
     ALL_NODES = "TCP, clients spread over all nodes"
     UNIX_SOCKET = "Unix socket, all clients at the leader"
     TLS = "TLS, all clients at the leader"
+    WAIT = "TCP, all clients at the leader, WAIT 1 after each write"
 
 
 class System:
@@ -69,6 +70,8 @@ class System:
 
     def run_load(self, route: Route, load: Load, seconds: float, rate: float) -> Outcome:
         """Runs a load for about this time, if the rate is about the expected one."""
+        if route is Route.WAIT:
+            return resp.run_with_wait(self.endpoints(route), load, seconds)
         return resp.run(self.endpoints(route), load, seconds, rate)
 
     def version(self) -> str:

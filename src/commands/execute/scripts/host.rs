@@ -192,7 +192,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         if command.flags.has(Flags::NOSCRIPT) || !command.uses_store() {
             return Err(CommandError::new("This Redis command is not allowed from script"));
         }
-        if command.categories().has(Categories::STREAM) && may_wait(command, arguments) {
+        if may_wait(command, arguments) && command.categories().has(Categories::STREAM) {
             let name = String::from_utf8_lossy(words[0]);
             let text = format!("{name} command is not allowed with BLOCK option from scripts");
             return Err(CommandError::new(&text));
@@ -200,8 +200,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         if words.iter().map(|word| word.len()).sum::<usize>() > COMMAND_BYTES_MAX {
             return Err(CommandError::new("command exceeds maximum allowed size"));
         }
-        let words = Words::new(arguments.iter().copied());
-        let invocation = Invocation::in_script(self.script, command, self.database, words);
+        let invocation = Invocation::in_script(self.script, command, self.database, arguments);
         if let Some(refusal) = self.refusal(command) {
             // As in Redis, a missing permission is reported first.
             execute::check(self.access.store(), &invocation)?;
@@ -247,14 +246,24 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
 
     /// `redis.call(command, ...)`
     fn call_command(&mut self, machine: &mut Machine, arguments: Arguments) -> Result<lua::Value, Error> {
-        let reply = words(machine, arguments).map(|words| {
-            let words = Words::new(words.iter().map(|word| &**word));
-            self.execute(&words, machine.steps()).unwrap_or_else(Value::from)
-        });
-        let reply = match reply {
-            Ok(reply) => reply,
-            Err(CommandError(error)) => return Ok(lua::Value::Table(error_table(machine, &error))),
+        let string = |index| match machine.argument(arguments, index) {
+            lua::Value::String(id) => Some(machine.heap.bytes_of(id)),
+            _ => None,
         };
+        // Usually no argument has to be converted.
+        let outcome = if !arguments.is_empty() && (0..arguments.len()).all(|index| string(index).is_some()) {
+            let words = (0..arguments.len()).map(|index| string(index).unwrap_or_default());
+            self.execute(&Words::new(words), machine.steps())
+        } else {
+            let converted = words(machine, arguments);
+            match converted
+                .map(|words| self.execute(&Words::new(words.iter().map(|word| &**word)), machine.steps()))
+            {
+                Ok(outcome) => outcome,
+                Err(CommandError(error)) => return Ok(lua::Value::Table(error_table(machine, &error))),
+            }
+        };
+        let reply = outcome.unwrap_or_else(Value::from);
         machine.charge(self.work + work::of_reply(reply.size()))?;
         to_script(machine, &reply, self.is_resp3)
     }
@@ -269,8 +278,8 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         if !command.uses_store() {
             return Ok(true);
         }
-        let words = Words::new(command.arguments(&words).iter().copied());
-        let invocation = Invocation::in_script(self.script, command, self.database, words);
+        let invocation =
+            Invocation::in_script(self.script, command, self.database, command.arguments(&words));
         Ok(execute::check(self.access.store(), &invocation).is_ok())
     }
 }

@@ -65,7 +65,7 @@ pub(super) fn call(
     let registered = host.registered.take().unwrap_or_default();
     let found = registered.iter().find(|registered| registered.name == function.name);
     let callback = found.map_or(lua::Value::Nil, |registered| registered.callback);
-    let arguments = [call.keys, call.values].map(|words| super::values::to_table(machine, words));
+    let arguments = [call.keys, call.values].map(|words| machine.heap.list_of_strings(words));
     machine.call_first(host, callback, &arguments)
 }
 

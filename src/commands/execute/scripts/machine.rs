@@ -159,7 +159,8 @@ fn run_with(
     let mut host = ScriptHost::new(access, invocation, is_readonly, flags);
     let result = match &call.source {
         Source::Script { .. } => {
-            let arguments = [call.keys, call.values].map(|words| values::to_table(machine, words));
+            let arguments =
+                [machine.heap.list_of_strings(call.keys), machine.heap.list_of_strings(call.values)];
             set_arguments(machine, arguments);
             machine.run(&mut host, &known.compiled)
         }

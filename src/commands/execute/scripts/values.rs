@@ -13,12 +13,6 @@ pub(super) fn to_line(text: &[u8]) -> String {
     String::from_utf8_lossy(text).replace(['\r', '\n'], " ")
 }
 
-/// A table with words, such as KEYS.
-pub(super) fn to_table(machine: &mut Machine, words: &[&[u8]]) -> lua::Value {
-    let values = words.iter().map(|word| machine.heap.string(word)).collect();
-    machine.heap.list(values)
-}
-
 /// A table with one field, such as `{ok='OK'}`.
 pub(super) fn with_field(machine: &mut Machine, name: Name, value: lua::Value) -> lua::Value {
     let table = machine.heap.table(0, 1);

@@ -1,0 +1,54 @@
+//! Encodes the values that commands return as replies of the Redis protocol.
+
+use crate::resp::{Protocol, ReplyWriter};
+use crate::store::Value;
+
+/// Writes a value of the store as a reply.
+pub(crate) fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
+    match value {
+        Value::Okay => writer.ok(),
+        Value::Nil => writer.null(),
+        Value::Integer(number) => writer.integer(*number),
+        Value::Bytes(bytes) => writer.bulk(bytes.as_ref()),
+        Value::Text(text) => writer.simple(text),
+        // Some errors have a second line for ACL LOG.
+        Value::Error(text) => writer.error(text.lines().next().unwrap_or_default()),
+        Value::Array(values) => {
+            writer.array(values.len());
+            values.iter().for_each(|value| write_value(writer, value));
+        }
+        Value::Map(values) => {
+            writer.map(values.len() / 2);
+            values.iter().for_each(|value| write_value(writer, value));
+        }
+        Value::Set(values) => {
+            writer.set(values.len());
+            values.iter().for_each(|value| write_value(writer, value));
+        }
+        // RESP3 has a list for each pair, and RESP2 one list of all elements.
+        Value::Pairs(values) => {
+            let is_nested = writer.protocol() == Protocol::Resp3;
+            writer.array(if is_nested { values.len() / 2 } else { values.len() });
+            for pair in values.chunks(2) {
+                if is_nested {
+                    writer.array(pair.len());
+                }
+                pair.iter().for_each(|value| write_value(writer, value));
+            }
+        }
+        Value::PairedMap(values) if writer.protocol() == Protocol::Resp3 => {
+            writer.map(values.len() / 2);
+            values.iter().for_each(|value| write_value(writer, value));
+        }
+        Value::PairedMap(values) => {
+            writer.array(values.len() / 2);
+            for pair in values.chunks(2) {
+                writer.array(pair.len());
+                pair.iter().for_each(|value| write_value(writer, value));
+            }
+        }
+        Value::Double(number) => writer.double(number.get()),
+        Value::NilArray => writer.null_array(),
+        Value::Encoded(bytes) => writer.encoded(bytes),
+    }
+}

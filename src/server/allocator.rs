@@ -1,0 +1,136 @@
+//! Keeps the memory of the process close to what the node needs.
+//!
+//! * **Freed memory.** The allocator, mimalloc, returns it to the system after a delay, but only while it is
+//!   called. A node can be idle after FLUSHALL, so a thread calls it regularly.
+//! * **Huge pages.** The store is read at random, and with pages of 4 KiB most lookups miss the TLB. So the
+//!   allocator requests pages of 2 MiB, and only returns whole ones. With little data they would be mostly
+//!   empty, so the process uses them only while the store is large.
+
+use std::ffi::c_long;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, io, thread};
+
+use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_purge_delay};
+
+use crate::raft::{Instant, Span};
+use crate::runtime;
+
+/// How often the allocator is asked to return memory.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often the thread of the node does that, while the store is small.
+const OWN_INTERVAL: Span = Span::milliseconds(10_000);
+
+/// The other threads return their own memory when they have had no work for this long.
+pub(super) const IDLE_AFTER: Span = Span::milliseconds(5_000);
+
+/// With more data than this, in bytes, the process uses huge pages.
+const HUGE_PAGES_FROM_BYTES: usize = 2 << 20;
+
+/// The allocator returns memory that was unused for four times as long, in milliseconds.
+const PURGE_DELAY_MS: c_long = 500;
+
+/// The smallest piece of memory that the allocator returns without and with huge pages, in KiB.
+const SMALL_PURGE_KIB: c_long = 64;
+const HUGE_PURGE_KIB: c_long = 2 << 10;
+
+/// Is set when the program has executed itself again, and has forbidden huge pages before.
+const IS_RESTARTED: &str = "ALLOCATOR_SET_BY_QUORATE";
+
+/// Forbids huge pages, and executes this program again. Must be called before anything else. The allocator
+/// gets its first page before `main` begins, and an idle node would use only a small part of a huge one.
+pub fn restart_with_small_pages() {
+    let mut arguments = env::args_os();
+    if env::var_os(IS_RESTARTED).is_none()
+        && let (Some(name), Ok(program)) = (arguments.next(), env::current_exe())
+        // If an emulator or the dynamic linker runs this program, `current_exe` returns the path of the
+        // emulator or the linker. Do not execute that.
+        && Path::new(&name).file_name() == program.file_name()
+        && has_huge_pages()
+        && allow_huge_pages(false)
+    {
+        // `exec` returns only if it has failed. Then the node needs a little more memory.
+        let _ = Command::new(program).arg0(name).args(arguments).env(IS_RESTARTED, "1").exec();
+        allow_huge_pages(true);
+    }
+}
+
+/// Returns memory that the calling thread has freed, and that it would otherwise keep for itself.
+pub(super) fn return_own_memory() {
+    mimalloc::collect(false);
+}
+
+/// The size of the memory pages of a node.
+pub struct Pages {
+    /// Whether the process may use huge pages. An administrator can forbid them.
+    may_be_huge: bool,
+    is_store_large: bool,
+    /// When the thread of the node returns its own unused memory next.
+    next_collection: Instant,
+}
+
+impl Pages {
+    /// Starts the thread. Should be called before the store is loaded. `data_bytes`: its expected size.
+    ///
+    /// # Errors
+    ///
+    /// If the thread cannot be started.
+    pub fn start(data_bytes: usize) -> io::Result<Pages> {
+        mimalloc::option_set(mi_option_purge_delay, PURGE_DELAY_MS);
+        let may_be_huge = has_huge_pages() || env::var_os(IS_RESTARTED).is_some();
+        let mut pages = Pages { may_be_huge, is_store_large: true, next_collection: Instant(0) };
+        pages.choose_size(data_bytes);
+        runtime::spawn("memory", || -> io::Result<()> {
+            loop {
+                thread::sleep(INTERVAL);
+                mimalloc::collect(false);
+            }
+        })?;
+        Ok(pages)
+    }
+
+    /// To be called after each turn, with the size of the keys and values in the store, in bytes.
+    pub(super) fn adapt(&mut self, now: Instant, data_bytes: usize) {
+        self.choose_size(data_bytes);
+        // Each thread keeps some memory that only it can return. With a large store, that would take long.
+        if !self.is_store_large && self.next_collection <= now {
+            self.next_collection = now + OWN_INTERVAL;
+            mimalloc::collect(true);
+        }
+    }
+
+    /// Chooses the size of new pages for a store with this much data, in bytes.
+    fn choose_size(&mut self, data_bytes: usize) {
+        let is_large = data_bytes > HUGE_PAGES_FROM_BYTES;
+        if std::mem::replace(&mut self.is_store_large, is_large) != is_large {
+            let are_huge = self.may_be_huge && allow_huge_pages(is_large) && is_large;
+            let purge_kib = if are_huge { HUGE_PURGE_KIB } else { SMALL_PURGE_KIB };
+            mimalloc::option_set(mi_option_arena_purge_min_size, purge_kib);
+        }
+    }
+}
+
+/// Whether this process may get transparent huge pages.
+#[cfg(target_os = "linux")]
+fn has_huge_pages() -> bool {
+    rustix::thread::transparent_huge_pages_are_disabled() == Ok(false)
+}
+
+/// Allows or forbids new transparent huge pages in this process. Returns whether that was possible.
+#[cfg(target_os = "linux")]
+fn allow_huge_pages(are_allowed: bool) -> bool {
+    rustix::thread::disable_transparent_huge_pages(!are_allowed).is_ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn has_huge_pages() -> bool {
+    false
+}
+
+#[cfg(not(target_os = "linux"))]
+fn allow_huge_pages(_: bool) -> bool {
+    false
+}

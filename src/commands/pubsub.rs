@@ -237,7 +237,7 @@ fn channels_with_subscribers(call: &mut Call<'_, '_>, kind: Kind) {
     found().for_each(|(name, _)| call.reply.bulk(name));
 }
 
-/// `PUBSUB NUMSUB [channel ...]`
+/// `PUBSUB NUMSUB [channel ...]`, and the same with `SHARDNUMSUB`
 fn subscriber_counts(call: &mut Call<'_, '_>, kind: Kind) {
     let names = &call.words[2..];
     call.reply.array(2 * names.len());

@@ -222,6 +222,8 @@ impl Heap {
         visited
     }
 
+    /// A table keeps a key whose value was set to `nil`, so that `next` can continue after it. Such keys are
+    /// not marked. Clears those that are about to be freed, because their ids will be used again.
     fn forget_removed_keys(&mut self) {
         let mut tables = std::mem::take(&mut self.tables.items);
         let is_garbage = |key: Value| match key {

@@ -403,7 +403,7 @@ impl Raft {
         self.applied < self.commit.min(self.log.durable())
     }
 
-    /// The size of the committed entries from this one on, which must not be applied yet, in bytes.
+    /// The size of the committed entries from this one on, in bytes. They have not been applied yet.
     pub fn committed_bytes_from(&self, first: Index) -> usize {
         (first.0..=self.commit.0).filter_map(|index| self.log.entry(Index(index))).map(Entry::size).sum()
     }

@@ -93,7 +93,7 @@ impl Replica {
         let is_since_start = Position { term, index } > self.last_at_start;
         // The store collects messages and changed keys only if clients of this node need them.
         self.store.set_recorded(self.has_subscribers && is_since_start, self.has_caches);
-        let is_large = !self.store.precomputed().is_empty();
+        let had_job = !self.store.precomputed().is_empty();
         let (mut values, rest) = commands::apply_some(&mut self.store, update);
         let outdated = self.store.take_outdated();
         self.outdated.extend((!outdated.is_empty()).then_some((index, outdated)));
@@ -101,7 +101,7 @@ impl Replica {
         // start.
         self.has_message_gap |= !is_since_start && self.has_subscribers && self.store.has_published();
         let is_blocked = self.collect_blocking_events(reply_to.is_some(), &values);
-        if is_large {
+        if had_job {
             let unused = if reply_to.is_none() { std::mem::take(&mut values) } else { Vec::new() };
             self.large.free(std::mem::take(self.store.precomputed_mut()), unused);
         }

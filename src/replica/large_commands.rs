@@ -1,6 +1,6 @@
 //! Large commands, which other threads execute, so that other clients do not wait for them.
 //!
-//! * **A read** waits for its read index as usual. Then a job executes it with copies of its keys.
+//! * **A read** waits for its read index as usual. Then its keys are copied, and a job executes it.
 //! * **A write** waits on the leader until the earlier entries are applied. Then a job computes its result,
 //!   and only after that the leader appends it to the log. Meanwhile, other writes to the same keys are held
 //!   back, so that the result is still valid when the entry is applied. All other requests continue.
@@ -9,6 +9,12 @@
 //!   its clients to the leader.
 //!
 //! There is at most one job of each kind at a time.
+//!
+//! # Known limitations
+//!
+//! * Only writes that name a key are held back. If the key expires, or a script changes it without declaring
+//!   it, the entry needs a second job on the leader, and all requests wait for that.
+//! * A large read keeps its permit for a long reply while it waits for the reads before it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
@@ -25,18 +31,28 @@ use crate::util::limits::{CATCH_UP_BYTES_PER_TURN, UNAPPLIED_BYTES_MAX};
 struct EntryResults {
     index: Index,
     results: Vec<Precomputed>,
-    /// Whether the job has begun directly before the entry. Then another job would have the same results.
+    /// Whether the job has begun directly before the entry. Then the entry gets no further job, even if some
+    /// results are outdated: that one would have the same results.
     is_final: bool,
+}
+
+/// A confirmed read whose first command is large.
+#[derive(Debug)]
+struct LargeRead {
+    reply_to: ReplyTo,
+    batch: Batch,
+    /// The last entry that was applied when the permissions were checked and the keys were copied.
+    index: Index,
+    /// `None` once the job has begun.
+    job: Option<large::Job>,
 }
 
 /// The large commands in progress.
 #[derive(Debug, Default)]
 pub(crate) struct LargeCommands {
-    /// Confirmed reads whose first command is large.
-    reads: VecDeque<(ReplyTo, Batch)>,
-    /// If a job executes the first of them: the last entry that its keys take into account.
-    read_at: Option<Index>,
-    /// Replies to such reads, with that index.
+    /// The reads in the order of their jobs.
+    reads: VecDeque<LargeRead>,
+    /// Replies to such reads, with their [`LargeRead::index`].
     read_replies: Vec<(Index, Reply)>,
     /// A large write, followed by the writes that wait for it.
     writes: VecDeque<(ReplyTo, Request)>,
@@ -65,11 +81,6 @@ impl LargeCommands {
         !self.writes.is_empty()
     }
 
-    /// Adds a confirmed read whose first command is large.
-    pub(super) fn add_read(&mut self, reply_to: ReplyTo, batch: Batch) {
-        self.reads.push_back((reply_to, batch));
-    }
-
     /// Lets another thread free this memory.
     pub(super) fn free(&mut self, results: Vec<Precomputed>, replies: Vec<Value>) {
         if !results.is_empty() || !replies.is_empty() {
@@ -90,9 +101,17 @@ impl LargeCommands {
 }
 
 impl Replica {
+    /// Copies the keys for a confirmed read whose first command is large. However long the read waits for its
+    /// job, it sees the keys and the permissions of this moment.
+    pub(super) fn add_large_read(&mut self, reply_to: ReplyTo, batch: Batch) {
+        let job = large::Job::of_read(&self.store, &batch.commands().next().expect("it has a command"));
+        let index = self.raft.status().applied;
+        self.large.reads.push_back(LargeRead { reply_to, batch, index, job: Some(job) });
+    }
+
     /// Proposes the commands of a client, unless they have to wait for a job.
     pub(super) fn write_or_hold(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
-        let (count, is_large) = large::first_part(&self.store, &request.batch);
+        let large::FirstPart { count, is_large } = large::first_part(&self.store, &request.batch);
         if self.large.has_writes() && (is_large || self.large.has_conflict(&request.batch)) {
             self.large.writes.push_back((reply_to, request));
         } else if is_large {
@@ -188,8 +207,8 @@ impl Replica {
     pub fn job_done(&mut self, now: Now, purpose: Purpose, mut results: Vec<Precomputed>) {
         match purpose {
             Purpose::Read => {
-                let (reply_to, batch) = self.large.reads.pop_front().expect("the job is for the first read");
-                let index = self.large.read_at.take().expect("it was set when the job began");
+                let LargeRead { reply_to, batch, index, .. } =
+                    self.large.reads.pop_front().expect("the job is for the first read");
                 let value = large::finish_read(&self.store, results.pop().expect("a read has one result"));
                 let response = Response::to_first(vec![value], &batch);
                 self.large.read_replies.push((index, Reply { reply_to, response }));
@@ -215,9 +234,7 @@ impl Replica {
     /// At the end of a turn: begins the job for the next read, and returns the jobs and their replies.
     pub(super) fn end_large_turn(&mut self, output: &mut Output) {
         let applied = self.raft.status().applied;
-        if let (None, Some((_, batch))) = (self.large.read_at, self.large.reads.front()) {
-            let job = large::Job::of_read(&self.store, &batch.commands().next().expect("it has a command"));
-            self.large.read_at = Some(applied);
+        if let Some(job) = self.large.reads.front_mut().and_then(|read| read.job.take()) {
             self.large.jobs.push(Job::Execute(Purpose::Read, job));
         }
         // A snapshot or the entry of another leader has replaced the entries of these results.
@@ -237,7 +254,7 @@ impl Replica {
 
     /// The requests that wait for a job. Their clients must not get a timeout.
     pub fn delayed_requests(&self) -> Vec<&ReplyTo> {
-        let mut delayed: Vec<&ReplyTo> = self.large.reads.iter().map(|(reply_to, _)| reply_to).collect();
+        let mut delayed: Vec<&ReplyTo> = self.large.reads.iter().map(|read| &read.reply_to).collect();
         delayed.extend(self.large.writes.iter().map(|(reply_to, _)| reply_to));
         if self.large.is_stalled {
             delayed.extend(self.pending_writes.iter().map(|write| &write.reply_to));

@@ -13,11 +13,15 @@ struct Leader {
 impl Leader {
     /// A leader with the sorted set `z`, which has 6,000 members. Combining it is a large command.
     fn new() -> Leader {
+        Leader::with_version(ClusterVersion::V5)
+    }
+
+    fn with_version(version: ClusterVersion) -> Leader {
         let config = Config::for_tests(NodeId(1), vec![NodeId(1)]);
         let replica = Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1);
         let mut leader = Leader { replica, output: Output::default(), milliseconds: 0 };
         (0..200).for_each(|_| drop(leader.replies()));
-        leader.replica.activate(leader.now(), ClusterVersion::V5);
+        leader.replica.activate(leader.now(), version);
         let members: Vec<String> = (0..6_000).map(|member| format!("1 {member}")).collect();
         leader.send(0, &format!("zadd z {}", members.join(" ")));
         assert_eq!(leader.replies(), ["0: [Integer(6000)]"]);
@@ -117,7 +121,7 @@ fn a_large_write_in_a_pipeline_gets_an_entry_of_its_own() {
 }
 
 #[test]
-fn a_large_read_returns_the_keys_at_the_start_of_its_job() {
+fn a_large_read_returns_the_keys_at_its_read_index() {
     let mut leader = Leader::new();
     leader.send_with_limit(1, "zintercard 1 z", 100);
     assert_eq!(leader.replies(), ["1: [] and [zintercard 1 z]"], "it needs a permit");
@@ -134,4 +138,33 @@ fn a_large_read_returns_the_keys_at_the_start_of_its_job() {
     };
     // A client that caches the reply must still be told of the deletion.
     assert_eq!((*index, &values[..]), (began_at, &[Value::Integer(6_000)][..]));
+}
+
+#[test]
+fn a_read_that_waits_for_its_job_sees_no_later_write() {
+    let mut leader = Leader::new();
+    leader.send(1, "zintercard 1 z");
+    leader.send(2, "zintercard 2 z z");
+    assert!(leader.replies().is_empty());
+    // Its permissions were checked before this write, and a job cannot read strings.
+    leader.send(3, "set z text");
+    assert_eq!(leader.replies(), ["3: [Okay]"]);
+    for _ in 0..2 {
+        assert_eq!(leader.end_job(), Purpose::Read);
+        assert!(leader.replies().is_empty());
+    }
+    let responses: Vec<_> = leader.output.read_replies.iter().map(|(_, reply)| &reply.response).collect();
+    assert_eq!(responses, [&Response::Done(vec![Value::Integer(6_000)]); 2]);
+}
+
+#[test]
+fn the_result_of_a_job_is_outdated_in_the_next_cluster_version() {
+    let mut leader = Leader::with_version(ClusterVersion::V4);
+    // Version 5 rejects the repeated option, and so will the followers.
+    leader.send(1, "zrangestore copy z 0 -1 rev rev");
+    assert!(leader.replies().is_empty());
+    leader.replica.activate(leader.now(), ClusterVersion::V5);
+    assert!(leader.replies().is_empty());
+    assert_eq!(leader.end_job(), Purpose::Proposal);
+    assert_eq!(leader.replies(), [r#"1: [Error("ERR syntax error")]"#]);
 }

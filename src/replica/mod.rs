@@ -12,7 +12,8 @@
 //!
 //! A request consists of the commands that a client has sent together. If one of them writes, all become one
 //! log entry, including the reads. A request needs no log entry if it only reads, or if all its commands are
-//! writes that change nothing.
+//! writes that change nothing. A command that touches many elements gets an entry of its own, and another
+//! thread executes it (see `large_commands`).
 //!
 //! Keys expire by cluster time: the leader adds a timestamp to each log entry (see `clock`). When a key has
 //! expired, the leader proposes an entry that deletes it.
@@ -115,8 +116,9 @@ pub struct Replica {
     /// The last log index at the latest comparison of the wall clocks. If the log has not grown since, the
     /// cluster is idle.
     last_at_clock_check: Index,
-    /// When this replica has to free the memory of deleted keys or, if it leads, to expire or evict keys.
-    next_deletion_at: Option<Instant>,
+    /// When this replica has work that no event announces: to continue that of a long turn, to free the
+    /// memory of deleted keys or, if it leads, to expire or evict keys.
+    next_work_at: Option<Instant>,
     /// Replies that the next turn returns.
     replies: Vec<Reply>,
     /// Whether clients of this node have subscribed to channels.
@@ -181,7 +183,7 @@ impl Replica {
             configured_memory_limit: MemoryLimit::default(),
             proposed_version: ClusterVersion::default(),
             last_at_clock_check: Index(0),
-            next_deletion_at: None,
+            next_work_at: None,
             replies: Vec::new(),
         }
     }
@@ -367,7 +369,7 @@ impl Replica {
         let has_garbage = self.store.databases_mut().free_garbage();
         let garbage_deadline = (has_garbage || has_more).then_some(now.monotonic);
         let deadlines = [self.expiry_deadline(now), self.eviction_deadline(now), garbage_deadline];
-        self.next_deletion_at = deadlines.into_iter().flatten().min();
+        self.next_work_at = deadlines.into_iter().flatten().min();
         output.replies.append(&mut self.replies);
         output.snapshot_chunks.append(&mut self.effects.snapshot_chunks);
         output.invalid.append(&mut self.effects.invalid);
@@ -398,7 +400,7 @@ impl Replica {
     /// When the next turn is due, even if there is no event until then.
     pub fn deadline(&self) -> Instant {
         let core = self.raft.deadline();
-        [self.next_deletion_at, self.late_read_deadline()].into_iter().flatten().fold(core, Instant::min)
+        [self.next_work_at, self.late_read_deadline()].into_iter().flatten().fold(core, Instant::min)
     }
 
     /// Whether requests wait until their log entries are committed.
@@ -522,7 +524,7 @@ impl Replica {
         self.store.set_now(self.clock.time(now.monotonic));
         let changes_nothing = || !self.raft.uses_leases() && commands::change_nothing(&self.store, batch);
         // Reads between writes are only executed by another thread if they are in the log.
-        let is_small = || large::first_part(&self.store, batch) == (batch.len(), false);
+        let is_small = || large::first_part(&self.store, batch) == large::FirstPart::whole(batch);
         commands::may_only_read(&self.store, batch) && is_small() || changes_nothing()
     }
 

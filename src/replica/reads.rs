@@ -85,7 +85,7 @@ impl Replica {
             if large::is_large(steps) {
                 // The client needs room for a reply of any size. If it has none, it waits for a permit.
                 if values.is_empty() && bytes_max == READ_REPLY_BYTES {
-                    self.large.add_read(reply_to, batch);
+                    self.add_large_read(reply_to, batch);
                     return 0;
                 }
                 break;

@@ -5,10 +5,10 @@
 //! log, because a disk blocks its caller; between two batches it reads entries for followers that are behind.
 //! Some batches are written by the node thread itself (see `log_handle`). The *snapshots* thread writes,
 //! sends, receives and loads snapshots in small steps. The work of the log thread and the snapshots thread is
-//! in [`workers`](crate::storage::workers). Other threads wait for signals, look up host names and read
-//! changed certificates.
+//! in [`workers`](crate::storage::workers). Other threads execute large commands (see `job_threads`), wait
+//! for signals, look up host names, read changed certificates, and return unused memory to the system.
 //!
-//! Known limitation: the node thread also executes all commands, so more processor cores do not make them
+//! Known limitation: the node thread executes all other commands, so more processor cores do not make them
 //! faster.
 
 pub mod allocator;

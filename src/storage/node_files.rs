@@ -122,7 +122,7 @@ impl<D: Disk> NodeFiles<D> {
     ///
     /// # Errors
     ///
-    /// [`FileError::Failed`]. The old file still exists then.
+    /// [`FileError::Failed`]. Either the old or the new file exists then.
     pub fn write_peers(&mut self, peers: &BTreeMap<NodeId, MemberIdentity>) -> Result<(), FileError> {
         self.write(PEERS, &peers_text(peers))
     }

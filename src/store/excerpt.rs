@@ -11,14 +11,26 @@ use super::entry::{Entry, Revision};
 use super::key::Key;
 use super::keyspace::{Keyspace, Write};
 use super::object::Object;
+use super::types::WallOffset;
 use super::value::Value;
+use super::version::ClusterVersion;
 
 /// A keyspace with only the keys that one command names.
 #[derive(Debug)]
 pub struct Excerpt {
     keys: Keyspace,
+    inputs: Inputs,
+}
+
+/// Everything in a keyspace on which the result of a large command can depend.
+#[derive(Clone, Debug)]
+struct Inputs {
     /// The revision of each key; `None` if it did not exist.
     revisions: Vec<(Key, Option<Revision>)>,
+    /// Some commands have other options or results in older versions.
+    version: ClusterVersion,
+    /// DUMP uses it for the expiry times of fields.
+    wall_offset: WallOffset,
 }
 
 /// The result of a command that was executed with an [`Excerpt`].
@@ -30,7 +42,7 @@ pub struct Precomputed {
     pub reply_bytes_max: usize,
     /// The reply, which can be an error.
     pub reply: Value,
-    revisions: Vec<(Key, Option<Revision>)>,
+    inputs: Inputs,
     writes: Vec<Write>,
 }
 
@@ -52,7 +64,12 @@ impl Excerpt {
             copy.restore(key.clone(), entry).expect("each key is added once");
             (key, Some(revision))
         });
-        Excerpt { revisions: revisions.collect(), keys: copy }
+        let inputs = Inputs {
+            revisions: revisions.collect(),
+            version: space.version(),
+            wall_offset: space.wall_offset(),
+        };
+        Excerpt { keys: copy, inputs }
     }
 
     /// Executes a command with the function `run`, which returns its reply.
@@ -64,20 +81,23 @@ impl Excerpt {
     ) -> Precomputed {
         let reply = run(&mut self.keys);
         let writes = self.keys.writes.take().expect("an excerpt records its writes");
-        Precomputed { command, reply_bytes_max, reply, revisions: self.revisions, writes }
+        Precomputed { command, reply_bytes_max, reply, inputs: self.inputs, writes }
     }
 }
 
 impl Precomputed {
-    /// Whether the keys of the command are still the same.
+    /// Whether the command would still have this result.
     pub fn is_current(&self, space: &Keyspace) -> bool {
-        self.revisions.iter().all(|(key, revision)| space.get(key).map(Entry::revision) == *revision)
+        let Inputs { revisions, version, wall_offset } = &self.inputs;
+        (space.version(), space.wall_offset()) == (*version, *wall_offset)
+            && revisions.iter().all(|(key, revision)| space.get(key).map(Entry::revision) == *revision)
     }
 
     /// How many keys of the command existed, and how many did not.
     pub fn lookups(&self) -> (u64, u64) {
-        let found = self.revisions.iter().filter(|(_, revision)| revision.is_some()).count();
-        (found as u64, (self.revisions.len() - found) as u64)
+        let revisions = &self.inputs.revisions;
+        let found = revisions.iter().filter(|(_, revision)| revision.is_some()).count();
+        (found as u64, (revisions.len() - found) as u64)
     }
 
     /// The size of the reply and of the written values, in bytes.

@@ -73,7 +73,7 @@ struct SnapshotInProgress {
 }
 
 impl ClientSessions {
-    /// The replies to a request, if it has taken effect.
+    /// The replies to a request, if it has taken effect and they are still stored.
     pub(super) fn replies(&self, id: &RequestId) -> Option<&[Value]> {
         let sequence = self.clients.get(&id.client)?.sequences.get(&id.token)?;
         Some(&self.replies[sequence].values)

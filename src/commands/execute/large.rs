@@ -5,8 +5,8 @@
 //! keys of its command have not changed. Otherwise the command is executed as usual. So the effect of a log
 //! entry is the same on all nodes, whether they have used a job or not.
 //!
-//! A command with the flag `LARGE` must use only the keys that it names, and must not read strings. If it
-//! writes, it must not depend on the time or on random numbers of the store.
+//! A command with the flag `LARGE` must use only the keys that it names, and must count as short if it reads
+//! a string. If it writes, it must not depend on the time or on random numbers of the store.
 //!
 //! # Known limitations
 //!
@@ -54,21 +54,37 @@ fn own_steps(store: &Store, invocation: &Invocation<'_>) -> usize {
     if steps > 0 && check(store, invocation).is_ok() { steps } else { 0 }
 }
 
-/// How many commands at the start of a batch belong into one log entry, and whether that is a single large
-/// command. In an entry of its own, such a command sees the writes before it when its job begins.
-pub fn first_part(store: &Store, batch: &Batch) -> (usize, bool) {
+/// The commands at the start of a batch that belong into one log entry.
+#[derive(PartialEq, Eq, Debug)]
+pub struct FirstPart {
+    /// Their number.
+    pub count: usize,
+    /// Whether this is a single large command. In an entry of its own, it sees the writes before it when its
+    /// job begins.
+    pub is_large: bool,
+}
+
+impl FirstPart {
+    /// All commands of a batch without a large one.
+    pub fn whole(batch: &Batch) -> FirstPart {
+        FirstPart { count: batch.len(), is_large: false }
+    }
+}
+
+/// Finds the commands for the next log entry.
+pub fn first_part(store: &Store, batch: &Batch) -> FirstPart {
     if !batch.may_be_large() {
-        return (batch.len(), false);
+        return FirstPart::whole(batch);
     }
     let mut total = 0;
     for (count, invocation) in batch.commands().enumerate() {
         let steps = steps(store, &invocation);
         if is_large(steps) || total > STEPS_PER_TURN {
-            return (count.max(1), count == 0);
+            return FirstPart { count: count.max(1), is_large: count == 0 };
         }
         total += steps;
     }
-    (batch.len(), false)
+    FirstPart::whole(batch)
 }
 
 /// Calls `visit` with the keys that a command names, or the commands in it.
@@ -91,7 +107,8 @@ pub struct Job {
 }
 
 impl Job {
-    /// The job for a command that only reads.
+    /// The job for a command that only reads. [`steps`] must have found it large in this state of the store,
+    /// which includes the check of its permissions.
     pub fn of_read(store: &Store, invocation: &Invocation<'_>) -> Job {
         let mut job = Job::default();
         job.add(store, invocation, REPLY_BYTES_MAX);
@@ -101,7 +118,8 @@ impl Job {
     /// The job for the commands of a log entry. `None` if it would be empty.
     pub fn of_entry<'a>(store: &Store, commands: impl Iterator<Item = Invocation<'a>>) -> Option<Job> {
         let mut job = Job::default();
-        // In a transaction, the limit depends on the earlier replies. Usually it is higher than this one.
+        // In a transaction, the limit for a reply depends on the earlier ones. The result is still valid if
+        // these use up to a sixteenth of the room.
         let inner_limit = store.version().reply_bytes_max() / 16 * 15;
         let mut add = |invocation: &Invocation<'_>, reply_bytes_max| {
             // These replies depend on the random numbers or the time of the log entry.

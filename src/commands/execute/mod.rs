@@ -252,8 +252,8 @@ pub(super) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), Co
 /// notifications.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     check(store, invocation)?;
-    let is_large = invocation.command.flags.has(Flags::LARGE);
-    let precomputed = if is_large { large::take_result(store, invocation) } else { None };
+    let may_be_large = invocation.command.flags.has(Flags::LARGE);
+    let precomputed = if may_be_large { large::take_result(store, invocation) } else { None };
     let outcome = precomputed.unwrap_or_else(|| run(store, invocation));
     lookups::count_returned(store, invocation, &outcome);
     blocked_clients::note_ready(store, invocation);

@@ -1,4 +1,4 @@
-//! Estimates how long a command takes, for the rows with the flag `LARGE`. One step is about ten nanoseconds.
+//! Estimates how long a command takes, if it has the flag `LARGE`. One step is about ten nanoseconds.
 //!
 //! The estimate only decides on which thread a command is executed (see `execute::large`). So it need not be
 //! exact, and nodes may disagree. But it must take little time, and a command that touches a few elements of

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::commands::large;
-use crate::store::Message;
+use crate::store::{Message, WallOffset};
 use crate::util::limits::LARGE_COMMAND_STEPS;
 use crate::util::lower_limits;
 
@@ -137,7 +137,7 @@ fn filled() -> Shell {
 }
 
 fn is_large(store: &Store, batch: &Batch) -> bool {
-    large::first_part(store, batch) == (1, true)
+    large::first_part(store, batch).is_large
 }
 
 /// Applies an entry. Returns everything that clients can learn about it.
@@ -154,11 +154,11 @@ fn observe(store: &mut Store, stamp: u64, batch: &Batch) -> (Vec<Value>, Vec<Mes
 
 /// Applies `between` and `batch` to two copies of the store. One of them has the results of a job from
 /// before. Returns whether these were used.
-fn compare(shell: &Shell, between: &str, batch: &Batch) -> bool {
+fn compare(shell: &Shell, between: &Batch, batch: &Batch) -> bool {
     let results = large::Job::of_entry(&shell.store, batch.commands()).expect("it is large").run();
     let (mut plain, mut with_job) = (shell.store.clone(), shell.store.clone());
     for store in [&mut plain, &mut with_job] {
-        observe(store, shell.clock, &parse(between).expect("valid"));
+        observe(store, shell.clock, between);
     }
     *with_job.precomputed_mut() = results;
     let [one, other] = [&mut plain, &mut with_job].map(|store| observe(store, shell.clock + 1, batch));
@@ -170,11 +170,12 @@ fn compare(shell: &Shell, between: &str, batch: &Batch) -> bool {
 fn jobs_have_the_same_effects_as_the_thread_of_the_node() {
     lower_limits::set(None, Some(LARGE_COMMAND_STEPS / 10));
     let shell = filled();
+    let unrelated = parse("set other 1").expect("valid");
     let mut tested = Vec::new();
     for command in LARGE {
         let batch = parse(command).expect("valid");
         assert!(is_large(&shell.store, &batch), "{command}");
-        assert!(compare(&shell, "set other 1", &batch), "{command}");
+        assert!(compare(&shell, &unrelated, &batch), "{command}");
         tested.extend(batch.commands().map(|invocation| invocation.command.name));
     }
     for command in LARGE_READS {
@@ -196,13 +197,15 @@ fn jobs_have_the_same_effects_as_the_thread_of_the_node() {
 
     let union = parse("sunionstore new set set missing").expect("valid");
     for change in ["srem set 1", "sadd missing x", "set new x", "swapdb 0 1", "flushall", "pexpire set 1"] {
-        assert!(!compare(&shell, change, &union), "the result is outdated after {change}");
+        assert!(!compare(&shell, &parse(change).expect("valid"), &union), "outdated after {change}");
     }
+    let offset = crate::commands::new_wall_offset(WallOffset { milliseconds: 5_000, is_doubtful: false });
+    assert!(!compare(&shell, &offset, &union), "outdated after a change of the wall clocks");
     let in_transaction = |commands: [&str; 2]| {
         let mut batch = Batch::default();
         commands.iter().for_each(|command| batch.append(&parse(command).expect("valid")));
         transaction(&[], &batch).expect("it is short")
     };
-    assert!(compare(&shell, "set other 1", &in_transaction(["lrange list 0 -1", "spop set 2000"])));
-    assert!(!compare(&shell, "set other 1", &in_transaction(["sadd set x", "spop set 2000"])));
+    assert!(compare(&shell, &unrelated, &in_transaction(["lrange list 0 -1", "spop set 2000"])));
+    assert!(!compare(&shell, &unrelated, &in_transaction(["sadd set x", "spop set 2000"])));
 }

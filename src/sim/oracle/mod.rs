@@ -790,7 +790,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Records a request that a client creates.
+    /// Records a new request. Its reply must not show an older state than any client has seen by now.
+    /// `has_token`: it is sent with `ONCE`. `needs_permission`: it runs as the user whose permissions change.
     pub(super) fn add_request(&mut self, number: u64, batch: Batch, has_token: bool, needs_permission: bool) {
         self.model.add_request(number, batch, has_token, needs_permission, self.newest_seen);
     }

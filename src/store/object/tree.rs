@@ -490,7 +490,8 @@ pub(super) struct TreeRange<'a> {
 }
 
 impl<'a> TreeRange<'a> {
-    /// The elements at these positions of a packed list. Positions after the end are left out.
+    /// The elements at these positions in the bytes of a single leaf. A small map is stored like that,
+    /// without a tree, and has the same iterator as a large one. Positions after the end are left out.
     pub(super) fn of_packed(packed: &'a [u8], positions: Range<usize>) -> TreeRange<'a> {
         let mut leaf = Elements::new(packed);
         let end = positions.end.min(leaf.count());

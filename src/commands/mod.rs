@@ -75,7 +75,8 @@ pub use context::{
 };
 pub use error::CommandError;
 pub use execute::{
-    apply, apply_some, change_nothing, large, may_only_read, prefetch, read, replies_without_change,
+    KeyListing, apply, apply_some, change_nothing, large, may_only_read, prefetch, read,
+    replies_without_change,
 };
 pub use invocation::Invocation;
 pub use keyspace::blocking::{may_wait, timeout};

@@ -92,11 +92,13 @@ impl Replica {
         };
         let is_since_start = Position { term, index } > self.last_at_start;
         // The store collects messages and changed keys only if clients of this node need them.
-        self.store.set_recorded(self.has_subscribers && is_since_start, self.has_caches);
+        let needs_keys = self.has_caches || self.large.is_listing_keys();
+        self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
         let had_job = !self.store.precomputed().is_empty();
         let (mut values, rest) = commands::apply_some(&mut self.store, update);
         let outdated = self.store.take_outdated();
-        self.outdated.extend((!outdated.is_empty()).then_some((index, outdated)));
+        outdated.iter().for_each(|outdated| self.large.note_change(&self.store, outdated.key.as_ref()));
+        self.outdated.extend((self.has_caches && !outdated.is_empty()).then_some((index, outdated)));
         // It is unknown whether an earlier process has delivered the messages of an entry from before the
         // start.
         self.has_message_gap |= !is_since_start && self.has_subscribers && self.store.has_published();

@@ -1,6 +1,7 @@
 //! Large commands, which other threads execute, so that other clients do not wait for them.
 //!
-//! * **A read** waits for its read index as usual. Then its keys are copied, and a job executes it.
+//! * **A read** waits for its read index as usual. Then its keys are copied, and a job executes it. KEYS
+//!   needs all keys, so this thread executes it in steps.
 //! * **A write** waits on the leader until the earlier entries are applied. Then a job computes its result,
 //!   and only after that the leader appends it to the log. Meanwhile, other writes to the same keys are held
 //!   back, so that the result is still valid when the entry is applied. All other requests continue.
@@ -21,9 +22,9 @@ use std::mem;
 
 use super::Replica;
 use super::events::{Job, Now, Output, Purpose, Reply, ReplyTo, Request, Response};
-use crate::commands::{Batch, Commands, large};
+use crate::commands::{Batch, Commands, KeyListing, large};
 use crate::raft::Index;
-use crate::store::{Database, Key, Precomputed, Value};
+use crate::store::{Database, Key, Precomputed, Store, Value};
 use crate::util::limits::{CATCH_UP_BYTES_PER_TURN, UNAPPLIED_BYTES_MAX};
 
 /// The results of a job, until their log entry is applied.
@@ -43,8 +44,18 @@ struct LargeRead {
     batch: Batch,
     /// The last entry that was applied when the permissions were checked and the keys were copied.
     index: Index,
-    /// `None` once the job has begun.
-    job: Option<large::Job>,
+    work: ReadWork,
+}
+
+/// How a large read is executed.
+#[derive(Debug)]
+enum ReadWork {
+    /// By this job, which has not begun.
+    Waiting(large::Job),
+    /// By a job that has begun.
+    Running,
+    /// By this thread, with one step in each turn.
+    Listing(KeyListing),
 }
 
 /// The large commands in progress.
@@ -81,6 +92,42 @@ impl LargeCommands {
         !self.writes.is_empty()
     }
 
+    /// Whether KEYS is in progress. Then [`LargeCommands::note_change`] must be called.
+    pub(super) fn is_listing_keys(&self) -> bool {
+        matches!(self.reads.front(), Some(LargeRead { work: ReadWork::Listing(_), .. }))
+    }
+
+    /// Tells KEYS in progress that a key has changed. `None`: all keys have.
+    pub(super) fn note_change(&mut self, store: &Store, key: Option<&Key>) {
+        if let Some(LargeRead { work: ReadWork::Listing(listing), .. }) = self.reads.front_mut() {
+            listing.note_change(store, key);
+        }
+    }
+
+    /// Whether the next turn has work for the first read.
+    pub(super) fn can_continue_read(&self) -> bool {
+        self.reads.front().is_some_and(|read| !matches!(read.work, ReadWork::Running))
+    }
+
+    /// Begins the job for the first read, or does a step of its listing.
+    fn continue_read(&mut self, store: &Store) {
+        let Some(LargeRead { batch, work, .. }) = self.reads.front_mut() else { return };
+        if let ReadWork::Listing(listing) = work {
+            if let Some(value) = listing.step(store, &batch.commands().next().expect("it has a command")) {
+                self.end_read(value);
+            }
+        } else if let ReadWork::Waiting(job) = mem::replace(work, ReadWork::Running) {
+            self.jobs.push(Job::Execute(Purpose::Read, job));
+        }
+    }
+
+    /// Replies to the first read.
+    fn end_read(&mut self, value: Value) {
+        let LargeRead { reply_to, batch, index, .. } = self.reads.pop_front().expect("a read is in progress");
+        let response = Response::to_first(vec![value], &batch);
+        self.read_replies.push((index, Reply { reply_to, response }));
+    }
+
     /// Lets another thread free this memory.
     pub(super) fn free(&mut self, results: Vec<Precomputed>, replies: Vec<Value>) {
         if !results.is_empty() || !replies.is_empty() {
@@ -104,9 +151,14 @@ impl Replica {
     /// Copies the keys for a confirmed read whose first command is large. However long the read waits for its
     /// job, it sees the keys and the permissions of this moment.
     pub(super) fn add_large_read(&mut self, reply_to: ReplyTo, batch: Batch) {
-        let job = large::Job::of_read(&self.store, &batch.commands().next().expect("it has a command"));
+        let first = batch.commands().next().expect("it has a command");
+        let work = match KeyListing::of(&first) {
+            Some(listing) => ReadWork::Listing(listing),
+            None => ReadWork::Waiting(large::Job::of_read(&self.store, &first)),
+        };
+        drop(first);
         let index = self.raft.status().applied;
-        self.large.reads.push_back(LargeRead { reply_to, batch, index, job: Some(job) });
+        self.large.reads.push_back(LargeRead { reply_to, batch, index, work });
     }
 
     /// Proposes the commands of a client, unless they have to wait for a job.
@@ -207,11 +259,8 @@ impl Replica {
     pub fn job_done(&mut self, now: Now, purpose: Purpose, mut results: Vec<Precomputed>) {
         match purpose {
             Purpose::Read => {
-                let LargeRead { reply_to, batch, index, .. } =
-                    self.large.reads.pop_front().expect("the job is for the first read");
                 let value = large::finish_read(&self.store, results.pop().expect("a read has one result"));
-                let response = Response::to_first(vec![value], &batch);
-                self.large.read_replies.push((index, Reply { reply_to, response }));
+                self.large.end_read(value);
             }
             Purpose::Proposal => {
                 self.large.has_proposal_job = false;
@@ -231,12 +280,10 @@ impl Replica {
         }
     }
 
-    /// At the end of a turn: begins the job for the next read, and returns the jobs and their replies.
+    /// At the end of a turn: continues the first read, and returns the jobs and their replies.
     pub(super) fn end_large_turn(&mut self, output: &mut Output) {
         let applied = self.raft.status().applied;
-        if let Some(job) = self.large.reads.front_mut().and_then(|read| read.job.take()) {
-            self.large.jobs.push(Job::Execute(Purpose::Read, job));
-        }
+        self.large.continue_read(&self.store);
         // A snapshot or the entry of another leader has replaced the entries of these results.
         let unused = self.large.results.extract_if(.., |results| results.index <= applied);
         self.large.jobs.extend(unused.map(|unused| Job::Free(unused.results, Vec::new())));

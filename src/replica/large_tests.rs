@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::util::limits::READ_REPLY_BYTES;
+use crate::util::lower_limits;
+use crate::util::prng::Prng;
 
 /// A leader whose jobs end when the test says so.
 struct Leader {
@@ -44,15 +46,17 @@ impl Leader {
         self.replica.on(self.now(), Event::Request(ReplyTo::Local(RequestNumber(number)), request));
     }
 
+    fn turn(&mut self) {
+        self.milliseconds += 1;
+        self.replica.turn(self.now(), &mut self.output);
+        if let Some(write) = self.output.write.take() {
+            self.replica.write_completed(WriteAck(write.sequence));
+        }
+    }
+
     /// Runs some turns, and returns the replies.
     fn replies(&mut self) -> Vec<String> {
-        for _ in 0..6 {
-            self.milliseconds += 1;
-            self.replica.turn(self.now(), &mut self.output);
-            if let Some(write) = self.output.write.take() {
-                self.replica.write_completed(WriteAck(write.sequence));
-            }
-        }
+        (0..6).for_each(|_| self.turn());
         let replies = self.output.replies.drain(..).map(|Reply { reply_to, response }| {
             let ReplyTo::Local(RequestNumber(number)) = reply_to else { panic!("{reply_to:?}") };
             match response {
@@ -167,4 +171,56 @@ fn the_result_of_a_job_is_outdated_in_the_next_cluster_version() {
     assert!(leader.replies().is_empty());
     assert_eq!(leader.end_job(), Purpose::Proposal);
     assert_eq!(leader.replies(), [r#"1: [Error("ERR syntax error")]"#]);
+}
+
+/// A command that creates, deletes or moves keys, or changes when they expire.
+fn random_change(prng: &mut Prng) -> String {
+    let (key, other, time) = (prng.below(300), prng.below(300), 1 + prng.below(30));
+    match prng.below(200) {
+        0 => "swapdb 0 1".to_owned(),
+        1..40 => format!("del {key}"),
+        40..60 => format!("rename {key} {other}"),
+        60..70 => format!("move {key} 1"),
+        70..100 => format!("pexpire {key} {time}"),
+        100..120 => format!("persist {key}"),
+        120..140 => format!("eval return(redis.call('del',{key})) 0"),
+        140..160 => format!("set {key} v px {time}"),
+        _ => format!("set {key} v"),
+    }
+}
+
+#[test]
+fn keys_returns_the_keys_of_one_moment_while_others_change_them() {
+    let mut leader = Leader::new();
+    lower_limits::set(None, Some(20));
+    let (prng, command) = (&mut Prng::new(1), Batch::one(&["keys", "*[0-7]"]));
+    for _ in 0..100 {
+        (0..300).for_each(|key| leader.send(0, &format!("set {key} v")));
+        leader.replies();
+        leader.send(1, "keys *[0-7]");
+        let mut moments = Vec::new();
+        while leader.output.read_replies.is_empty() {
+            (0..3).for_each(|_| leader.send(2, &random_change(prng)));
+            leader.turn();
+            let at_once = commands::read(leader.replica.store(), &command.commands().next().expect("one"));
+            moments.push(Response::Done(vec![at_once]));
+        }
+        let (_, Reply { response, .. }) = leader.output.read_replies.remove(0);
+        assert!(moments.len() > 1, "the keys were listed in one turn");
+        assert!(moments.contains(&response), "{response:?}");
+    }
+}
+
+#[test]
+fn keys_is_denied_if_its_user_loses_the_permission_meanwhile() {
+    let mut leader = Leader::new();
+    lower_limits::set(None, Some(2));
+    (0..100).for_each(|key| leader.send(0, &format!("set {key} v")));
+    leader.replies();
+    leader.send(1, "keys *");
+    assert!(leader.replies().is_empty());
+    leader.send(2, "acl|setuser default -keys");
+    assert_eq!(leader.replies(), ["2: [Okay]"]);
+    let replies = format!("{:?}", leader.output.read_replies);
+    assert!(replies.contains("NOPERM"), "{replies}");
 }

@@ -264,6 +264,7 @@ impl Replica {
             let mut replaced = std::mem::replace(&mut self.store, store);
             // The memory of the replaced store is freed in steps, too.
             self.store.databases_mut().take_over(replaced.databases_mut());
+            self.large.note_change(&self.store, None);
             self.has_message_gap = true;
             self.has_blocking_gap = true;
             while let Some(first) =
@@ -364,7 +365,8 @@ impl Replica {
         self.reject_failed_reads();
         self.end_large_turn(output);
         let can_apply = !self.large.is_stalled && self.raft.has_unapplied();
-        let has_more = can_apply || !self.postponed_reads.is_empty() || self.can_begin_large_write();
+        let has_large_work = self.can_begin_large_write() || self.large.can_continue_read();
+        let has_more = can_apply || !self.postponed_reads.is_empty() || has_large_work;
         self.clock.advance_to(now.monotonic, self.store.clock());
         let has_garbage = self.store.databases_mut().free_garbage();
         let garbage_deadline = (has_garbage || has_more).then_some(now.monotonic);

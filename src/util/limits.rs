@@ -59,8 +59,8 @@ pub const SCAN_VISITED_MAX: u64 = 10_000;
 /// One SCAN call ends after returning this many bytes.
 pub const SCAN_BYTES_MAX: usize = 1 << 20;
 
-/// Maximum number of keys in the store for which KEYS is allowed. KEYS visits all keys at once, and all other
-/// clients wait meanwhile.
+/// Maximum number of keys in the store for which KEYS is allowed. In a transaction or a script, KEYS visits
+/// all keys at once, and all other clients wait meanwhile.
 pub const KEYS_VISITED_MAX: usize = 1_000_000;
 
 /// Maximum number of expired keys that one log entry deletes. The next entry deletes more, and commands of
@@ -129,6 +129,9 @@ pub const LARGE_COMMAND_STEPS: usize = 500_000;
 
 /// When the commands of a batch or of a turn have this many steps, the others are executed in later turns.
 pub const STEPS_PER_TURN: usize = 2_000_000;
+
+/// KEYS visits this many keys of a large database in one turn.
+pub const LISTED_KEYS_PER_TURN: usize = 5_000;
 
 /// Maximum number of commands in a transaction that another thread executes.
 pub const JOB_COMMANDS_MAX: usize = 64;

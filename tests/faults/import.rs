@@ -168,8 +168,18 @@ fn remove_fields(reply: &mut Reply, names: &[&str]) {
     elements.iter_mut().for_each(|element| remove_fields(element, names));
 }
 
-/// The values and expiry times of keys.
-type Content = BTreeMap<String, (String, i64)>;
+/// Moves the Unix times out of a reply to XINFO. They say when entries were delivered, and XCLAIM replaces a
+/// time in the future by that of its own clock.
+fn take_times(reply: &mut Reply, times: &mut Vec<i64>) {
+    match reply {
+        Reply::Integer(time) if *time > 1_000_000_000_000 => times.push(std::mem::take(time)),
+        Reply::Array(elements) => elements.iter_mut().for_each(|element| take_times(element, times)),
+        _ => {}
+    }
+}
+
+/// The value of each key, and the times that depend on a clock: its expiry time, and those in the value.
+type Content = BTreeMap<String, (String, Vec<i64>)>;
 
 /// After a change of leader, a cluster counts the time from a later message. This is the largest difference
 /// that a busy machine causes, in milliseconds.
@@ -210,20 +220,26 @@ pub(super) fn content(client: &mut Client) -> Content {
             _ => {}
         }
         let Reply::Integer(expires_at) = client.run(&["PEXPIRETIME", &key]) else { panic!("a time") };
-        content.insert(key, (format!("{value:?}"), expires_at));
+        let mut times = vec![expires_at];
+        take_times(&mut value, &mut times);
+        content.insert(key, (format!("{value:?}"), times));
     }
     content
 }
 
 /// Compares the results of [`content`].
 pub(super) fn assert_same(found: &Content, expected: &Content) {
-    for (key, (value, expires_at)) in expected {
-        let Some((found, found_expires_at)) = found.get(key) else { panic!("{key} is missing") };
+    for (key, (value, times)) in expected {
+        let Some((found, found_times)) = found.get(key) else { panic!("{key} is missing") };
         let short = |text: &str| text.chars().take(1_000).collect::<String>();
         assert!(found == value, "{key} is not {} but {}", short(value), short(found));
-        let is_near = (*expires_at < 0) == (*found_expires_at < 0)
-            && expires_at.abs_diff(*found_expires_at) <= CLOCK_ERROR_MAX;
-        assert!(is_near, "{key} does not expire at {expires_at}, but at {found_expires_at}");
+        let is_near = |(one, other): (&i64, &i64)| {
+            (*one < 0) == (*other < 0) && one.abs_diff(*other) <= CLOCK_ERROR_MAX
+        };
+        assert!(
+            times.iter().zip(found_times).all(is_near),
+            "{key} has the times {found_times:?}, not {times:?}"
+        );
     }
     assert_eq!(found.len(), expected.len());
 }

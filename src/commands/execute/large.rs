@@ -1,18 +1,19 @@
 //! Commands that touch so many elements that another thread executes them.
 //!
 //! A [`Job`] has the commands, and an [`Excerpt`] with the keys of each. For a read, its result is the reply.
-//! For a log entry, the results are a cache: when the entry is applied, [`take_result`] uses a result if the
+//! For a log entry, the results are a cache: when the entry is applied, `take_result` uses a result if the
 //! keys of its command have not changed. Otherwise the command is executed as usual. So the effect of a log
 //! entry is the same on all nodes, whether they have used a job or not.
 //!
 //! A command with the flag `LARGE` must use only the keys that it names, and must count as short if it reads
-//! a string. If it writes, it must not depend on the time or on random numbers of the store.
+//! a string. If it writes, it must not depend on the time or on random numbers of the store. KEYS is the
+//! exception: it gets a [`KeyListing`](super::KeyListing) instead of a job.
 //!
 //! # Known limitations
 //!
-//! * Commands of scripts, commands that wait (BLMPOP), XREADGROUP, KEYS, and SORT with patterns are always
-//!   executed by the thread of the node. So is a command whose keys an earlier one of its transaction has
-//!   changed.
+//! * Commands of scripts, commands that wait (BLMPOP), XREADGROUP, and SORT with patterns are always executed
+//!   by the thread of the node. So is KEYS in a log entry, and a command whose keys an earlier one of its
+//!   transaction has changed.
 
 use super::{check, is_too_long, reply};
 use crate::commands::batch::{Batch, Commands};
@@ -122,10 +123,10 @@ impl Job {
         // these use up to a sixteenth of the room.
         let inner_limit = store.version().reply_bytes_max() / 16 * 15;
         let mut add = |invocation: &Invocation<'_>, reply_bytes_max| {
-            // These replies depend on the random numbers or the time of the log entry.
+            // These replies depend on the random numbers or the time of the log entry, or on all keys.
             let needs_entry = matches!(
                 invocation.command.name,
-                "hrandfield" | "srandmember" | "zrandmember" | "xpending" | "xinfo|stream"
+                "hrandfield" | "srandmember" | "zrandmember" | "xpending" | "xinfo|stream" | "keys"
             );
             let is_worthwhile = is_large(own_steps(store, invocation).saturating_mul(8));
             if is_worthwhile && !needs_entry && job.commands.len() < JOB_COMMANDS_MAX {

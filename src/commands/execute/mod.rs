@@ -6,11 +6,13 @@
 //! | `scripts` | runs scripts and functions |
 //! | `blocked_clients` | the queue of the clients that wait for an element |
 //! | [`large`] | commands that another thread executes |
+//! | `key_listing` | KEYS for a large database, in steps |
 //! | `lookups` | counts how many keys reads have found |
 //! | `notifications` | messages about changed keys |
 //! | `unchanged` | writes that would change nothing, which need no log entry |
 
 mod blocked_clients;
+mod key_listing;
 pub mod large;
 mod lookups;
 mod notifications;
@@ -27,6 +29,7 @@ use crate::store::{ClusterVersion, Database, Key, Store, UserId, Value};
 use crate::util::limits::{
     KEY_BYTES_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX, SCRIPT_STEPS_PER_ENTRY,
 };
+pub use key_listing::KeyListing;
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
 /// Applies an update to the store. Returns a reply for each command that was executed: all commands, unless

@@ -30,7 +30,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(1)"
         "Returns the type of a value."
         => Run::Read(value_type);
-    "keys" 2 [READONLY] [KEYSPACE DANGEROUS] Keys::None,
+    "keys" 2 [READONLY LARGE] [KEYSPACE DANGEROUS] Keys::None,
         "generic" "1.0.0" "O(N) with N keys in the database"
         "Returns all keys that match a pattern."
         => Run::Read(list);

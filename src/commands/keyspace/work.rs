@@ -11,7 +11,7 @@ use crate::commands::arguments::{Arguments, to_integer, to_key, to_keys};
 use crate::commands::error::CommandError;
 use crate::commands::spec::Command;
 use crate::store::{Key, Keyspace, List, SortedSet};
-use crate::util::limits::LARGE_COMMAND_STEPS;
+use crate::util::limits::{KEYS_VISITED_MAX, LARGE_COMMAND_STEPS};
 use crate::util::lower_limits;
 
 /// The steps to compare an element.
@@ -100,6 +100,8 @@ fn estimate(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> Result
             if count < 0 && size.elements > 0 { size.steps(wanted, BUILD) } else { size.up_to(wanted, SORT) }
         }
         "hkeys" | "hvals" | "smembers" | "dump" => size(0)?.all(COPY),
+        // With more keys, the command is refused.
+        "keys" if space.stored().0 <= KEYS_VISITED_MAX => space.stored().0 * COPY,
         "hgetall" => size(0)?.all(2 * COPY),
         "sort" | "sort_ro" if sort::pattern_of(command, args).is_none() => size(0)?.all(SORT),
         "lrange" => {

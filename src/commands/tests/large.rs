@@ -171,7 +171,8 @@ fn jobs_have_the_same_effects_as_the_thread_of_the_node() {
     lower_limits::set(None, Some(LARGE_COMMAND_STEPS / 10));
     let shell = filled();
     let unrelated = parse("set other 1").expect("valid");
-    let mut tested = Vec::new();
+    // `replica::large_tests` has the test for KEYS.
+    let mut tested = vec!["keys"];
     for command in LARGE {
         let batch = parse(command).expect("valid");
         assert!(is_large(&shell.store, &batch), "{command}");

@@ -1,0 +1,131 @@
+//! KEYS for a large database, in steps between which the node executes other commands.
+//!
+//! The listing visits the keys in their order. When a key that it has visited changes, it looks at this key
+//! again. So after the last key it has exactly the keys of that moment, and the reply is linearizable.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use super::{check, reply};
+use crate::commands::error::CommandError;
+use crate::commands::invocation::Invocation;
+use crate::commands::spec::Outcome;
+use crate::resp::number::matches;
+use crate::store::{ClusterTime, Database, Entry, Key, Store, Value};
+use crate::util::limits::{LISTED_KEYS_PER_TURN, REPLY_BYTES_MAX};
+use crate::util::lower_limits;
+
+/// After this many restarts, a listing visits all keys in one step. Otherwise it might never end.
+const RESTARTS_MAX: usize = 3;
+
+/// A key counts as one more for each part of this size, in bytes, because the pattern is compared with it.
+const BYTES_PER_KEY: usize = 64;
+
+/// KEYS in progress.
+#[derive(Debug)]
+pub struct KeyListing {
+    database: Database,
+    pattern: Box<[u8]>,
+    phase: Phase,
+    /// The visited keys that match the pattern, with their expiry times.
+    found: BTreeMap<Key, Option<ClusterTime>>,
+    /// Their size in a reply, in bytes.
+    bytes: usize,
+    restarts: usize,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The keys up to this one were visited.
+    Visiting(Option<Key>),
+    /// All keys were visited when the store had this clock. They are moved from `found` to `names`.
+    Replying { clock: ClusterTime, names: Vec<Value> },
+}
+
+/// The size of a key in a reply, in bytes.
+fn reply_bytes(key: &Key) -> usize {
+    size_of::<Value>() + key.as_bytes().len()
+}
+
+impl KeyListing {
+    /// The listing for a command. `None` if it is not KEYS.
+    pub fn of(invocation: &Invocation<'_>) -> Option<KeyListing> {
+        (invocation.command.name == "keys").then(|| KeyListing {
+            database: invocation.database,
+            pattern: invocation.arguments()[0].into(),
+            phase: Phase::Visiting(None),
+            found: BTreeMap::new(),
+            bytes: 0,
+            restarts: 0,
+        })
+    }
+
+    /// Must be called for each key that changes, in any database. `None`: all keys have changed.
+    pub fn note_change(&mut self, store: &Store, key: Option<&Key>) {
+        let Phase::Visiting(Some(last)) = &self.phase else { return };
+        match key {
+            Some(key) if key <= last => self.look_at(key, store.databases().get(self.database).get(key)),
+            Some(_) => {}
+            None => {
+                self.found.clear();
+                (self.phase, self.bytes) = (Phase::Visiting(None), 0);
+                self.restarts += 1;
+            }
+        }
+    }
+
+    /// Does a part of the work. Returns the reply after the last part.
+    pub fn step(&mut self, store: &Store, invocation: &Invocation<'_>) -> Option<Value> {
+        let count = lower_limits::for_work(LISTED_KEYS_PER_TURN).max(1);
+        let outcome = match &mut self.phase {
+            Phase::Visiting(last) => {
+                let (last, is_hurried) = (last.take(), self.restarts >= RESTARTS_MAX);
+                // The permissions may have changed since the last step.
+                let visited = check(store, invocation).and_then(|()| {
+                    self.visit(store, last.as_ref(), if is_hurried { usize::MAX } else { count })
+                });
+                visited.err().map(Err)
+            }
+            Phase::Replying { clock, names } => {
+                for (key, expires_at) in std::iter::from_fn(|| self.found.pop_first()).take(count) {
+                    if expires_at.is_none_or(|time| time > *clock) {
+                        names.push(Value::bytes(key.as_bytes()));
+                    }
+                }
+                self.found.is_empty().then(|| Outcome::Ok(Value::Array(std::mem::take(names))))
+            }
+        };
+        outcome.map(reply)
+    }
+
+    /// Visits up to `count` keys after `last`.
+    fn visit(&mut self, store: &Store, last: Option<&Key>, mut count: usize) -> Result<(), CommandError> {
+        let space = store.databases().get(self.database);
+        for (key, entry) in space.walk(last.map_or(Bound::Unbounded, Bound::Excluded)) {
+            self.look_at(key, Some(entry));
+            if self.bytes > REPLY_BYTES_MAX {
+                return Err(CommandError::reply_too_long());
+            }
+            count = count.saturating_sub(1 + key.as_bytes().len() / BYTES_PER_KEY);
+            if count == 0 {
+                self.phase = Phase::Visiting(Some(key.clone()));
+                return Ok(());
+            }
+        }
+        self.phase = Phase::Replying { clock: space.clock(), names: Vec::with_capacity(self.found.len()) };
+        Ok(())
+    }
+
+    /// Records whether a key exists, if it matches the pattern.
+    fn look_at(&mut self, key: &Key, entry: Option<&Entry>) {
+        if !matches(&self.pattern, key.as_bytes()) {
+            return;
+        }
+        let old = match entry {
+            Some(entry) => self.found.insert(key.clone(), entry.expires_at()),
+            None => self.found.remove(key),
+        };
+        self.bytes += entry.map_or(0, |_| reply_bytes(key));
+        self.bytes -= old.map_or(0, |_| reply_bytes(key));
+    }
+}

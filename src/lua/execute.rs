@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::code::{ALL, Comparison, FIRST_CONSTANT, Instruction, Operand, Prototype, Register, Upvalue};
+use super::code::{
+    ALL, Comparison, FIRST_CONSTANT, Instruction, Operand, Operator, Prototype, Register, Upvalue,
+};
 use super::coroutine::Frame;
 use super::error::{Error, LimitError};
 use super::heap::Function;
@@ -22,6 +24,9 @@ enum Next {
     /// The function has returned to a library function, or to the program.
     Returned,
 }
+
+/// The further steps of an instruction that creates a table.
+const TABLE_STEPS: usize = 8;
 
 /// The function that is executed, and the position of its first register in the stack.
 #[derive(Clone, Copy)]
@@ -193,6 +198,7 @@ impl Machine {
             Instruction::Table { to, values, fields } => {
                 let table = self.heap.table(usize::from(values), usize::from(fields));
                 self.stack[place.register(to)] = Value::Table(table);
+                self.charge(TABLE_STEPS)?;
                 self.check_memory()?;
             }
             Instruction::SetList { table, count, offset } => {
@@ -206,7 +212,7 @@ impl Machine {
             Instruction::Arithmetic { operator, to, left, right } => {
                 let (left, right) = (place.operand(self, left), place.operand(self, right));
                 self.stack[place.register(to)] = match (left, right) {
-                    (Value::Number(left), Value::Number(right)) => {
+                    (Value::Number(left), Value::Number(right)) if operator != Operator::Power => {
                         Value::Number(arithmetic(operator, left, right))
                     }
                     _ => self.slow_arithmetic(host, operator, left, right)?,

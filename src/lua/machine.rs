@@ -28,8 +28,14 @@ pub(super) const VALUES_PER_STEP: usize = 8;
 /// The number of steps for each object that is visited when garbage is collected.
 const VISIT_STEPS: usize = 3;
 
-/// The number of steps for which a call of a library function counts.
+/// The number of steps for which a call counts.
 const CALL_STEPS: usize = 4;
+
+/// The number of steps for which an error counts that the script catches.
+const ERROR_STEPS: usize = 40;
+
+/// The further steps of a function that is not written in Lua: it checks its arguments, and often allocates.
+const LIBRARY_STEPS: usize = 10;
 
 /// The interpreter.
 #[derive(Debug)]
@@ -453,7 +459,7 @@ impl Machine {
             Function::Host(number) => host.call(self, number, arguments)?,
             Function::Removed => unreachable!("a value refers to it"),
         };
-        self.charge(results / VALUES_PER_STEP)?;
+        self.charge(LIBRARY_STEPS + results / VALUES_PER_STEP)?;
         let first = self.stack.len() - results;
         self.store_results(first, results, at, wanted);
         Ok(false)
@@ -519,13 +525,13 @@ impl Machine {
     ///
     /// If a script cannot catch it.
     pub(super) fn caught(&mut self, error: Error) -> Result<Value, Error> {
-        if let Some(text) = error.text(&self.heap.strings, None) {
-            return Ok(self.heap.string(text.as_bytes()));
-        }
-        match error {
-            Error::Thrown(thrown) => Ok(thrown.value),
-            other => Err(other),
-        }
+        let value = match (error.text(&self.heap.strings, None), error) {
+            (Some(text), _) => self.heap.string(text.as_bytes()),
+            (None, Error::Thrown(thrown)) => thrown.value,
+            (None, other) => return Err(other),
+        };
+        self.charge(ERROR_STEPS)?;
+        Ok(value)
     }
 
     /// Continues a coroutine. Adds what it returns or yields to the end of the stack, and returns the number

@@ -50,6 +50,6 @@ pub use error::{Error, LimitError, Thrown};
 pub use heap::Heap;
 pub use machine::{Arguments, Failure, Host, LibraryFunction, Limits, Machine, Script};
 pub use names::Name;
-pub use number::{format_general, format_number, parse_number, to_integer};
+pub use number::{conversion_steps, format_general, format_number, parse_number, to_integer};
 pub use strings::Strings;
 pub use value::{CoroutineId, FunctionId, StringId, TableId, Value};

@@ -105,6 +105,11 @@ fn parse_hexadecimal(text: &str) -> Option<f64> {
     Some(libm::ldexp(number as f64, exponent))
 }
 
+/// The number of steps for which the conversion of a number to a string counts.
+pub fn conversion_steps(number: f64) -> usize {
+    if number.abs() < 1e14 && number == number.trunc() { 12 } else { 100 }
+}
+
 /// `%.14g`: how Lua converts a number to a string.
 pub fn format_number(number: f64) -> String {
     format_general(number, 14, false)

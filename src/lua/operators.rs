@@ -6,7 +6,7 @@ use super::code::{Comparison, Operator};
 use super::error::Error;
 use super::machine::{Host, Machine};
 use super::names::Name;
-use super::number::{format_number, parse_number};
+use super::number::{conversion_steps, format_number, parse_number};
 use super::value::{TableId, Value};
 
 /// The maximum number of `__index` tables that are searched for a field, as in Lua 5.1.
@@ -15,8 +15,8 @@ const LOOKUPS_MAX: usize = 100;
 /// The number of bytes of two strings that are compared in one step.
 const COMPARED_BYTES_PER_STEP: usize = 64;
 
-/// The number of steps for which the conversion of a number to a string counts.
-const CONVERSION_STEPS: usize = 8;
+/// The further steps of a power, or of an operation whose operands have to be converted.
+const SLOW_ARITHMETIC_STEPS: usize = 10;
 
 /// The maximum length of a number as a string.
 const NUMBER_BYTES_MAX: usize = 24;
@@ -59,8 +59,17 @@ impl Machine {
         }
     }
 
-    /// The string that a value stands for: numbers are converted.
-    pub fn to_bytes(&self, value: Value) -> Option<Vec<u8>> {
+    /// The string that a value stands for: numbers are converted. If that exceeds the limit for steps, the
+    /// next instruction fails.
+    pub fn to_bytes(&mut self, value: Value) -> Option<Vec<u8>> {
+        if let Value::Number(number) = value {
+            self.steps = self.steps.saturating_sub(conversion_steps(number));
+        }
+        self.to_bytes_uncounted(value)
+    }
+
+    /// Like [`Machine::to_bytes`], but counts no steps. For the result of a script that has ended.
+    pub fn to_bytes_uncounted(&self, value: Value) -> Option<Vec<u8>> {
         match value {
             Value::String(id) => Some(self.heap.strings.bytes(id).to_vec()),
             Value::Number(number) => Some(format_number(number).into_bytes()),
@@ -171,6 +180,7 @@ impl Machine {
         left: Value,
         right: Value,
     ) -> Result<Value, Error> {
+        self.charge(SLOW_ARITHMETIC_STEPS)?;
         let numbers = [left, right].map(|value| self.to_number(value));
         if let [Some(left), Some(right)] = numbers {
             return Ok(Value::Number(arithmetic(operator, left, right)));
@@ -309,9 +319,9 @@ impl Machine {
         });
         let length = length.sum();
         self.check_room(length)?;
-        let numbers =
-            self.stack[values.clone()].iter().filter(|value| matches!(value, Value::Number(_))).count();
-        self.charge(CONVERSION_STEPS * numbers)?;
+        let steps =
+            |value: &Value| if let Value::Number(number) = value { conversion_steps(*number) } else { 0 };
+        self.charge(self.stack[values.clone()].iter().map(steps).sum())?;
         let mut joined = Vec::with_capacity(length);
         for value in &self.stack[values] {
             match value {

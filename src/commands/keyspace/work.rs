@@ -1,8 +1,8 @@
 //! Estimates how long a command takes, if it has the flag `LARGE`. One step is about ten nanoseconds.
 //!
-//! The estimate only decides on which thread a command is executed (see `execute::large`). So it need not be
-//! exact, and nodes may disagree. But it must take little time, and a command that touches a few elements of
-//! a large value must not count as large.
+//! The estimate decides on which thread a command is executed (see `execute::large`). It need not be exact.
+//! But it must take little time, and a command that touches a few elements of a large value must not count as
+//! large. Scripts count these steps, too, so all nodes must agree: a change needs a new cluster version.
 
 use super::collections::{numbered_keys, positions, to_count};
 use super::score_ranges::{By, Query};

@@ -29,6 +29,39 @@ const WRITE_AND_FAIL: &str = "redis.call('set', 'a', 'new') redis.call('del', 'b
                               redis.call('rpush', 'l', 'x') redis.call('publish', 'c', 'm') ";
 
 #[test]
+fn slow_functions_and_commands_count_many_steps() {
+    let mut shell = Shell::with_scripts();
+    let members = "local m = {} for i = 1, 2000 do m[i] = 'm' .. i end ";
+    shell.log(&["eval", "for i = 1, 2000 do redis.call('zadd', 'z', i, i) end", "0"]);
+    let mut steps = |code: &str| {
+        let before = shell.store.interpreter().steps();
+        assert_eq!(shell.log(&["eval", &format!("{members} {code} return 1"), "0"]), "1", "{code}");
+        shell.store.interpreter().steps() - before
+    };
+    let without = steps("");
+    // A step stands for ten nanoseconds. With far too few, a loop would last until the leader is replaced.
+    for (code, at_least) in [
+        ("tostring(0.1)", 100),
+        ("local text = 0.1 .. ''", 100),
+        ("string.len(0.1)", 100),
+        ("table.concat({0.1})", 100),
+        ("cjson.encode(0.1)", 100),
+        ("redis.sha1hex('')", 100),
+        ("redis.call('pfadd', 'h', 'a')", 5_000),
+        ("redis.call('pfcount', 'h')", 5_000),
+        ("redis.call('sadd', 's', unpack(m))", 30_000),
+        ("redis.call('zrangestore', 'range', 'z', 0, -1)", 100_000),
+        ("redis.call('zintercard', 2, 'z', 'z')", 100_000),
+        ("redis.call('setrange', 'long', 1000000, 'x')", 30_000),
+        ("redis.call('copy', 'long', 'copy')", 30_000),
+        ("redis.call('copy', 'long', 'copy', 'replace')", 30_000),
+    ] {
+        let counted = steps(code) - without;
+        assert!(counted >= at_least, "{code}: {counted} steps");
+    }
+}
+
+#[test]
 fn a_script_that_exceeds_a_limit_leaves_nothing_behind() {
     for (rest, reason) in [
         ("while true do end", "too many steps"),

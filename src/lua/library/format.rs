@@ -10,7 +10,7 @@ const CONVERSION_STEPS: usize = 8;
 
 /// The number of steps for which each digit of a number with a fraction counts, because it is computed
 /// exactly.
-const DIGIT_STEPS: usize = 4;
+const DIGIT_STEPS: usize = 8;
 
 /// Strings of at least this size are not padded.
 const PADDED_MAX: usize = 100;

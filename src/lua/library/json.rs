@@ -11,12 +11,12 @@ use crate::lua::error::Error;
 use crate::lua::heap::Function;
 use crate::lua::json_settings::JsonSettings;
 use crate::lua::machine::{Arguments, Host, LibraryFunction, Machine};
-use crate::lua::number::{format_general, parse_number_prefix};
+use crate::lua::number::{conversion_steps, format_general, parse_number_prefix};
 use crate::lua::table::{to_index, to_number};
 use crate::lua::value::{TableId, Value};
 
 /// The steps for each encoded or decoded value.
-const VALUE_STEPS: usize = 10;
+const VALUE_STEPS: usize = 16;
 
 /// The work of `cjson.new`, in steps.
 const NEW_STEPS: usize = 256;
@@ -313,6 +313,7 @@ impl Encoder {
             }
         }
         let precision = usize::try_from(self.settings.precision).unwrap_or_default();
+        machine.charge(conversion_steps(number))?;
         self.write(machine, format_general(number, precision, false).as_bytes())
     }
 

@@ -157,6 +157,7 @@ impl Machine {
         match self.argument(arguments, index) {
             Value::String(id) => Ok(id),
             Value::Number(number) => {
+                self.charge(super::number::conversion_steps(number))?;
                 let value = self.heap.string(super::number::format_number(number).as_bytes());
                 // Keep it in the stack, so that it is not collected.
                 self.stack[arguments.first + index] = value;
@@ -199,7 +200,7 @@ impl Machine {
                 .to_bytes(result)
                 .ok_or_else(|| Error::new("'tostring' must return a string to 'print'"));
         }
-        Ok(self.describe_plain(value))
+        Ok(self.to_bytes(value).unwrap_or_else(|| self.describe_plain(value)))
     }
 
     /// Like [`Machine::describe`], without metatables.
@@ -207,7 +208,7 @@ impl Machine {
         match value {
             Value::Nil => b"nil".to_vec(),
             Value::Boolean(value) => value.to_string().into_bytes(),
-            Value::String(_) | Value::Number(_) => self.to_bytes(value).unwrap_or_default(),
+            Value::String(_) | Value::Number(_) => self.to_bytes_uncounted(value).unwrap_or_default(),
             // Redis shows the address, which differs between nodes.
             Value::Null => b"userdata: (nil)".to_vec(),
             Value::Table(id) => format!("table: 0x{:08x}", id.0).into_bytes(),

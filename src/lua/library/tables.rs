@@ -5,8 +5,11 @@ use crate::lua::error::Error;
 use crate::lua::machine::{Arguments, Host, Machine};
 use crate::lua::value::{TableId, Value};
 
-/// The number of steps for which a visited field or a converted number counts.
+/// The number of steps for which a visited field counts.
 const FIELD_STEPS: usize = 8;
+
+/// The number of steps for which a comparison of `table.sort` counts.
+const COMPARISON_STEPS: usize = 4;
 
 pub(super) fn add(machine: &mut Machine) {
     machine.add_library(
@@ -52,7 +55,7 @@ fn optional_int(machine: &Machine, arguments: Arguments, index: usize, missing: 
 
 /// Counts the work for the values between two positions.
 fn charge_range(machine: &mut Machine, first: i32, last: i32) -> Result<(), Error> {
-    machine.charge(usize::try_from(i64::from(last) - i64::from(first)).unwrap_or(0))
+    machine.charge(usize::try_from(2 * (i64::from(last) - i64::from(first))).unwrap_or(0))
 }
 
 /// `table.concat(table [, separator [, first [, last]]])`
@@ -75,7 +78,6 @@ fn concatenate(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) ->
             let text = machine.heap.strings.shared(id);
             machine.append(&mut result, &text)?;
         } else if let Some(number) = machine.to_bytes(value) {
-            machine.charge(FIELD_STEPS)?;
             machine.append(&mut result, &number)?;
         } else {
             let found = value.type_name();
@@ -321,7 +323,7 @@ impl Sorting {
         one: Value,
         other: Value,
     ) -> Result<bool, Error> {
-        machine.charge(1)?;
+        machine.charge(COMPARISON_STEPS)?;
         // Keep both values, also if the function removes them from the table.
         let at = machine.stack.len();
         machine.stack.extend([one, other]);

@@ -18,7 +18,7 @@ pub(super) fn run(source: &str) -> String {
         Ok(script) => script,
         Err(error) => return error,
     };
-    machine.begin(Limits { steps: 10_000_000, memory_bytes: 64 << 20 }, 1);
+    machine.begin(Limits { steps: 20_000_000, memory_bytes: 64 << 20 }, 1);
     let value = match machine.run(&mut NoHost, &script) {
         Ok(value) => value,
         Err(Failure::Thrown(thrown)) => thrown.value,
@@ -32,7 +32,7 @@ pub(super) fn run(source: &str) -> String {
 fn a_script_leaves_no_strings() {
     let mut machine = Machine::with_libraries();
     machine.finish_setup();
-    let limits = Limits { steps: 10_000_000, memory_bytes: 64 << 20 };
+    let limits = Limits { steps: 20_000_000, memory_bytes: 64 << 20 };
     let mut run = |source: &str| {
         let script = machine.compile("test", source.as_bytes()).expect("it is a valid script");
         machine.begin(limits, 1);
@@ -56,7 +56,7 @@ fn earlier_scripts_change_no_limit() {
         machine.finish_setup();
         for other in others {
             let script = machine.compile("test", other.as_bytes()).expect("it is a valid script");
-            machine.begin(Limits { steps: 10_000_000, memory_bytes: 64 << 20 }, 1);
+            machine.begin(Limits { steps: 20_000_000, memory_bytes: 64 << 20 }, 1);
             machine.run(&mut NoHost, &script).expect("it stays below its limits");
         }
         let script = machine.compile("test", source.as_bytes()).expect("it is a valid script");
@@ -133,7 +133,7 @@ fn scripts_return_what_lua_returns() {
         ("local function f() return f() end return f()", "Steps"),
         ("local function f() return 1 + f() end return f()", "test:1: stack overflow"),
         ("while true do end", "Steps"),
-        ("local t = {}; while true do t[#t + 1] = {} end", "Steps"),
+        ("local t = {}; while true do t[#t + 1] = {} end", "Memory"),
         ("local s = 'x'; while true do s = s .. s end", "Memory"),
         (
             "for i = 1, 300000 do local t = {i .. 'a', {}} end return 'garbage is collected'",

@@ -212,7 +212,12 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             return Ok(Value::Nil);
         }
         match &mut self.access {
-            Access::Write(store) => execute::execute(store, &invocation),
+            Access::Write(store) => {
+                let before = store.databases().memory();
+                let outcome = execute::execute(store, &invocation);
+                self.work += work::of_growth(store.databases().memory().saturating_sub(before));
+                outcome
+            }
             Access::Read(store) => match execute::read(store, &invocation) {
                 Value::Error(text) => Err(CommandError(text)),
                 value => Ok(value),
@@ -255,6 +260,11 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             let words = (0..arguments.len()).map(|index| string(index).unwrap_or_default());
             self.execute(&Words::new(words), machine.steps())
         } else {
+            for index in 0..arguments.len() {
+                if let lua::Value::Number(number) = machine.argument(arguments, index) {
+                    machine.charge(lua::conversion_steps(number))?;
+                }
+            }
             let converted = words(machine, arguments);
             match converted
                 .map(|words| self.execute(&Words::new(words.iter().map(|word| &**word)), machine.steps()))
@@ -371,7 +381,7 @@ impl ScriptHost<'_, '_> {
                 }
                 // As in Redis, other values count as an empty text.
                 let text = machine.to_bytes(machine.argument(arguments, 0)).unwrap_or_default();
-                machine.charge(text.len() / 4)?;
+                machine.charge(work::of_hash(text.len()))?;
                 let hash = hexadecimal::encode(&hash_of(&text));
                 machine.heap.string(hash.as_bytes())
             }
@@ -390,7 +400,10 @@ impl ScriptHost<'_, '_> {
             }
             HostFunction::Accept => lua::Value::Boolean(true),
             HostFunction::Ignore => return Ok(0),
-            HostFunction::AclCheck => lua::Value::Boolean(self.check_permission(machine, arguments)?),
+            HostFunction::AclCheck => {
+                machine.charge(work::of_check(arguments.len()))?;
+                lua::Value::Boolean(self.check_permission(machine, arguments)?)
+            }
             HostFunction::RegisterFunction => return self.register_function(machine, arguments),
             HostFunction::MissingGlobal => {
                 let name = machine.to_bytes(machine.argument(arguments, 1)).unwrap_or_default();

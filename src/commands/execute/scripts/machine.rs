@@ -219,7 +219,7 @@ pub(super) fn error_text(machine: &Machine, value: lua::Value) -> String {
     match value {
         lua::Value::Table(table) => {
             let text = machine.heap.get(table, Name::Err.into());
-            machine.to_bytes(text).map_or("ERR unknown error".into(), |text| values::to_line(&text))
+            machine.to_bytes_uncounted(text).map_or("ERR unknown error".into(), |text| values::to_line(&text))
         }
         value => format!("ERR {}", values::to_line(&machine.describe_plain(value))),
     }

@@ -121,7 +121,7 @@ fn reply_of_table(
 ) -> Result<Value, CommandError> {
     let field = |name: Name| machine.heap.get(table, name.into());
     let text = |value| match value {
-        lua::Value::String(_) => machine.to_bytes(value),
+        lua::Value::String(_) => machine.to_bytes_uncounted(value),
         _ => None,
     };
     if let Some(error) = text(field(Name::Err)) {

@@ -4,6 +4,8 @@
 //! All nodes must count the same, so the result follows from the command and from the keys, not from a clock.
 
 use crate::commands::invocation::Invocation;
+use crate::commands::keyspace::work;
+use crate::commands::spec::Flags;
 use crate::resp::number::parse_i64;
 use crate::store::{Entry, Key, Object, Store};
 use crate::util::limits::SCAN_VISITED_MAX;
@@ -13,6 +15,15 @@ const COMMAND: usize = 100;
 
 /// The steps for an element that a command visits, such as a member of a set.
 const ELEMENT: usize = 8;
+
+/// The steps for an argument, such as a member that a command adds.
+const ARGUMENT: usize = 16;
+
+/// The steps to convert a position to a geohash, for each of its three arguments.
+const POSITION: usize = 64;
+
+/// The steps to decode and encode the registers of a HyperLogLog.
+const HYPERLOGLOG: usize = 5_000;
 
 /// One step is enough to copy this many bytes.
 const BYTES: usize = 32;
@@ -30,53 +41,44 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
     let visited = match invocation.command.name {
         "keys" => ELEMENT * keys.stored().0,
         "scan" | "hscan" | "sscan" | "zscan" => ELEMENT * scanned(&arguments),
-        "bitcount"
-        | "bitop"
-        | "bitpos"
-        | "pfcount"
-        | "pfmerge"
-        | "lpos"
-        | "lrem"
-        | "linsert"
-        | "sinter"
-        | "sinterstore"
-        | "sintercard"
-        | "sunion"
-        | "sunionstore"
-        | "sdiff"
-        | "sdiffstore"
-        | "sort"
-        | "sort_ro"
-        | "zunion"
-        | "zunionstore"
-        | "zinter"
-        | "zinterstore"
-        | "zintercard"
-        | "zdiff"
-        | "zdiffstore"
-        | "geosearch"
-        | "geosearchstore"
-        | "georadius"
-        | "georadius_ro"
-        | "georadiusbymember"
-        | "georadiusbymember_ro" => ELEMENT * content(),
+        "bitcount" | "bitop" | "bitpos" | "lpos" | "lrem" | "linsert" => ELEMENT * content(),
+        "pfadd" => HYPERLOGLOG,
+        "pfcount" | "pfmerge" => HYPERLOGLOG * arguments.len(),
+        "geoadd" => POSITION * arguments.len(),
+        "sort" | "sort_ro" => 4 * ELEMENT * content(),
         // Each pair of bytes takes a bit of a table.
         "lcs" => content().pow(2) / 256,
-        // Only strings are copied. The copies of other values share their memory.
-        "copy" => arguments.first().map_or(0, |key| match keys.get(&Key::new(key)).map(Entry::value) {
-            Some(Object::String(bytes)) => bytes.len() / BYTES,
-            _ => 0,
-        }),
+        // The copy of a collection shares its memory at first, so later commands do the work.
+        "copy" => ELEMENT * content(),
         // These free the memory of the elements.
         "del" | "unlink" | "ltrim" | "zremrangebyrank" | "zremrangebyscore" | "zremrangebylex" => content(),
         _ => 0,
     };
-    COMMAND + argument_bytes / BYTES + visited
+    // Reads of streams count by the size of their replies, which is more exact.
+    let has_estimate = invocation.command.flags.has(Flags::LARGE) && invocation.command.group != "stream";
+    let estimate = if has_estimate { work::steps(keys, invocation.command, &arguments) } else { 0 };
+    (COMMAND + ARGUMENT * arguments.len() + argument_bytes / BYTES).saturating_add(visited.max(estimate))
+}
+
+/// The steps of a command after which the keys use this many more bytes. A short command can add many, such
+/// as SETRANGE or COPY.
+pub(super) fn of_growth(bytes: usize) -> usize {
+    bytes / BYTES
 }
 
 /// The steps to create the reply, and to convert it for the script.
 pub(super) fn of_reply(bytes: usize) -> usize {
     bytes / 4
+}
+
+/// The steps of `redis.acl_check_cmd` with this number of arguments, which may have to be converted.
+pub(super) fn of_check(arguments: usize) -> usize {
+    COMMAND * arguments
+}
+
+/// The steps of `redis.sha1hex` for a text of this size.
+pub(super) fn of_hash(bytes: usize) -> usize {
+    COMMAND + bytes / 3
 }
 
 fn size(entry: &Entry) -> usize {

@@ -82,7 +82,8 @@ impl Backups {
         }
     }
 
-    /// Reads a chunk of a snapshot.
+    /// Requests a chunk of the snapshot whose last entry is `last` from the snapshot worker. Each read
+    /// restarts the time for which that snapshot is kept.
     ///
     /// # Errors
     ///

@@ -140,7 +140,7 @@ impl ClientBatch {
         Request::new(commands).into()
     }
 
-    /// Whether the batch may change the store or the members.
+    /// Whether the batch may change the store, the members or the leader.
     pub(super) fn is_write(&self) -> bool {
         self.admin.as_ref().is_some_and(|admin| admin.request != AdminRequest::ReadIndex)
             || !self.request.batch.is_read_only()
@@ -330,7 +330,8 @@ impl Client {
         self.buffers.input().len() + reply_bytes + deferred + self.session.held_bytes() + self.reserved
     }
 
-    /// Adds a message for this subscriber.
+    /// Queues a message that is not a reply: a published one, an invalidation, or lines for MONITOR. Drops it
+    /// if the connection is closing.
     pub(super) fn push(&mut self, message: &Rc<Frame>) {
         if !self.session.is_closing() {
             self.pushes.push(message);
@@ -362,7 +363,8 @@ impl Client {
         }
     }
 
-    /// A batch begins: reserves memory for it and for its reply.
+    /// Called before a batch is submitted. Sets the limit for its reply, reserves memory for the batch and
+    /// for the reply to a read, and starts to measure the latency.
     pub(super) fn begin(&mut self, now: Instant, batch: &mut ClientBatch) {
         self.began.get_or_insert((now, batch.is_write()));
         self.replica_wait = batch.replica_wait.take();
@@ -395,7 +397,8 @@ impl Client {
         self.last_active
     }
 
-    /// Whether the client is idle while it sends no commands. Others wait for a reply or for messages.
+    /// Whether the setting `timeout` applies to this client. It does not while the client waits for a reply
+    /// or for messages.
     pub(super) fn may_be_idle(&self) -> bool {
         let waits = self.state().is_subscriber() || self.state().is_monitor || self.is_blocked;
         self.in_progress.is_none() && !waits

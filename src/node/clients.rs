@@ -116,7 +116,8 @@ impl Clients {
         has_room
     }
 
-    /// The longest value that clients may send, in bytes.
+    /// The longest argument that clients may send, in bytes: the limit for values, or that for keys if it is
+    /// larger.
     pub(super) fn value_bytes_max(&self) -> usize {
         self.bounds.bulk_bytes_max
     }
@@ -425,7 +426,8 @@ impl Clients {
         }
     }
 
-    /// Adds a message to the output of a subscriber.
+    /// Queues a message that is not a reply for a client: a published one, an invalidation, or lines for
+    /// MONITOR.
     pub(super) fn push(&mut self, connection: ConnectionId, message: &Rc<Frame>) {
         if let Some(client) = self.connections.get_mut(&connection) {
             client.push(message);

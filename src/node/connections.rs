@@ -44,7 +44,8 @@ impl Node {
         connection
     }
 
-    /// A client that was just accepted uses TLS.
+    /// Records that a client that was just accepted uses TLS. Replies with the addresses of nodes then
+    /// contain those for TLS.
     pub fn set_tls(&mut self, connection: ConnectionId) {
         if let Some(client) = self.clients.get_mut(connection) {
             client.session.set_tls();

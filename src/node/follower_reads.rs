@@ -51,7 +51,8 @@ pub(crate) struct Question {
 }
 
 impl FollowerReads {
-    /// Records the answer to the question.
+    /// Records the leader's answer to the question for the read index. `continue_reads` handles it in the
+    /// next turn.
     pub(crate) fn set_answer(&mut self, outcome: Outcome) {
         self.answer = Some(outcome);
     }
@@ -133,7 +134,8 @@ impl Group {
         }
     }
 
-    /// Passes reads with their read index to the replica.
+    /// Passes reads to the replica, which executes them when it has applied the read index in `answer`. If
+    /// the answer contains no index, forwards them to the leader.
     fn handle_answer(
         &mut self,
         now: Now,
@@ -154,7 +156,8 @@ impl Group {
         }
     }
 
-    /// Sends reads to the leader, and all others in the next time, too.
+    /// Forwards these reads to the leader, because this node is too far behind or has got no read index. New
+    /// reads are forwarded, too, until `PAUSE` has passed.
     fn forward_all(&mut self, now: Now, reads: Vec<(RequestNumber, ClientBatch)>, peers: &mut Peers) {
         self.reads.paused_until = now.monotonic + PAUSE;
         self.submit_all(now, reads, peers);

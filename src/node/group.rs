@@ -581,7 +581,8 @@ impl Group {
         self.pending.executed = None;
     }
 
-    /// Keeps requests that wait for large commands from timing out, here and on the nodes of their clients.
+    /// Keeps requests from timing out while they wait for large commands, which other threads execute. For
+    /// forwarded requests, tells the nodes of their clients to do the same.
     fn restart_timeouts(&mut self, now: Instant, peers: &mut Peers) {
         if !self.replica.has_delayed_requests() || now < self.next_timeout_restart {
             return;

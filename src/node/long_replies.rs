@@ -28,12 +28,14 @@ impl LongReplies {
         self.ready.push((client, outcome));
     }
 
+    /// Whether no client waits for a long reply. A shutdown waits for this.
     pub(super) fn is_empty(&self) -> bool {
         self.encoding.is_empty() && self.ready.is_empty()
     }
 }
 
-/// Subtracts the number of nested replies from `room`. `None` if there are more.
+/// Subtracts the number of nested replies from `room`. `None` as soon as there are more than `room`, so a
+/// long reply is recognized without visiting all of it.
 fn count_nested(values: &[Value], mut room: usize) -> Option<usize> {
     for elements in values.iter().filter_map(Value::elements) {
         room = count_nested(elements, room.checked_sub(elements.len())?)?;

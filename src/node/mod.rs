@@ -290,7 +290,8 @@ impl Node {
         self.peers.identities_stored(result);
     }
 
-    /// The first part of a turn: the consensus core processes all events.
+    /// The first part of a turn: handles the input from other nodes and from clients, and lets the consensus
+    /// core produce its log write and its messages.
     fn process(&mut self, now: Now) {
         self.activate_version(now);
         self.peers.open_connections(now.monotonic, &mut || self.connection_ids.next(ConnectionKind::Peer));

@@ -274,7 +274,8 @@ impl PendingRequests {
         self.end(number, Outcome::Failed(error.into()));
     }
 
-    /// Ends a request that was executed. If the client awaits the changes, it gets the outcome later.
+    /// Ends a request that was executed. For a read, records which log entry the reply takes into account,
+    /// for CLIENT TRACKING. The reply to a write in `awaiting_changes` is held back until `release`.
     fn end_executed(&mut self, now: Instant, number: RequestNumber, outcome: Outcome) {
         let Some(index) = self.executed else { return self.end(number, outcome) };
         let Some(pending) = self.requests.get(&number) else { return };
@@ -288,8 +289,8 @@ impl PendingRequests {
         self.end(number, outcome);
     }
 
-    /// Passes on the replies that need not be held back any longer: this node has executed the log up to
-    /// `executed`. Returns whether a reply was passed on early, because this node is too far behind.
+    /// Moves held replies to `outcomes` if this node has executed their log entries (up to `executed`), or
+    /// after `HOLD_MAX`. Returns whether one was released early; clients must then empty their caches.
     pub(super) fn release(&mut self, now: Instant, executed: Index) -> bool {
         let due = self.held.extract_if(.., |reply| reply.index <= executed || reply.until <= now);
         let mut is_early = false;

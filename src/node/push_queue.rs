@@ -20,6 +20,7 @@ pub(super) struct Frame {
 }
 
 impl Frame {
+    /// A message whose size counts in `total` until the last subscriber drops it.
     pub(super) fn new(bytes: Vec<u8>, total: &WaitingBytes) -> Rc<Frame> {
         total.set(total.get() + bytes.len());
         Rc::new(Frame { bytes, total: Rc::clone(total) })

@@ -110,6 +110,7 @@ impl Session {
         self.state.is_tracking = is_on;
     }
 
+    /// Records that the client uses TLS, so that replies contain the TLS addresses of nodes.
     pub(super) fn set_tls(&mut self) {
         self.state.is_tls = true;
     }
@@ -136,7 +137,8 @@ impl Session {
     }
 
     /// Whether these replies prove that the user `default` needed no password when the batch was executed:
-    /// the client has not authenticated, and the store has checked its permissions.
+    /// the client has not authenticated, and the store has checked its permissions. Connections that were
+    /// open then keep their permissions when a password is set.
     pub(super) fn needed_no_password(&self, replies: &[Value]) -> bool {
         self.state.user.is_none()
             && self.last_command.is_some_and(Command::uses_store)

@@ -63,8 +63,8 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Requests a snapshot that includes this index, for a backup. The caller repeats the request until there
-    /// is one. Returns `false` if the disk had no space for it.
+    /// Requests a snapshot that includes this index, for a backup or BGSAVE. A backup repeats the request
+    /// until there is one. Returns `false`, once, if the disk had no space for such a snapshot.
     pub(super) fn request(&mut self, index: Index) -> bool {
         if self.cancelled.take().is_some_and(|last| last >= index) {
             return false;

@@ -89,8 +89,8 @@ impl Tree {
         if self.leaves.len() == 2 { self.leaves[0].1 } else { self.end() - 1 }
     }
 
-    /// The node with this number. `None`: there are fewer. `entry` returns the entries of the bucket, which
-    /// have the sizes that the tree was created with.
+    /// Encodes the tree node with this number, in the order of the file. `None` after the last node. `entry`
+    /// returns the entry at an index of the bucket; it must have the size that the tree was created with.
     pub(super) fn node(
         &self,
         mut number: usize,
@@ -153,7 +153,8 @@ pub(super) fn size(end: u64) -> u64 {
     end * PAGE_BYTES as u64
 }
 
-/// A page, which is longer than usual if its elements do not fit.
+/// Encodes the page with this number and kind, such as `LEAF`. If its elements do not fit, it extends over
+/// the following pages (overflow pages in bbolt).
 fn page(number: u64, kind: u16, elements: Vec<(Vec<u8>, Content)>) -> Vec<u8> {
     let (mut heads, mut data) = (Vec::new(), Vec::new());
     let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("keys and values are shorter");

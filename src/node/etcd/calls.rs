@@ -92,7 +92,7 @@ pub(super) struct Reply<'a> {
 }
 
 impl Call {
-    /// The size of its data, in bytes.
+    /// The memory that the call holds, in bytes. It counts toward the limit for all etcd connections.
     pub(super) fn size(&self) -> usize {
         match self {
             Call::Watching(watches, _) => watches.size(),
@@ -120,6 +120,8 @@ impl Call {
 }
 
 impl Exchange {
+    /// A response that has not begun. With JSON, a leader is always required; with gRPC, only if the caller
+    /// then sets `requires_leader`.
     pub(super) fn new(is_grpc: bool, is_stream: bool) -> Exchange {
         Exchange {
             is_grpc,
@@ -209,6 +211,7 @@ impl Reply<'_> {
         }
     }
 
+    /// Writes a message of a stream as one line of JSON. The head of the response must have been written.
     fn write_json(&mut self, message: &Value) {
         let mut bytes = serde_json::to_vec(message).expect("a JSON value can be encoded");
         bytes.push(b'\n');

@@ -163,7 +163,8 @@ impl EtcdConnections {
         Some(self.end_calls(connection.state))
     }
 
-    /// The calls of a connection with this state have ended. Returns those that the cluster executes.
+    /// Ends the calls of a connection with this state. Returns the requests that the cluster still executes.
+    /// Calls that wait for a lock go to `abandoned`, so that their keys are deleted.
     pub(super) fn end_calls(&mut self, state: State) -> Vec<RequestNumber> {
         let mut numbers = Vec::new();
         match state {
@@ -354,7 +355,8 @@ impl Connection {
         }
     }
 
-    /// Calls `work` for every call that does not wait for the cluster.
+    /// Calls `work` for every call that waits for changes: watches, locks, elections and snapshots. Removes
+    /// the calls whose response has ended.
     pub(super) fn for_each_watch(&mut self, mut work: impl FnMut(&mut Call, &mut Reply<'_>)) {
         match &mut self.state {
             State::Calling(_, call) if call.is_in_progress() => {}
@@ -369,7 +371,8 @@ impl Connection {
         }
     }
 
-    /// Whether the client gets changes.
+    /// Whether a call waits for changes: a watch, a lock, an election or a snapshot. Such connections belong
+    /// in `EtcdConnections::watching`.
     pub(super) fn is_watching(&self) -> bool {
         match &self.state {
             State::Calling(_, call) => !call.is_in_progress(),
@@ -389,7 +392,8 @@ impl Connection {
         }
     }
 
-    /// The client has read all output. Returns whether something has waited for this.
+    /// Called when all output was sent. Returns whether requests or responses may have waited for room in the
+    /// output, so that the connection needs a turn. With HTTP/2, also frees empty buffers.
     fn awaited_room(&mut self) -> bool {
         let State::Http2(session) = &self.state else { return true };
         self.buffers.free_empty();
@@ -410,7 +414,8 @@ impl Connection {
 }
 
 impl State {
-    /// The state of a connection with HTTP/1.1 after a request was handled. `call`: it is not complete.
+    /// The state of a connection with HTTP/1.1 after a request was handled. `call` is `Some` if the response
+    /// is not complete yet.
     pub(super) fn after(exchange: Exchange, call: Option<Call>) -> State {
         match call {
             Some(call) => State::Calling(exchange, call),

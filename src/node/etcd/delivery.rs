@@ -19,7 +19,8 @@ use crate::store::{Database, Key};
 const NOTIFICATION_INTERVAL: Span = Span::milliseconds(5_000);
 
 impl Node {
-    /// Handles the requests for watches, and begins to stream the changes after this revision.
+    /// Opens a stream of changes with the watches that `body` requests. Returns the call, unless the request
+    /// has failed.
     pub(super) fn begin_watches(
         &self,
         body: &[u8],

@@ -61,7 +61,8 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ),
 ];
 
-/// The path of a call in the JSON API.
+/// Translates the path of a gRPC call to its path in the JSON API, by which both APIs are routed. Fails for
+/// calls that are unknown or not supported.
 pub(super) fn json_path(path: &str) -> Result<&'static str, Failure> {
     let found = PATHS.iter().find(|(grpc, _)| *grpc == path);
     found.map(|(_, json)| *json).ok_or_else(|| {
@@ -75,7 +76,8 @@ pub(super) fn json_path(path: &str) -> Result<&'static str, Failure> {
     })
 }
 
-/// Returns the message at the start of `input`, and the length of both. `None` if it is not complete.
+/// Returns the message at the start of `input`, and its length including the head. `None` if it is not
+/// complete.
 pub(super) fn read_message(input: &[u8]) -> Result<Option<(&[u8], usize)>, Failure> {
     let Some(([is_compressed, length @ ..], rest)) = input.split_first_chunk::<HEAD_BYTES>() else {
         return Ok(None);
@@ -104,7 +106,7 @@ pub(super) fn write_message(message: &[u8], output: &mut Vec<u8>) {
     output.extend_from_slice(message);
 }
 
-/// Encodes the text of an error for a header field.
+/// Percent-encodes the text of an error for the field `grpc-message`. Cuts it off after `TEXT_BYTES_MAX`.
 pub(super) fn encode_text(text: &str) -> String {
     let mut encoded = String::new();
     for byte in text.bytes().take(TEXT_BYTES_MAX) {

@@ -51,12 +51,15 @@ pub(in crate::node) struct Lists {
 }
 
 impl Lists {
+    /// Queues a postponed list, and starts the timer for clients that read nothing. `bytes` is the memory
+    /// that its response needs, or 0 if that is unknown.
     pub(super) fn wait(&mut self, now: Instant, place: Place, bytes: usize) {
         self.waiting.insert(place, bytes);
         self.deadline.get_or_insert(now + STALL_MAX);
     }
 
-    /// The next list for whose response there is room. The connections take turns.
+    /// The next list for whose response there is room, if the buffers of all etcd connections contain `held`
+    /// bytes. The connections take turns.
     fn next(&self, held: usize) -> Option<Place> {
         let is_possible = |(_, bytes): &(&Place, &usize)| held + **bytes <= ETCD_BUFFERS_BYTES_MAX;
         let after_last = (ConnectionId(self.last.0 + 1), None);
@@ -108,6 +111,8 @@ impl Node {
         }
     }
 
+    /// Submits a list, which counts as running until it ends. The call keeps the commands, to repeat them if
+    /// there is no room for the result.
     fn execute_list(&mut self, now: Now, client: ConnectionId, list: commands::Batch) -> Call {
         let number = self.execute(now, client, ClientBatch::new(list.clone()));
         self.etcd_lists.running.retain(|running| self.group.pending.requests.contains_key(running));
@@ -160,6 +165,8 @@ impl Node {
 }
 
 impl EtcdConnections {
+    /// The call on this connection and stream. `None` if it has ended, for example because the client has
+    /// disconnected.
     fn call_mut(&mut self, (id, stream): Place) -> Option<&mut Call> {
         match (&mut self.connections.get_mut(&id)?.state, stream) {
             (State::Calling(_, call), None) => Some(call),
@@ -168,7 +175,8 @@ impl EtcdConnections {
         }
     }
 
-    /// The call at this place is executed for `client`.
+    /// Replaces a postponed call by the one that now executes it. With HTTP/2, records `client` as the id of
+    /// the stream, so that the outcome is passed to that stream.
     fn set_call(&mut self, place: Place, client: ConnectionId, new: Call) {
         if let Some(call) = self.call_mut(place) {
             *call = new;

@@ -68,6 +68,8 @@ pub(super) fn keys_below(name: &[u8]) -> KeyRange {
     KeyRange { start, end: RangeEnd::Before(end) }
 }
 
+/// Reads up to `limit` keys of a range, the oldest first; 0 means no limit. So the first key below the name
+/// of an election is that of the winner.
 fn read(range: KeyRange, limit: u64) -> Operation {
     Operation::Range(RangeRequest {
         range,
@@ -82,7 +84,8 @@ fn read(range: KeyRange, limit: u64) -> Operation {
     })
 }
 
-/// Whether the key was created at this revision.
+/// A comparison that is true if the key was created at this revision. Revision 0 means that the key does not
+/// exist.
 fn was_created(key: &Bytes, revision: u64) -> Comparison {
     let range = KeyRange::single(key.clone());
     Comparison { range, allowed: [false, true, false], operand: Operand::Create(revision) }
@@ -115,6 +118,8 @@ pub(super) fn request(path: &str, fields: Fields<'_>) -> Option<Result<(EtcdRequ
     })
 }
 
+/// Translates Lock or Campaign into the transaction that creates the client's key. If the client has no
+/// lease, the operation is a placeholder: `request` replaces it by the grant of a lease.
 fn acquire(fields: Fields<'_>, is_election: bool) -> Result<(Operation, Step), Failure> {
     let wanted = Acquisition {
         is_election,
@@ -129,7 +134,8 @@ fn acquire(fields: Fields<'_>, is_election: bool) -> Result<(Operation, Step), F
     })
 }
 
-/// Changes the value of the key of an elected client, or deletes the key.
+/// Translates Proclaim (`is_put`), which changes the value of an elected client's key, or Resign, which
+/// deletes the key. Both do nothing unless the key has the creation revision that the client has sent.
 fn change(fields: Fields<'_>, is_put: bool) -> Result<Operation, Failure> {
     let leader = fields.message(("leader", 1))?;
     let leader = leader.ok_or_else(|| Failure::new(UNKNOWN, "\"leader\" field must be provided"))?;
@@ -149,7 +155,8 @@ impl Observation {
         Ok(Observation { range: keys_below(&fields.bytes(("name", 1))?), sent: 0 })
     }
 
-    /// The key of the elected client, if the client was not told about it yet.
+    /// The key of the winner of the election, if the observing client was not sent this version of it yet.
+    /// Records it as sent.
     pub(super) fn next(&mut self, keys: &EtcdKeys) -> Option<(Bytes, KeyVersion)> {
         let oldest = keys.range(&self.range).min_by_key(|(_, version)| version.create_revision);
         let (key, version) = oldest.filter(|(_, version)| version.mod_revision != self.sent)?;
@@ -222,7 +229,8 @@ impl Acquisition {
         self.name.len() + self.key.len() + self.value.len()
     }
 
-    /// Checks whether the client has the lock now. `None`: not yet.
+    /// Checks whether the client has the lock now: no older key is left. `None` if it has to wait. Fails if
+    /// the client's own key was deleted, for example because its lease has expired.
     pub(super) fn check(&mut self, keys: &EtcdKeys) -> Option<Result<(), Failure>> {
         if keys.revision() < self.revision {
             return None;
@@ -257,7 +265,8 @@ impl Acquisition {
         response.message(("leader", 2), leader)
     }
 
-    /// Deletes the client's key, because the client no longer waits.
+    /// The request that deletes the key of a client that no longer waits. Otherwise the key would block later
+    /// clients until its lease expires.
     pub(super) fn give_up(&self) -> EtcdRequest {
         let range = KeyRange::single(self.key.clone());
         let success = vec![Operation::Delete(DeleteRequest { range, prev_kv: false })];

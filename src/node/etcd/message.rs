@@ -50,6 +50,8 @@ impl Requests<'_> {
         })
     }
 
+    /// The fields of each request. Fails if one is malformed, or if there are too many. The list is empty for
+    /// a JSON body without a value.
     pub(super) fn fields(&self) -> Result<Vec<Fields<'_>>, Failure> {
         match self {
             Requests::Json(values) if values.len() > STREAM_REQUESTS_MAX => {
@@ -192,6 +194,8 @@ impl<'a> Fields<'a> {
     }
 }
 
+/// Checks that a number in Protocol Buffers is a value of the enum with these `names`, and returns it as an
+/// index into them.
 fn choice(number: u64, names: &[&str]) -> Result<usize, Failure> {
     let index = usize::try_from(number).ok().filter(|index| *index < names.len());
     index.ok_or_else(|| Failure::new(INVALID_ARGUMENT, format!("unknown value {number} for enum")))
@@ -228,8 +232,8 @@ impl Encoding {
 }
 
 impl Object {
-    /// The size of a message in Protocol Buffers, in bytes. Messages in JSON have no limit, so they count
-    /// nothing.
+    /// The size of a message in Protocol Buffers, in bytes, to divide the events of a watch into fragments. 0
+    /// for JSON, where messages have no size limit.
     pub(super) fn size(&self) -> usize {
         if let Object::Protobuf(bytes) = self { bytes.len() } else { 0 }
     }
@@ -295,6 +299,8 @@ impl Object {
         self.list(field, list.into_iter().map(|bytes| (bytes, BASE64_STANDARD.encode(bytes).into())))
     }
 
+    /// Adds a repeated field, unless it is empty. Each element is given in both encodings: as bytes for
+    /// Protocol Buffers, and as a JSON value.
     fn list<'a>(mut self, (name, number): Field, list: impl Iterator<Item = (&'a [u8], Json)>) -> Object {
         match &mut self {
             Object::Json(fields) => {

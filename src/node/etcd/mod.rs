@@ -183,7 +183,8 @@ impl Node {
         Some((answer, exchange))
     }
 
-    /// Handles the frames of a connection with HTTP/2. `clients`: see [`EtcdConnections::calls`].
+    /// Handles the frames of a connection with HTTP/2. `clients` maps the id of each request that the cluster
+    /// executes to its connection and stream. After an error, the connection must be closed.
     fn serve_http2(
         &mut self,
         now: Now,
@@ -218,7 +219,8 @@ impl Node {
         Ok(())
     }
 
-    /// Deletes what a client has left behind that no longer waits for the response to a call.
+    /// Cleans up after a call whose client has disconnected or cancelled it. If the call waited for a lock or
+    /// an election, deletes its key, which would block later clients.
     fn abandon(&mut self, now: Now, call: Call) {
         if let Call::Acquiring(acquisition, user) = call
             && let Ok(batch) = self.etcd_batch(&[acquisition.give_up()], user.as_ref())
@@ -290,7 +292,7 @@ impl Node {
     }
 
     /// Writes the answer to a request, or begins to execute it. Returns the call if it is not complete.
-    /// `client`: the id for the group.
+    /// `client` is the id with which `answer_etcd` later gets the outcome.
     fn perform(
         &mut self,
         now: Now,

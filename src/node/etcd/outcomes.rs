@@ -163,7 +163,8 @@ impl Node {
         step.finish(form, reply, header)
     }
 
-    /// Decodes the reply of the cluster to a command, and remembers its revision.
+    /// Decodes the reply of the cluster to a command, and raises `etcd_reported` to its revision. So later
+    /// serializable reads and new watches do not return an older state than clients have seen.
     fn decode_latest(&mut self, value: Option<&store::Value>) -> Result<EtcdReply, Failure> {
         let reply = decode(value)?;
         self.etcd_reported = self.etcd_reported.max(reply.revision);

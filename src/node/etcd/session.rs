@@ -39,8 +39,8 @@ impl Session {
         self.http2.size() + calls.map(Call::size).sum::<usize>()
     }
 
-    /// The client has given up a request. If the cluster executes it, the stream counts as open until then.
-    /// Otherwise, returns the call.
+    /// The client has cancelled a stream. Removes it and returns its call, for the caller to clean up. While
+    /// the cluster executes its command, the stream stays open; this is called again after the outcome.
     pub(super) fn reset(&mut self, id: StreamId) -> Option<Call> {
         let is_in_progress = |stream: &StreamCall| matches!(stream.call, Some(Call::InProgress(..)));
         if self.calls.get(&id).is_some_and(is_in_progress) {
@@ -87,7 +87,8 @@ impl Session {
         None
     }
 
-    /// See [`Connection::for_each_watch`](super::connections::Connection::for_each_watch).
+    /// Calls `work` for every call that waits for changes: watches, locks, elections and snapshots. Then
+    /// removes the streams whose response has ended.
     pub(super) fn for_each_watch(
         &mut self,
         output: &mut Vec<u8>,
@@ -111,12 +112,15 @@ impl Session {
         self.calls.values().filter_map(|stream| stream.call.as_ref()).any(Call::has_work)
     }
 
+    /// Whether a call waits for changes: a watch, a lock, an election or a snapshot.
     pub(super) fn is_watching(&self) -> bool {
         self.calls.values().filter_map(|stream| stream.call.as_ref()).any(|call| !call.is_in_progress())
     }
 }
 
 impl StreamCall {
+    /// A stream whose request has these header fields. With `hasleader`, a gRPC client asks for an error if
+    /// this node has no leader (`WithRequireLeader` in etcd's client).
     pub(super) fn new(head: Fields) -> StreamCall {
         let is_grpc = head.get("content-type").is_some_and(|value| value.starts_with("application/grpc"));
         let path = head.get(":path").unwrap_or_default();

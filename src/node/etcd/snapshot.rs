@@ -111,13 +111,15 @@ impl Snapshot {
         self.buckets.is_empty()
     }
 
-    /// Keeps the old values of the keys that have changed since the last call.
+    /// Keeps the old values of the keys that have changed since the last call, so that the file shows one
+    /// revision. Fails if too many keys have changed.
     pub(super) fn follow(&mut self, etcd: &EtcdKeys) -> Result<(), Failure> {
         let lost = || Failure::new(UNAVAILABLE, "etcdserver: too many keys have changed during the snapshot");
         self.keys.follow(etcd).then_some(()).ok_or_else(lost)
     }
 
-    /// Continues after [`Snapshot::follow`]. `value` returns the present value of a key.
+    /// Does the next step: visits more keys, or returns the next part of the file, and finally its checksum.
+    /// `follow` must be called first in each turn. `value` returns the present value of a key.
     pub(super) fn advance<'a>(
         &mut self,
         form: Encoding,
@@ -224,6 +226,7 @@ impl Snapshot {
         None
     }
 
+    /// Adds bytes to the file: to the part that is sent next, and to the checksum.
     fn append(&mut self, bytes: &[u8]) {
         self.checksum.as_mut().expect("it follows at the end").update(bytes);
         self.unsent.extend_from_slice(bytes);

@@ -101,6 +101,8 @@ impl Node {
         })
     }
 
+    /// The response to `Status` of the Maintenance service (`etcdctl endpoint status`). It reports the size
+    /// of the log as that of the database.
     fn etcd_status(&self, form: Encoding) -> Object {
         let status = self.group.replica.status();
         let leader = status.leader.map_or(0, |leader| member_id(leader.0));

@@ -198,6 +198,8 @@ impl Watches {
 }
 
 impl Watch {
+    /// Parses a request to create a watch. Without `start_revision`, the watch gets the changes after
+    /// `revision`.
     fn new(fields: Fields<'_>, revision: u64) -> Result<Watch, Failure> {
         let filters = fields.choices(("filters", 5), &["NOPUT", "NODELETE"])?;
         Ok(Watch {

@@ -55,7 +55,8 @@ impl PeerAddresses {
         self.from_nodes.insert(id, address.clone()) != Some(address)
     }
 
-    /// Records the address of node `id` that another node has sent, unless `id` has sent one itself.
+    /// Records the address of node `id` that another node has sent, unless one was already recorded from a
+    /// hello or from a third node.
     pub(super) fn record_relayed(&mut self, id: NodeId, address: &str) {
         if !self.from_nodes.contains_key(&id) {
             self.record(id, address);

@@ -22,7 +22,8 @@ impl ClientAddresses {
         ClientAddresses { tcp: address, ..ClientAddresses::default() }
     }
 
-    /// The address that comes first in the settings.
+    /// The address that comes first in the settings. It is sent to nodes of earlier releases, which store
+    /// only one address for each node.
     pub(super) fn first(&self) -> &str {
         self.for_client(self.is_tls_first)
     }

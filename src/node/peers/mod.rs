@@ -199,7 +199,8 @@ impl Peers {
         self.key.cluster
     }
 
-    /// Computes a MAC for a statement with the secret of the cluster.
+    /// Computes a MAC for a statement with the secret of the cluster. The tokens of etcd clients use this, so
+    /// that every node can verify them.
     pub(super) fn sign(&self, statement: &impl Serialize) -> Mac {
         self.key.sign(statement)
     }
@@ -649,6 +650,7 @@ impl Peers {
         unsent.extend(self.incoming.unsent());
     }
 
+    /// The buffers of a connection with another node, whichever of the two has opened it.
     pub(super) fn buffers(&mut self, connection: ConnectionId) -> Option<&mut Buffers> {
         if self.incoming.callers.contains_key(connection) {
             return self.incoming.buffers(connection);
@@ -656,8 +658,8 @@ impl Peers {
         self.outgoing_at(connection).map(|(_, outgoing)| &mut outgoing.buffers)
     }
 
-    /// The identities were stored, or could not be if `result` is an error. Then the nodes are rejected for
-    /// now.
+    /// Called after the attempt to store the identities. If it has failed, the new identities are forgotten
+    /// and their nodes are rejected; these nodes connect again later.
     pub(super) fn identities_stored(&mut self, result: &Result<(), String>) {
         for id in std::mem::take(&mut self.storing) {
             if let Err(error) = result {

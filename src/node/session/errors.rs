@@ -16,7 +16,8 @@ pub(in crate::node) struct Errors {
 }
 
 impl Errors {
-    /// The store will reply to this command.
+    /// Records that the store will reply to this command, so that `note_value` can count an error for the
+    /// right command.
     #[inline]
     pub(super) fn await_reply(&mut self, command: &'static Command) {
         match self.awaited.back_mut().filter(|(last, _)| ptr::eq(*last, command)) {
@@ -25,7 +26,7 @@ impl Errors {
         }
     }
 
-    /// The store has replied to the next awaited command.
+    /// Matches a reply of the store with the next awaited command, and records the reply if it is an error.
     #[inline]
     pub(super) fn note_value(&mut self, value: &Value) {
         let Some((command, count)) = self.awaited.front_mut() else { return };
@@ -37,7 +38,8 @@ impl Errors {
         self.note(Some(command), value);
     }
 
-    /// The reply to a command, or to one of a transaction.
+    /// Records the reply to `command` if it is an error. For EXEC, records the errors among its replies,
+    /// without a command.
     #[inline]
     pub(super) fn note(&mut self, command: Option<&'static Command>, value: &Value) {
         match value {
@@ -49,7 +51,8 @@ impl Errors {
         }
     }
 
-    /// This node has replied to a command by itself.
+    /// Records a reply that this node has encoded by itself, if it is an error: in RESP, errors begin with a
+    /// minus sign.
     pub(super) fn note_encoded(&mut self, command: Option<&'static Command>, reply: &[u8]) {
         if let Some(error) = reply.strip_prefix(b"-") {
             self.replies.push((command, String::from_utf8_lossy(error).trim_end().into()));

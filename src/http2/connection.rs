@@ -360,6 +360,8 @@ impl Http2 {
         Ok(())
     }
 
+    /// Applies and acknowledges a SETTINGS frame. Only the initial window matters: responses never push, use
+    /// no dynamic table, and have frames of at most the default size.
     fn receive_settings(&mut self, frame: Frame<'_>, output: &mut Vec<u8>) -> Result<(), Invalid> {
         let (settings, rest) = frame.payload.as_chunks::<6>();
         if !rest.is_empty() || frame.has(frame::ACK) && !settings.is_empty() {
@@ -405,7 +407,8 @@ impl Http2 {
         self.streams.get(&stream).map_or((&[], true), |stream| (&stream.input, stream.has_input_ended))
     }
 
-    /// The beginning of a request's body was handled, so the client may send more.
+    /// Removes the first `count` bytes of a request's body, which were handled. Once half of the stream's
+    /// window was handled, lets the client send that much more.
     pub fn consume(&mut self, id: StreamId, count: usize, output: &mut Vec<u8>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.input.drain(..count);
@@ -463,7 +466,8 @@ impl Http2 {
         self.streams.get(&stream).is_some_and(|stream| stream.is_reset)
     }
 
-    /// Forgets a stream that the client has reset.
+    /// Forgets a stream, which then no longer counts as open. The owner calls this for a stream that the
+    /// client has reset, once its request is no longer executed.
     pub fn remove(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.remove(&id) {
             self.fields_bytes -= stream.fields_bytes;
@@ -472,7 +476,7 @@ impl Http2 {
         self.ready.remove(&id);
     }
 
-    /// Everything was sent on a stream.
+    /// Closes a stream whose response was written completely.
     fn finish(&mut self, id: StreamId, output: &mut Vec<u8>) {
         if self.streams.get(&id).is_some_and(|stream| !stream.is_reset && !stream.has_input_ended) {
             // The client need not send the rest of its request.
@@ -534,7 +538,8 @@ impl Http2 {
         true
     }
 
-    /// Whether all responses that are complete were written.
+    /// Whether all responses that are complete were written. A node that shuts down waits for this, but not
+    /// for responses without an end, such as watches.
     pub fn is_flushed(&self) -> bool {
         let is_complete = |id| self.streams.get(id).is_some_and(|stream| stream.ending.is_some());
         !self.ready.iter().any(is_complete)

@@ -156,6 +156,7 @@ impl Decoder {
         }
     }
 
+    /// Adds a field to the dynamic table, so that the client can refer to it by its number.
     fn remember(&mut self, field: &(String, String)) {
         self.bytes += size(&field.0, &field.1);
         self.fields.push_front(field.clone());
@@ -163,6 +164,7 @@ impl Decoder {
         self.remove_old();
     }
 
+    /// Evicts the oldest fields until the dynamic table is within its size limit.
     fn remove_old(&mut self) {
         while self.bytes > self.bytes_max
             && let Some((name, value)) = self.fields.pop_back()

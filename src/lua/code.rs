@@ -253,7 +253,8 @@ impl Prototype {
         of_instruction.find(|origin| origin.operand == operand)
     }
 
-    /// Adds the constants of this function and of those in it.
+    /// Adds the constants of this function and of those in it to `values`, and the names for their errors.
+    /// The garbage collector must keep them as long as the function exists.
     pub(super) fn add_constants(&self, values: &mut Vec<Value>) {
         values.extend_from_slice(&self.constants);
         values.extend(self.origins.iter().map(|origin| Value::String(origin.name)));

@@ -69,7 +69,12 @@ impl Frame {
 }
 
 impl Machine {
-    /// Executes functions until there are only `depth` frames.
+    /// Executes functions until there are only `depth` frames. Each instruction counts as one step.
+    ///
+    /// Long searches in the hash part of a table, caused by keys with equal hash values, count one step for
+    /// each further node. A table cannot reach `self.steps`, so it counts these nodes in `heap.strings`. They
+    /// are charged at jumps and calls, not after every instruction: a script needs a loop or calls to repeat
+    /// many searches.
     pub(super) fn execute(&mut self, host: &mut dyn Host, depth: usize) -> Result<(), Error> {
         loop {
             let frame = self.frames.last().expect("a function is running");
@@ -111,7 +116,8 @@ impl Machine {
         }
     }
 
-    /// Executes one instruction.
+    /// Executes the instruction at index `at`. Handles jumps, calls and returns, and passes the others to
+    /// `compute`. `depth` is the number of frames at which `execute` returns.
     #[inline(always)]
     #[allow(clippy::inline_always, reason = "it is the body of a loop")]
     fn step(
@@ -299,6 +305,8 @@ impl Machine {
         }
     }
 
+    /// Creates a closure of the inner function `index` of `prototype`, which captures the variables that it
+    /// uses. `base` is the position of the first register of the running function.
     fn create_function(&mut self, prototype: &Prototype, index: usize, base: usize) -> Value {
         let inner = Arc::clone(&prototype.prototypes[index]);
         let variables = inner.upvalues.iter().map(|upvalue| match upvalue {
@@ -309,7 +317,8 @@ impl Machine {
         self.heap.function(Function::Script(inner, variables))
     }
 
-    /// Calls a function. `count` is the number of its arguments.
+    /// Calls the function at position `function` of the stack with `count` arguments, for `results` results.
+    /// `at` is the index of the calling instruction. Also charges the long searches in tables; see `execute`.
     #[inline]
     fn call_from_script(
         &mut self,
@@ -337,6 +346,8 @@ impl Machine {
         if count == ALL { self.stack.len() - function - 1 } else { usize::from(count) }
     }
 
+    /// `return f(...)`: a function of a script replaces the present frame, so the stack does not grow. Any
+    /// other value is called as usual, and the next instruction returns its results.
     fn tail_call(
         &mut self,
         host: &mut dyn Host,
@@ -367,7 +378,8 @@ impl Machine {
         if self.frames.len() == depth { Next::Returned } else { Next::OtherFrame }
     }
 
-    /// Stores the values after a table as its next elements.
+    /// Stores the `count` values after position `at` of the stack in the table at `at`, from index
+    /// `offset + 1` on. This is how a table constructor adds its elements.
     fn set_list(&mut self, at: usize, count: u8, offset: usize) -> Result<(), Error> {
         let Value::Table(table) = self.stack[at] else { unreachable!("a constructor has created a table") };
         let is_open = count == ALL;
@@ -389,6 +401,8 @@ impl Machine {
         self.stack.resize(frame.base + usize::from(frame.prototype.registers), Value::Nil);
     }
 
+    /// `...`: copies `count` of the additional arguments to position `to` of the stack, or all with `ALL`.
+    /// They are stored below the first register of the frame. Missing ones are `nil`.
     fn copy_varargs(&mut self, to: usize, count: u8) -> Result<(), Error> {
         let frame = self.frames.last().expect("a function is running");
         let first = frame.result + 1 + usize::from(frame.prototype.parameters);
@@ -405,7 +419,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Converts the start, the limit and the step of a loop to numbers.
+    /// Converts the start, the limit and the step of a loop to numbers. Subtracts the step from the start,
+    /// because `advance_loop` adds it before the first iteration, too.
     fn prepare_loop(&mut self, from: usize) -> Result<(), Error> {
         let mut numbers = [0.0; 3];
         for (index, name) in ["initial value", "limit", "step"].into_iter().enumerate() {

@@ -108,6 +108,7 @@ impl Heap {
         Value::Function(FunctionId(self.functions.add(function)))
     }
 
+    /// Adds a local variable that several functions share (an upvalue), with this value.
     pub(super) fn cell(&mut self, value: Value) -> CellId {
         self.bytes += OBJECT_BYTES;
         CellId(self.cells.add(value))

@@ -180,7 +180,7 @@ impl Machine {
         }
     }
 
-    /// Sets the metatable of a table, and whether scripts can change the table.
+    /// Sets the metatable of a table, and makes the table read-only for scripts.
     pub fn protect(&mut self, table: TableId, metatable: Option<TableId>) {
         let table = self.heap.tables.get_mut(table.0);
         (table.metatable, table.is_readonly) = (metatable, true);
@@ -216,6 +216,8 @@ impl Machine {
         compiled.map(Script)
     }
 
+    /// Compiles a text without making its strings permanent. So `load` and `loadstring` can call this while a
+    /// script runs. `name` is the name of the text in errors.
     pub(super) fn compile_function(&mut self, name: &str, source: &[u8]) -> Result<Arc<Prototype>, String> {
         let function = compiler::parse(&mut self.heap.strings, name, source);
         self.heap.count_interned();
@@ -580,7 +582,8 @@ impl Machine {
         }
     }
 
-    /// Exchanges the stack of the machine and that of a coroutine.
+    /// Exchanges the stack and frames of the machine with those of a coroutine, to enter it (`status` is
+    /// `Running`) or to leave it. Also updates the status of the coroutine that resumes it, if there is one.
     fn switch(&mut self, id: CoroutineId, status: Status) {
         if let Some(outer) = self.coroutines.last() {
             let is_resumed = status != Status::Running;

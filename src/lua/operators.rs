@@ -91,6 +91,7 @@ impl Machine {
         self.slow_index(host, object, key)
     }
 
+    /// `object[key]` if the object is no table, or lacks the key and has a metatable: follows `__index`.
     fn slow_index(&mut self, host: &mut dyn Host, mut object: Value, key: Value) -> Result<Value, Error> {
         for _ in 0..LOOKUPS_MAX {
             if let Value::Table(table) = object {
@@ -171,7 +172,8 @@ impl Machine {
         Ok(())
     }
 
-    /// An operation with values that are not both numbers.
+    /// An operation with values that are not both numbers, or a power, which counts as more steps. Converts
+    /// strings to numbers, or else calls a metamethod.
     #[cold]
     pub(super) fn slow_arithmetic(
         &mut self,
@@ -220,6 +222,8 @@ impl Machine {
         }
     }
 
+    /// `#value`. Also charges the nodes that long searches in tables have visited, which `heap.strings`
+    /// counts: the search for the length can visit very many.
     pub(super) fn length(&mut self, value: Value) -> Result<Value, Error> {
         match value {
             Value::Table(table) => {

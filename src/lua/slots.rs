@@ -67,6 +67,7 @@ impl<T: Default> Slots<T> {
         at >= self.permanent && !std::mem::replace(&mut self.is_marked[at], true)
     }
 
+    /// Whether `sweep` will remove this object. Only valid after all reachable objects were marked.
     pub(super) fn is_garbage(&self, at: u32) -> bool {
         at as usize >= self.permanent && !self.is_marked[at as usize]
     }

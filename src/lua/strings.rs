@@ -68,7 +68,8 @@ impl Strings {
         &self.slots.get(id.0).bytes
     }
 
-    /// The bytes of a string, shared.
+    /// The bytes of a string without a borrow of the heap, so that the caller can change the heap while it
+    /// uses them. Only a short string is copied.
     pub fn shared(&self, id: StringId) -> Arc<[u8]> {
         match &self.slots.get(id.0).bytes {
             Text::Shared(bytes) => Arc::clone(bytes),
@@ -104,7 +105,8 @@ impl Strings {
         !have_other_hashes && *one.bytes == *other.bytes
     }
 
-    /// Must be called for each node that a long search in a table visits.
+    /// Must be called for each node that a long search in a table visits, so that the interpreter can charge
+    /// it as a step. The counter is here because every search gets `Strings`, but not the machine.
     pub(super) fn count_visited_node(&self) {
         self.visited_nodes.set(self.visited_nodes.get() + 1);
     }
@@ -120,7 +122,8 @@ impl Strings {
         self.is_setup = true;
     }
 
-    /// The present strings become permanent.
+    /// The present strings become permanent. The first call ends the set-up of the libraries, so it records
+    /// the number of their strings.
     pub(super) fn make_permanent(&mut self) {
         self.is_setup = false;
         self.slots.make_permanent();

@@ -64,7 +64,8 @@ impl Table {
         Table { array: values, ..Table::default() }
     }
 
-    /// Removes all values of the array, and returns its memory unless that is large.
+    /// Removes all values of the array, and returns its memory unless that is large. The heap uses it again
+    /// for KEYS or ARGV of the next script, which saves an allocation.
     pub(super) fn take_short_array(&mut self) -> Option<Vec<Value>> {
         self.array.clear();
         Some(std::mem::take(&mut self.array)).filter(|array| array.capacity() <= 64)
@@ -98,7 +99,8 @@ impl Table {
         self.insert(strings, key, value)
     }
 
-    /// All keys and values that are references, for the collection of garbage.
+    /// All values of the array, and the keys and values of the other fields that were not removed. The
+    /// garbage collector marks them.
     pub(super) fn values(&self) -> impl Iterator<Item = Value> {
         let used = self.nodes.iter().filter(|node| !node.value.is_nil());
         self.array.iter().copied().chain(used.flat_map(|node| [node.key, node.value]))
@@ -195,7 +197,8 @@ impl Table {
         self.search(strings, key)
     }
 
-    /// Like [`Table::find`], in a table that has nodes.
+    /// Like [`Table::find`], in a table that has nodes. Follows the linked nodes, and counts those of a long
+    /// search, which the interpreter later charges as steps.
     fn search(&self, strings: &Strings, key: Value) -> Option<usize> {
         let mut at = self.main_position(strings, key);
         for visited in 0.. {

@@ -143,6 +143,8 @@ fn add_ready(blocked: &BlockedClients, invocation: &Invocation<'_>, ready: &mut 
 
 /// Executes the command of the client at this place in the queue, if the value of the key has the type that
 /// the command needs. Returns the destination of BLMOVE and BRPOPLPUSH, to which an element was moved.
+/// `finished_groups`: the consumer groups for which this key has no more entries. Their consumers are
+/// skipped, and this function adds the client's group if it gets nothing.
 fn serve_client(
     store: &mut Store,
     place: u64,

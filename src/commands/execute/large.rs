@@ -72,7 +72,8 @@ impl FirstPart {
     }
 }
 
-/// Finds the commands for the next log entry.
+/// Finds the commands for the next log entry. A large command gets an entry of its own. An entry also ends
+/// once its commands together exceed `STEPS_PER_TURN`.
 pub fn first_part(store: &Store, batch: &Batch) -> FirstPart {
     if !batch.may_be_large() {
         return FirstPart::whole(batch);
@@ -88,7 +89,8 @@ pub fn first_part(store: &Store, batch: &Batch) -> FirstPart {
     FirstPart::whole(batch)
 }
 
-/// Calls `visit` with the keys that a command names, or the commands in it.
+/// Calls `visit` with the keys that a command names, or the commands in it. The leader uses them to hold back
+/// writes that name a key of a pending large write.
 pub fn visit_keys(invocation: &Invocation<'_>, visit: &mut dyn FnMut(Database, Key)) {
     let mut visit_own = |invocation: &Invocation<'_>| {
         let keys = work::keys(invocation.command, &invocation.arguments());
@@ -171,14 +173,16 @@ impl Job {
     }
 }
 
-/// A command without its user and database.
+/// A command as a batch, without its user and database. A job keeps it, and `take_result` compares its bytes
+/// to find the result of a command.
 fn encode(invocation: &Invocation<'_>) -> Batch {
     let mut batch = Batch::default();
     batch.push(invocation.command, &invocation.arguments()).expect("it was in a batch already");
     batch
 }
 
-/// Whether the keys of these results are still the same. `commands`: those of their log entry.
+/// Whether the keys that a job has used are unchanged, so that its results are still valid. `commands`: those
+/// of their log entry, which say in which databases to look.
 pub fn are_current(store: &Store, results: &[Precomputed], commands: Commands<'_>) -> bool {
     let mut databases = Vec::new();
     for invocation in commands {

@@ -26,7 +26,8 @@ enum Reason {
     Denied(CommandError),
 }
 
-/// Whether these commands are reads, or scripts that have only read so far.
+/// Whether these commands are reads, or scripts that have only read so far. The leader then tries to execute
+/// them without a log entry.
 pub fn may_only_read(store: &Store, batch: &Batch) -> bool {
     batch.commands().all(|invocation| match invocation.command.run {
         Run::Script { .. } => scripts::may_only_read(store, &invocation),

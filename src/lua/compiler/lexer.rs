@@ -68,7 +68,7 @@ impl<'a> Lexer<'a> {
         Lexer { source, at: 0, line: 1, text: Vec::new(), start: 0 }
     }
 
-    /// The text of the last token, as errors show it.
+    /// The position of the last token in the source, from which `written` gets its text for an error.
     pub(super) fn last_token(&self) -> Range<usize> {
         self.start..self.at
     }

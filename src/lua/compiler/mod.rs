@@ -94,6 +94,8 @@ impl Compiler<'_> {
         self.prototype.instructions.len() - 1
     }
 
+    /// Takes the next `count` free registers, and returns the first one. Callers release them by resetting
+    /// `free`.
     fn reserve(&mut self, count: u8) -> Compiled<Register> {
         let first = self.free;
         let free = first.checked_add(count).filter(|free| *free <= REGISTERS_MAX);
@@ -117,6 +119,7 @@ impl Compiler<'_> {
         index.checked_add(FIRST_CONSTANT).ok_or_else(|| self.error("function has too many constants"))
     }
 
+    /// The index of a global variable's name among the constants. Unlike an operand, it has no offset.
     fn name_constant(&mut self, name: StringId) -> Compiled<u16> {
         Ok(self.constant(Value::String(name))? - FIRST_CONSTANT)
     }
@@ -149,7 +152,8 @@ impl Compiler<'_> {
         }
     }
 
-    /// Remembers the name of a value, in case that the instruction fails.
+    /// Records the variable or field from which operand number `operand` of an instruction comes. If the
+    /// instruction fails, the error names it, as in `attempt to index local 'x'`.
     fn name_operand(&mut self, instruction: usize, operand: u8, expression: &Expression) {
         let (kind, name) = match expression {
             Expression::Local(local) => ("local", self.function.locals[*local].name),
@@ -509,6 +513,8 @@ impl Compiler<'_> {
         })
     }
 
+    /// Completes an operand: emits the read of a shared variable into a new register. This happens after the
+    /// other operand was evaluated, which may have changed the variable.
     fn ready(&mut self, pending: Pending) -> Compiled<Operand> {
         match pending {
             Pending::Ready(operand) => Ok(operand),
@@ -724,6 +730,7 @@ impl Compiler<'_> {
         Ok((function, if count == ALL { ALL } else { count + u8::from(call.method.is_some()) }))
     }
 
+    /// Records the name of the function that the instruction `at` calls, for errors.
     fn name_function(&mut self, at: usize, call: &Call) {
         match call.method {
             Some(name) => self.add_origin(at, 0, "method", name),

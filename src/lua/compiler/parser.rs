@@ -164,7 +164,8 @@ impl Parser<'_> {
         if self.accept(keyword)? { Ok(()) } else { Err(self.expected(keyword.text())) }
     }
 
-    /// Expects the end of something that began with `opening` in another line.
+    /// Skips the token `closing`, which ends what `opening` began in `line`. `is_next`: whether it is the
+    /// next token. If not, the error also names `opening`, unless that is in the same line.
     fn expect_end(&mut self, is_next: bool, closing: &str, opening: &str, line: u32) -> Parsed<()> {
         if is_next {
             return self.advance();
@@ -188,6 +189,8 @@ impl Parser<'_> {
         Ok(id)
     }
 
+    /// Calls `parse` one level deeper. The limit for the depth keeps a script from exhausting the stack of
+    /// the thread.
     fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
         self.check_depth(self.depth + 1)?;
         self.depth += 1;

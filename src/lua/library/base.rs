@@ -167,7 +167,8 @@ fn next(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result
     }
 }
 
-/// The field after this key.
+/// The field after this key, or the first one after `nil`, as `next` returns it. Skipped unused fields count
+/// as steps.
 pub(super) fn next_field(
     machine: &mut Machine,
     table: TableId,
@@ -295,6 +296,8 @@ fn protected_call_with_handler(
     }
 }
 
+/// `select('#', ...)` or `select(index, ...)`. The selected values are at the end of the stack already, so
+/// only their number is returned.
 fn select(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
     if let Value::String(id) = machine.argument(arguments, 0)
         && machine.heap.strings.bytes(id) == b"#"

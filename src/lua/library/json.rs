@@ -277,7 +277,9 @@ impl Encoder {
         self.write(machine, b"{")
     }
 
-    /// The highest index if the table has only positive integers as keys.
+    /// The length if the table is encoded as an array: its highest key, if all keys are positive integers.
+    /// `None` for an object, which includes an empty table. An excessively sparse array is an object or an
+    /// error, depending on the settings.
     fn array_length(&self, machine: &mut Machine, table: TableId) -> Result<Option<usize>, Error> {
         let (mut highest, mut count, mut key) = (0_i32, 0_i32, Value::Nil);
         while let Some((next, _)) = next_field(machine, table, key)? {
@@ -491,7 +493,8 @@ impl Decoder<'_> {
         }))
     }
 
-    /// Creates the table for an array or object.
+    /// Creates the table for an array or object, unless it is nested too deeply. `slots` is the room that
+    /// Redis needs in its Lua stack for this level, which limits the depth, too.
     fn descend(&mut self, machine: &mut Machine, slots: usize) -> Result<TableId, Error> {
         let depth = self.open.len() + 1;
         if !is_depth_allowed(depth, self.settings.decode_depth_max) || self.stack + slots > C_STACK_MAX {
@@ -595,6 +598,7 @@ impl Decoder<'_> {
         Ok((token, at))
     }
 
+    /// Reads a token that is not punctuation: a string, a number, `true`, `false`, `null`, or the end.
     fn long_token(&mut self) -> Token {
         let rest = &self.text[self.at.min(self.text.len())..];
         let (length, token) = match rest {

@@ -137,7 +137,8 @@ fn encode_table(
     Ok(())
 }
 
-/// Writes the type and length of an array or map.
+/// Writes the type and length of an array or map. `short` is the type byte that includes a count below 16,
+/// and `long` the one that a 16-bit count follows.
 fn encode_count(
     machine: &mut Machine,
     output: &mut Output,
@@ -388,6 +389,8 @@ impl Next {
     }
 }
 
+/// Fails where Redis would exceed the Lua stack of a C function with `size` values. This decoder needs no
+/// such stack, but scripts must get the same error.
 fn check_stack(size: usize, reason: &str) -> Result<(), Error> {
     if size > C_STACK_MAX { Err(Error::Text(format!("stack overflow ({reason})"))) } else { Ok(()) }
 }

@@ -66,7 +66,8 @@ impl Machine {
         }
     }
 
-    /// The upvalues of the function that was called with these arguments.
+    /// The values that are stored with the running library function, such as the position of a `gmatch`
+    /// iterator. The function is found in the stack before its arguments.
     fn upvalues(&mut self, arguments: Arguments) -> &mut [Value] {
         if let Value::Function(function) = self.stack[arguments.first - 1]
             && let Function::Library(_, upvalues) = self.heap.functions.get_mut(function.0)

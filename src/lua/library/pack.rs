@@ -64,7 +64,7 @@ impl<'a> Format<'a> {
         Ok(Some(Item { option: *option, size }))
     }
 
-    /// Reads a number.
+    /// Reads the number after an option, such as the 4 in `i4`. Returns `missing` if there are no digits.
     fn number(&mut self, missing: usize) -> Result<usize, Error> {
         let length = self.text.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let (digits, rest) = self.text.split_at(length);
@@ -153,7 +153,8 @@ fn pack(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result
     output.finish(machine)
 }
 
-/// An argument that is a number. Redis has a `nil` after the arguments.
+/// An argument of `struct.pack` that must be a number. For the first missing argument, the error says `nil`
+/// instead of `no value`, because Redis pushes a `nil` after the arguments.
 fn packed_number(machine: &Machine, arguments: Arguments, index: usize) -> Result<f64, Error> {
     if index == arguments.len() {
         return Err(Error::Argument(index + 1, "number expected, got nil".into()));
@@ -161,6 +162,8 @@ fn packed_number(machine: &Machine, arguments: Arguments, index: usize) -> Resul
     machine.number_argument(arguments, index)
 }
 
+/// Adds a string argument for the option `c` or `s`. `cN` takes its first N bytes, `c0` all of them, and `s`
+/// all of them followed by a zero byte.
 fn pack_string(
     machine: &mut Machine,
     output: &mut Output,

@@ -102,7 +102,8 @@ impl<'a> Matcher<'a> {
         found.transpose()
     }
 
-    /// The number of captures; 1 if there is none and the whole match takes its place.
+    /// The number of captures. With `has_whole`, the whole match counts as one if the pattern has none, as in
+    /// `string.match`, but not in `string.find`.
     pub(super) fn capture_count(&self, has_whole: bool) -> usize {
         if self.captures.is_empty() && has_whole { 1 } else { self.captures.len() }
     }
@@ -152,6 +153,7 @@ impl<'a> Matcher<'a> {
         self.pattern.get(at).copied().unwrap_or(0)
     }
 
+    /// Matches the part of the pattern that begins at `item` with the subject at position `at`.
     fn match_part(&mut self, (at, item): Place) -> Result<Outcome, Error> {
         match (self.byte(item), self.byte(item + 1)) {
             (b'(', b')') => self.open_capture(Capture::Position(at), (at, item + 2)),
@@ -194,6 +196,8 @@ impl<'a> Matcher<'a> {
         })
     }
 
+    /// Continues after a greedy repetition (`*` or `+`) that ends at position `most` of the subject, with the
+    /// pattern at `next`. Records the alternative of ending one byte earlier, but not before `least`.
     fn repeat_up_to(&mut self, least: usize, most: usize, next: usize) -> Outcome {
         if most > least {
             self.alternatives.push(Alternative::Fewer { least, most: most - 1, next });
@@ -201,6 +205,8 @@ impl<'a> Matcher<'a> {
         Outcome::Continue((most, next))
     }
 
+    /// Backtracks after a failure: undoes changes of captures up to the latest alternative, and returns where
+    /// that continues. `None` if no alternative is left.
     fn next_alternative(&mut self) -> Result<Option<Place>, Error> {
         while let Some(alternative) = self.alternatives.pop() {
             match alternative {
@@ -340,7 +346,8 @@ impl<'a> Matcher<'a> {
         })
     }
 
-    /// `last` is the position of `]`.
+    /// Whether a byte matches a set such as `[^a-z]`. `set` and `last` are the positions of `[` and `]` in
+    /// the pattern.
     fn is_in_set(&self, byte: u8, set: usize, last: usize) -> bool {
         let is_positive = self.byte(set + 1) != b'^';
         let mut at = if is_positive { set + 1 } else { set + 2 };

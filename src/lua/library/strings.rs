@@ -71,7 +71,8 @@ fn map(machine: &mut Machine, arguments: Arguments, change: fn(&mut [u8])) -> Re
     machine.return_string(&text)
 }
 
-/// Positions in a text: from 1 on, and from -1 on backwards.
+/// Converts the inclusive positions of Lua to a range of bytes in a text of this length. They count from 1
+/// on, or backwards from -1, which is the last byte.
 fn positions(first: i64, last: i64, length: usize) -> Range<usize> {
     let absolute = |position: i64| {
         let end = i64::try_from(length).unwrap_or(i64::MAX);
@@ -82,6 +83,7 @@ fn positions(first: i64, last: i64, length: usize) -> Range<usize> {
     start..end.max(start)
 }
 
+/// `string.sub(text, first [, last])`
 fn part(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
     let text = machine.text_argument(arguments, 0)?;
     let (first, last) =
@@ -144,7 +146,8 @@ fn find(machine: &mut Machine, arguments: Arguments, is_find: bool) -> Result<us
     Ok(2 + push_captures(machine, &matcher, &text, &found, false)?)
 }
 
-/// As in C, the search ends at a zero byte.
+/// Whether a pattern needs the matcher, and not just a search for its bytes. As in C, only the part before
+/// the first zero byte is examined.
 fn has_special_characters(pattern: &[u8]) -> bool {
     until_zero(pattern).iter().any(|byte| b"^$*+?.([%-".contains(byte))
 }
@@ -168,7 +171,8 @@ fn find_bytes(machine: &mut Machine, text: &[u8], wanted: &[u8]) -> Result<Optio
     }
 }
 
-/// Adds all captures to the stack. Returns their number.
+/// Adds all captures to the stack. Returns their number. With `has_whole`, adds the whole match `found` if
+/// the pattern has no captures.
 fn push_captures(
     machine: &mut Machine,
     matcher: &Matcher,

@@ -53,7 +53,7 @@ fn optional_int(machine: &Machine, arguments: Arguments, index: usize, missing: 
     }
 }
 
-/// Counts the work for the values between two positions.
+/// Counts the steps for shifting the elements between two positions, as `insert` and `remove` do.
 fn charge_range(machine: &mut Machine, first: i32, last: i32) -> Result<(), Error> {
     machine.charge(usize::try_from(2 * (i64::from(last) - i64::from(first))).unwrap_or(0))
 }

@@ -147,6 +147,7 @@ pub(super) struct ScriptHost<'a, 'b> {
 }
 
 impl<'a, 'b> ScriptHost<'a, 'b> {
+    /// `flags`: those of the function, or from the shebang line of the script, such as `ALLOW_OOM`.
     pub(super) fn new(
         access: &'a mut Access<'b>,
         script: &'a Invocation<'a>,
@@ -225,7 +226,8 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         }
     }
 
-    /// Why a script may not execute a command now, whatever its arguments are.
+    /// Why a script may not execute a command now, whatever its arguments are. Also records a write in
+    /// `attempted_write`, and in `has_written` if it is not refused.
     fn refusal(&mut self, command: &Command) -> Option<CommandError> {
         if !command.is_write() {
             return None;

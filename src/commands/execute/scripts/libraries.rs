@@ -39,6 +39,7 @@ pub(super) fn compile(
     Ok(())
 }
 
+/// Compiles the code of a library, and keeps the result in the interpreter under its hash.
 fn compile_text(
     compiled: &mut CompiledScripts,
     hash: ScriptHash,

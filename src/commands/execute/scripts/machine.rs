@@ -84,7 +84,8 @@ pub(super) fn set_arguments(machine: &mut Machine, values: [lua::Value; 2]) {
     }
 }
 
-/// Takes the interpreter of the node, or creates one.
+/// Takes the interpreter out of the store, so that a script can use the store. The caller must put it back.
+/// Creates a new one if there is none, or if its compiled scripts exceed `COMPILED_BYTES_MAX`.
 pub(super) fn take(store: &Store) -> Box<CompiledScripts> {
     let taken = store.interpreter().take().filter(|compiled| compiled.bytes <= COMPILED_BYTES_MAX);
     taken.unwrap_or_else(|| {
@@ -100,6 +101,7 @@ pub(super) fn compile(store: &Store, hash: ScriptHash, text: &[u8]) -> Result<()
     result
 }
 
+/// Returns the compiled script with this hash. Compiles `text` first if the interpreter does not have it.
 fn add<'a>(
     compiled: &'a mut CompiledScripts,
     hash: ScriptHash,
@@ -129,6 +131,8 @@ pub(super) fn run(
     result
 }
 
+/// The part of `run` between taking the interpreter and putting it back, so that errors can return early.
+/// Also records the steps of the script, and whether it has attempted to write.
 fn run_with(
     compiled: &mut CompiledScripts,
     access: &mut Access<'_>,
@@ -177,7 +181,8 @@ fn run_with(
     }
 }
 
-/// Checks whether a script with these flags may run now.
+/// Checks whether a script with these flags may run now. `None`: the script has no shebang line,
+/// so only its commands are checked.
 fn check_flags(flags: Option<u8>, invocation: &Invocation<'_>, call: &Call<'_>) -> Result<(), CommandError> {
     let Some(flags) = flags else { return Ok(()) };
     let is_readonly_command = call.is_readonly && super::is_readonly(invocation);

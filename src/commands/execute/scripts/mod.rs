@@ -75,7 +75,8 @@ fn find_source<'a>(store: &Store, args: &Arguments<'a>) -> Result<Source<'a>, Co
     })
 }
 
-/// Stores the text of a script that is called, or marks it as shared if it is called by its hash.
+/// Stores the text of a script that EVAL calls, so that EVALSHA finds it. A script that is called by its hash
+/// (`text` is `None`) is marked as shared instead, which makes the store keep it longer.
 fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), CommandError> {
     match text {
         Some(text) if store.scripts().get(&hash).is_none() => {
@@ -119,6 +120,7 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     }
 }
 
+/// Whether the command is `EVAL_RO`, `EVALSHA_RO` or `FCALL_RO`.
 fn is_readonly(invocation: &Invocation<'_>) -> bool {
     matches!(invocation.command.run, Run::Script { is_readonly: true })
 }

@@ -89,13 +89,16 @@ fn list(machine: &mut Machine, values: &[Value], is_resp3: bool) -> lua::Value {
     machine.heap.list(values)
 }
 
-/// The reply for the result of a script.
+/// The reply for the result of a script. Fails if it would exceed `bytes_max` or is nested too deeply. Then
+/// the changes of the script are undone.
 pub(super) fn to_reply(machine: &Machine, value: lua::Value, bytes_max: usize) -> Result<Value, ScriptError> {
     let mut room = bytes_max;
     let reply = reply_of(machine, value, REPLY_DEPTH_MAX, &mut room);
     reply.map_err(|error| ScriptError { error, undoes: true })
 }
 
+/// Converts a value of a script to a reply. `depth`: how many more levels of tables are allowed. `room`: how
+/// many more bytes the reply may have; the size of this value is subtracted.
 fn reply_of(
     machine: &Machine,
     value: lua::Value,
@@ -113,6 +116,8 @@ fn reply_of(
     Ok(reply)
 }
 
+/// Like `reply_of`, for a table. As in Redis, a field such as `err`, `ok` or `map` selects the type of the
+/// reply. Any other table is an array, which ends before its first `nil`.
 fn reply_of_table(
     machine: &Machine,
     table: lua::TableId,

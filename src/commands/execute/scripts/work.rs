@@ -81,6 +81,8 @@ pub(super) fn of_hash(bytes: usize) -> usize {
     COMMAND + bytes / 3
 }
 
+/// The size of a value in elements. A string counts as one element for as many bytes as can be copied in
+/// `ELEMENT` steps.
 fn size(entry: &Entry) -> usize {
     match entry.value() {
         Object::String(bytes) => bytes.len() / (ELEMENT * BYTES),

@@ -65,6 +65,7 @@ fn serve(arguments: &Arguments) -> io::Result<()> {
     }
 }
 
+/// Sends the replies and messages in `output` to the simulator, and returns the first error.
 fn transmit(adapter: &mut Adapter, link: &mut Link, output: &mut Output) -> io::Result<()> {
     let mut result = Ok(());
     adapter.write(Instant(0), output, |message, urgency| {

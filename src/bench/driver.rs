@@ -224,8 +224,9 @@ impl<'p> Driver<'p> {
         found
     }
 
-    /// Closes a connection after an error. The measurement fails if not all connections were open yet, or if
-    /// the first reply is invalid.
+    /// Closes a connection after an error, and counts its pending requests as unknown. The connection is
+    /// reopened later. The measurement fails if not all connections were open yet, or if the first reply is
+    /// invalid.
     fn close(&mut self, index: usize, error: &ConnectionError, now: u64) -> Result<(), BenchError> {
         let connection = &mut self.connections[index];
         // Connecting to a Unix socket fails like this if the server's listen queue is full. The connection is

@@ -160,6 +160,8 @@ impl Values {
         &self.text[offset..offset + length]
     }
 
+    /// The number in the stamp at the start of `value`. `None` unless the whole value equals the one that
+    /// `append` generates for this number.
     fn number_of(&self, value: &[u8]) -> Option<u64> {
         let (start, text) = value.split_first_chunk::<STAMP_BYTES>()?;
         let number = u64::from_str_radix(str::from_utf8(start).ok()?, 16).ok()?;

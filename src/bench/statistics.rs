@@ -108,6 +108,7 @@ impl Statistics {
         self.kinds[kind.index()].sent += 1;
     }
 
+    /// Counts a successful reply with its latency. `is_missing`: the reply to a `GET` was nil.
     pub(super) fn count_answered(&mut self, kind: Kind, nanoseconds: u64, is_missing: bool) {
         let statistics = &mut self.kinds[kind.index()];
         statistics.answered += 1;

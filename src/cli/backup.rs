@@ -186,7 +186,7 @@ impl Read for Download {
     }
 }
 
-/// Whether to repeat a request after this error. The first attempt was at time 0.
+/// Whether to repeat a request after this error. `now` is the time since the first attempt.
 fn may_repeat(now: Instant, error: &[u8]) -> bool {
     // The error of a removed node also begins with CLUSTERDOWN, but it is permanent.
     let is_removed = error == REMOVED.as_bytes();

@@ -152,6 +152,7 @@ pub(super) fn open(
     Ok(Some(Opened { files, node, is_new: true }))
 }
 
+/// The error message for a start with an unformatted directory, but without `--bootstrap` or `--join`.
 fn not_formatted(data: &Path) -> String {
     format!(
         "{} contains no node. If this node has run before, its disk is missing: do not start it. For the \

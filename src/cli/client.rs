@@ -106,7 +106,8 @@ impl Client {
         Ok(client)
     }
 
-    /// Sends the password. Returns the reply.
+    /// Sends `AUTH` and returns the last reply, which can be an error. After `WRONGPASS`, tries again without
+    /// the spaces or byte order mark that an editor may have added to the password.
     pub(super) fn authenticate(&mut self, login: &Login) -> io::Result<Reply> {
         let is_error =
             |reply: &Reply, start: &[u8]| matches!(reply, Reply::Error(error) if error.starts_with(start));
@@ -148,7 +149,8 @@ impl Client {
         Ok(Client { stream: BufReader::new(socket) })
     }
 
-    /// The connection, for another protocol.
+    /// Returns the socket, for a caller that continues with HTTP or the replication protocol of Redis. Bytes
+    /// in the read buffer are lost.
     pub(super) fn into_stream(self) -> Box<dyn Socket> {
         self.stream.into_inner()
     }
@@ -164,13 +166,18 @@ impl Client {
         read_reply(&mut self.stream)
     }
 
-    /// Sends `count` encoded requests, which have short replies, and returns the replies.
+    /// Sends `count` requests that are already encoded, and returns their replies. `quorate import` builds
+    /// such a buffer once, and sends it again after a lost connection.
+    ///
+    /// Unlike `pipeline`, this writes everything before it reads. So the caller must send only requests with
+    /// short replies: if unread replies filled the connection, both sides could wait for each other.
     pub(super) fn exchange(&mut self, requests: &[u8], count: usize) -> io::Result<Vec<Reply>> {
         self.stream.get_mut().write_all(requests)?;
         (0..count).map(|_| read_reply(&mut self.stream)).collect()
     }
 
-    /// Sends several requests and returns the replies.
+    /// Encodes and sends requests, and returns their replies. The replies may be long: this reads them after
+    /// each `PIPELINE_BYTES` of requests.
     pub(super) fn pipeline<W: AsRef<[u8]>>(&mut self, requests: &[Vec<W>]) -> io::Result<Vec<Reply>> {
         let (mut replies, mut unsent) = (Vec::with_capacity(requests.len()), Vec::new());
         for (count, request) in (1..).zip(requests) {

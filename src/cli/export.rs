@@ -99,7 +99,8 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     Ok(if report.skipped.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 
-/// Converts a snapshot to an RDB file.
+/// Converts a snapshot to an RDB file, and passes the file to `write` in chunks. `version` is that of the RDB
+/// format.
 fn convert(
     source: impl Read,
     version: u16,

@@ -30,6 +30,7 @@ impl Failure {
         Failure { code: EXIT_USAGE, message: format!("{} (see 'quorate help')", message.into()) }
     }
 
+    /// Like `usage`, but the message refers to the help text of this subcommand.
     pub(super) fn usage_of(command: &str, message: impl Into<String>) -> Failure {
         let message = format!("{} (see 'quorate help {command}')", message.into());
         Failure { code: EXIT_USAGE, message }

@@ -155,7 +155,7 @@ struct Conversion {
     users: Vec<Vec<Vec<u8>>>,
     /// The value of `requirepass`.
     password: Option<Vec<u8>>,
-    /// Lines of the new file, each with an optional comment before it.
+    /// Lines of the new file, each with an optional comment at its end.
     lines: String,
     /// Commands for the new cluster.
     commands: Vec<String>,
@@ -244,12 +244,15 @@ impl Conversion {
         self.values.remove(name)?.into_iter().next()
     }
 
+    /// Appends a setting to the new file. `comment` follows on the same line, unless it is empty.
     fn set(&mut self, name: &str, value: &serde_json::Value, comment: &str) {
         let comment = if comment.is_empty() { String::new() } else { format!("  # {comment}") };
         // JSON texts, numbers and lists are valid TOML.
         let _ = writeln!(self.lines, "{name} = {value}{comment}");
     }
 
+    /// Returns the text of `quorate.toml`. `name` is the file of Redis, for the first comment. Each step
+    /// removes the settings that it converts from `values`, and the rest is listed at the end.
     fn convert(mut self, name: &str) -> String {
         self.set("data", &json!("/var/lib/quorate"), "choose an empty directory");
         self.convert_addresses();

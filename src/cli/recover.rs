@@ -162,7 +162,8 @@ fn clean(data: &Path) -> Result<PathBuf, Failure> {
     Ok(kept)
 }
 
-/// Describes the data of the node for the user, and which writes may be lost.
+/// Describes the data of the node for the user, and which writes may be lost. `uncommitted` is the number of
+/// log entries that are kept although they may not be committed.
 fn describe(data: &Path, node: &NodeIdentity, storage: &Storage<Directory>, uncommitted: usize) -> String {
     let Storage { recovered, store, .. } = storage;
     let founders = Membership::of_voters(&node.founders);

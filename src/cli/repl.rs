@@ -155,6 +155,8 @@ impl Repl {
         result
     }
 
+    /// Connects to the first entry of `addresses` only, and selects the database. A transaction of the
+    /// previous connection is forgotten.
     fn connect_to_first(&mut self) -> Result<(), Failure> {
         self.transaction = None;
         let address = &self.addresses[0];

@@ -34,7 +34,8 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Prints the settings, and reads the files that they name in the same way as the start of the node.
+/// Implements `--check-config`: prints `text`, which lists the settings, and reads the files that they name
+/// in the same way as the start of the node.
 pub(super) fn check(settings: &Settings, text: &str) -> Result<ExitCode, Failure> {
     start_log(&settings.id.to_string(), LevelFilter::Warn)?;
     let shown = show(text)?;
@@ -138,7 +139,8 @@ fn warn_of_loopback(settings: &Settings) {
     }
 }
 
-/// Builds before 0.2.0 accept all clients, so the operator of such a cluster may not expect this mode.
+/// Warns if the node listens for clients on other machines, which protected mode will reject. Builds before
+/// 0.2.0 accept all clients, so the operator of such a cluster may not expect this mode.
 fn warn_of_protected_mode(listeners: &[Listener]) {
     let is_remote = |listener: &Listener| match listener.address() {
         Ok(Address::Tcp(endpoint) | Address::Tls(endpoint)) => {
@@ -236,7 +238,8 @@ pub(super) fn read_first_password(settings: &Settings) -> Result<Option<Password
     Ok(Some(commands::hash_password(&password)))
 }
 
-/// The size of the largest snapshot in a data directory, in bytes; 0 if none can be found.
+/// The size of the largest snapshot in a data directory, in bytes; 0 if none can be found. It estimates the
+/// size of the store, so that the allocator can choose its page size before the store is loaded.
 fn snapshot_bytes(data: &Path) -> usize {
     let files = fs::read_dir(data.join(SNAPSHOT_DIRECTORY)).into_iter().flatten().flatten();
     let largest = files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).max();
@@ -327,6 +330,7 @@ fn members(recovered: &Recovered, founders: &[NodeId]) -> Vec<NodeId> {
     }
 }
 
+/// Chooses the exit code if a directory cannot be locked. A directory that is in use is a usage error.
 pub(super) fn lock_failure(error: &LockError) -> Failure {
     match error {
         LockError::Busy { .. } => Failure::usage(error.to_string()),

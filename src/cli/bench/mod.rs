@@ -91,6 +91,7 @@ impl Reporter {
     }
 }
 
+/// A progress line. `replies` and `elapsed` count from the previous line.
 fn describe(progress: &Progress, replies: u64, elapsed: Duration) -> String {
     let stage = match progress.stage {
         Stage::Connecting => "connecting".to_owned(),

@@ -189,6 +189,8 @@ fn number(parser: &mut Parser, name: &str, low: u64, high: u64) -> Result<u64, S
     found.ok_or_else(|| out_of_range(name, &text, "a whole number", low, high))
 }
 
+/// Parses the value of the option `name` as a duration of at least `low` seconds. A number without a unit
+/// means seconds.
 fn seconds(parser: &mut Parser, name: &str, low: f64) -> Result<Duration, String> {
     let text = text(parser)?;
     let with_unit = || parse_milliseconds(&text).map(|time| Duration::from_millis(time).as_secs_f64());

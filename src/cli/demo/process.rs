@@ -110,6 +110,7 @@ impl NodeProcess {
         end.iter().map(|line| format!("  | {line}")).collect::<Vec<_>>().join("\n")
     }
 
+    /// The output of the current process, without that of earlier starts. Empty if the file cannot be read.
     fn log(&self) -> String {
         let bytes = fs::read(self.layout.log_file()).unwrap_or_default();
         String::from_utf8_lossy(bytes.get(self.log_start..).unwrap_or_default()).into_owned()
@@ -148,7 +149,8 @@ pub(super) fn stop_all(nodes: &mut [NodeProcess], clock: Clock) {
     }
 }
 
-/// Starts the process in its own process group, so that Ctrl-C in a terminal reaches only the demo.
+/// Starts the process in its own process group, so that Ctrl-C in a terminal reaches only the demo. Also
+/// returns the offset in the log file at which the output of this process begins.
 fn spawn(layout: &NodeLayout) -> Result<(Child, usize), Failure> {
     let failure = |error| Failure::io(format!("cannot start node {}: {error}", layout.id));
     let log = OpenOptions::new().create(true).append(true).open(layout.log_file()).map_err(failure)?;

@@ -59,10 +59,14 @@ impl Dataset {
         }
     }
 
+    /// Executes a command at once. A `DEL`, `UNLINK` or `MSET` with more keys than quorate permits in one
+    /// command is executed as several commands.
     fn execute_divided(&mut self, words: Vec<Vec<u8>>) {
         divide_keys(words).iter().for_each(|words| self.execute_now(words));
     }
 
+    /// Executes one command without queuing or dividing it. A failure is added to the report, and loading
+    /// continues.
     fn execute_now(&mut self, words: &[Vec<u8>]) {
         if words[0].eq_ignore_ascii_case(b"select") {
             let number = words.get(1).and_then(|number| std::str::from_utf8(number).ok()?.parse().ok());
@@ -76,6 +80,7 @@ impl Dataset {
         }
     }
 
+    /// Applies a write to the selected database as a node would: encoded as a log entry, here with time 0.
     fn try_execute(&mut self, words: &[Vec<u8>]) -> Result<(), CommandError> {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let command = commands::find(&words)?;
@@ -118,7 +123,8 @@ impl Dataset {
         Ok(())
     }
 
-    /// The store with the keys and functions, at this time.
+    /// Returns the store and the report, for `quorate restore`. Advances the clock of the store from 0 to
+    /// `now`, so that expiry times take effect.
     pub(super) fn into_store(mut self, now: ClusterTime) -> (Store, Report) {
         self.store.advance(now);
         (self.store, self.report)

@@ -99,6 +99,8 @@ pub(super) fn restore(target: &mut Target) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Subtracts `DELAY` from the expiry times of those keys that still have it. Reads the times first, so that
+/// the script, which is a write, gets only these keys.
 fn restore_keys(target: &mut Target, database: u8, mut keys: Words) -> Result<(), Failure> {
     let requests: Vec<Words> = keys.iter().map(|key| vec![b"PEXPIRETIME".to_vec(), key.clone()]).collect();
     let mut times = target.run_all(database, &requests)?.into_iter();

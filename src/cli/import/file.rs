@@ -53,7 +53,8 @@ const COMPRESSED: [(&[u8], &str); 5] = [
 /// Bytes with which a backup of quorate begins.
 const BACKUP: &[u8] = b"quorsnp";
 
-/// Whether `quorate restore` reads this as a backup of quorate.
+/// Whether `quorate restore` reads this as a backup of quorate, not as a file of Redis. True also for a pipe
+/// and for a path that does not exist, such as `-` for stdin.
 pub(super) fn is_backup(path: &Path) -> bool {
     // Files of Redis cannot be read from a pipe, because they are read twice.
     let is_pipe = !path.is_file() && !path.is_dir();
@@ -285,7 +286,8 @@ impl KeySink for Summary {
     }
 }
 
-/// Shows how much of a file was checked, from time to time.
+/// Returns a function that takes the position in a file of this size, and shows the progress after each
+/// percent.
 fn checking(bytes: u64) -> impl FnMut(u64) {
     let mut next = 0;
     move |position| {
@@ -296,7 +298,8 @@ fn checking(bytes: u64) -> impl FnMut(u64) {
     }
 }
 
-/// Whether commands follow after the end of an RDB file, as in an append-only file.
+/// Whether commands follow after the end of an RDB file, as in an append-only file. Other data is an error if
+/// it is longer than `TRANSFER_MARK_BYTES`. `end` is the offset of `rest`, for that error.
 fn has_commands<R: BufRead>(name: &str, rest: &mut R, end: u64) -> Result<bool, Failure> {
     let next = rest.fill_buf().map_err(|error| cannot_read(Path::new(name), &error))?;
     let has_commands = matches!(next, [b'*' | b'#', ..]);
@@ -306,7 +309,7 @@ fn has_commands<R: BufRead>(name: &str, rest: &mut R, end: u64) -> Result<bool, 
     Ok(has_commands)
 }
 
-/// Reads a whole RDB file without copying anything.
+/// Reads a whole RDB file without copying anything, so that damage is found before the first key is written.
 pub(super) fn check(Input { name, file, bytes }: Input) -> Result<Summary, Failure> {
     let mut summary = Summary::default();
     let mut reader = FileReader::open(file).map_err(|error| damaged(&name, &error))?;
@@ -341,6 +344,8 @@ pub(super) fn load(files: &Files) -> Result<Dataset, Failure> {
     Ok(dataset)
 }
 
+/// Loads one file into `dataset`: its RDB part, if it has one, and then its commands. Only the last file of a
+/// data set (`is_last`) may end with an incomplete command, as after a crash of the server.
 fn load_file(path: &Path, is_last: bool, dataset: &mut Dataset) -> Result<(), Failure> {
     let Input { name, mut file, bytes } = Input::open(path)?;
     let mut progress = checking(bytes);

@@ -116,6 +116,7 @@ pub(super) fn follow(from: Address, access: Access, mut target: Target) -> Resul
 }
 
 impl Follower {
+    /// Follows the source, and connects again after each lost connection, until following ends.
     fn run(&mut self) -> End {
         let mut last_reason = String::new();
         loop {
@@ -170,7 +171,8 @@ impl Follower {
         end
     }
 
-    /// The failure after an attempt to connect, or the reason to try again.
+    /// Decides whether to connect again after this error. `Ok` contains the reason to print before the next
+    /// attempt; `Err` ends the import.
     fn connection_failure(&self, error: &io::Error) -> Result<String, Failure> {
         let text = error.to_string();
         let is_reply = error.kind() == ErrorKind::Other;
@@ -245,6 +247,8 @@ impl Follower {
         self.execute(commands.iter().collect(), &format!("{LOADING} {:016x}", arbitrary_seed()))
     }
 
+    /// Stores the snapshot of the source in a temporary file, because `load` reads it twice: to check it, and
+    /// to copy it.
     fn receive_snapshot(&mut self, link: &mut Link) -> io::Result<File> {
         let mut snapshot = temporary_file()?;
         let mut received = 0;
@@ -256,7 +260,8 @@ impl Follower {
         Ok(snapshot)
     }
 
-    /// Receives changes in another thread.
+    /// Starts a thread that writes the changes from `link` to the returned spool. `applied` is the
+    /// replication offset at which these changes begin.
     fn receive(&self, mut link: Link, applied: u64) -> Result<Arc<Spool>, End> {
         let cannot_store = |error| Failure::io(format!("cannot create a temporary file: {error}"));
         let spool = Arc::new(Spool::create(applied).map_err(cannot_store)?);
@@ -390,7 +395,8 @@ impl Follower {
         Err(Failure::io(format!("{} does not accept writes", self.target.address())).into())
     }
 
-    /// Checks whether a transaction that has set this progress was executed.
+    /// Checks whether the transaction that sets the progress to `expected` was executed. If so, remembers the
+    /// new revision of the key. Any other progress gives `End::Replaced`.
     fn check_progress(&mut self, expected: &str) -> Result<(), End> {
         match &self.stored_progress()? {
             (Reply::Integer(revision), value) if value.text().as_deref() == Some(expected) => {
@@ -430,7 +436,8 @@ fn transaction_length(commands: &[Words]) -> usize {
     commands.iter().take(COMMANDS_MAX).take_while(fits).count()
 }
 
-/// Receives changes until the connection is lost or they are no longer needed.
+/// Writes changes to the spool until the connection is lost or they are no longer needed. Acknowledges the
+/// applied offset to the source once per second, and when the source asks for it.
 fn receive_all(link: &mut Link, spool: &Spool) -> io::Result<()> {
     let clock = Clock::start();
     let mut last = None;
@@ -467,7 +474,8 @@ fn select(database: u64) -> Option<Words> {
 }
 
 impl Changes {
-    /// Reads commands, up to the end of a transaction.
+    /// Converts the complete commands at the start of `input` to commands for the cluster. Leaves out a
+    /// transaction whose `EXEC` has not arrived. `database` is the one that is selected at the start.
     fn read(input: &[u8], database: u64) -> Result<Changes, crate::rdb::ReadError> {
         let now = Clock::start().present().wall.0;
         let mut reader = Reader::new(input);

@@ -177,7 +177,8 @@ pub(super) struct Loader {
 }
 
 impl Loader {
-    /// Checks that the cluster has the commands that are needed.
+    /// Checks that the cluster has the commands that are needed, and starts the threads that write batches.
+    /// With `keeps_existing`, keys that the cluster has are not replaced.
     pub(super) fn start(mut target: Target, keeps_existing: bool) -> Result<Loader, Failure> {
         if let Reply::Error(error) = target.run(0, &[b"DUMP", &temporary_key(b"")[..]])? {
             let error = String::from_utf8_lossy(&error);
@@ -213,7 +214,8 @@ impl Loader {
         })
     }
 
-    /// Lets all keys expire later.
+    /// Adds this time to the expiry time of every key. With `--follow`, no key may expire in the cluster
+    /// before the source deletes it.
     pub(super) fn with_expiry_delay(mut self, milliseconds: u64) -> Loader {
         self.expiry_delay = milliseconds;
         self
@@ -241,8 +243,8 @@ impl Loader {
         if sent { Ok(()) } else { Err(Failure::io("all connections to the cluster have failed")) }
     }
 
-    /// Executes commands about the present key exactly once, and returns the last reply. Notes an error
-    /// reply.
+    /// Executes commands for the current key exactly once, and returns the last reply. Stores an error reply
+    /// in `key.error`, and a failure of the cluster in `failure`. Does nothing if either is already set.
     fn once(&mut self, commands: &[Vec<&[u8]>]) -> Option<Reply> {
         if self.failure.is_some() || self.key.error.is_some() {
             return None;

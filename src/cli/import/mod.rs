@@ -104,7 +104,8 @@ const NO_SUCH_KEY: &[u8] = b"ERR no such key";
 /// A command with its arguments.
 type Words = Vec<Vec<u8>>;
 
-/// `option` sets the password for this server.
+/// The failure after a reply that is an error, or has the wrong type. After `NOAUTH`, the message suggests
+/// `option`, which is the flag that sets the password for this server.
 fn unexpected(address: &Address, reply: &Reply, option: &str) -> Failure {
     let Some(error) = reply.error() else {
         return Failure::io(format!("{address} has sent an invalid reply; is it a Redis server?"));

@@ -47,7 +47,8 @@ fn add_elements(parts: &[Part<'_>], key: &[u8]) -> Option<Words> {
     Some(words)
 }
 
-/// The commands for one part, apart from those that add elements.
+/// The commands for a part that `add_elements` does not cover: the expiry time of a hash field, or an entry,
+/// the metadata or a consumer group of a stream.
 fn more_commands<'a>(part: &'a Part<'_>, key: &'a [u8]) -> Box<dyn Iterator<Item = Words> + 'a> {
     let words = match part {
         Part::Field(field, _, Some(time)) => {

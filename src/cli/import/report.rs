@@ -53,6 +53,8 @@ impl Report {
         self.skip_all(reason, count, names.into_iter().collect());
     }
 
+    /// Adds `count` keys that were not copied for this reason. `names` are examples of them. The numbers of
+    /// reasons and of names are limited, so that the report stays short.
     fn skip_all(&mut self, reason: String, count: u64, names: Vec<String>) {
         let is_listed = self.skipped.len() < REASONS_MAX || self.skipped.contains_key(&reason);
         let reason = if is_listed { reason } else { "other reasons".to_owned() };
@@ -68,7 +70,8 @@ impl Report {
         other.skipped.into_iter().for_each(|(reason, (count, names))| self.skip_all(reason, count, names));
     }
 
-    /// Notes the reply to FUNCTION LOAD.
+    /// Reports a library as not copied if `reply`, the reply to `FUNCTION LOAD`, is an error. With
+    /// `keeps_existing`, a library that already exists is not an error.
     pub(super) fn add_function(&mut self, reply: &Reply, keeps_existing: bool) {
         match reply.error() {
             Some(error) if !keeps_existing || !error.ends_with(b"already exists") => {

@@ -64,6 +64,8 @@ struct ClusterClock {
 }
 
 impl ClusterClock {
+    /// Reads the clock by which the cluster expires keys: sets a temporary key with a known time to live, and
+    /// subtracts that from its expiry time.
     fn start(target: &mut Server) -> Result<ClusterClock, Failure> {
         let (key, ttl) = (temporary_key(b""), CLOCK_TTL.to_string());
         let set = words(&[b"SET", &key, b"", b"PX", ttl.as_bytes()]);
@@ -92,6 +94,7 @@ pub(super) struct Server {
 }
 
 impl Server {
+    /// Connects to a server, which counts as the source. For the target, the caller then clears `is_source`.
     pub(super) fn connect(address: Address, access: &Access) -> Result<Server, Failure> {
         match Client::connect(&address, access, Some(TIMEOUT)) {
             Ok(client) => Ok(Server { address, client, is_source: true, keeps_existing: false }),
@@ -415,7 +418,8 @@ fn field_expiries<'a, 'b>(
     Ok(expiries)
 }
 
-/// The command that sets the expiry time of a field.
+/// The command that sets the expiry time of a field. It applies to the temporary key, because the hash is
+/// renamed to `key` only afterwards.
 fn expire_field(key: &[u8], field: &[u8], time: u64) -> Words {
     words(&[b"HPEXPIREAT", &temporary_key(key), time.to_string().as_bytes(), b"FIELDS", b"1", field])
 }

@@ -111,7 +111,8 @@ impl Spool {
         state.is_asked |= is_asked;
     }
 
-    /// What the cluster has stored, and whether the server waits for this number.
+    /// The offset up to which the cluster has stored changes, and whether the server has asked for it since
+    /// the last call. The receiving thread sends the offset as `REPLCONF ACK`.
     pub(super) fn applied(&self) -> (u64, bool) {
         let mut state = self.state();
         (state.applied, std::mem::take(&mut state.is_asked))

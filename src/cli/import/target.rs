@@ -47,12 +47,14 @@ impl Target {
         Err(first_failure.expect("there is an address"))
     }
 
-    /// Another connection to the same nodes.
+    /// Another connection to the same nodes, with the same condition, for a thread that writes in parallel.
+    /// It is opened by its first request.
     pub(super) fn another(&self) -> Target {
         Target { condition: self.condition, ..Target::new(self.addresses.clone(), self.access.clone()) }
     }
 
-    /// Lets [`Target::execute_batch`] fail when a key has changed.
+    /// Makes `execute_batch` fail unless `key` still has this revision. So an import with `--follow` stops
+    /// writing batches when another process has taken over.
     pub(super) fn with_condition(self, key: &'static [u8], revision: i64) -> Target {
         Target { condition: Some((key, revision)), ..self }
     }
@@ -97,7 +99,8 @@ impl Target {
         }
     }
 
-    /// Sends encoded requests, and returns the `count` replies. Repeats them after a lost connection.
+    /// Sends `count` encoded requests to this database, and returns their replies, which must be short. After
+    /// a lost connection, sends all of them again to the next node, so they must be safe to repeat.
     pub(super) fn exchange(
         &mut self,
         database: u8,
@@ -123,6 +126,7 @@ impl Target {
         }
     }
 
+    /// One attempt of `exchange`. First connects and selects the database, if that is necessary.
     fn try_exchange(&mut self, database: u8, requests: &[u8], count: usize) -> io::Result<Vec<Reply>> {
         let client = match &mut self.client {
             Some(client) => client,

@@ -153,6 +153,8 @@ const OLD_NAMES: [(&str, &str); 31] = [
     ("sleep-through", "ignore-timers"),
 ];
 
+/// Translates an old name of a fault or bug, so that old command lines still work. Returns other names
+/// unchanged.
 fn current_name(name: &str) -> &str {
     OLD_NAMES.iter().find(|(old, _)| *old == name).map_or(name, |(_, current)| current)
 }

@@ -60,6 +60,7 @@ pub(super) fn run(options: &Options) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(EXIT_FAILED))
 }
 
+/// The command that runs this program, `quorate-sim`, again with other arguments.
 fn command(arguments: &[String]) -> Result<Command, Failure> {
     let program = std::env::current_exe().map_err(|error| cannot_run(&error))?;
     let mut command = Command::new(program);

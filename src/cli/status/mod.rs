@@ -176,6 +176,7 @@ impl Report {
         report
     }
 
+    /// The value of a field of `INFO`, or a dash for the table if the node has not sent the field.
     fn text(&self, name: &str) -> &str {
         self.fields.get(name).map_or("-", String::as_str)
     }
@@ -184,7 +185,8 @@ impl Report {
         self.fields.get(name)?.parse().ok()
     }
 
-    /// The members with their addresses and roles.
+    /// The id, peer address and role of each member in this node's configuration, from fields of `INFO` like
+    /// `member1:address=ADDRESS,ROLE`.
     fn members(&self) -> impl Iterator<Item = (&str, &str, &str)> {
         self.fields.iter().filter_map(|(name, value)| {
             let id = name.strip_prefix("member").filter(|id| id.parse::<u16>().is_ok())?;

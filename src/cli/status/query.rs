@@ -95,7 +95,8 @@ pub(super) fn fields(info: &str) -> BTreeMap<String, String> {
     collect_tree(info.lines().filter(|line| !line.starts_with('#')).filter_map(field))
 }
 
-/// Whether the reply has another protocol.
+/// Whether the error was caused by bytes that are not a RESP reply. Errors of TLS have the same kind,
+/// `InvalidData`, so only the cause tells them apart.
 fn is_invalid_reply(error: &io::Error) -> bool {
     error.get_ref().is_some_and(<dyn Error + Send + Sync>::is::<InvalidReply>)
 }

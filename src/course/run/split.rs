@@ -101,7 +101,8 @@ impl Net {
         }
     }
 
-    /// No messages, and an unchanged leader.
+    /// The output to transmit if the worker has sent none. It repeats the known leader, because the adapter
+    /// would take `None` for a change of the leader.
     fn empty_output(&self) -> Output {
         Output { leader: self.adapter.leader(), ..Output::default() }
     }

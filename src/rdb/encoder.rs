@@ -32,6 +32,7 @@ struct Outline {
 }
 
 impl Outline {
+    /// Counts a part, and derives the RDB type of the value from it. This is the first pass of `write_value`.
     fn add(&mut self, part: &Part<'_>) {
         self.value_type = match part {
             Part::String(_) => 0,
@@ -104,6 +105,8 @@ pub fn write_value(visit: impl Fn(&mut dyn FnMut(&Part<'_>)), output: &mut Vec<u
     if outline.value_type == EXPIRING_HASH { 12 } else { 10 }
 }
 
+/// Writes what follows the listpacks of a stream. `entries` is the number of its entries, and `first` is the
+/// id of the first one; 0-0 if there is none.
 fn write_info(info: &StreamInfo, entries: u64, first: StreamId, output: &mut Vec<u8>) {
     write_length(entries, output);
     [info.last_id, first, info.highest_deleted_id].iter().for_each(|id| write_id(*id, output));
@@ -116,6 +119,7 @@ fn write_id(id: StreamId, output: &mut Vec<u8>) {
     write_length(id.number, output);
 }
 
+/// Writes a consumer group: all its pending entries, and then each consumer with the ids of its own ones.
 fn write_group(group: &Group, output: &mut Vec<u8>) {
     write_string(&group.name, output);
     write_id(group.last_delivered_id, output);
@@ -154,7 +158,8 @@ impl Listpack {
         self.entries == LISTPACK_ENTRIES_MAX || self.content_bytes >= LISTPACK_BYTES
     }
 
-    /// Counts an entry without writing it. After a full listpack, a new one begins.
+    /// Counts an entry without writing it. After a full listpack, a new one begins. Both passes of
+    /// `write_value` use this, so they divide the entries into the same listpacks.
     fn count(&mut self, entry: &Entry) {
         if self.is_full() {
             *self = Listpack::default();
@@ -177,6 +182,8 @@ impl Listpack {
         entry.fields.iter().skip(skipped).step_by(step)
     }
 
+    /// Appends an entry: its flags, its id relative to `first`, its fields, and the number of these elements,
+    /// with which Redis reads the listpack from the end.
     fn add(&mut self, entry: &Entry) {
         if self.entries == 0 {
             self.first = entry.id;
@@ -195,6 +202,7 @@ impl Listpack {
         self.count_of(count + if has_names { 3 } else { 4 });
     }
 
+    /// Appends a count as an integer element.
     fn count_of(&mut self, count: usize) {
         self.integer(i64::try_from(count).expect("a count is short"));
     }

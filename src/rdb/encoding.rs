@@ -233,6 +233,8 @@ impl<R: BufRead> Reader<R> {
         Ok(bytes)
     }
 
+    /// Reads a length, or the marker of a string that is stored as an integer or compressed. The two highest
+    /// bits of the first byte say which.
     fn head(&mut self) -> Result<Head, ReadError> {
         let first = self.byte()?;
         Ok(Head::Length(match first {
@@ -344,14 +346,15 @@ pub fn write_string(string: &[u8], output: &mut Vec<u8>) {
     output.extend_from_slice(string);
 }
 
-/// Completes a payload: adds the version of the format and the checksum.
+/// Completes a payload of DUMP or FUNCTION DUMP: adds the version of the format and the checksum.
 pub fn seal(mut payload: Vec<u8>, version: u16) -> Vec<u8> {
     payload.extend(version.to_le_bytes());
     payload.extend(checksum(&payload).to_le_bytes());
     payload
 }
 
-/// The content of a payload, and the program that has written it. `None` if its checksum is wrong.
+/// Reverses `seal`: the content of a payload of DUMP or FUNCTION DUMP, and the program that has written it.
+/// `None` if the payload is too short or its checksum is wrong.
 pub fn open(payload: &[u8]) -> Option<(&[u8], Dialect)> {
     let (content, footer) = payload.split_at(payload.len().checked_sub(FOOTER_BYTES)?);
     let (version, sum) = footer.split_first_chunk()?;

@@ -168,7 +168,8 @@ impl<R: BufRead> FileReader<R> {
         })
     }
 
-    /// Checks the end of the file.
+    /// Reads the checksum at the end of the file, and compares it with that of all bytes before it. Files
+    /// before RDB version 5 have none.
     fn check_sum(&mut self) -> Result<(), ReadError> {
         if self.version < 5 && self.dialect == Dialect::Redis {
             return Ok(());

@@ -66,13 +66,14 @@ impl FileWriter {
         self.pending.len()
     }
 
-    /// The content since the last call.
+    /// Returns and removes the content that was added since the last call. The caller appends it to the file.
     pub fn take(&mut self) -> Vec<u8> {
         self.checksum.add(&self.pending);
         std::mem::take(&mut self.pending)
     }
 
-    /// The rest of the file.
+    /// Ends the file. Returns the content that was not taken yet, followed by the end marker and the
+    /// checksum.
     pub fn finish(mut self) -> Vec<u8> {
         self.pending.push(255);
         let mut rest = self.take();

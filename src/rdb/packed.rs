@@ -60,6 +60,7 @@ fn array<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
     split(input, N)?.try_into().ok()
 }
 
+/// Reads a size or a count of four bytes, little-endian.
 fn size(input: &mut &[u8]) -> Option<usize> {
     usize::try_from(u32::from_le_bytes(array(input)?)).ok()
 }
@@ -207,6 +208,7 @@ fn ziplist_element<'a>(input: &mut &'a [u8]) -> Option<Element<'a>> {
     Some(Element::Bytes(split(input, size)?))
 }
 
+/// Reads a field or a value of a zipmap. A value can be followed by unused bytes, whose number precedes it.
 fn zipmap_element<'a>(input: &mut &'a [u8], is_value: bool) -> Option<Element<'a>> {
     let length = match split(input, 1)?[0] {
         0xFE => size(input)?,

@@ -131,7 +131,8 @@ pub(super) fn bounded_string<R: BufRead>(
     Ok(string)
 }
 
-/// Reads a number of elements, and then each with `read`.
+/// Reads the number of elements of a collection, then each element with `read`, and passes it to `give`. Once
+/// `skipped` is set, the remaining elements are read but not passed on.
 fn each<R: BufRead>(
     reader: &mut Reader<R>,
     skipped: &mut Skipped,
@@ -148,7 +149,8 @@ fn each<R: BufRead>(
     Ok(())
 }
 
-/// Reads an element of a collection of these types, which are not packed.
+/// Reads an element of a collection that is not packed. `value_type` is 1 for a list, 2 for a set, 3 or 5 for
+/// a sorted set, 4 for a hash, and 22 for a Valkey hash with expiry times. `None` if a string is too long.
 fn element<R: BufRead>(
     reader: &mut Reader<R>,
     skipped: &mut Skipped,
@@ -290,7 +292,7 @@ fn intset<R: BufRead>(
     Ok(())
 }
 
-/// Reads a list of single elements and of listpacks.
+/// Reads a list that consists of nodes. Each node is a single element (1) or a listpack of elements (2).
 fn quicklist<R: BufRead>(
     reader: &mut Reader<R>,
     skipped: &mut Skipped,

@@ -111,8 +111,9 @@ impl Bucket {
         below(0) + below(1) + below(2) + below(3) + below(4) + below(5) + below(6) + below(7) + below(8)
     }
 
-    /// Reads the memory that `get` would read for a key with this hash. Returns a value that depends on it,
-    /// so that the compiler cannot remove the reads. Does nothing for a tree, because trees are rare.
+    /// Reads the memory that `get` would read for a key with this hash, to load it into the CPU caches.
+    /// Returns a value that depends on it, so that the compiler cannot remove the reads. Does nothing for a
+    /// tree, because trees are rare.
     #[inline]
     pub(super) fn prefetch(&self, hash: u32) -> u64 {
         match &self.entries {
@@ -187,6 +188,7 @@ impl Bucket {
         }
     }
 
+    /// Drops all entries. The bucket keeps its range of hashes.
     pub(super) fn clear(&mut self) {
         *self = Bucket::new(self.middle);
     }

@@ -51,7 +51,8 @@ impl Bytes {
         if let Form::Heap { bytes, .. } = &self.0 { bytes.len() } else { 0 }
     }
 
-    /// Whether the digest is that of the chunks.
+    /// Whether the data has more than 1 MiB, so that its digest is the sum of the hashes of its chunks.
+    /// Values that cluster version 3 allows are hashed as a whole, because its snapshots contain that digest.
     #[inline]
     pub(super) fn is_hashed_in_chunks(&self) -> bool {
         self.len() > VALUE_BYTES_MAX_V3

@@ -120,7 +120,8 @@ impl Databases {
         std::mem::take(&mut self.changes)
     }
 
-    /// Creates all databases up to this number that do not exist yet.
+    /// Creates all databases up to this number that do not exist yet. They get the clocks and the revision of
+    /// database 0, and record changes and old entries if it does.
     fn create_up_to(&mut self, index: usize) {
         while self.spaces.len() <= index {
             let first = &self.spaces[0];
@@ -148,12 +149,13 @@ impl Databases {
         }
     }
 
-    /// Begins to record the old entries of all keys that change, for [`Databases::undo`].
+    /// Begins to record the old entries of all keys that change, for [`Databases::undo`]. A script that
+    /// exceeds a limit is undone with them.
     pub fn record_old_entries(&mut self) {
         self.spaces.iter_mut().for_each(|space| space.old_entries.begin());
     }
 
-    /// Ends the recording.
+    /// Ends the recording that `record_old_entries` has begun, and keeps the changes.
     pub fn forget_old_entries(&mut self) {
         self.spaces.iter_mut().for_each(Keyspace::forget_old_entries);
     }
@@ -230,7 +232,8 @@ impl Databases {
         self.spaces[0].revision()
     }
 
-    /// Sets the time for the next reads.
+    /// Sets the time from which the next reads calculate remaining times, such as the reply of TTL. It does
+    /// not advance the clock, so no key expires.
     pub(super) fn set_now(&mut self, now: ClusterTime) {
         self.spaces.iter_mut().for_each(|space| space.set_now(now));
     }

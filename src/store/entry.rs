@@ -51,6 +51,7 @@ const INDEX_BYTES: usize = 24;
 const _: () = assert!(size_of::<Entry>() == 48, "six machine words");
 
 impl Entry {
+    /// An entry for this key. The key is not stored: it is only needed for the digest of a string.
     #[inline]
     pub(super) fn new(
         key: &Key,

@@ -68,7 +68,8 @@ impl Garbage {
         }
     }
 
-    /// Frees at least this number of bytes, if there is as much garbage.
+    /// Frees about as much garbage as a collection has just grown, in bytes, or more. So garbage does not
+    /// accumulate when collections are filled and deleted again and again.
     #[inline]
     pub(super) fn free_for(&mut self, bytes: usize) {
         if bytes > 0 {

@@ -151,7 +151,7 @@ impl Keyspace {
         self.now
     }
 
-    /// Sets the time for the next reads.
+    /// Sets the time that `now` returns for the next reads. It does not advance the clock, so no key expires.
     pub(super) fn set_now(&mut self, now: ClusterTime) {
         self.now = now.max(self.clock);
     }
@@ -197,7 +197,8 @@ impl Keyspace {
         self.revision
     }
 
-    /// Continues the numbering of changes from here.
+    /// Continues the numbering of changes from here. `Databases` calls this to keep the revision equal in all
+    /// databases.
     pub(super) fn set_revision(&mut self, revision: Revision) {
         self.revision = revision;
     }
@@ -218,8 +219,8 @@ impl Keyspace {
         self.digest.wrapping_add(self.deleted.digest()).wrapping_add(etcd)
     }
 
-    /// A hash of all entries, which is equal on all nodes that have executed the same commands. Leases do not
-    /// count: their renewals have no revision.
+    /// The hash for the hash requests of the etcd maintenance API. It covers all entries, and is equal on all
+    /// nodes that have executed the same commands. Leases do not count: their renewals have no revision.
     pub fn etcd_hash(&self) -> u32 {
         u32::try_from(self.digest >> 32).expect("32 bits")
     }
@@ -420,7 +421,8 @@ impl Keyspace {
         self.record_etcd_changes(None);
     }
 
-    /// Whether keys have expired that the etcd API would still show.
+    /// Whether the etcd API is in use and keys have expired. That API shows a key until it is deleted, so
+    /// these keys must be deleted at once.
     pub(super) fn has_expired_etcd_keys(&self) -> bool {
         let first = self.expirations.first().filter(|_| self.etcd.is_some());
         first.is_some_and(|(expires_at, _)| *expires_at <= self.clock)
@@ -575,7 +577,8 @@ impl Keyspace {
         result
     }
 
-    /// Adds the present value of a key to `writes`.
+    /// Adds the value of a collection that was just changed in place to `writes`, so that the write of an
+    /// excerpt can be repeated in the store.
     #[cold]
     fn record_change(&mut self, key: &Key) {
         let value = self.entries.get(key).expect("the key was just changed").value().clone();
@@ -723,7 +726,8 @@ impl Keyspace {
         self.old_entries.forget(|entry| self.garbage.add_elements(entry.value().garbage()));
     }
 
-    /// Frees the memory of removed elements in steps. Returns their number.
+    /// Queues the memory of elements that were removed from a collection, so that `free_garbage` frees it in
+    /// steps. Returns the number of the elements.
     pub fn discard(&mut self, removed: Removed) -> usize {
         let count = removed.count;
         self.garbage.add_elements(removed);

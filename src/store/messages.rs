@@ -44,7 +44,7 @@ impl Messages {
         self.messages.len()
     }
 
-    /// Removes all but the first `count` messages.
+    /// Removes all but the first `count` messages, to undo those of a script that has exceeded a limit.
     pub(super) fn truncate(&mut self, count: usize) {
         self.messages.truncate(count);
     }

@@ -105,7 +105,8 @@ impl Scripts {
         }
     }
 
-    /// The number of scripts that are not shared.
+    /// The number of scripts that are not shared. Stops counting as soon as it exceeds
+    /// `UNSHARED_SCRIPTS_MAX`.
     fn unshared(&self) -> usize {
         self.removal.range(..(true, 0)).take(UNSHARED_SCRIPTS_MAX + 1).count()
     }
@@ -243,6 +244,7 @@ impl Library {
         xxh3_64(&codec::encode(&(name, self)))
     }
 
+    /// The size with which the library counts towards `FUNCTIONS_BYTES_MAX`, in bytes.
     fn bytes(&self, name: &str) -> usize {
         let descriptions = self.functions.iter().filter_map(|function| function.description.as_ref());
         let names: usize = self.functions.iter().map(|function| function.name.len() + SCRIPT_OVERHEAD).sum();
@@ -320,7 +322,7 @@ impl Interpreter {
         self.compiled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the interpreter for the next script.
+    /// Puts the interpreter back after `take`, so that the next script can use it.
     pub fn put(&self, compiled: Box<CompiledScripts>) {
         *self.lock() = Some(compiled);
     }

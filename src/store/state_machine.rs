@@ -130,8 +130,8 @@ impl Store {
         self.version
     }
 
-    /// The active version. `None` before the first write or activation, because every release can read an
-    /// empty store.
+    /// The version that a node must support to use this store: the active one. `None` before the first write
+    /// or activation, because every release can read an empty store.
     pub fn version_of_data(&self) -> Option<ClusterVersion> {
         let is_new = self.databases.revision() == Revision::default() && self.users.revision() == 0;
         let is_decided = !is_new || self.version > ClusterVersion::default();
@@ -186,8 +186,9 @@ impl Store {
         std::mem::take(&mut self.outdated)
     }
 
-    /// Calls `change`, and undoes its changes of keys and its messages if it returns an error. Returns
-    /// whether that was possible, see [`Databases::undo`].
+    /// Calls `change`, which runs a script. If it returns an error, undoes its changes of keys and its
+    /// messages. Returns its result, and a flag that is `false` only if the changes could not be undone (see
+    /// [`Databases::undo`]).
     pub fn attempt<R, E>(&mut self, change: impl FnOnce(&mut Store) -> Result<R, E>) -> (Result<R, E>, bool) {
         let messages = self.messages.len();
         self.databases.record_old_entries();
@@ -359,8 +360,9 @@ impl Store {
         Store { databases, sessions, users, version, blocked, scripts, ..Store::default() }
     }
 
-    /// The header that a build before release 0.2.0 writes for this state. Its digest is different if there
-    /// are long strings.
+    /// The header that a build before release 0.2.0 writes for this state, to check a snapshot of that build.
+    /// Its digest is different if there are long strings. Reads all entries twice, and leaves the store as it
+    /// was.
     pub(super) fn header_of_old_build(&mut self) -> Header {
         self.databases.sum_digests(Entry::old_digest);
         let header = self.header();

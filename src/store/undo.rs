@@ -38,6 +38,7 @@ impl OldEntries {
         self.recording = Recording::On;
     }
 
+    /// Whether a script is running, even if the recording was given up.
     pub(super) fn is_recording(&self) -> bool {
         self.recording != Recording::Off
     }
@@ -51,6 +52,8 @@ impl OldEntries {
         }
     }
 
+    /// Stores the old entry of a key, unless one is stored already: only the entry from before the script is
+    /// restored.
     fn save_first(&mut self, key: &Key, old: Option<&Entry>) {
         if self.listed.iter().any(|(other, _)| other == key) || self.more.contains_key(key) {
             return;
@@ -62,13 +65,15 @@ impl OldEntries {
         }
     }
 
-    /// Must be called before all keys are deleted or replaced.
+    /// Must be called before all keys are deleted or replaced. That cannot be undone, so this drops the old
+    /// entries, and records no more of them for this script.
     pub(super) fn give_up(&mut self) {
         if self.is_recording() {
             *self = OldEntries { recording: Recording::GivenUp, ..OldEntries::default() };
         }
     }
 
+    /// Whether all changes since `begin` can be undone; `false` after `give_up`.
     pub(super) fn is_complete(&self) -> bool {
         self.recording != Recording::GivenUp
     }

@@ -18,7 +18,7 @@ pub fn set(reply_bytes_max: Option<usize>, work_max: Option<usize>) {
     WORK_MAX.set(work_max.unwrap_or(usize::MAX));
 }
 
-/// The limits cannot be changed.
+/// Does nothing: without the feature `developer`, the limits cannot be lowered.
 #[cfg(not(any(test, feature = "developer")))]
 pub fn set(_: Option<usize>, _: Option<usize>) {}
 
@@ -27,7 +27,7 @@ pub fn are_active() -> bool {
     for_replies(usize::MAX) < usize::MAX
 }
 
-/// The limit for the replies to a log entry, in bytes.
+/// The limit for the replies to a log entry, in bytes: `usual`, or the lower limit of a simulation.
 #[inline]
 pub fn for_replies(usual: usize) -> usize {
     #[cfg(any(test, feature = "developer"))]
@@ -35,13 +35,15 @@ pub fn for_replies(usual: usize) -> usize {
     usual
 }
 
-/// The limit for a value, in bytes. It must fit into a reply.
+/// The limit for a value, in bytes: `usual`, but at most half of a lowered limit for replies, because a value
+/// must fit into a reply.
 #[inline]
 pub fn for_values(usual: usize) -> usize {
     usual.min(for_replies(usize::MAX) / 2)
 }
 
-/// The steps of a command, or the elements of a reply, above which another thread does the work.
+/// The steps of a command, or the elements of a reply, above which another thread does the work: `usual`, or
+/// the lower limit of a simulation.
 #[inline]
 pub fn for_work(usual: usize) -> usize {
     #[cfg(any(test, feature = "developer"))]

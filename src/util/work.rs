@@ -35,11 +35,11 @@ pub fn set_removes_one_by_one(is_injected: bool) {
     REMOVES_ONE_BY_ONE.set(is_injected);
 }
 
-/// This bug cannot be injected.
+/// Does nothing: without the feature `developer`, the simulator cannot inject this bug.
 #[cfg(not(feature = "developer"))]
 pub fn set_removes_one_by_one(_: bool) {}
 
-/// Whether that bug is injected.
+/// Whether trees must remove many elements one by one, because the simulator has injected that bug.
 #[cfg(feature = "developer")]
 pub fn removes_one_by_one() -> bool {
     REMOVES_ONE_BY_ONE.get()

@@ -49,8 +49,9 @@ impl KeysAtRevision {
         self.changed_bytes
     }
 
-    /// Keeps the values of the keys that have changed. Must be called before [`KeysAtRevision::get`]. Returns
-    /// whether the history contains all changes since the last call. If not, the values are lost.
+    /// Keeps the old values of the keys that have changed since the last call. Must be called before
+    /// [`KeysAtRevision::get`]. Returns `false` if the history no longer contains all these changes: then the
+    /// old values are lost, and `get` must not be used.
     #[must_use]
     pub fn follow(&mut self, etcd: &EtcdKeys) -> bool {
         if etcd.history.compacted() > self.noted + 1 {

@@ -81,7 +81,8 @@ impl History {
         }
     }
 
-    /// Remembers the time of a revision, if the last one was long ago.
+    /// Remembers the time of a revision, at most once in `TIMES_INTERVAL`, and removes times that are no
+    /// longer needed. `enforce_limits` uses the first time to tell recent changes from old ones.
     pub(super) fn note_time(&mut self, now: ClusterTime, revision: u64) {
         let is_old = |time: ClusterTime, milliseconds| time.0.saturating_add(milliseconds) <= now.0;
         if self.times.back().is_none_or(|(last, _)| is_old(*last, TIMES_INTERVAL)) {
@@ -110,6 +111,7 @@ impl History {
         }
     }
 
+    /// The times that `note_time` has remembered, each with its revision, for a snapshot.
     pub(super) fn times(&self) -> &VecDeque<(ClusterTime, u64)> {
         &self.times
     }
@@ -119,6 +121,8 @@ impl History {
         self.times = times.into();
     }
 
+    /// All changes, oldest first. Snapshots and `KeysAtRevision` keep some of them without copying the
+    /// values.
     pub(super) fn changes(&self) -> &VecDeque<Arc<Change>> {
         &self.changes
     }

@@ -61,7 +61,8 @@ impl Renewals {
         (expires_at > now).then_some(Lease { expires_at, ..lease })
     }
 
-    /// Whether a lease may have ended, but still exists in the store.
+    /// Whether a lease may have ended, but still exists in the store. Then a read could see keys that should
+    /// be deleted, so it has to go through the log.
     pub fn may_have_ended_lease(&self, leases: &Leases, now: ClusterTime) -> bool {
         may_include(leases.ended(now), |id| self.find(leases, id, now).is_none())
     }

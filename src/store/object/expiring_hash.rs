@@ -22,8 +22,8 @@ impl From<Hash> for ExpiringHash {
 }
 
 impl ExpiringHash {
-    /// Combines both parts of a hash from a snapshot. `None` if a field does not exist, or its expiry time is
-    /// not valid.
+    /// Combines both parts of a hash from a snapshot. `None` if an expiry time is not valid, or belongs to a
+    /// field that does not exist.
     pub(super) fn decode(fields: Hash, expirations: SortedSet) -> Option<ExpiringHash> {
         let is_valid = |(field, score): (&[u8], Score)| {
             fields.contains(field)

@@ -24,6 +24,7 @@ const BASE: u64 = 0x9E37_79B9_7F4A_7C15;
 /// Multiplying the digest of some values by `BASE` or `INVERSE` moves them by one position.
 const INVERSE: u64 = inverse();
 
+/// The number whose product with `BASE` is 1 modulo 2^64.
 const fn inverse() -> u64 {
     // Newton's method doubles the number of correct bits with each step, beginning with three.
     let (mut inverse, mut step) = (BASE, 0);
@@ -140,6 +141,8 @@ impl List {
         self.digest
     }
 
+    /// The tree with the values, from which `Object` gets their size, their garbage and the leaves for
+    /// snapshots.
     pub(super) fn tree(&self) -> &Tree {
         &self.tree
     }

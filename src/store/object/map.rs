@@ -211,7 +211,8 @@ impl Map {
         self.range(0..self.len())
     }
 
-    /// The elements from a hash on, each with its hash.
+    /// The elements whose names have this hash or a higher one, each as hash, name and value. The hash is the
+    /// cursor of HSCAN, SSCAN and ZSCAN.
     pub fn iter_from(&self, hash: u32) -> impl Iterator<Item = (u32, &[u8], &[u8])> {
         let start = match &self.elements {
             Storage::Small(packed) => position(packed, &hash.to_be_bytes()),
@@ -240,8 +241,9 @@ impl Map {
         }
     }
 
-    /// The packed elements of the leaf with a position, as a snapshot contains them, and the position after
-    /// the leaf. The key of each element is the hash and the name.
+    /// The whole leaf that contains position `at`, including the elements before `at`, and the position after
+    /// the leaf. A small map counts as one leaf. The elements are packed as a snapshot contains them: the key
+    /// of each is the hash and the name.
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         match &self.elements {
             Storage::Small(packed) => (Cow::Owned(add_hashes(packed)), self.len()),
@@ -265,7 +267,8 @@ impl Map {
         Map { elements, digest: sum }
     }
 
-    /// The map with these leaves. `None` if the names are not in order, or one has a wrong hash.
+    /// Restores a map from the leaves that `packed_at` has returned for a snapshot. `None` if the names are
+    /// not in order, or one has a wrong hash.
     pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<Map> {
         let (tree, mut sum) = (Tree::of_leaves(leaves), 0u64);
         let mut last: Option<&[u8]> = None;

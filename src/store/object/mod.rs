@@ -311,7 +311,8 @@ impl Object {
         }
     }
 
-    /// The number of packed elements of a collection. The expiry times of fields follow the fields.
+    /// The number of elements that a snapshot contains for a collection. It can differ from `len`: expiry
+    /// times of fields are elements, too, and a stream has a head, records of groups, and blocks of entries.
     pub(super) fn packed_len(&self) -> usize {
         match self {
             Object::ExpiringHash(hash) => hash.fields.len() + hash.expirations.len(),
@@ -320,7 +321,9 @@ impl Object {
         }
     }
 
-    /// The leaf with the packed element at a position of a collection, and the position after the leaf.
+    /// The whole leaf that contains position `at` of a collection, and the position after the leaf. A
+    /// snapshot writes a collection leaf by leaf: it begins at 0, and continues at the returned position
+    /// until that is `packed_len`.
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         match self {
             Object::String(_) => unreachable!("a string is not packed"),
@@ -353,7 +356,7 @@ impl Builder {
         Builder { object_type, leaves: Vec::new() }
     }
 
-    /// Adds packed elements. `None` if they are not valid.
+    /// Adds the next leaf, as `Object::packed_at` has returned it. `None` if it is empty or not valid.
     pub(super) fn add(&mut self, packed: &[u8]) -> Option<()> {
         if packed.is_empty() {
             return None;

@@ -260,12 +260,13 @@ impl SortedSet {
         garbage
     }
 
-    /// The scores of the members (see [`Map::packed_at`]).
+    /// For a snapshot: the whole leaf of `scores` that contains position `at`, and the position after the
+    /// leaf. These positions are not ranks. `order` is not saved, because `of_leaves` builds it again.
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         self.scores.packed_at(at)
     }
 
-    /// The sorted set with these scores. `None` if one is not valid.
+    /// Restores a sorted set from the leaves of `scores` in a snapshot. `None` if they are not valid.
     pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<SortedSet> {
         let scores = Map::of_leaves(leaves)?;
         let mut keys = Vec::with_capacity(scores.len());

@@ -211,13 +211,14 @@ impl Tree {
         }
     }
 
-    /// The leaf with a position, as bytes, and the position after the leaf.
+    /// The bytes of the whole leaf that contains position `at`, and the position after the leaf. Snapshots
+    /// copy a tree leaf by leaf.
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         let (leaf, before) = self.leaf_at(at);
         (Cow::Borrowed(leaf.as_bytes()), before + leaf.elements().count())
     }
 
-    /// The leaf with a position, and the number of elements before it.
+    /// The leaf that contains position `at`, and the number of elements before the leaf.
     fn leaf_at(&self, at: usize) -> (&Packed, usize) {
         let (mut node, mut len, mut before) = (&self.root, self.len, 0);
         loop {
@@ -346,6 +347,7 @@ impl Node {
         }
     }
 
+    /// Whether the node is less than a quarter full, and should be joined with a neighbour.
     fn is_small(&self) -> bool {
         match self {
             Node::Leaf(packed) => packed.as_bytes().len() < LEAF_BYTES_MAX / 4,

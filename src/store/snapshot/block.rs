@@ -417,6 +417,7 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Reads the last field of the header. It is omitted if the offset is the default.
     fn wall_offset(&mut self) -> Result<WallOffset, DecodeError> {
         if self.is_empty() {
             return Ok(WallOffset::default());

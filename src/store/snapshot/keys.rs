@@ -52,7 +52,8 @@ pub(in crate::store) struct KeySnapshot {
 }
 
 impl KeySnapshot {
-    /// Starts a snapshot of all entries up to `revision`.
+    /// Starts a snapshot of all entries up to `revision`, in blocks of about `bytes` bytes. The metadata in
+    /// `etcd` and the encoded block in `deleted` follow the keys.
     pub(in crate::store) fn new(
         database: Database,
         revision: Revision,
@@ -100,7 +101,8 @@ impl KeySnapshot {
         }
     }
 
-    /// The table that [`KeySnapshot::save_all`] has taken over.
+    /// The table that [`KeySnapshot::save_all`] has taken over, so that the keyspace can free it in steps
+    /// when the snapshot ends.
     pub(in crate::store) fn into_old_table(self) -> Option<Table> {
         self.old_table
     }
@@ -167,7 +169,8 @@ impl KeySnapshot {
         }
     }
 
-    /// Gives up the collections that are not written completely.
+    /// For a snapshot that is canceled: drops the collections that are not written completely. `take_garbage`
+    /// then returns their memory.
     pub(in crate::store) fn cancel_collections(&mut self) {
         self.incomplete_collections
             .drain(..)

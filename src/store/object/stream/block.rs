@@ -97,6 +97,8 @@ impl<'a> Block<'a> {
         iter::from_fn(move || block.read_entry(&mut rest))
     }
 
+    /// Removes the next entry from `rest`, and decodes it (see `add_entry`). `None` at the end, or if the
+    /// entry is not valid.
     fn read_entry(&self, rest: &mut &'a [u8]) -> Option<StreamEntry<'a>> {
         let milliseconds = read_number(rest)?;
         let number = read_number(rest)?;
@@ -144,7 +146,8 @@ impl<'a> Block<'a> {
         Some(bytes)
     }
 
-    /// The encoded block without some entries, and their number. `None` if no entry is left.
+    /// The encoded block without the entries for which `is_removed` is true, and the number of these entries.
+    /// The block is `None` if no entry is left.
     pub(super) fn without(&self, mut is_removed: impl FnMut(StreamId) -> bool) -> (Option<Vec<u8>>, usize) {
         let mut bytes = self.bytes[..self.bytes.len() - self.entries.len()].to_vec();
         let (mut rest, mut removed) = (self.entries, 0);
@@ -178,6 +181,9 @@ pub(super) fn new_block(id: StreamId, fields: &[&[u8]]) -> Vec<u8> {
     bytes
 }
 
+/// Appends an entry to a block with the key `first` and the encoded field names `names`: the id relative to
+/// `first`, the size of the words, and the words. If the entry has these names, the lowest bit of the encoded
+/// size is set, and the words are only the values.
 fn add_entry(bytes: &mut Vec<u8>, first: StreamId, names: &[u8], id: StreamId, fields: &[&[u8]]) {
     let milliseconds = id.milliseconds - first.milliseconds;
     add_number(bytes, milliseconds);
@@ -235,6 +241,7 @@ fn take<'a>(bytes: &mut &'a [u8], length: u64) -> Option<&'a [u8]> {
     Some(taken)
 }
 
+/// Appends a word: a string, such as a name or a value, with its length in front.
 fn add_word(bytes: &mut Vec<u8>, word: &[u8]) {
     add_number(bytes, word.len() as u64);
     bytes.extend_from_slice(word);
@@ -245,7 +252,7 @@ fn read_word<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     take(bytes, length)
 }
 
-/// The size of a word of this length, in bytes.
+/// The size of a word of this length together with its encoded length, in bytes.
 fn word_bytes(length: usize) -> usize {
     let bits = (length | 1).ilog2() + 1;
     length + bits.div_ceil(7) as usize

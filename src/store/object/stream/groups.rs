@@ -191,6 +191,7 @@ impl Groups {
         self.tree.find(prefix).0.at..self.tree.find(&next).0.at
     }
 
+    /// The positions of the records whose keys are `prefix` followed by an id from `from` to `to`, inclusive.
     fn positions_between(&self, prefix: &[u8], from: StreamId, to: StreamId) -> Range<usize> {
         let start = self.tree.find(&[prefix, &from.to_bytes()].concat()).0.at;
         let (end, found) = self.tree.find(&[prefix, &to.to_bytes()].concat());
@@ -231,6 +232,7 @@ impl Groups {
         Some(result)
     }
 
+    /// Writes the `GROUP` record of a new or changed group, and updates the digest of all groups.
     fn save(&mut self, name: &[u8], group: &Group) {
         let key = key(GROUP, &[name]);
         self.digest = self.digest.wrapping_add(insert(&mut self.tree, &key, &codec::encode(group)));
@@ -274,7 +276,8 @@ impl Groups {
         (records == groups.tree.len()).then_some(groups)
     }
 
-    /// Checks the records of a group in a snapshot. Returns their number.
+    /// Checks that the records of a group in a snapshot match each other and the digest of the group. Returns
+    /// their number, without the `GROUP` record; `None` if they are not valid.
     fn check(&self, group: &Group) -> Option<usize> {
         let number = group.number.to_be_bytes();
         let [numbers, consumers, names, pending, owned] =
@@ -363,7 +366,7 @@ impl GroupEditor<'_> {
         Some(consumer)
     }
 
-    /// Adds a consumer with a new name.
+    /// Adds a consumer. The group must not have one with this name yet.
     pub fn add_consumer(&mut self, name: &[u8], now: WallClock) {
         let last = self.groups.positions(&key(NAME, &[&self.number()])).next_back();
         let last = last.map(|at| number_at(self.groups.tree.locate(at).1.key, 5));

@@ -14,7 +14,8 @@ pub struct EntryCounter {
 }
 
 impl Stream {
-    /// Counts entries up to an id.
+    /// A copy of what is needed to calculate the lag of groups. It does not borrow the stream, so it can be
+    /// used while a group is changed.
     pub fn counter(&self) -> EntryCounter {
         EntryCounter { totals: self.totals, first_id: self.first_id().unwrap_or_default() }
     }

@@ -271,7 +271,8 @@ impl Stream {
         removed
     }
 
-    /// Sets the last id, and the other totals if they are given.
+    /// Sets the last id, and the other totals if they are given, like XSETID. Does not check them against the
+    /// entries.
     pub fn set_last_id(&mut self, last_id: StreamId, added: Option<u64>, max_deleted_id: Option<StreamId>) {
         let Totals { len, max_deleted_id: old_deleted_id, added: old_added, .. } = self.totals;
         let (added, max_deleted_id) = (added.unwrap_or(old_added), max_deleted_id.unwrap_or(old_deleted_id));
@@ -310,6 +311,7 @@ impl Stream {
         xxh3_64_with_seed(numbers.as_flattened(), seed)
     }
 
+    /// The nodes of both trees, to free them in steps after the stream was dropped.
     pub(super) fn garbage(&self) -> Removed {
         let mut garbage = self.blocks.garbage();
         garbage.append(self.groups.tree().garbage());
@@ -325,7 +327,8 @@ impl Stream {
         1 + self.groups.tree().len() + self.blocks.len()
     }
 
-    /// See `Object::packed_at`.
+    /// For a snapshot: the whole leaf that contains position `at`, and the position after the leaf. Position
+    /// 0 is the element with the totals. The records of the groups follow, and then the blocks.
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         let (groups, records) = (self.groups.tree(), self.groups.tree().len());
         if at == 0 {

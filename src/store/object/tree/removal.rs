@@ -28,7 +28,8 @@ impl Removed {
         self.branches.is_empty()
     }
 
-    /// Adds the memory of others. The number stays the same.
+    /// Takes over the nodes of `others`, to free them later. Does not change `count`, the number of elements
+    /// that a command has removed.
     pub(in crate::store) fn append(&mut self, mut others: Removed) {
         self.branches.append(&mut others.branches);
     }
@@ -196,7 +197,8 @@ impl Tree {
         removed
     }
 
-    /// A bug that the simulator injects.
+    /// A bug that the simulator injects: removes the same elements as `remove_selected`, but slowly, with one
+    /// change of the tree for each.
     #[cfg(feature = "developer")]
     fn remove_one_by_one(&mut self, selection: &mut impl Selection) -> Removed {
         let (count, mut at) = (self.len, 0);

@@ -112,11 +112,14 @@ pub(super) const COMMANDS: &[Command] = commands! {
         => Run::WriteStore(activate_version);
 };
 
+/// Parses the argument of `_version`: the cluster version to activate.
 pub(super) fn to_version(args: &Arguments<'_>) -> Result<ClusterVersion, CommandError> {
     let version = u16::try_from(args.integer(0)?).map_err(|_| CommandError::not_an_integer())?;
     Ok(ClusterVersion(version))
 }
 
+/// `_version number`: activates a cluster version. It goes through the log, so all nodes enable the commands
+/// and the behavior of that version at the same entry.
 fn activate_version(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     store.activate(to_version(args)?);
     Ok(Value::Okay)

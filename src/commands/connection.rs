@@ -277,6 +277,8 @@ fn client_getname(call: &mut Call<'_, '_>) {
     }
 }
 
+/// Whether a text can be the name of a connection, or the name or version of a client library. Only printable
+/// ASCII without spaces is allowed, because CLIENT LIST separates its fields by spaces.
 pub(super) fn is_valid_name(name: &[u8]) -> bool {
     name.len() <= NAME_BYTES_MAX && name.iter().all(|byte| (b'!'..=b'~').contains(byte))
 }

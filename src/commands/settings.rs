@@ -306,7 +306,8 @@ impl Change {
     }
 }
 
-/// Whether a setting that is not cluster-wide already has this value.
+/// Whether a setting that is not cluster-wide already has this value. CONFIG SET may name such a setting
+/// together with cluster-wide ones, because it changes nothing.
 pub(super) fn has_value(node: &NodeInfo, name: &[u8], value: &[u8]) -> bool {
     let text = String::from_utf8_lossy(value);
     let present = all(node).into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));

@@ -42,7 +42,8 @@ pub struct Command {
 }
 
 impl Command {
-    /// Whether the command, or one in it, can be large.
+    /// Whether the command can touch so many elements that another thread executes it; see `Flags::LARGE`.
+    /// Always true for a transaction, which may contain such a command.
     #[inline]
     pub fn may_be_large(&self) -> bool {
         self.flags.has(Flags::LARGE) || matches!(self.run, Run::Transaction)
@@ -134,8 +135,8 @@ pub enum Special {
     Watch,
 }
 
-/// Properties of a command, as in Redis. Those about scripts, loading, stale data, MONITOR, the slow log and
-/// hash slots have no effect here: they are only returned by COMMAND, for client libraries.
+/// Properties of a command, as in Redis. Those about busy scripts, loading, stale data, MONITOR, the slow log
+/// and hash slots have no effect here: they are only returned by COMMAND, for client libraries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Flags(u32);
 

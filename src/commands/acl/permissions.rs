@@ -89,6 +89,7 @@ pub(in crate::commands) fn check(store: &Store, invocation: &Invocation<'_>) -> 
     })
 }
 
+/// The part of `check` that decides, before the denial becomes an error reply.
 fn find_denial(store: &Store, invocation: &Invocation<'_>) -> Result<(), Denial> {
     let users = store.users();
     // A request of the etcd API needs permissions for the ranges of keys that it accesses.
@@ -191,6 +192,8 @@ fn any_permits(
     outcome
 }
 
+/// Checks a command against one set of permissions: the main rules of a user, or a selector. Checks the
+/// command first, then its channels, then its keys.
 fn check_permissions(
     permissions: &Permissions,
     command: &Command,
@@ -286,6 +289,8 @@ struct Needs {
 }
 
 impl Needs {
+    /// `usage` contains the flags of the key specification, such as `access`. If they name no access to the
+    /// value, as for EXISTS, any rule whose pattern matches the key is enough.
     fn of(command: &Command, usage: KeyUse, arguments: &[&[u8]]) -> Needs {
         match command.name {
             "set" => Needs { read: reads_value(arguments), write: true },

@@ -446,7 +446,8 @@ pub(super) fn line(user: &User) -> String {
     rules.collect::<Vec<_>>().join(" ")
 }
 
-/// As in Redis, `resetchannels` precedes the channels unless all of them are allowed.
+/// The rules for keys, channels and commands of a user or a selector, as ACL LIST shows them. As in Redis,
+/// `resetchannels` precedes the channels unless all of them are allowed.
 fn permissions_line(permissions: &Permissions) -> String {
     let has_all_channels = permissions.channels.iter().any(|pattern| **pattern == *b"*");
     let reset = (!has_all_channels).then(|| "resetchannels".to_owned());

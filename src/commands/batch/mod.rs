@@ -142,7 +142,8 @@ impl Batch {
         self.version = self.version.max(ORIGIN_VERSION);
     }
 
-    /// Says that the memory limit is exceeded, for the scripts that are added.
+    /// Marks the commands that are added from now on: the memory limit is exceeded. Scripts among them may
+    /// then not execute commands that may need more memory.
     pub(super) fn set_memory_full(&mut self) {
         write_length(&mut self.bytes, 1);
         write_word(&mut self.bytes, MEMORY_FULL);
@@ -234,7 +235,7 @@ impl Batch {
         self.version = self.version.max(other.version);
     }
 
-    /// The first `count` commands.
+    /// The first `count` commands. The leader uses this to put only a part of a batch into a log entry.
     #[must_use]
     pub fn first(&self, count: usize) -> Batch {
         let mut commands = self.commands();
@@ -243,7 +244,7 @@ impl Batch {
         Batch::try_from(bytes).expect("a batch is one command after the other")
     }
 
-    /// The batch without its first `count` commands.
+    /// The batch without its first `count` commands: what remains to be executed after a partial reply.
     #[must_use]
     pub fn without_first(&self, count: usize) -> Batch {
         let mut commands = self.commands();
@@ -286,8 +287,8 @@ impl Batch {
         self.may_be_large
     }
 
-    /// Whether this is XREAD with a client that may have to wait. This needs a log entry, but changes
-    /// nothing.
+    /// Whether this is XREAD with a client that may have to wait. This needs a log entry, but changes no
+    /// keys. So unlike BLPOP, it cannot have taken effect if its reply is lost.
     pub fn is_blocking_read(&self) -> bool {
         let is_read = |mut commands: Commands<'_>| commands.all(|command| !command.command.is_write());
         self.commands().next().is_some_and(|command| command.blocking().is_some_and(is_read))
@@ -411,7 +412,8 @@ impl<'a> Commands<'a> {
         }
     }
 
-    /// The row of the next command. Its arguments are not read.
+    /// The row of the next command in the command table. Faster than `next` for a command with thousands of
+    /// keys, because the arguments are not read.
     pub(super) fn next_command(mut self) -> Option<&'static Command> {
         self.read_command().ok().flatten().map(|(command, _)| command)
     }
@@ -569,7 +571,8 @@ fn size_of_words(words: &[&[u8]]) -> usize {
     words.iter().map(|word| word.len() + 1).sum()
 }
 
-/// Whether a command exceeds the size limits of cluster versions below 4.
+/// Whether a command exceeds the size limits of cluster versions below 4. This is about its bytes, and is
+/// unrelated to the flag `LARGE`.
 #[inline]
 fn is_large(command: &Command, arguments: &[&[u8]]) -> bool {
     let bytes = size_of_words(arguments);
@@ -579,6 +582,8 @@ fn is_large(command: &Command, arguments: &[&[u8]]) -> bool {
     bytes > COMMAND_BYTES_MAX_V3 || bytes > VALUE_BYTES_MAX_V3 && !is_transaction && has_long_value()
 }
 
+/// Appends a count or a length as a variable-length integer. Most need one byte; the code for the others is
+/// in `write_long_length`, so that this function is short enough to be inlined.
 #[inline]
 fn write_length(bytes: &mut Vec<u8>, length: usize) {
     match u8::try_from(length) {

@@ -51,7 +51,8 @@ pub struct Modes {
 pub type SharedModes = Rc<Modes>;
 
 impl Modes {
-    /// Whether commands need no special treatment. This is the usual case.
+    /// Whether there is no pause and no monitor, so that the node need not check whether to delay a command
+    /// or to show it to monitors. This is the usual case.
     pub fn are_unused(&self) -> bool {
         self.pause.get().is_none() && self.monitors.borrow().is_empty()
     }

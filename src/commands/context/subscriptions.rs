@@ -143,7 +143,8 @@ impl Subscriptions {
         self.receivers(message.is_sharded, &message.channel)
     }
 
-    /// The number of copies of a message in this channel that the clients of this node would get.
+    /// The number of copies of a message in this channel that the clients of this node would get. This is the
+    /// reply to PUBLISH.
     pub fn count_receivers(&self, is_sharded: bool, channel: &[u8]) -> usize {
         self.receivers(is_sharded, channel).map(|(_, clients)| clients.len()).sum()
     }

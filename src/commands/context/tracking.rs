@@ -334,7 +334,8 @@ impl Tracking {
         readers
     }
 
-    /// Keeps only some of the clients that have read a key.
+    /// Keeps only the readers of a key for which `is_kept` returns `true`. They are taken out of the table
+    /// meanwhile, so that `is_kept` can change the rest of the state.
     fn retain_readers(&mut self, key: &Key, mut is_kept: impl FnMut(&mut Tracking, &mut Reader) -> bool) {
         let mut readers = self.take_readers(key);
         readers.retain(|reader| is_kept(self, reader));
@@ -344,7 +345,8 @@ impl Tracking {
         }
     }
 
-    /// A log entry has changed a key. Returns whether the client is reading it.
+    /// If the client is reading the key, records that the log entry `changed_at` has changed it, and returns
+    /// `true`. `reply_written` then decides whether the reply is outdated.
     fn note_change(&mut self, client: u64, key: &Key, changed_at: Index) -> bool {
         let reading = self.clients.get_mut(&client).and_then(|client| client.reading.get_mut(key));
         reading.map(|reading| reading.changed_at = changed_at).is_some()
@@ -419,7 +421,7 @@ impl Tracking {
     }
 
     /// Whether a client may have cached an earlier value of a key that it is reading, and was not told yet
-    /// that this value is outdated.
+    /// that this value is outdated. Clears that mark, so the caller must tell the client.
     fn take_cached(&mut self, client: u64, key: &Key) -> bool {
         let reading = self.clients.get_mut(&client).and_then(|client| client.reading.get_mut(key));
         reading.is_some_and(|reading| std::mem::take(&mut reading.is_cached))
@@ -490,7 +492,8 @@ impl Tracking {
         self.clients.get(&client).map(|client| client.options.redirect)
     }
 
-    /// Records that the other connection that should get the messages for a client has ended.
+    /// Records that the other connection that should get the messages for a client has ended. CLIENT
+    /// TRACKINGINFO then shows the flag `broken_redirect`.
     pub fn break_redirect(&mut self, client: u64) {
         if let Some(client) = self.clients.get_mut(&client) {
             client.is_redirect_broken = true;

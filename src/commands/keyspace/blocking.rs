@@ -256,7 +256,8 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// The key to which the command moves an element.
+    /// The list to which BLMOVE or BRPOPLPUSH moves an element. Other clients may wait for that list, and
+    /// must be served next. `None` for all other commands.
     pub(in crate::commands) fn destination(self) -> Option<Key> {
         match self {
             Request::Pop(Pop { take: Take::Move(destination, _), .. }) => Some(destination),

@@ -228,7 +228,8 @@ fn remove_expired(databases: &mut Databases, _: Database, _: &Arguments<'_>) -> 
     Ok(Value::count(databases.remove_expired(EXPIRED_PER_COMMAND_MAX)))
 }
 
-/// `_clocks milliseconds 0|1`
+/// `_clocks milliseconds 0|1`: stores how far the wall clocks are ahead of cluster time, and whether that is
+/// doubtful. The offset is in the log so that all nodes convert Unix times in the same way.
 fn set_wall_offset(databases: &mut Databases, _: Database, args: &Arguments<'_>) -> Outcome {
     let (milliseconds, is_doubtful) = (args.integer(0)?, args.integer(1)? != 0);
     databases.set_wall_offset(WallOffset { milliseconds, is_doubtful });

@@ -142,6 +142,7 @@ fn position_of(set: &SortedSet, member: &[u8]) -> Option<Position> {
     set.score(member).map(decode_score)
 }
 
+/// The position on Earth that a score stands for: the score is a geohash.
 #[expect(clippy::cast_possible_truncation, reason = "a geohash has 52 bits")]
 fn decode_score(score: Score) -> Position {
     Position::decode(score.get() as u64)
@@ -307,7 +308,8 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// The positions of the members in the area, and of some near it.
+    /// The ranks in the sorted set of the members in the area, and of some near it: one range for each
+    /// geohash cell that the area touches.
     fn near(&self, set: &SortedSet) -> Vec<Range<usize>> {
         let to_score = |hash: u64| Score::new(hash as f64).unwrap_or_default();
         let ranges = self.center.zip(self.shape).into_iter().flat_map(|(center, shape)| shape.ranges(center));
@@ -405,7 +407,8 @@ fn parse<'s, 'a>(
     Ok((query, set))
 }
 
-/// The number of members whose distance a search calculates.
+/// The number of members whose distance a search calculates. `work` estimates from this how long the search
+/// takes.
 pub(super) fn members_near(store: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
     let (query, set) = parse(store, args)?;
     Ok(set.map_or(0, |set| query.near(set).iter().map(Range::len).sum()))

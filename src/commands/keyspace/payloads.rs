@@ -41,7 +41,8 @@ fn dump(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     }
 }
 
-/// Passes on the parts of a value. Expiry times of fields become Unix times.
+/// Calls `give` with each part of a value, such as an element of a list, in the form that the RDB encoder
+/// takes. For DUMP, and for exports and imports. Expiry times of fields become Unix times.
 pub fn visit(store: &Keyspace, value: &Object, give: &mut dyn FnMut(&Part<'_>)) {
     let all = 0..value.len();
     match value {
@@ -62,6 +63,7 @@ pub fn visit(store: &Keyspace, value: &Object, give: &mut dyn FnMut(&Part<'_>)) 
     }
 }
 
+/// Like `visit`, for a stream: first its entries, then its last id and counters, then its consumer groups.
 fn visit_stream(stream: &Stream, give: &mut dyn FnMut(&Part<'_>)) {
     for entry in stream.range(StreamId::MIN, StreamId::MAX) {
         let fields = entry.fields().map(<[u8]>::to_vec).collect();
@@ -167,7 +169,7 @@ fn decode(store: &Keyspace, payload: &[u8]) -> Result<Object, CommandError> {
 /// Builds the value of a key from its parts.
 pub struct ObjectBuilder<'a> {
     store: &'a Keyspace,
-    /// `None` before the first part, and after a part that is not valid.
+    /// `None` before the first part.
     object: Option<Object>,
     is_valid: bool,
     /// The size of the parts, in bytes.
@@ -250,13 +252,15 @@ impl<'a> ObjectBuilder<'a> {
         }
     }
 
-    /// The value, which must have this type.
+    /// The value that is being built. The first part creates it as an empty `T`. `None` if earlier parts have
+    /// created another type.
     fn collection<T: Collection>(&mut self) -> Option<&mut T> {
         T::of_mut(self.object.get_or_insert_with(|| T::default().into_object()))
     }
 }
 
-/// A number that commands could also set, so that counting on does not overflow. `None` if it is higher.
+/// Checks a counter in a payload, such as the number of deliveries. `None` if it is above `i64::MAX`:
+/// commands cannot set such a number, and incrementing it could overflow.
 fn to_count(number: u64) -> Option<u64> {
     i64::try_from(number).is_ok().then_some(number)
 }

@@ -185,7 +185,8 @@ fn positions_among_scores(
     }
 }
 
-/// How many of the first numbers below `length` have a property.
+/// How many consecutive numbers from 0 on, and below `length`, have a property. Above `VISITED_MAX` this is a
+/// binary search, which is only exact if no later number has the property again.
 fn count_first(length: usize, has_property: impl Fn(usize) -> bool) -> usize {
     if length <= VISITED_MAX {
         return (0..length).take_while(|at| has_property(*at)).count();

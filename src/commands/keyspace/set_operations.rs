@@ -40,6 +40,8 @@ impl<'a> Search<'a> {
         Search::All(all.peekable())
     }
 
+    /// Whether the set has a member. The caller must ask for members in ascending order, because
+    /// `Search::All` only moves forward.
     fn contains(&mut self, member: Member<'_>) -> bool {
         match self {
             Search::Each(set) => set.contains(member.1),

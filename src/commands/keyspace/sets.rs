@@ -107,7 +107,8 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     Ok(Value::count(store.change(&args.key(0)?, insert)?))
 }
 
-/// Whether a set has all members that SADD would add.
+/// Whether a set has all members that SADD would add. Such a SADD changes nothing, so `execute::unchanged`
+/// can reply without a log entry.
 pub(in crate::commands) fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
     let set = set_of(store, args).ok().flatten();
     set.is_some_and(|set| args[1..].iter().all(|member| set.contains(member)))

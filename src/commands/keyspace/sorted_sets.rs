@@ -269,7 +269,8 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     Ok(Value::count(if options.counts_changes { added + changed } else { added }))
 }
 
-/// Whether a sorted set has all members that ZADD without options would add, with the same scores.
+/// Whether a sorted set has all members that ZADD without options would add, with the same scores. Such a
+/// ZADD changes nothing, so `execute::unchanged` can reply without a log entry.
 pub(in crate::commands) fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
     let Ok(Some(set)) = set_of(store, args) else { return false };
     // With options, the first "score" is the name of an option, which is not a number.

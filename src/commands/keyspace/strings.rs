@@ -166,6 +166,7 @@ fn set_with_options(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 }
 
 /// Whether this SET has the option NX, but not GET. If its key exists, it changes nothing and returns nil.
+/// `execute::unchanged` can then reply without a log entry.
 pub(in crate::commands) fn needs_missing_key(store: &Keyspace, args: &Arguments<'_>) -> bool {
     let options = Options::parse(args, 2, SET_OPTIONS, store);
     options.is_ok_and(|options| options.condition == Condition::IfAbsent && !options.get)

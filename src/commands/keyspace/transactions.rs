@@ -78,7 +78,8 @@ impl From<(Key, Revision)> for WatchedKey {
 }
 
 impl WatchedKey {
-    /// The revision, followed by the number of the database unless that is 0.
+    /// The argument that follows the key in `_exec`: the revision in eight bytes, and then the number of the
+    /// database unless that is 0.
     pub(in crate::commands) fn encode_revision(&self) -> Vec<u8> {
         let mut bytes = self.revision.0.to_le_bytes().to_vec();
         if self.database != Database::default() {

@@ -69,7 +69,8 @@ impl Size {
     }
 }
 
-/// The steps of a command. 0 if it will fail because of its arguments, or if it needs more than its keys.
+/// The steps of a command. 0 if it will fail because of its arguments. Also 0 if it depends on more than the
+/// keys that it names, such as SORT with a pattern: another thread cannot execute it.
 pub(in crate::commands) fn steps(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> usize {
     estimate(space, command, args).unwrap_or(0)
 }
@@ -125,7 +126,8 @@ fn estimate(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> Result
     })
 }
 
-/// LPOS, LREM and LINSERT, which compare elements until they have found enough.
+/// The steps of LPOS, LREM and LINSERT, which compare elements until they have found enough. 0 if the search
+/// is known to end soon, otherwise the steps for the whole list.
 fn of_list_search(space: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
     let Some(list) = space.collection::<List>(&args.key(0)?)? else { return Ok(0) };
     let (element, count) = match args.command {
@@ -197,7 +199,8 @@ fn of_combination(space: &Keyspace, args: &Arguments<'_>) -> Result<usize, Comma
     })
 }
 
-/// The keys that a command names.
+/// The keys that a command names, without those that are too long. Another thread that executes the command
+/// gets only these keys.
 pub(in crate::commands) fn keys(command: &Command, arguments: &[&[u8]]) -> Vec<Key> {
     let keys = command.keys_among(arguments).unwrap_or_default();
     keys.into_iter().filter_map(|(key, _)| to_key(key).ok()).collect()

@@ -122,7 +122,8 @@ impl NewId {
         }
     }
 
-    /// The id of the next entry of a stream, at this time in milliseconds since 1970.
+    /// The id that XADD gives to a new entry. `last` is the last id of the stream, and `now` the Unix time in
+    /// milliseconds, for `*`. Fails unless the id is higher than `last`.
     fn after(self, last: StreamId, now: u64) -> Result<StreamId, CommandError> {
         let Some(next) = last.next() else {
             let text = "The stream has exhausted the last possible ID, unable to add more items";

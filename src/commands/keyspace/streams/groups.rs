@@ -19,7 +19,8 @@ const CLAIMED_DEFAULT: usize = 100;
 /// XAUTOCLAIM visits up to this many entries for each that it may claim.
 const VISITS_PER_CLAIM: usize = 10;
 
-/// Parses the id after which a group reads. `$` is the last id of the stream.
+/// Parses the id after which a group reads. `$` is the last id of the stream. `to_id` parses any other word:
+/// XGROUP SETID accepts `-` and `+`, but XGROUP CREATE does not.
 fn to_group_start(
     store: &Keyspace,
     args: &Arguments<'_>,
@@ -77,7 +78,8 @@ fn check_group(store: &Keyspace, args: &Arguments<'_>) -> Result<(), CommandErro
     group_of(stream, args).map(drop)
 }
 
-/// Changes the group in the arguments, which was checked.
+/// Changes the group that the first two arguments name: the key and the group. The caller must have checked
+/// that the group exists.
 fn change_group<R>(
     store: &mut Keyspace,
     args: &Arguments<'_>,
@@ -215,7 +217,8 @@ enum Step {
     Forget(StreamId),
 }
 
-/// Applies a claim to the group in the arguments. Creates the consumer if it gets an entry.
+/// Executes the steps of XCLAIM or XAUTOCLAIM, after the size of the reply was checked. Creates the consumer
+/// if it gets an entry. Raises the last delivered id of the group to `last_id` (option `LASTID`).
 fn apply(
     store: &mut Keyspace,
     args: &Arguments<'_>,
@@ -280,6 +283,8 @@ pub(super) fn claim(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     Ok(Value::Array(replies))
 }
 
+/// Parses an integer of XCLAIM or XAUTOCLAIM: a time in milliseconds, or the count after `RETRYCOUNT`. `name`
+/// describes the argument in the error.
 fn to_time(word: &[u8], name: &str) -> Result<i64, CommandError> {
     to_integer(word).map_err(|_| CommandError::new(&format!("Invalid {name}")))
 }

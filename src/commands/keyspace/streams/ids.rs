@@ -4,7 +4,8 @@ use crate::commands::error::CommandError;
 use crate::store::Value;
 use crate::store::stream::StreamId;
 
-/// Parses `milliseconds-number`. Without a number, the id has `number`.
+/// Parses an id such as `5-1`: milliseconds and a sequence number. If the word has only the milliseconds, the
+/// sequence number is `number`.
 ///
 /// # Errors
 ///

@@ -81,8 +81,8 @@ fn lag(stream: &Stream, group: &Group) -> Value {
     stream.counter().lag(group).map_or(Value::Nil, Value::Integer)
 }
 
-/// A group for `XINFO STREAM key FULL`, with up to `count` pending entries in each list. Its lists may have
-/// `room` bytes together.
+/// A group for `XINFO STREAM key FULL`, with up to `count` pending entries in each list. `room` is the number
+/// of bytes that remain for such lists in the reply, and is reduced by those of this group.
 fn full_group(
     stream: &Stream,
     name: &[u8],

@@ -143,13 +143,14 @@ fn group_of(stream: &Stream, args: &Arguments<'_>) -> Result<Group, CommandError
     })
 }
 
-/// The error for a stream or a group that does not exist.
+/// The error for a stream or a group that does not exist. `place` is appended to the text: XREADGROUP names
+/// itself there, as in Redis.
 fn no_group(key: &[u8], group: &[u8], place: &str) -> CommandError {
     let [key, group] = [key, group].map(String::from_utf8_lossy);
     CommandError(format!("NOGROUP No such key '{key}' or consumer group '{group}'{place}").into())
 }
 
-/// The time of the log entry.
+/// The timestamp of the log entry as Unix time, for new ids and delivery times. It is equal on all nodes.
 fn wall_time(store: &Keyspace) -> WallClock {
     store.wall_offset().wall(store.clock())
 }

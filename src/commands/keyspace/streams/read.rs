@@ -132,7 +132,8 @@ impl<'a> StreamRead<'a> {
         self.keys.iter().zip(self.ids).map(start).collect()
     }
 
-    /// The arguments of a client that has to wait: `$` becomes the last id at this time.
+    /// The arguments to store for a client that has to wait. `$` is replaced by the present last id:
+    /// evaluated later, it would skip the entries that the client waits for.
     pub(in crate::commands) fn waiting_arguments(
         &self,
         store: &Keyspace,
@@ -148,7 +149,8 @@ impl<'a> StreamRead<'a> {
         Ok(words)
     }
 
-    /// For each stream of XREAD: its key, the lowest id to read, and the maximum number of entries.
+    /// For each stream of XREAD: its key, the lowest id to read, and the maximum number of entries. `work`
+    /// counts the entries in these ranges to estimate how long the command takes.
     pub(super) fn ranges(
         &self,
         store: &Keyspace,
@@ -173,6 +175,8 @@ impl<'a> StreamRead<'a> {
         Ok(Some(found).filter(|found| !found.is_empty()).map(Value::PairedMap))
     }
 
+    /// For XREAD: up to `count` entries of one stream with an id above `id`; `None` if there are none.
+    /// `bytes_max` is the room that remains in the reply, and is reduced by their size.
     fn read_after(
         &self,
         store: &Keyspace,
@@ -266,7 +270,8 @@ pub(in crate::commands) fn wait_time(args: &Arguments<'_>) -> Option<Option<Span
     Some(Some(Span::milliseconds(1).times(time.unsigned_abs())).filter(|span| *span > Span(0)))
 }
 
-/// The group in the valid arguments of XREADGROUP. `None` for another command.
+/// The group in the valid arguments of XREADGROUP. `None` for another command. When one waiting client finds
+/// no new entries, the other waiting clients of its group are skipped.
 pub(in crate::commands) fn reading_group<'a>(args: &Arguments<'a>) -> Option<&'a [u8]> {
     StreamRead::parse(args).ok()?.reader.map(|reader| reader.group)
 }

@@ -143,7 +143,7 @@ impl Batch {
     }
 
     /// Marks the commands that are added from now on: the memory limit is exceeded. Scripts among them may
-    /// then not execute commands that may need more memory.
+    /// then not execute commands that may need more memory, unless they have the flag `allow-oom`.
     pub(super) fn set_memory_full(&mut self) {
         write_length(&mut self.bytes, 1);
         write_word(&mut self.bytes, MEMORY_FULL);

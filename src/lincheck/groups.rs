@@ -15,7 +15,8 @@ pub(super) struct Group<'a> {
     pub(super) operations: Vec<Cow<'a, Operation>>,
 }
 
-/// Partitions a history. The groups are ordered by their first keys.
+/// Partitions a history into groups that share no key. Each can be checked alone, which keeps the search
+/// small. The groups are ordered by their first keys.
 pub(super) fn partition(history: &[Operation]) -> Vec<Group<'_>> {
     let mut sets = DisjointSets::default();
     for operation in history {
@@ -41,7 +42,9 @@ pub(super) fn partition(history: &[Operation]) -> Vec<Group<'_>> {
 }
 
 impl Group<'_> {
-    /// One group for each key, with the parts of the operations that access the key.
+    /// One group for each key, with the parts of the operations that access the key. This is the fallback if
+    /// the search for the whole group reaches its limit. A violation for one key is also one of the group,
+    /// but the split hides whether operations on several keys were atomic.
     pub(super) fn split(&self) -> Vec<Group<'static>> {
         let mut groups: BTreeMap<&Key, Vec<Cow<'static, Operation>>> =
             collect_tree(self.keys.iter().map(|key| (key, Vec::new())));
@@ -55,7 +58,9 @@ impl Group<'_> {
     }
 }
 
-/// For each key, the part of the operation that accesses it.
+/// Divides an operation into one operation for each of its keys, so that `Group::split` can build a history
+/// for each key alone. Each part has the actions on its key and their replies, and keeps the client, the
+/// times and the kind of outcome.
 fn parts_of(operation: &Operation) -> impl Iterator<Item = (&Key, Operation)> {
     let mut parts: BTreeMap<&Key, (Vec<Action>, Vec<Answer>)> = BTreeMap::new();
     flatten(&operation.action, operation.answer(), &mut |action, answer| {

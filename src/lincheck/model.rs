@@ -42,6 +42,7 @@ impl State {
         }
     }
 
+    /// Executes `Action::Add`. A value that is not an integer, or an overflow, gives an error and no change.
     fn add(&self, key: &Key, delta: i64) -> (Answer, Option<State>) {
         let number = match self.get(key) {
             None => Some(0),

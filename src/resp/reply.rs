@@ -170,6 +170,7 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
+    /// Appends a line with the type byte `kind` and a length or a number of elements, such as `$5` or `*2`.
     fn header(&mut self, kind: u8, count: usize) {
         match u8::try_from(count) {
             // Most counts are short. Appending a fixed number of bytes needs no call.

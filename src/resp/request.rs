@@ -560,7 +560,8 @@ fn short_header(bytes: &[u8], kind: u8) -> Option<(usize, &[u8])> {
     (*first == kind).then_some(header)
 }
 
-/// The number of arguments. Negative numbers count as zero.
+/// Checks the number of arguments in the header of a request against the limits, and returns it. `count` is
+/// `None` if the header has no valid number. Negative numbers count as zero.
 fn argument_count(count: Option<i64>, bounds: &Bounds) -> Result<usize, ProtocolError> {
     let count = count.ok_or(ProtocolError::InvalidMultibulkLength)?;
     let count = usize::try_from(count.max(0)).map_err(|_| ProtocolError::InvalidMultibulkLength)?;
@@ -575,7 +576,8 @@ fn argument_count(count: Option<i64>, bounds: &Bounds) -> Result<usize, Protocol
 }
 
 /// The words of a line, without quotes and escapes, as in an inline command. `None` if a quote is not closed,
-/// or is followed by something other than white space.
+/// or is followed by something other than white space. The command-line tools use this for typed commands and
+/// for lines of imported files.
 pub fn words_of(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (mut unquoted, mut spans) = (Vec::new(), Vec::new());
     split_words(line, &mut unquoted, &mut spans).ok()?;

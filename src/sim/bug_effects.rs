@@ -645,7 +645,8 @@ fn has_transaction(batch: &Batch) -> bool {
     batch.commands().any(|invocation| invocation.transaction().is_some())
 }
 
-/// Whether the user of a request may access all keys, according to the present state of this replica.
+/// For the injected bug `CheckPermissionTooEarly`: whether the user of a request may access all keys when the
+/// request arrives at this replica.
 fn is_allowed(replica: &Replica, batch: &Batch) -> bool {
     let user = batch.user().and_then(|user| replica.store().users().get(user.name));
     user.is_some_and(|user| user.permissions.allows_all_keys())

@@ -297,7 +297,8 @@ impl World {
         }
     }
 
-    /// In some runs, returns a request for a collection or a stream for some requests.
+    /// A random request for a collection or a stream. `None` if the run uses neither, or if the random choice
+    /// is another kind of request.
     fn random_collection_request(&mut self, number: u64) -> Option<(Batch, RequestKind)> {
         let has_jobs = self.settings.work_max.is_some() && self.settings.clients.has_collections;
         if has_jobs && self.prng.chance(600) {
@@ -340,7 +341,8 @@ impl World {
         None
     }
 
-    /// In some runs, returns a request about scripts for some requests.
+    /// A random request that calls, loads or removes scripts. `None` if the run uses no scripts, or if the
+    /// random choice is another kind of request.
     fn random_script(&mut self, number: u64) -> Option<(Batch, RequestKind)> {
         let clients = &self.settings.clients;
         // Until all nodes are upgraded, the cluster rejects scripts.

@@ -32,7 +32,8 @@ pub(super) fn random_blocking_request(prng: &mut Prng, number: u64, keys: u64) -
 /// The number of members of the large sorted set.
 const LARGE: u32 = 1_000;
 
-/// Fills a large sorted set, or removes all its members.
+/// Fills a large sorted set, or removes all its members. This tests that a short command does not cause work
+/// in proportion to the size of the value (B9).
 pub(super) fn random_large_request(prng: &mut Prng) -> Batch {
     if prng.chance(500) {
         return Batch::one(&["zremrangebyrank", "zl", "0", "-1"]);
@@ -42,8 +43,9 @@ pub(super) fn random_large_request(prng: &mut Prng) -> Batch {
     Batch::one(&["zadd", "zl"].into_iter().chain(pairs).collect::<Vec<_>>())
 }
 
-/// A random command that counts as large with a low limit, or that adds a member for such commands. They use
-/// few keys, so that they often depend on each other.
+/// A random command for runs with a low `Settings::work_max`, in which commands on small collections count as
+/// large and become jobs for another thread. It is such a command, or adds a member for one. They use few
+/// keys, so that they often depend on each other.
 pub(super) fn random_for_jobs(prng: &mut Prng, keys: u64) -> Batch {
     let member = prng.below(MEMBERS).to_string();
     let mut key = |letter: char, count: u64| format!("{letter}{}", prng.below(keys.min(count)));

@@ -15,7 +15,7 @@ use crate::store::{Store, Value};
 const SEARCH_LENGTH: &str = "local function length(t) local n = 1 \
     while t[n] do n = n < 2^62 and 2 * n or 1 end return n / 2 end ";
 
-/// Whether a log entry or request contains a script that is called directly.
+/// Whether a log entry or request calls a script or function outside of a transaction.
 pub(super) fn has_script(mut commands: Commands<'_>) -> bool {
     commands.any(|invocation| ScriptCall::of(&invocation).is_some())
 }
@@ -58,7 +58,8 @@ pub(super) fn apply_with_bug(bug: Option<Bug>, store: &mut Store, update: &Updat
     }
 }
 
-/// The same commands without a user.
+/// For the injected bug `ForgetFullMemory`: the same commands without their user, and without the mark that
+/// the memory is full.
 fn copy_commands(commands: Commands<'_>) -> Batch {
     let mut copy = Batch::default();
     for invocation in commands {
@@ -68,8 +69,8 @@ fn copy_commands(commands: Commands<'_>) -> Batch {
     copy
 }
 
-/// Applies a log entry. If the memory is full and a script has taken an element from a list, the script fails
-/// when it needs memory.
+/// Applies a log entry with the injected bug `LoseTakenElement`. If the memory is full, the script that takes
+/// an element from a list fails at its next write, so the element is lost.
 fn apply_until_memory_is_needed(store: &mut Store, update: &Update<'_>) -> Vec<Value> {
     let first = { update.commands }.next().filter(|first| first.is_memory_full);
     let call = first.as_ref().and_then(ScriptCall::of);
@@ -83,7 +84,8 @@ fn apply_until_memory_is_needed(store: &mut Store, update: &Update<'_>) -> Vec<V
     vec![call.failure(OUT_OF_MEMORY)]
 }
 
-/// Changes the texts of all scripts on a node. Returns `false` if the node has no interpreter yet.
+/// For injected bugs: makes a store run altered texts of all scripts under their original hashes. Returns
+/// `false` if the store has no interpreter yet.
 pub(super) fn alter_scripts(store: &Store, alter: impl Fn(&str) -> String) -> bool {
     let interpreter = store.interpreter();
     let Some(mut interpreted) = interpreter.take() else { return false };

@@ -128,6 +128,7 @@ impl World {
         }
     }
 
+    /// Schedules the next step of a client, and cancels the one that was scheduled before, such as a timeout.
     fn schedule_etcd_step(&mut self, at: usize, wait: Span) {
         self.etcd[at].step += 1;
         let step = self.etcd[at].step;

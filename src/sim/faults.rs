@@ -187,6 +187,7 @@ impl World {
         }
     }
 
+    /// Makes the turns and disk operations of a node take longer for a while.
     fn slow(&mut self, at: usize) {
         if !self.machines[at].is_slow {
             self.machines[at].is_slow = true;

@@ -45,7 +45,8 @@ impl World {
     }
 
     /// The nodes in `nodes` that are members according to the leader with the latest term. If there is no
-    /// leader, all of them.
+    /// leader, all of them. The checks at the end of a run skip the others, because a removed node does not
+    /// catch up.
     pub(super) fn members_among(&self, nodes: &[usize]) -> Vec<usize> {
         let leaders = nodes.iter().filter(|at| self.leads(**at));
         let processes = leaders.filter_map(|at| self.machines[*at].process.as_ref());
@@ -57,7 +58,8 @@ impl World {
         nodes.iter().copied().filter(is_member).collect()
     }
 
-    /// Whether `leader`, which was the leader of `nodes` at an earlier time, is no longer a member.
+    /// Whether `leader`, which was the leader of `nodes` at an earlier time, is no longer a member. Then the
+    /// election of another leader does not violate L4.
     pub(super) fn was_removed(&self, leader: Option<(Term, NodeId)>, nodes: &[usize]) -> bool {
         let members = self.members_among(nodes);
         let is_member = |id: NodeId| members.iter().any(|at| self.machines[*at].id() == id.0);

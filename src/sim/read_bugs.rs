@@ -8,7 +8,8 @@ use crate::raft::{Index, NodeId};
 use crate::replica::{Reply, ReplyTo, Response};
 use crate::store::Value;
 
-/// Injects a bug into the reads of a node before its turn. `read_index` is the first one that it got.
+/// Injects a bug into the reads of a node before its turn. `read_index` is the first read index that the node
+/// got from a leader, which `ReuseReadIndex` uses for later reads.
 pub(super) fn inject_into_reads(bug: Bug, node: &mut Node, read_index: Option<i64>) {
     let reads = &mut node.group.reads;
     match bug {
@@ -34,7 +35,9 @@ pub(super) fn inject_into_reads(bug: Bug, node: &mut Node, read_index: Option<i6
     }
 }
 
-/// The leader answers a question for the read index at once, without a majority. Returns whether it did.
+/// For the injected bug `UnconfirmedReadIndex`: a leader answers a request for the read index at once,
+/// without confirming its leadership with a majority. Returns whether it did; the caller then drops the
+/// message.
 pub(super) fn answer_unconfirmed(bug: Bug, node: &mut Node, from: usize, message: &PeerMessage) -> bool {
     let PeerMessage::ReadIndex(number, _) = message else { return false };
     if bug != Bug::UnconfirmedReadIndex || !node.group.leads() {

@@ -36,7 +36,8 @@ impl Machine {
 }
 
 impl World {
-    /// The valid first message of a connection from one machine to another.
+    /// The valid first message of a connection from one machine to another. A simulated node of another
+    /// cluster sends it, so that only its cluster is a reason to reject it.
     pub(super) fn hello_of(&mut self, from: usize, to: usize) -> Hello {
         let number = self.prng.next_u64();
         Hello {

@@ -112,6 +112,8 @@ pub(super) const LIBRARY_NAME: &str = "simulated";
 const KEYS: usize = 4;
 
 impl Script {
+    /// Generates the Lua text that executes `commands` with this behaviour. In the text, `w` holds the keys
+    /// and arguments of the call, and `r` the replies. `number` makes the name of the function unique.
     fn new(number: u8, commands: &'static [&'static [&'static str]], behaviour: Behaviour) -> Script {
         let mut text = "local w, r = {}, {} for _, list in ipairs({KEYS, ARGV}) do \
                         for _, word in ipairs(list) do w[#w + 1] = word end end "
@@ -151,8 +153,9 @@ impl Script {
     }
 }
 
-/// Adds calls of SSCAN, which count many steps and need little time, until almost all steps are used. Then
-/// adds a loop whose steps depend on the last word.
+/// Extends the Lua text for `Behaviour::NearsStepLimit`. Adds calls of SSCAN, which count many steps and need
+/// little time, until almost all steps are used. Then adds a loop over the length of the last word of the
+/// call, which decides whether the script exceeds the limit.
 fn with_almost_all_steps(text: &str) -> String {
     let with_scans = |calls: usize, visited: usize| {
         format!(
@@ -210,6 +213,8 @@ pub(super) fn add_call(prng: &mut Prng, transaction: &mut Batch, number: u64, ke
     transaction.append(&call);
 }
 
+/// A call with random keys of the kinds that `SCRIPTS` expects. `name` is the text or the hash of a script,
+/// or the name of a function, as `command` needs it. `number` is that of the request.
 fn random_call(prng: &mut Prng, command: &str, name: &str, number: u64, keys: u64) -> Batch {
     let mut key = |letter: char| format!("{letter}{}", prng.below(keys));
     let mut words = ['v', 'c', 'l', char::from(EXPIRING)].map(&mut key).to_vec();
@@ -221,7 +226,8 @@ fn random_call(prng: &mut Prng, command: &str, name: &str, number: u64, keys: u6
     Batch::one(&[&head[..], &words].concat())
 }
 
-/// Whether a request needs the permission for keys.
+/// Whether a request needs the permission for keys, which the administrator grants and revokes. Only the
+/// subcommands of `SCRIPT` and `FUNCTION` do not.
 pub(super) fn needs_keys(batch: &Batch) -> bool {
     let is_about_scripts =
         |name: &str| ["script|", "function|"].iter().any(|container| name.starts_with(container));
@@ -285,8 +291,9 @@ impl<'a> ScriptCall<'a> {
         self.commands(usize::MAX)
     }
 
-    /// A transaction that has the same effect as this call, and its reply. `None` if the call has changed
-    /// nothing.
+    /// A transaction that has the same effect as this call had with `reply`, and its reply. The
+    /// linearizability checker gets it instead of the script. `None` if the call has failed without an
+    /// effect.
     pub(super) fn as_transaction(&self, reply: &Value) -> Option<(Batch, Value)> {
         let replies = match reply {
             Value::Array(replies) => replies.clone(),
@@ -327,7 +334,8 @@ impl<'a> ScriptCall<'a> {
     }
 }
 
-/// Whether an error is the result of a script, and not of the cluster.
+/// Whether an error is the result of a script, and not of the cluster. A client passes such an error to the
+/// oracle like any other reply, and does not retry.
 pub(super) fn is_result(error: &str) -> bool {
     error.contains(" script: ") || error.starts_with("NOSCRIPT") || error == "ERR Function not found"
 }

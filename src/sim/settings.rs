@@ -623,8 +623,9 @@ fn random_config(prng: &mut Prng, nodes: u16, bug: Option<Bug>) -> Config {
     }
 }
 
-/// Real clusters are idle for a long time, so even rare disk writes matter. In runs with an injected bug,
-/// this phase is short, because the earlier phases find almost all bugs.
+/// How long the cluster is idle at the end of a run. Real clusters are idle for a long time, so even rare
+/// disk writes matter. In runs with an injected bug, this phase is short, because the earlier phases find
+/// almost all bugs.
 fn random_idle_phase(options: &RunOptions) -> Span {
     match options.bug {
         None | Some(Bug::WriteWhenIdle) => {
@@ -634,7 +635,8 @@ fn random_idle_phase(options: &RunOptions) -> Span {
     }
 }
 
-/// With leases, clock rates may differ by up to a tenth (R20); without them by any factor.
+/// The rate of each node's monotonic clock, in thousandths of the true rate. With leases, clock rates may
+/// differ by up to a tenth (R20); without them by any factor.
 fn random_rates(prng: &mut Prng, nodes: u16, reads: ReadMode) -> Vec<u64> {
     let spread = match reads {
         ReadMode::Lease => prng.pick(&[0, 40]),

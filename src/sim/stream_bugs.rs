@@ -59,6 +59,7 @@ pub(super) fn apply_with_stream_bug(bug: Bug, store: &mut Store, update: &Update
 
 /// If this is the reply to a transaction of [`random_transaction`](super::streams::random_transaction) that
 /// lacks one of two streams, replaces the reply of XREADGROUP by an error. Both streams have new entries.
+/// This is the injected bug `LoseUnreturnedEntries`. Returns whether the reply was changed.
 pub(super) fn hide_delivered_entries(reply: &mut Value) -> bool {
     let Value::Array(replies) = reply else { return false };
     let [Value::Bytes(_), Value::Bytes(_), read] = &mut replies[..] else { return false };
@@ -73,7 +74,8 @@ pub(super) fn hide_delivered_entries(reply: &mut Value) -> bool {
     streams == 1
 }
 
-/// The reply of a log entry, which is executed on a copy of the store.
+/// For injected bugs: returns the correct replies to a log entry, but executes it only on a copy of the
+/// store. The store itself executes `_expire` instead, so that its clock still advances.
 fn apply_without_effect(store: &mut Store, update: &Update<'_>) -> Vec<Value> {
     let replies = commands::apply(&mut store.clone(), update);
     let nothing = Batch::one(&["_expire"]);
@@ -114,7 +116,7 @@ pub(super) fn change_streams(store: &mut Store, change: impl Fn(&mut Stream)) {
     });
 }
 
-/// Injects bugs into a snapshot that a node has received from the leader.
+/// Injects bugs into the streams of a snapshot that a node has received, or has loaded at its start.
 pub(super) fn alter_snapshot(bug: Option<Bug>, store: &mut Store) {
     match bug {
         Some(Bug::OmitGroupsFromSnapshots) => change_streams(store, |stream| {

@@ -74,6 +74,8 @@ impl From<UnsupportedVersion> for Interruption {
 }
 
 impl SimulatedMachine<'_> {
+    /// The total number of steps that the node's Lua interpreter has executed. The difference between two
+    /// readings is what the scripts of a turn have used (S27, B9).
     fn steps_of_scripts(&mut self) -> u64 {
         self.world.running(self.at).replica().store().interpreter().steps()
     }
@@ -343,8 +345,9 @@ impl World {
         Ok(())
     }
 
-    /// Sends the output of a node on its connections to clients and other nodes.
-    /// With an injected bug, returns what was sent to other nodes.
+    /// Sends the output of a node on its connections to clients and other nodes. With an injected bug,
+    /// returns what was sent to other nodes, which `SendOutputAgain` and `SendOutputOnce` need later in the
+    /// turn.
     fn send_output(&mut self, at: usize) -> Vec<(ConnectionId, Vec<u8>)> {
         let Process { node, .. } = self.running(at);
         // All output is collected before it is sent, because an injected bug can exchange the replies.

@@ -45,8 +45,9 @@ impl World {
         }
     }
 
-    /// Injects bugs into the order in which the output of a turn is sent. `step` is the last one before.
-    /// Returns whether the node sends nothing.
+    /// A turn sends output twice: before and after it executes commands. This injects bugs into the second
+    /// time: the first messages are repeated, or nothing is sent. `step` is the step that has just ended.
+    /// Returns whether the node must send nothing.
     pub(super) fn inject_bugs_before_output(&mut self, at: usize, step: Step) -> bool {
         let bug = self.bug;
         let sent = std::mem::take(&mut self.machines[at].bug_state.sent_before_commands);

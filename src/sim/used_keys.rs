@@ -21,7 +21,8 @@ pub(super) struct LearningLeader {
 const IDLE_UNIT: u64 = 64;
 
 impl World {
-    /// The present leader, if it has to know which keys are used.
+    /// The present leader, if it has to learn which keys clients read: there is a memory limit with the
+    /// policy `allkeys-lru`. A client stores the result with a new read, for `check_used_keys`.
     pub(super) fn learning_leader(&self) -> Option<LearningLeader> {
         let limit = self.settings.memory_limit;
         if limit.bytes == 0 || limit.policy != EvictionPolicy::AllKeysLru {
@@ -41,8 +42,9 @@ impl World {
         Some((leader, latest))
     }
 
-    /// C18: the leader knows that the keys of a read with this reply were used after the read was created. A
-    /// later leader does not know that.
+    /// C18: after the reply to a `GET` or `MGET`, checks that the leader counts the keys as used since the
+    /// read was created. `leader` is from that time. Does nothing if the leader has changed, since a later
+    /// one does not know of the read.
     pub(super) fn check_used_keys(
         &mut self,
         leader: &LearningLeader,

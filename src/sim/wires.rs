@@ -144,7 +144,8 @@ pub(super) fn frames(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Whether a frame contains a message of the consensus core (the third variant of [`PeerMessage`]).
+/// Whether a frame contains a message of the consensus core (the third variant of [`PeerMessage`]). Only
+/// these frames may be lost, duplicated or reordered in runs with datagrams.
 pub(super) fn is_raft(frame: &[u8]) -> bool {
     frame.get(FRAME_HEAD_BYTES..FRAME_HEAD_BYTES + 4) == Some(&2u32.to_le_bytes())
 }

@@ -148,7 +148,8 @@ fn change_member(elements: &mut Vec<Value>, member: &[u8], is_wanted: bool) -> V
     Value::Integer(1)
 }
 
-/// Adds to the number of a field. Returns the sum.
+/// Adds `delta` to the number of a hash field, or to the score of a member of a sorted set. A missing one
+/// starts at 0. Returns the sum.
 fn add(elements: &mut Vec<Value>, field: &[u8], delta: &[u8]) -> Option<Value> {
     let delta = parse_i64(delta)?;
     let at = position(elements, field).unwrap_or_else(|| {

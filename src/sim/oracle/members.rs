@@ -60,7 +60,7 @@ fn is_in(log: &LogView, (index, term): (Index, Term), committed: &dyn Fn(Index) 
 
 /// The last index of a leader's log when it counted the acknowledgements of this turn. `last` is the last
 /// index at the end of the turn. The leader counts before it appends an entry that leaves a joint
-/// configuration.
+/// configuration. So the configuration at this index is the one whose majority the commit needed (S8).
 pub(super) fn last_index_at_commit(last: Index, write: Option<&LogWrite>) -> Index {
     let newest = write.and_then(|write| write.entries.as_ref()).and_then(|append| append.entries.last());
     let leaves_joint = newest.is_some_and(|entry| match &entry.payload {

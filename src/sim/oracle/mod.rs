@@ -162,7 +162,8 @@ impl Oracle {
         }
     }
 
-    /// Whether nothing can expire early: cluster time has never advanced faster than true time.
+    /// Whether nothing can expire early: cluster time has never advanced faster than true time. Only then can
+    /// the clients of the etcd port rely on the duration of their leases (E1).
     pub(super) fn is_cluster_time_exact(&self) -> bool {
         self.elapsed.is_exact()
     }
@@ -524,7 +525,9 @@ impl Oracle {
         Ok(())
     }
 
-    /// The last index at which the logs of a leader and a follower are equal.
+    /// The last index at which the logs of a leader and a follower are equal. The follower lacks the entries
+    /// after it, and L5 limits the data that it may be sent for them. Entries in a snapshot count as equal:
+    /// they are committed, so they cannot differ from those of the current leader.
     pub(super) fn last_equal_index(&self, leader: usize, follower: usize) -> Index {
         let (leader, follower) = (&self.nodes[leader].log, &self.nodes[follower].log);
         let is_equal = |index: &u64| {
@@ -535,7 +538,7 @@ impl Oracle {
         Index((0..=follower.last().index.0).rev().find(is_equal).unwrap_or(0))
     }
 
-    /// The committed entries after `index`.
+    /// The committed entries after `index`. L5 uses their size as the data that a follower lacked.
     pub(super) fn entries_after(&self, index: Index) -> impl Iterator<Item = &Entry> {
         let all = (1..).zip(&self.committed);
         let later = all.skip_while(move |(number, _)| *number <= index.0);
@@ -543,7 +546,8 @@ impl Oracle {
     }
 
     /// Records that a stopped node loses the last record of its log, and will recover `after`. Returns
-    /// `false` and changes nothing if a committed entry would be on too few disks.
+    /// `false` and changes nothing if a committed entry would be on too few disks. The caller then does not
+    /// inject this fault.
     pub(super) fn loses_last_record(
         &mut self,
         at: usize,
@@ -661,7 +665,8 @@ impl Oracle {
         fail("S16", format!("{id:?} was the leader of {:?}, which is not on its disk", status.term))
     }
 
-    /// Whether a node was removed permanently, that is, no log contains a configuration that adds it again.
+    /// Whether a node was removed permanently: the committed configuration lacks it, and no log contains a
+    /// later one that adds it again. Only such a node may be replaced by one with an empty disk.
     pub(super) fn is_removed(&self, id: NodeId) -> bool {
         let Some(last) = self.committed.last() else { return false };
         let position = Position { index: Index(self.committed()), term: last.link.term };
@@ -796,32 +801,37 @@ impl Oracle {
         self.model.add_request(number, batch, has_token, needs_permission, self.newest_seen);
     }
 
-    /// The timestamp of the last committed command.
+    /// The timestamp of the last committed command. The check of evictions (C18) uses it as the earliest time
+    /// at which a new read can use its keys.
     pub(super) fn clock(&self) -> ClusterTime {
         ClusterTime(self.model.clock())
     }
 
-    /// The contents of all committed messages, in the order of the log.
+    /// The contents of all committed `PUBLISH` messages, in the order of the log. The subscriber must receive
+    /// them in this order (C13).
     pub(super) fn messages(&self) -> &[Box<[u8]>] {
         self.model.messages()
     }
 
-    /// The string that a key has after all committed entries.
+    /// The string that a key has after all committed entries. A cached value that differs is outdated (C14).
     pub(super) fn stored_string(&self, key: &str) -> Value {
         self.model.stored_string(key)
     }
 
-    /// Whether clients of these nodes are in the queue of blocked clients.
+    /// Whether clients of these nodes are in the queue of blocked clients. After the recovery at the end of a
+    /// run, none may be left (L8).
     pub(super) fn has_blocked(&self, nodes: &[u16]) -> bool {
         self.model.has_blocked(nodes)
     }
 
-    /// Records the value that a client has received for the key that its request watches.
+    /// Records the value that a client has received for the key that its request watches. The transaction of
+    /// the request may only be executed while the key has this value (C2).
     pub(super) fn set_watched_value(&mut self, number: u64, key: &str, value: &Value) {
         self.model.set_watched_value(number, key, value);
     }
 
-    /// Whether there must be no log entry for a request.
+    /// Whether a request must never take effect: it was reported as not executed, or it is a write that was
+    /// answered without a log entry because it changed nothing.
     pub(super) fn is_rejected(&self, number: u64) -> bool {
         self.model.is_rejected(number)
     }

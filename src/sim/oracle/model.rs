@@ -95,7 +95,8 @@ impl ReferenceModel {
         self.store.next_expiry().map(|expiry| expiry.0)
     }
 
-    /// The string of a key in the store.
+    /// The string of a key in the real store, which also has the keys that expire. `Value::Nil` if the key is
+    /// missing or has another type.
     pub(super) fn stored_string(&self, key: &str) -> Value {
         let string = self.store.databases().get(Database::default()).string(&key.into());
         string.ok().flatten().map_or(Value::Nil, Value::bytes)

@@ -145,7 +145,8 @@ impl ReferenceModel {
         self.bug.is_none_or(|bug| bug == Bug::CountEarlierSteps)
     }
 
-    /// Records what the scripts in the entry at `index` have used.
+    /// Records what the scripts in the entry at `index` have used. `check_script_usage` compares the usage of
+    /// each node with it.
     pub(super) fn note_script_usage(&mut self, index: u64, steps: u64, mut commands: Commands<'_>) {
         if steps == 0 || !self.checks_script_usage() {
             return;

@@ -197,7 +197,8 @@ pub(super) fn take(
     Some(effect)
 }
 
-/// The last id of the stream that a command waits for, if it waits for all later entries.
+/// The id that `$` stands for in a blocking `XREAD`: the present last id of the stream. `None` if the command
+/// does not end with `$`. A waiting client keeps this id, so that it gets the entries that are added later.
 pub(super) fn last_id(invocation: &Invocation<'_>, value: impl Fn(&[u8]) -> Value) -> Option<String> {
     let words = invocation.arguments();
     let is_from_end = words.last() == Some(&&b"$"[..]);
@@ -249,12 +250,13 @@ fn error(text: &str) -> Effect {
     Effect { changes: Vec::new(), reply: Value::Error(text.into()) }
 }
 
+/// The error for a missing stream or group. `place` is the end of its text, which depends on the command.
 fn missing_group(key: &[u8], place: &str) -> Effect {
     let key = String::from_utf8_lossy(key);
     error(&format!("NOGROUP No such key '{key}' or consumer group 'g'{place}"))
 }
 
-/// The reply for one stream.
+/// The reply of `XREAD` or `XREADGROUP` for one stream: its key and these entries.
 fn named(key: &[u8], entries: Value) -> Value {
     Value::Array(vec![Value::Array(vec![Value::bytes(key), entries])])
 }
@@ -277,10 +279,12 @@ fn id_in(word: &[u8]) -> u64 {
     text.rsplit('-').next().and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
+/// The stream in a value that `to_value` has encoded; `None` for a missing key.
 fn stream_of(value: &Value) -> Option<Stream> {
     if let Value::Bytes(bytes) = value { codec::decode(bytes).ok() } else { None }
 }
 
+/// Encodes a stream as bytes, because the model stores the content of every key as a `Value`.
 fn to_value(stream: &Stream) -> Value {
     Value::Bytes(codec::encode(stream).into())
 }

@@ -178,7 +178,8 @@ impl Url {
 /// The port in a URL such as `redis://HOST`.
 const REDIS_PORT: u16 = 6379;
 
-/// An invalid address for an error, which may be logged: without the password that a URL can contain.
+/// Quotes an invalid address for an error message. The message may be logged, so the user and password that a
+/// URL can contain are replaced by `...`.
 pub fn quote_address(text: &str) -> String {
     match (text.find("://"), text.rfind('@')) {
         (Some(start), Some(end)) if start < end => {
@@ -289,7 +290,8 @@ impl Address {
         endpoint.host.parse::<IpAddr>().is_err().then(|| endpoint.to_string())
     }
 
-    /// The same address, with `found` as the IP address and port of its host.
+    /// The same address, with `found` as the result of looking up its host. The name is kept, because TLS
+    /// checks the certificate against it. The address of a Unix socket does not change.
     #[must_use]
     pub fn at(mut self, found: SocketAddr) -> Address {
         if let Address::Tcp(endpoint) | Address::Tls(endpoint) = &mut self {
@@ -588,7 +590,8 @@ impl Stream {
         }
     }
 
-    /// Whether there may be more to read although the last read did not fill its buffer, as with TLS.
+    /// Whether there may be more to read although the last read did not fill its buffer. Only with TLS, which
+    /// buffers input: no event reports that data, so the caller must read again.
     pub fn may_have_more(&self) -> bool {
         matches!(self, Stream::Tls(stream) if stream.may_have_more())
     }

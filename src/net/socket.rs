@@ -148,7 +148,9 @@ impl Socket {
         }
     }
 
-    /// Writes once, and returns how many bytes the operating system has taken.
+    /// Writes once, and returns how many bytes the operating system has taken: 0 if the socket is full or the
+    /// call was interrupted. `bytes` must not be empty. With TLS, a call after 0 must begin with the same
+    /// bytes.
     ///
     /// # Errors
     ///

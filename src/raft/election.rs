@@ -142,6 +142,7 @@ impl Raft {
         }
     }
 
+    /// Repeats the vote or pre-vote requests when that is due, because requests or replies may be lost.
     pub(super) fn resend_vote_requests(&mut self, now: Instant) {
         if let Role::PreCandidate(campaign) | Role::Candidate(campaign) = &self.role
             && campaign.resend_at <= now

@@ -55,7 +55,8 @@ pub(super) struct LeadershipTransfer {
 }
 
 impl Leader {
-    /// Adds the size of a new entry to the uncommitted bytes, even if they then exceed the limit (R11).
+    /// Adds the size of a new entry to the uncommitted bytes, even if they then exceed the limit (R11). For
+    /// membership entries, which the limit does not reject.
     pub(super) fn increase_uncommitted(&mut self, bytes: usize) {
         self.uncommitted_bytes += bytes;
     }
@@ -87,7 +88,8 @@ impl Leader {
         self.followers.iter().find(|follower| follower.id == id).map(|follower| follower.matched)
     }
 
-    /// The highest value that a majority has reached: `own` for this node, `value` for its followers.
+    /// The highest value that a majority of `voters` has reached. This node has the id `me` and the value
+    /// `own`; `value` returns that of a follower.
     pub(super) fn quorum_value<T: Ord + Copy>(
         &self,
         voters: &Voters,

@@ -40,8 +40,8 @@ impl Raft {
         matches!(&self.role, Role::Leader(leader) if leader.transfer.is_some())
     }
 
-    /// Whether this leader has sent `TimeoutNow` in this term. Its receiver may still become leader, even if
-    /// the transfer has timed out.
+    /// Whether this leader has sent `TimeoutNow` in this term, which is the only thing that disables its
+    /// lease. The receiver may still become leader, even if the transfer has timed out.
     pub fn has_asked_successor(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.lease_disabled)
     }

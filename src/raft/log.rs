@@ -190,7 +190,8 @@ impl Log {
         self.suffix(first).take(self.count_fitting(first, bytes_max)).cloned().collect()
     }
 
-    /// Whether all entries from `first` on fit into `bytes_max`.
+    /// Whether one append can hold all entries from `first` on: they fit into `bytes_max`, or there is only
+    /// one.
     pub(super) fn fits_one_append(&self, first: Index, bytes_max: usize) -> bool {
         self.count_fitting(first, bytes_max) == self.suffix(first).len()
     }

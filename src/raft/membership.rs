@@ -281,8 +281,9 @@ impl Membership {
         staging.map(|member| Change::PromoteAndRemove { promote: vec![member.id], remove: Vec::new() })
     }
 
-    /// The membership that makes a staging member replace another member as soon as it becomes a voter.
-    /// `None` if the change is a different one, or if the staging member already replaces another member.
+    /// If `change` promotes one staging member and removes one other member: the membership in which that
+    /// removal is deferred until the staging member becomes a voter. Used when the promotion is not possible
+    /// yet. `None` for other changes, and if the staging member already replaces a different member.
     pub(super) fn with_replacement(&self, change: &Change) -> Option<Membership> {
         let Change::PromoteAndRemove { promote, remove } = change else { return None };
         let ([promoted], [removed]) = (&promote[..], &remove[..]) else { return None };

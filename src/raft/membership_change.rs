@@ -93,15 +93,17 @@ impl Raft {
         self.removed_at(self.config.id).is_some() || is_reported && self.leader().is_none()
     }
 
-    /// The index of the latest membership, if it is committed and does not contain this node.
+    /// The index of the latest membership, if it is committed and does not contain the node `id`. A removed
+    /// node that still asks for pre-votes is sent this index; see `Raft::report_removal`.
     pub fn removed_at(&self, id: NodeId) -> Option<Index> {
         let (membership, index) = (self.memberships.active(), self.memberships.index());
         let is_removed = membership.get(id).is_none() && !membership.members().is_empty();
         (is_removed && index <= self.commit).then_some(index)
     }
 
-    /// Another node reports that the committed membership at this index does not contain this node. That is
-    /// no longer true if this node receives a later membership, or messages of a leader.
+    /// Records another node's report that the committed membership at `index` does not contain this node,
+    /// which may have been down when it was removed. The report is ignored while this node knows a leader,
+    /// and once it has a membership at this index or a later one.
     pub fn report_removal(&mut self, index: Index) {
         self.reported_removal = self.reported_removal.max(Some(index));
     }

@@ -63,7 +63,8 @@ impl MembershipHistory {
         self.0.iter().map(|record| &record.membership)
     }
 
-    /// Whether `id` is a voter in any membership of the history.
+    /// Whether `id` is a voter in any membership of the history. A voter whose removal is not committed may
+    /// still start an election (thesis 4.2.2).
     pub(super) fn is_voter_in_any(&self, id: NodeId) -> bool {
         self.0.iter().any(|record| record.voters.contains(id))
     }

@@ -35,7 +35,7 @@
 //! # Known limitations
 //!
 //! * Only the leader answers reads (R21).
-//! * The leader does not promote learners by itself; an administrator does.
+//! * The leader only promotes staging members by itself; an administrator promotes other learners.
 mod batching;
 mod catch_up;
 mod config;

@@ -266,9 +266,9 @@ impl Raft {
         }
     }
 
-    /// Starts a linearizable read for another node, which was in `term` after the read had arrived. If this
-    /// node and that one are a majority, no other leader can have been elected by then, so the read needs no
-    /// confirmation.
+    /// Starts a linearizable read for the follower `from`. `term` is the follower's term when it asked, after
+    /// its client's read had arrived. If that is this leader's term and the two nodes are a majority, no
+    /// other leader can have been elected by then, so the read needs no confirmation round.
     pub fn read_for(&mut self, read: ReadId, from: NodeId, term: Term) {
         let is_majority = |voters: &Voters| voters.has_quorum(|id| id == from || id == self.config.id);
         match &mut self.role {
@@ -385,15 +385,15 @@ impl Raft {
         super::invariants::check(self);
     }
 
-    /// The caller has applied the last [`Effects::committed`] only up to this entry, because they take long.
-    /// The next flush returns the others again.
+    /// Reports that the caller has applied the last `Effects::committed` only up to the entry `applied`,
+    /// because the rest would take too long for one turn. A later flush returns the rest again.
     pub fn return_unapplied(&mut self, applied: Index) {
         assert!(applied <= self.applied, "only returned entries can be unapplied");
         self.applied = applied;
     }
 
-    /// Each flush returns further committed entries only while they have less than this size, in bytes. With
-    /// 0, it returns none.
+    /// Limits the committed entries that each flush returns: it stops when they have reached `bytes_max`.
+    /// With 0 it returns none, which pauses the state machine while another thread executes a large command.
     pub fn limit_committed(&mut self, bytes_max: usize) {
         self.committed_bytes_max = bytes_max;
     }
@@ -403,12 +403,13 @@ impl Raft {
         self.applied < self.commit.min(self.log.durable())
     }
 
-    /// The size of the committed entries from this one on, in bytes. They have not been applied yet.
+    /// The size of the committed entries from `first` on, in bytes. `first` must not be applied yet. The
+    /// caller uses this to limit how far the state machine falls behind.
     pub fn committed_bytes_from(&self, first: Index) -> usize {
         (first.0..=self.commit.0).filter_map(|index| self.log.entry(Index(index))).map(Entry::size).sum()
     }
 
-    /// Whether a leader confirms reads with a lease.
+    /// Whether the settings let a leader confirm reads with a lease, even if it has no valid lease now.
     pub fn uses_leases(&self) -> bool {
         self.config.reads == ReadMode::Lease
     }

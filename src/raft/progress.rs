@@ -355,7 +355,8 @@ impl Progress {
         self.clear_deadline_if_done();
     }
 
-    /// Updates the average time to store entries.
+    /// Updates the average time to store entries. The leader compares it between followers, and gives a much
+    /// faster follower a higher priority (see `batching`).
     pub(super) fn record_append_latency(&mut self, delay: Span) {
         self.append_latency = Some(self.append_latency.map_or(delay, |usual| moving_average(usual, delay)));
     }
@@ -470,7 +471,8 @@ impl Progress {
         self.connection_changed_at.is_none_or(|at| stamp.sent >= at)
     }
 
-    /// Whether the follower has replied on this connection in this term, and no reply is late.
+    /// Whether the follower has replied on this connection in this term, and no reply is late. Leadership is
+    /// only transferred to such a follower.
     pub(super) fn is_connected(&self) -> bool {
         // `>` and not `>=`: a reply that arrived before the connection was established must not count, even
         // if the clock has not advanced since.
@@ -478,7 +480,8 @@ impl Progress {
         self.missed_replies == 0 && self.last_acked.is_some_and(is_current)
     }
 
-    /// Whether the follower is connected and has replied recently.
+    /// Whether the follower is connected and has replied recently. Membership changes that promote a learner
+    /// or change the voters only rely on such followers.
     pub(super) fn is_responsive(&self, now: Instant, config: &Config) -> bool {
         // With `Replication::All`, a working follower replies to at least every second heartbeat. The third
         // interval allows for delays.

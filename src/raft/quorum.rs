@@ -25,6 +25,8 @@ impl Voters {
         Voters { incoming, outgoing }
     }
 
+    /// The sets of which a decision needs a majority: the new one, and the old one during a membership
+    /// change.
     fn sets(&self) -> impl Iterator<Item = &[NodeId]> {
         std::iter::once(&self.incoming[..]).chain(self.outgoing.as_deref())
     }

@@ -33,11 +33,13 @@ struct ReadRound {
 }
 
 impl Reads {
+    /// Adds a read that has just arrived. It waits for the next round, or is confirmed by the lease.
     pub(super) fn push(&mut self, read: ReadId) {
         self.waiting.push(read);
     }
 
-    /// Adds a read that needs no confirmation.
+    /// Adds a read that needs no round, because a follower's request has already proved the leadership (see
+    /// `Raft::read_for`). The read only waits until the entry at `commit` is applied.
     pub(super) fn push_confirmed(&mut self, read: ReadId, commit: Index) {
         self.confirmed.push_back((commit, vec![read]));
     }

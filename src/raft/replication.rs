@@ -197,7 +197,8 @@ impl Raft {
         self.announce_commit_at(now + ANNOUNCEMENT_DELAY);
     }
 
-    /// Like [`Raft::announce_commit`], at a given time.
+    /// Like [`Raft::announce_commit`], but sends the present commit index at the time `at`, or earlier if
+    /// another announcement is due before.
     pub fn announce_commit_at(&mut self, at: Instant) {
         if let Role::Leader(leader) = &mut self.role {
             leader.announced_commit = self.commit;
@@ -284,6 +285,8 @@ impl Raft {
         }
     }
 
+    /// Records that the follower has replied. This confirms reads, extends the lease and keeps the leader
+    /// from stepping down (R7), but does not acknowledge any entries.
     pub(super) fn on_heartbeat_reply(&mut self, now: Instant, from: NodeId, stamp: MessageStamp) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(follower) = leader.follower(from)

@@ -187,7 +187,7 @@ impl ClusterClock {
         self.set(now, earliest.max(time.0.saturating_mul(1_000)));
     }
 
-    /// Advances cluster time to at least `time`.
+    /// Advances cluster time to at least `time`. So the clock is never behind a timestamp in the store.
     pub(super) fn advance_to(&mut self, now: Instant, time: ClusterTime) {
         if self.time(now) < time {
             self.set(now, time.0.saturating_mul(1_000));

@@ -148,7 +148,8 @@ pub enum Response {
 }
 
 impl Response {
-    /// The response with a value for each of the first commands of a batch. It returns the others.
+    /// The response when `values` are the replies to the first commands of `batch`: `Done` if no command is
+    /// left, otherwise `Partial` with the remaining commands, which must be sent again.
     pub(super) fn to_first(values: Vec<Value>, batch: &Batch) -> Response {
         if values.len() == batch.len() {
             return Response::Done(values);

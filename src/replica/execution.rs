@@ -118,6 +118,7 @@ impl Replica {
 
     /// Collects what the last entry has done with requests that can block, such as BLPOP. Returns whether the
     /// entry's own request is blocked. If so, a later entry ends it, and its client's node replies.
+    /// `is_replied_to`: this replica replies to the entry's request. `values`: the results of the entry.
     fn collect_blocking_events(&mut self, is_replied_to: bool, values: &[Value]) -> bool {
         let mut is_blocked = false;
         for (id, event) in self.store.blocked_mut().take_events() {

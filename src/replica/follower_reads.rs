@@ -12,14 +12,15 @@ pub(crate) struct AwaitedRead {
 }
 
 impl Replica {
-    /// Executes a read as soon as this replica has applied the entry at `index`. If it has not until `until`,
-    /// [`Replica::take_late_reads`] returns the read.
+    /// Executes a read of this node's client as soon as this replica has applied the entry at `index`, the
+    /// read index from the leader. If that takes beyond `until`, [`Replica::take_late_reads`] returns the
+    /// read.
     pub fn read_at(&mut self, index: Index, until: Instant, number: RequestNumber, request: Request) {
         let id = self.add_read(ReplyTo::Local(number), request);
         self.awaited_reads.push_back(AwaitedRead { index, until, id });
     }
 
-    /// Returns the reads that have waited for too long.
+    /// Removes the reads whose read index was not applied in time. The caller forwards them to the leader.
     pub fn take_late_reads(&mut self, now: Instant) -> Vec<(RequestNumber, Request)> {
         let mut late = Vec::new();
         while let Some(read) = self.awaited_reads.pop_front_if(|read| read.until <= now) {
@@ -31,8 +32,9 @@ impl Replica {
         late
     }
 
-    /// Adds the reads to `postponed_reads` whose entry was applied. Later reads have the same or a higher
-    /// index.
+    /// Moves reads whose read index was applied to `postponed_reads`, the queue of reads to execute. This
+    /// covers a leader's confirmed reads and a follower's reads. Only the front of each queue is checked,
+    /// because later reads have the same or a higher index.
     pub(super) fn take_ready_reads(&mut self) {
         let applied = self.raft.status().applied;
         while let Some((_, read)) = self.reads_after_entries.pop_front_if(|(index, _)| *index <= applied) {

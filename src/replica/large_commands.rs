@@ -128,14 +128,16 @@ impl LargeCommands {
         self.read_replies.push((index, Reply { reply_to, response }));
     }
 
-    /// Lets another thread free this memory.
+    /// Passes unused results and replies to another thread, which drops them. They can be so large that
+    /// freeing them here would delay other clients.
     pub(super) fn free(&mut self, results: Vec<Precomputed>, replies: Vec<Value>) {
         if !results.is_empty() || !replies.is_empty() {
             self.jobs.push(Job::Free(results, replies));
         }
     }
 
-    /// Whether these commands name a key of the large write.
+    /// Whether these commands name a key of the large write. If so, they must wait for that write, because
+    /// they could invalidate the result of its job.
     fn has_conflict(&self, batch: &Batch) -> bool {
         let mut has_conflict = false;
         for invocation in batch.commands() {
@@ -178,7 +180,8 @@ impl Replica {
         }
     }
 
-    /// Whether the job for the large write can begin.
+    /// Whether the job for the large write can begin: all entries before the write are applied, and no job of
+    /// an earlier write is still running.
     pub(super) fn can_begin_large_write(&self) -> bool {
         let is_applied = |index| index <= self.raft.status().applied;
         !self.large.has_proposal_job && self.large.awaited_entry.is_some_and(is_applied)
@@ -280,7 +283,8 @@ impl Replica {
         }
     }
 
-    /// At the end of a turn: continues the first read, and returns the jobs and their replies.
+    /// At the end of a turn: continues the first large read, and moves new jobs and the replies to large
+    /// reads to `output`. Lifts the limit on committed entries per turn when the store has caught up.
     pub(super) fn end_large_turn(&mut self, output: &mut Output) {
         let applied = self.raft.status().applied;
         self.large.continue_read(&self.store);

@@ -59,6 +59,7 @@ impl Replica {
     }
 
     /// Whether the leader has to know when keys are accessed. Only the policy `allkeys-lru` needs that.
+    /// Followers then forward their reads to the leader, so that it sees all accesses.
     pub(crate) fn needs_access_times(&self) -> bool {
         let MemoryLimit { bytes, policy } = self.memory_limit();
         bytes > 0 && policy == EvictionPolicy::AllKeysLru

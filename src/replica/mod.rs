@@ -221,7 +221,8 @@ impl Replica {
         self.clock.reading(now, &self.raft)
     }
 
-    /// The time of the cluster's wall clocks, if it is known.
+    /// The wall time on which the cluster agrees: cluster time plus the offset in the store. It does not
+    /// depend on this node's wall clock. `None` while this replica does not know cluster time.
     pub fn agreed_wall(&self, now: Now) -> Option<WallClock> {
         self.clock.is_known().then(|| self.store.wall_offset().wall(self.clock.time(now.monotonic)))
     }
@@ -314,7 +315,8 @@ impl Replica {
         self.raft.took_snapshot(id, keep_after);
     }
 
-    /// Transfers the leadership, if this replica leads and another replica can take over.
+    /// Starts to transfer the leadership to the most up-to-date follower, and returns that follower. `None`:
+    /// this replica does not lead, or no follower can take over. Used at shutdown and when the disk is full.
     pub fn transfer_leadership(&mut self, now: Now) -> Option<NodeId> {
         self.raft.transfer_leadership(now.monotonic, None)
     }
@@ -395,6 +397,7 @@ impl Replica {
     }
 
     /// Sets whether this replica, while it leads, sends every new commit index to the followers at once.
+    /// Clients of followers that cache values need this to learn soon that a key has changed.
     pub fn announce_commits(&mut self, is_wanted: bool) {
         self.announces_commits = is_wanted;
     }
@@ -441,12 +444,14 @@ impl Replica {
         self.raft.has_stopped_replying(now, follower)
     }
 
-    /// See [`Raft::removed_at`].
+    /// The index of the latest membership, if it is committed and does not contain the node `id`. It is sent
+    /// to a removed node that still asks for pre-votes; see [`Raft::removed_at`].
     pub fn removed_at(&self, id: NodeId) -> Option<Index> {
         self.raft.removed_at(id)
     }
 
-    /// See [`Raft::report_removal`].
+    /// Records another node's report that the committed membership at `index` does not contain this node; see
+    /// [`Raft::report_removal`].
     pub fn report_removal(&mut self, index: Index) {
         self.raft.report_removal(index);
     }
@@ -530,13 +535,15 @@ impl Replica {
         commands::may_only_read(&self.store, batch) && is_small() || changes_nothing()
     }
 
-    /// Whether this replica leads and may propose writes of clients.
+    /// Whether this replica leads and may propose writes of clients. That needs cluster time for their
+    /// timestamps, which a new leader may have to determine first (see `clock`).
     fn can_propose_writes(&mut self, now: Now) -> bool {
         self.update_clock(now);
         self.raft.is_leader() && self.clock.allows_writes()
     }
 
-    /// Whether this replica has applied all entries of earlier terms.
+    /// Whether this replica has applied an entry of the current term, and so all entries of earlier terms.
+    /// Until then, the store of a new leader may lack committed writes.
     fn has_applied_term(&self) -> bool {
         self.raft.applied_position().term == self.raft.status().term
     }
@@ -592,8 +599,9 @@ impl Replica {
         })
     }
 
-    /// Proposes the first `count` commands of a client, and returns the index of their entry. The reply
-    /// follows when they are committed, and returns the other commands.
+    /// Proposes the first `count` commands of a client, or all if the request has an id. The reply follows
+    /// when they are committed, and returns the other commands. Returns the index of the entry, or `None` if
+    /// the proposal was rejected; that is replied at once.
     fn write(&mut self, now: Now, reply_to: ReplyTo, request: Request, count: usize) -> Option<Index> {
         let first =
             (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
@@ -611,7 +619,8 @@ impl Replica {
         None
     }
 
-    /// Records where to send the result of the entry at this position.
+    /// Records where to send the result of the entry at this position. `whole`: all commands of the request,
+    /// if the entry has only the first ones.
     fn wait_for(&mut self, at: Position, reply_to: ReplyTo, whole: Option<Box<Batch>>) {
         let position = (at.index, at.term);
         // Search from the end: the entry is almost always later than all pending ones.
@@ -669,7 +678,8 @@ impl Replica {
         }
     }
 
-    /// Removes the clients of a disconnected node from the queue of blocked clients, if this replica leads.
+    /// Proposes an entry that removes the clients of a disconnected or removed node from the queue of blocked
+    /// clients (as for BLPOP). Does nothing unless this replica leads and the last such entry is applied.
     pub fn unblock_node(&mut self, now: Now, node: NodeId) {
         let is_pending = self.last_unblocking.is_some_and(|index| index > self.raft.status().applied);
         if is_pending || !self.can_propose_writes(now) {

@@ -16,6 +16,8 @@ pub(crate) struct PendingRead {
 }
 
 impl Replica {
+    /// Stores a read until it can be executed. Returns the id by which the consensus core and the queues of
+    /// waiting reads refer to it.
     pub(super) fn add_read(&mut self, reply_to: ReplyTo, request: Request) -> ReadId {
         self.last_read.0 += 1;
         self.pending_reads.push_back(PendingRead { id: self.last_read, reply_to, request });
@@ -28,8 +30,8 @@ impl Replica {
         position.and_then(|position| self.pending_reads.remove(position)).expect("a pending read")
     }
 
-    /// Executes the reads that are ready. If they take long (see [`Replica::is_turn_long`]), or
-    /// have large replies, the next turn executes the others.
+    /// Executes the reads that are ready. If they take long or have large replies, the next turn executes the
+    /// others. `steps_before`: the count of script steps when the turn began; see [`Replica::is_turn_long`].
     pub(super) fn execute_reads(&mut self, now: Now, steps_before: u64) {
         self.store.set_now(self.clock.time(now.monotonic));
         let mut reply_bytes = 0;
@@ -59,8 +61,9 @@ impl Replica {
         self.reply(reply_to, Response::Done(vec![Value::Integer(index)]));
     }
 
-    /// Executes a read after it was confirmed that this replica still leads. Returns the size of the reply
-    /// in bytes.
+    /// Executes a read whose read index was applied, on a leader or a follower. Commands whose replies do not
+    /// fit are returned to be sent again; a large first command is executed later (see `large_commands`).
+    /// Returns the size of the values that were read, in bytes, which limits the work of a turn.
     pub(super) fn execute_read(&mut self, now: Now, read: ReadId) -> usize {
         let PendingRead { reply_to, request: Request { batch, reply_bytes_max, .. }, .. } =
             self.take_read(read);

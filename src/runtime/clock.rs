@@ -6,7 +6,7 @@ use crate::raft::{Instant, Span};
 use crate::replica::Now;
 use crate::store::WallClock;
 
-/// The monotonic clock, which counts from the start of the process.
+/// The monotonic clock, which counts from the call of `Clock::start`.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     origin: time::Instant,
@@ -40,7 +40,7 @@ impl Clock {
         time::Duration::from_micros(micros)
     }
 
-    /// `deadline` as an instant of the standard library.
+    /// `deadline` as an instant of the standard library, which `Mailbox::receive` needs.
     pub fn real(&self, deadline: Instant) -> time::Instant {
         self.origin + time::Duration::from_micros(deadline.0)
     }
@@ -56,7 +56,7 @@ pub fn timestamp() -> impl std::fmt::Display {
     humantime::format_rfc3339_millis(time::SystemTime::now())
 }
 
-/// A time in UTC.
+/// Formats a wall-clock time for people: RFC 3339 in UTC, in whole seconds.
 pub fn utc(clock: WallClock) -> impl std::fmt::Display {
     humantime::format_rfc3339_seconds(time::UNIX_EPOCH + time::Duration::from_millis(clock.0))
 }

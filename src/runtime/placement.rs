@@ -27,7 +27,8 @@ impl Placement {
         [Placement::Fused, Placement::Split].into_iter().find(|placement| placement.name() == name)
     }
 
-    /// Split if each of `replicas` on this machine can have two cores, otherwise fused.
+    /// The default under a course simulator, which runs this number of replicas on one machine: `Split` if
+    /// each can have two cores, otherwise `Fused`.
     pub fn for_replicas(replicas: usize) -> Placement {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         if cores >= 2 * replicas { Placement::Split } else { Placement::Fused }

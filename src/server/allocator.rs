@@ -73,7 +73,8 @@ pub struct Pages {
 }
 
 impl Pages {
-    /// Starts the thread. Should be called before the store is loaded. `data_bytes`: its expected size.
+    /// Configures the allocator, and starts the thread that regularly returns freed memory to the system.
+    /// Should be called before the store is loaded. `data_bytes`: the expected size of the store.
     ///
     /// # Errors
     ///
@@ -92,7 +93,8 @@ impl Pages {
         Ok(pages)
     }
 
-    /// To be called after each turn, with the size of the keys and values in the store, in bytes.
+    /// Chooses the page size for the store, and regularly returns the node thread's unused memory while the
+    /// store is small. To be called after each turn, with the size of the keys and values, in bytes.
     pub(super) fn adapt(&mut self, now: Instant, data_bytes: usize) {
         self.choose_size(data_bytes);
         // Each thread keeps some memory that only it can return. With a large store, that would take long.

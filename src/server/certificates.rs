@@ -103,7 +103,7 @@ impl Certificates {
 
     /// Reads the files if they are not the loaded ones, or if `is_requested`. Returns whether there are new
     /// certificates. To be called every [`CHECK_INTERVAL`]: files that are refused now may be loaded later.
-    /// `now` is in seconds since 1970.
+    /// `now` is in seconds since 1970. `is_requested`: the process has got SIGHUP.
     pub(super) fn reload(&mut self, now: u64, is_requested: bool) -> bool {
         let found = versions(&self.files);
         // The files are replaced one after the other. So read them only if none has changed since the last

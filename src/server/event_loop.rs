@@ -377,6 +377,8 @@ impl Surroundings for EventLoop {
         &mut self.node
     }
 
+    /// Reads from the connections that the node selects, each up to its budget in bytes, and passes the bytes
+    /// to the node. Returns the time afterwards, because `now` may be much older than these bytes.
     fn read(&mut self, now: Now) -> Now {
         let State { connections, reads, scratch, .. } = &mut self.state;
         let mut failures = Vec::new();
@@ -443,6 +445,8 @@ impl Surroundings for EventLoop {
         self.jobs.start(job);
     }
 
+    /// Writes the node's pending output to the sockets. The rest for a full socket is sent after its next
+    /// writable event.
     fn send(&mut self, now: Now) {
         let mut unsent = std::mem::take(&mut self.state.unsent);
         self.node.take_unsent(&mut unsent);
@@ -473,10 +477,12 @@ impl Surroundings for EventLoop {
         self.state.unsent = unsent;
     }
 
+    /// Writes the file `peers`, by which this node later detects that a member has lost its disk (R18).
     fn store_identities(&mut self, identities: &BTreeMap<NodeId, MemberIdentity>) -> Result<(), String> {
         self.files.write_peers(identities).map_err(|error| error.to_string())
     }
 
+    /// Opens, half-closes or closes a connection, as the node has requested.
     fn carry_out(&mut self, now: Now, action: Action) {
         match action {
             Action::Connect(id, address) => {
@@ -508,6 +514,7 @@ impl Surroundings for EventLoop {
     }
 }
 
+/// The token that identifies the events of this connection. `EventLoop::handle` converts it back.
 fn token(id: ConnectionId) -> Token {
     Token(FIRST_CONNECTION.wrapping_add(id.0))
 }

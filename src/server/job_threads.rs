@@ -18,7 +18,7 @@ pub(super) struct JobThreads {
 }
 
 impl JobThreads {
-    /// Starts the thread that starts the others. They report to `node`.
+    /// Starts the dispatcher thread, which starts a thread for each job. These send their results to `node`.
     pub(super) fn start_first(node: MailboxSender<Report>) -> io::Result<JobThreads> {
         let (jobs, queue) = crossbeam_channel::unbounded();
         runtime::spawn("jobs", move || {
@@ -28,6 +28,7 @@ impl JobThreads {
         Ok(JobThreads { jobs })
     }
 
+    /// Passes a job to the dispatcher thread, without waiting. A result arrives later as `Report::Job`.
     pub(super) fn start(&self, job: Job) {
         self.jobs.send(job).expect("the process ends if one of its threads does");
     }
@@ -49,6 +50,7 @@ fn run_on_new_thread(job: Job, node: &MailboxSender<Report>) {
     }
 }
 
+/// Executes the one job in the channel, and reports its result, if it has one, to the node thread.
 fn run(job: &Receiver<Job>, node: &MailboxSender<Report>) {
     if let Some(result) = job.recv().expect("the job was sent").run() {
         // This fails only if the node has ended.

@@ -103,6 +103,7 @@ impl Listeners {
             .try_for_each(|(place, listener)| listener.register(registry, Token(first + place)))
     }
 
+    /// The number of listeners, and so of the tokens that `register` uses.
     pub(super) fn count(&self) -> usize {
         self.clients.len() + self.peers.len() + self.http.len() + self.etcd.len()
     }
@@ -151,7 +152,7 @@ pub(super) fn clients_max(nodes: usize, has_http: bool, has_etcd: bool) -> usize
     (descriptors.saturating_sub(reserved) / ports).clamp(1, CLIENT_CONNECTIONS_MAX)
 }
 
-/// The maximum number of open files of this process. `None` if the system has no `/proc`.
+/// The soft limit for the open files of this process. `None` if it is unlimited, or there is no `/proc`.
 fn descriptors() -> Option<usize> {
     descriptors_in(&fs::read_to_string("/proc/self/limits").ok()?)
 }

@@ -135,12 +135,14 @@ impl<D: Disk> LogHandle<D> {
         Ok(())
     }
 
-    /// Records that a read is complete.
+    /// Records that a read is complete. While reads are pending, the node thread leaves writes to the log
+    /// thread.
     pub(super) fn read_reported(&mut self) {
         self.pending_reads -= 1;
     }
 
-    /// Records that this write and all earlier ones are durable.
+    /// Records that this write and all earlier ones are durable. The node thread can only take over a write
+    /// from the log thread when all earlier ones are durable.
     pub(super) fn write_reported(&mut self, ack: WriteAck) {
         self.last_requested = self.last_requested.filter(|last| *last > ack.0);
     }

@@ -17,7 +17,7 @@ const TICKS_PER_SECOND: u64 = 100;
 /// When the TLS certificate of this process expires, in seconds since 1970; 0 without one.
 static CERTIFICATE_EXPIRES_AT: AtomicU64 = AtomicU64::new(0);
 
-/// Sets when the TLS certificate of this process expires.
+/// Sets when the TLS certificate of this process expires, in seconds since 1970. `read` reports it.
 pub(super) fn set_certificate_expiry(at: Option<u64>) {
     CERTIFICATE_EXPIRES_AT.store(at.unwrap_or(0), Ordering::Relaxed);
 }
@@ -35,7 +35,8 @@ pub(super) fn set_data_directory(path: PathBuf) {
 /// rounding and on changes of the clock.
 static STARTED_AT: OnceLock<u64> = OnceLock::new();
 
-/// Reads the present values.
+/// Reads the present values, for monitoring. The node calls this through a function pointer, because it does
+/// no I/O itself.
 pub(super) fn read() -> ProcessInfo {
     let text = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let (status, stat) = (text("/proc/self/status"), text("/proc/self/stat"));
@@ -57,7 +58,7 @@ pub(super) fn read() -> ProcessInfo {
     }
 }
 
-/// The value with this name in `/proc/self/status`.
+/// The number in the line that starts with `name`, in KiB. `status` is the content of `/proc/self/status`.
 fn kilobytes(status: &str, name: &str) -> Option<u64> {
     status.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
@@ -71,7 +72,7 @@ fn processor_time(process: &str) -> Option<(u64, u64)> {
 }
 
 /// The uptime of the process in seconds: that of the machine, minus that of the machine when the process
-/// started.
+/// started. `machine` and `process` are the contents of `/proc/uptime` and `/proc/self/stat`.
 fn uptime(machine: &str, process: &str) -> Option<u64> {
     let machine: u64 = machine.split('.').next()?.parse().ok()?;
     // The process name, in parentheses, may contain anything; the start time is the 20th field after it.

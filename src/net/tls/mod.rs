@@ -1,9 +1,9 @@
 //! TLS for connections over TCP.
 //!
 //! A [`TlsStream`] encrypts and decrypts the data of another stream. A node has a [`TlsConnector`] for the
-//! connections that it opens, and two [`TlsAcceptor`]s: one for clients, and one for other nodes, which
-//! rejects the certificates of clients. All three are made from the files in [`TlsFiles`]. When a file
-//! changes, the node makes new ones, which apply to new connections.
+//! connections that it opens, and three [`TlsAcceptor`]s: one for clients, one for the etcd port, and one for
+//! other nodes, which rejects the certificates of clients. All are made from the files in [`TlsFiles`]. When
+//! a file changes, the node makes new ones, which apply to new connections.
 //!
 //! This is the only module that uses rustls.
 

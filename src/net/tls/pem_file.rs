@@ -12,7 +12,8 @@ use crate::util::text;
 /// The longest file. All CAs that browsers trust need 200 kB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// Reads all certificates in a file.
+/// Reads all certificates in a file; there must be at least one. `setting` is the name of the setting that
+/// contains the path, for error messages.
 pub(super) fn read_certificates(path: &Path, setting: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let text = read(path, setting)?;
     let is_certificate = |line: &&str| line.starts_with("-----BEGIN ") && line.ends_with(" CERTIFICATE-----");
@@ -53,7 +54,8 @@ pub(super) fn read_key(path: &Path, setting: &str) -> Result<PrivateKeyDer<'stat
     })
 }
 
-/// What to do with a file that is not in PEM format.
+/// Advice to append to the error about a file that is not in PEM format. Empty unless the file seems to be in
+/// a binary format that openssl can convert.
 fn advice(text: &str) -> &'static str {
     // Files in the formats DER and PKCS #12 begin with this byte.
     if text.starts_with('0') { "; convert it with openssl" } else { "" }

@@ -89,7 +89,8 @@ impl<S: Read + Write> TlsStream<S> {
         }
     }
 
-    /// Whether there may be more to read although the last read did not fill its buffer.
+    /// Whether there may be more to read although the last read did not fill its buffer. Such data can be
+    /// buffered here, where no socket event reports it, so the caller must read again.
     pub fn may_have_more(&self) -> bool {
         self.may_have_more
     }

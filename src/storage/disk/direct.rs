@@ -89,7 +89,8 @@ impl AppendBuffer {
         self.write(file)
     }
 
-    /// Moves the buffer so that it starts with the block that contains `offset`, and ends at `offset`.
+    /// Prepares an append at `offset`: puts the bytes of its block that precede `offset` at the start of the
+    /// buffer, because a direct write must repeat them. Reads them from the file if they are not buffered.
     fn move_to(&mut self, file: &File, offset: u64) -> io::Result<()> {
         let bytes_before = usize::try_from(offset % BLOCK_BYTES as u64).expect("less than a block");
         let file_offset = offset - bytes_before as u64;

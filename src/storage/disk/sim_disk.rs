@@ -124,7 +124,8 @@ impl SimDisk {
         SimDisk::default()
     }
 
-    /// An independent copy with the same state.
+    /// An independent copy with the same state. Unlike with `clone`, later changes affect only one of the
+    /// two.
     pub fn fork(&self) -> SimDisk {
         SimDisk { state: Arc::new(Mutex::new(self.state().clone())) }
     }

@@ -108,7 +108,8 @@ impl SnapshotError {
         SnapshotError::Damaged { file: file.to_owned(), offset, what: what.into() }
     }
 
-    /// Converts a failed write that needed this much space.
+    /// Converts a failed write of `bytes` bytes. A full disk becomes `Full`, after which the node can try
+    /// again; every other failure becomes `Failed`.
     pub(super) fn of_write(failure: DiskFailure, bytes: u64) -> SnapshotError {
         if failure.is_full() { SnapshotError::Full { bytes } } else { SnapshotError::Failed(failure) }
     }

@@ -25,8 +25,8 @@ impl<F> PendingFile<F> {
         Ok(PendingFile { file, name, length: 0, unsynced: 0 })
     }
 
-    /// Appends two pieces of data, of which the second one may be empty. Syncs regularly, because a single
-    /// large sync would delay the log, which is on the same disk.
+    /// Appends two pieces of data, such as a block's header and content; either may be empty. Syncs
+    /// regularly, because a single large sync would delay the log, which is on the same disk.
     pub(super) fn append<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,

@@ -229,7 +229,8 @@ impl<D: Disk> Snapshots<D> {
         self.ids().find(|id| id.last == last)
     }
 
-    /// Keeps a snapshot, even if it is old, until this node has created the next one.
+    /// Keeps a snapshot that a backup is reading, even if it is old, until this node has created the next
+    /// one.
     pub fn pin(&mut self, id: SnapshotId) {
         if !self.pinned.contains(&id) {
             self.pinned.push(id);

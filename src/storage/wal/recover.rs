@@ -357,7 +357,8 @@ fn delete_recycled<D: Disk>(disk: &mut D, names: &[String]) -> Result<(), DiskFa
 }
 
 /// Makes the log durable without changing its content. Can be interrupted after each step. `newest` is the
-/// content of the newest segment file.
+/// content of the newest segment file. `has_prepared`: the directory has a file that was prepared for the
+/// next segment.
 fn repair<D: Disk>(
     disk: &mut D,
     options: Options,

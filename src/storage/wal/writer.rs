@@ -169,7 +169,7 @@ fn open_error(error: WriteError) -> OpenError {
 }
 
 impl<D: Disk> Writer<D> {
-    /// Creates a writer for a new or recovered log.
+    /// Creates a writer for a new or recovered log, which continues after the last record of `log`.
     pub(super) fn resume(disk: D, identity: Identity, options: Options, log: OpenLog<D::File>) -> Writer<D> {
         let OpenLog { sealed, active, state, sparse_index, written } = log;
         let reader = Reader::new(sparse_index, options.index_interval_bytes);
@@ -254,7 +254,8 @@ impl<D: Disk> Writer<D> {
         result
     }
 
-    /// The position before the first entry, and the index after the last one.
+    /// The position before the first entry, and the index after the last one. The simulator uses this to read
+    /// the whole log.
     pub fn range(&self) -> (Position, Index) {
         (self.state.start, self.state.next)
     }
@@ -410,7 +411,8 @@ impl<D: Disk> Writer<D> {
     }
 
     /// Starts the next segment, and writes the record in `self.record` to it. The record contains the
-    /// preamble (see [`LogState::write_preamble`]) and one batch.
+    /// preamble (see [`LogState::write_preamble`]) and one batch. `parts_bytes` is the size of the batch; the
+    /// segment is made larger if the batch needs that.
     fn rotate(&mut self, parts_bytes: usize) -> Result<RecordLocation, WriteError> {
         let first_record_end = SEGMENT_HEADER_BYTES + record_bytes(PREAMBLE_BYTES + parts_bytes);
         let length_min = first_record_end as u64 + self.options.reserve_bytes;

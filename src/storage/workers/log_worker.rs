@@ -87,7 +87,8 @@ enum Step {
 }
 
 impl LogReport {
-    /// Sets the duration of a write.
+    /// Sets the duration in a `Written` report; other reports do not change. The caller measures it, because
+    /// the worker has no clock.
     pub fn set_duration(&mut self, taken: Span) {
         if let LogReport::Written { duration, .. } = self {
             *duration = taken;
@@ -150,7 +151,8 @@ impl<D: Disk> LogWorker<D> {
         !self.writes.is_empty()
     }
 
-    /// The number of entries that wait to be written.
+    /// The number of entries that wait to be written. The log thread uses it to decide whether to check for
+    /// more requests before it sleeps.
     pub fn waiting_entries(&self) -> usize {
         self.writes.iter().map(LogWrite::entry_count).sum()
     }

@@ -190,6 +190,8 @@ impl<D: Disk> SnapshotWorker<D> {
         Ok(Some(SnapshotReport::NotTaken(self.last_begun)))
     }
 
+    /// Reads part of a snapshot file for a follower or a backup. `None`: the snapshot was deleted or found
+    /// damaged. An error ends the process.
     fn read_chunk(&mut self, id: SnapshotId, offset: u64, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
         let chunk = self.snapshots.read_chunk(id, offset, bytes_max);
         chunk.map_err(|error| io::Error::other(error.to_string()))

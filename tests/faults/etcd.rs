@@ -193,6 +193,19 @@ fn a_watch_that_cannot_continue_ends_with_an_error() {
 }
 
 #[test]
+fn a_body_of_only_white_space_is_an_empty_request() {
+    let nodes = nodes("etcd-blank", 1).started();
+    let mut connection = connect(&nodes, 1);
+    for path in ["/v3/kv/range", "/v3/lease/leases", "/v3/lease/keepalive", "/v3/maintenance/status"] {
+        assert_eq!(
+            connection.exchange(path, "", b" \r\n").0,
+            connection.exchange(path, "", b"{}").0,
+            "{path}"
+        );
+    }
+}
+
+#[test]
 fn without_a_password_websites_are_rejected() {
     let nodes = nodes("etcd-websites", 1).started();
     let mut connection = connect(&nodes, 1);

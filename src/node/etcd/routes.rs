@@ -121,8 +121,8 @@ impl Node {
                 Ok(Answer::Execute(batch, Kind::Snapshot(user)))
             };
         }
-        let requests =
-            Requests::parse(form, if body.is_empty() && form == Encoding::Json { b"{}" } else { body })?;
+        let is_blank = form == Encoding::Json && body.trim_ascii().is_empty();
+        let requests = Requests::parse(form, if is_blank { b"{}" } else { body })?;
         let requests = requests.fields()?;
         let first = requests[0];
         if let Some(answer) = self.answer_other_service(path, first, form, &user) {

@@ -334,6 +334,14 @@ fn append_only_files_are_imported() {
     }
     let (code, text) = program(&nodes, &["import", "appendonlydir/appendonly.aof.2.incr.aof"]);
     assert!(code == Some(64) && text.contains("only one of several"), "{code:?}: {text}");
+    let mut in_directory = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"));
+    in_directory
+        .args(["import", "appendonly.aof.2.incr.aof"])
+        .current_dir(nodes.folder.join("appendonlydir"));
+    let text = in_directory.output().expect("the program starts").stderr;
+    assert!(String::from_utf8_lossy(&text).contains("only one of several"), "{}", text.escape_ascii());
+    let (code, text) = program(&nodes, &["import", "appendonlydir", "--follow", "--connect", "unix:c1"]);
+    assert!(code == Some(64) && text.contains("need --from"), "{code:?}: {text}");
 }
 
 #[test]

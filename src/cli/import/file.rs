@@ -80,8 +80,9 @@ impl Files {
             return read_manifest(path).map(Files::AppendOnly);
         }
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let in_folder = folder.join(path.file_name().unwrap_or_default());
         if let Some(manifest) = manifests(folder).unwrap_or_default().first()
-            && read_manifest(manifest).is_ok_and(|files| files.len() > 1 && files.contains(&path.to_owned()))
+            && read_manifest(manifest).is_ok_and(|files| files.len() > 1 && files.contains(&in_folder))
         {
             let text = "is only one of several append-only files; import the directory";
             return Err(Failure::usage_of("import", format!("{} {text}", path.display())));

@@ -243,7 +243,7 @@ impl Options {
             }
         }
         let source = match (file, from) {
-            (Some(file), None) => Source::File(file),
+            (Some(file), None) if !follows && !switches => Source::File(file),
             (None, Some(from)) => {
                 let from = from.parse().map_err(usage)?;
                 match (follows, switches) {
@@ -263,7 +263,7 @@ impl Options {
             (None, None) => {
                 return Err(usage("what to import is missing; use FILE or --from ADDRESS".to_owned()));
             }
-            (Some(_), Some(_)) => return Err(usage("use either FILE or --from ADDRESS".to_owned())),
+            (Some(_), _) => return Err(usage("use either FILE or --from ADDRESS".to_owned())),
         };
         let to = parse_addresses(&to).map_err(usage)?;
         Ok(Options { source, from_access, to, to_access, keeps_existing })

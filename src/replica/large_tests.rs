@@ -212,11 +212,13 @@ fn keys_returns_the_keys_of_one_moment_while_others_change_them() {
 }
 
 #[test]
-fn keys_is_denied_if_its_user_loses_the_permission_meanwhile() {
+fn keys_in_steps_checks_its_pattern_and_later_changes_of_permissions() {
     let mut leader = Leader::new();
     lower_limits::set(None, Some(2));
     (0..100).for_each(|key| leader.send(0, &format!("set {key} v")));
     leader.replies();
+    leader.send(1, &format!("keys {}", "*".repeat(2_000)));
+    assert_eq!(leader.replies(), [r#"1: [Error("ERR pattern exceeds maximum allowed size")]"#]);
     leader.send(1, "keys *");
     assert!(leader.replies().is_empty());
     leader.send(2, "acl|setuser default -keys");

@@ -9,17 +9,18 @@ use std::ops::Bound;
 use super::{check, reply};
 use crate::commands::error::CommandError;
 use crate::commands::invocation::Invocation;
+use crate::commands::keyspace::scan::too_many_keys;
 use crate::commands::spec::Outcome;
 use crate::resp::number::matches;
 use crate::store::{ClusterTime, Database, Entry, Key, Store, Value};
-use crate::util::limits::{LISTED_KEYS_PER_TURN, REPLY_BYTES_MAX};
+use crate::util::limits::{KEYS_VISITED_MAX, LISTED_KEYS_PER_TURN, REPLY_BYTES_MAX};
 use crate::util::lower_limits;
 
 /// After this many restarts, a listing visits all keys in one step. Otherwise it might never end.
 const RESTARTS_MAX: usize = 3;
 
-/// A key counts as one more for each part of this size, in bytes, because the pattern is compared with it.
-const BYTES_PER_KEY: usize = 64;
+/// Each byte of a key may be compared with each byte of the pattern. This many comparisons count as one key.
+const COMPARISONS_PER_KEY: usize = 512;
 
 /// KEYS in progress.
 #[derive(Debug)]
@@ -101,16 +102,23 @@ impl KeyListing {
     /// Visits up to `count` keys after `last`.
     fn visit(&mut self, store: &Store, last: Option<&Key>, mut count: usize) -> Result<(), CommandError> {
         let space = store.databases().get(self.database);
+        // SWAPDB can replace the database.
+        if last.is_none() && space.len() > KEYS_VISITED_MAX {
+            return Err(too_many_keys());
+        }
         for (key, entry) in space.walk(last.map_or(Bound::Unbounded, Bound::Excluded)) {
             self.look_at(key, Some(entry));
             if self.bytes > REPLY_BYTES_MAX {
-                return Err(CommandError::reply_too_long());
+                break;
             }
-            count = count.saturating_sub(1 + key.as_bytes().len() / BYTES_PER_KEY);
+            count = count.saturating_sub(1 + key.as_bytes().len() * self.pattern.len() / COMPARISONS_PER_KEY);
             if count == 0 {
                 self.phase = Phase::Visiting(Some(key.clone()));
                 return Ok(());
             }
+        }
+        if self.bytes > REPLY_BYTES_MAX {
+            return Err(CommandError::reply_too_long());
         }
         self.phase = Phase::Replying { clock: space.clock(), names: Vec::with_capacity(self.found.len()) };
         Ok(())

@@ -56,10 +56,15 @@ pub(super) fn scan(space: &Keyspace, cursor: u64, count: u64, filter: &Filter<'_
     Value::Array(vec![Value::Bytes(next_cursor.to_string().into()), Value::Array(found)])
 }
 
+/// The error of KEYS in a database with more than [`KEYS_VISITED_MAX`] keys.
+pub(in crate::commands) fn too_many_keys() -> CommandError {
+    CommandError::new("too many keys for KEYS, use SCAN")
+}
+
 /// All keys that match a pattern, for KEYS. Fails if the database has too many keys to visit at once.
 pub(in crate::commands) fn keys(space: &Keyspace, pattern: &[u8]) -> Outcome {
     if space.len() > KEYS_VISITED_MAX {
-        return Err(CommandError::new("too many keys for KEYS, use SCAN"));
+        return Err(too_many_keys());
     }
     let filter = Filter { pattern: Some(pattern), value_type: None };
     let (mut found, mut bytes) = (Vec::new(), 0);

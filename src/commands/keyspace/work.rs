@@ -7,7 +7,7 @@
 use super::collections::{numbered_keys, positions, to_count};
 use super::score_ranges::{By, Query};
 use super::{geo, sets, sort, streams};
-use crate::commands::arguments::{Arguments, to_integer, to_key, to_keys};
+use crate::commands::arguments::{Arguments, to_integer, to_key, to_keys, to_pattern};
 use crate::commands::error::CommandError;
 use crate::commands::spec::Command;
 use crate::store::{Key, Keyspace, List, SortedSet};
@@ -102,7 +102,9 @@ fn estimate(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> Result
         }
         "hkeys" | "hvals" | "smembers" | "dump" => size(0)?.all(COPY),
         // With more keys, the command is refused.
-        "keys" if space.stored().0 <= KEYS_VISITED_MAX => space.stored().0 * COPY,
+        "keys" if space.stored().0 <= KEYS_VISITED_MAX => {
+            space.stored().0 * (COPY + to_pattern(args[0])?.len() / BYTES_PER_STEP)
+        }
         "hgetall" => size(0)?.all(2 * COPY),
         "sort" | "sort_ro" if sort::pattern_of(command, args).is_none() => size(0)?.all(SORT),
         "lrange" => {
@@ -195,6 +197,7 @@ fn of_combination(space: &Keyspace, args: &Arguments<'_>) -> Result<usize, Comma
         "sdiffstore" => steps[0].min(others_than(steps[0])),
         _ if name.contains("union") => total,
         _ if name.contains("inter") => steps.iter().min().map_or(0, |min| min.saturating_mul(keys.len())),
+        _ if is_sorted => steps[0].saturating_mul(keys.len().div_ceil(BUILD / COPY)),
         _ => steps[0].saturating_mul(keys.len()).min(total),
     })
 }

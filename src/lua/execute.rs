@@ -362,6 +362,7 @@ impl Machine {
         if !is_script {
             return self.call_from_script(host, at, function, count, ALL);
         }
+        self.charge(self.heap.strings.take_visited_nodes())?;
         let count = self.argument_count(function, count);
         let Frame { result, wanted, .. } = self.frames.pop().expect("a function is running");
         self.stack.copy_within(function..=function + count, result);

@@ -267,10 +267,10 @@ impl Machine {
             Ok(results) => Ok(self.argument(results, 0)),
             Err(Error::Thrown(thrown)) => Err(Failure::Thrown(thrown)),
             Err(Error::Limit(limit)) => Err(Failure::Limit(limit)),
-            Err(other) => {
-                let value = self.caught(other).unwrap_or_default();
-                Err(Failure::Thrown(Thrown { value, line: 0 }))
-            }
+            Err(other) => match self.caught(other) {
+                Err(Error::Limit(limit)) => Err(Failure::Limit(limit)),
+                caught => Err(Failure::Thrown(Thrown { value: caught.unwrap_or_default(), line: 0 })),
+            },
         }
     }
 

@@ -110,7 +110,8 @@ impl Table {
     pub(super) fn forget_removed_keys(&mut self, is_garbage: impl Fn(Value) -> bool) {
         for node in self.nodes.iter_mut().filter(|node| node.value.is_nil()) {
             if is_garbage(node.key) {
-                node.key = Value::Null;
+                // No field can have this key.
+                node.key = Value::Number(f64::NAN);
             }
         }
     }

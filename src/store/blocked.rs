@@ -210,6 +210,16 @@ impl BlockedClients {
         self.ready.extend(keys);
     }
 
+    /// The number of keys that were recorded with [`BlockedClients::add_ready`].
+    pub(super) fn ready_count(&self) -> usize {
+        self.ready.len()
+    }
+
+    /// Forgets those that were recorded after the first `count`, because their changes were undone.
+    pub(super) fn truncate_ready(&mut self, count: usize) {
+        self.ready.truncate(count);
+    }
+
     /// Returns and removes the keys that were recorded with [`BlockedClients::add_ready`].
     pub fn take_ready(&mut self) -> VecDeque<(Database, Key)> {
         std::mem::take(&mut self.ready)

@@ -190,7 +190,7 @@ impl Store {
     /// messages. Returns its result, and a flag that is `false` only if the changes could not be undone (see
     /// [`Databases::undo`]).
     pub fn attempt<R, E>(&mut self, change: impl FnOnce(&mut Store) -> Result<R, E>) -> (Result<R, E>, bool) {
-        let messages = self.messages.len();
+        let (messages, ready) = (self.messages.len(), self.blocked.ready_count());
         self.databases.record_old_entries();
         let result = change(self);
         if result.is_ok() {
@@ -200,7 +200,7 @@ impl Store {
         let is_undone = self.databases.undo();
         if is_undone {
             self.messages.truncate(messages);
-            self.blocked.take_ready();
+            self.blocked.truncate_ready(ready);
         }
         (result, is_undone)
     }

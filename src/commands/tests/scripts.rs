@@ -65,6 +65,10 @@ fn slow_functions_and_commands_count_many_steps() {
 fn a_script_that_exceeds_a_limit_leaves_nothing_behind() {
     for (rest, reason) in [
         ("while true do end", "too many steps"),
+        (
+            "redis.call('sadd', 's', 1) redis.call('srandmember', 's', '-9223372036854775807')",
+            "too many steps",
+        ),
         ("local s = 'x' while true do s = s .. s end", "too much memory"),
     ] {
         let mut shell = Shell::with_scripts();
@@ -125,6 +129,17 @@ fn a_script_serves_clients_that_wait() {
     });
     assert_eq!(served.collect::<Vec<_>>(), ["2: [\"z\" \"m\" 1]", "1: [\"a\" \"x\"]"]);
     shell.run_script(&[("lrange a 0 -1", "[\"y\"]"), ("exists z", "0")]);
+}
+
+#[test]
+fn a_stopped_script_does_not_keep_its_transaction_from_serving_clients() {
+    let mut shell = Shell::with_scripts();
+    shell.send_blocked(1, "blpop a 0");
+    let mut batch = of_words(&["rpush", "a", "x"]);
+    batch.append(&of_words(&["eval", "redis.call('set', 'b', 1) string.rep('x', 1e9)", "0"]));
+    let reply = format_reply(&shell.apply(&transaction(&[], &batch).expect("it is short")));
+    assert!(reply.contains("nothing was done"), "{reply}");
+    assert_eq!(shell.store.blocked().len(), 0, "the client was served");
 }
 
 #[test]

@@ -56,6 +56,11 @@ pub enum Object {
     Stream(Box<Stream>),
 }
 
+// These sizes are part of the memory of a key. Scripts count that as steps, so all nodes must agree on them.
+#[cfg(target_pointer_width = "64")]
+const _: () =
+    assert!(size_of::<SortedSet>() == 48 && size_of::<Stream>() == 112 && size_of::<ExpiringHash>() == 72);
+
 const _: () =
     assert!(size_of::<Object>() == size_of::<Bytes>(), "small objects need no space besides the entry");
 

@@ -276,7 +276,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             }
         };
         let reply = outcome.unwrap_or_else(Value::from);
-        machine.charge(self.work + work::of_reply(reply.size()))?;
+        machine.charge(self.work.saturating_add(work::of_reply(reply.size())))?;
         to_script(machine, &reply, self.is_resp3)
     }
 

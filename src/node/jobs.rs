@@ -6,7 +6,7 @@
 use super::Node;
 use super::buffers::ConnectionId;
 use super::encoding::write_value;
-use crate::replica::{self, Now, Purpose};
+use crate::replica::{self, Purpose};
 use crate::resp::{Protocol, ReplyWriter};
 use crate::store::{Precomputed, Value};
 
@@ -87,9 +87,9 @@ fn encode(value: &mut Value, protocol: Protocol) {
 
 impl Node {
     /// Handles the result of a job.
-    pub fn job_done(&mut self, now: Now, JobResult(done): JobResult) {
+    pub fn job_done(&mut self, JobResult(done): JobResult) {
         match done {
-            Done::Executed(purpose, results) => self.group.replica.job_done(now, purpose, results),
+            Done::Executed(purpose, results) => self.group.replica.job_done(purpose, results),
             Done::Encoded(client, values) => self.long_replies.encoded(client, values),
         }
     }

@@ -58,6 +58,17 @@ enum ReadWork {
     Listing(KeyListing),
 }
 
+/// The job for a write that is not in the log yet. The write may have been rejected since the job began.
+#[derive(Debug, Default)]
+enum ProposalJob {
+    #[default]
+    None,
+    Running,
+    /// The next turn appends the write. Results arrive before a turn reads the clock, so after a pause of the
+    /// process an entry would get an old timestamp there.
+    Done(Vec<Precomputed>),
+}
+
 /// The large commands in progress.
 #[derive(Debug, Default)]
 pub(crate) struct LargeCommands {
@@ -71,8 +82,7 @@ pub(crate) struct LargeCommands {
     keys: BTreeSet<(Database, Key)>,
     /// The entry that must be applied before its job begins. `None` once the job has begun.
     awaited_entry: Option<Index>,
-    /// Whether a job for a write is running. The write may have been rejected since.
-    has_proposal_job: bool,
+    proposal_job: ProposalJob,
     /// Whether the next committed entry waits for a job.
     pub(crate) is_stalled: bool,
     results: Vec<EntryResults>,
@@ -184,12 +194,23 @@ impl Replica {
     /// an earlier write is still running.
     pub(super) fn can_begin_large_write(&self) -> bool {
         let is_applied = |index| index <= self.raft.status().applied;
-        !self.large.has_proposal_job && self.large.awaited_entry.is_some_and(is_applied)
+        matches!(self.large.proposal_job, ProposalJob::None)
+            && self.large.awaited_entry.is_some_and(is_applied)
     }
 
-    /// Begins the job for the large write when it can. Rejects the writes that wait if this replica does not
-    /// lead any more.
+    /// Appends the large write when its job is done, and begins the next job when it can. Rejects the writes
+    /// that wait if this replica does not lead any more.
     pub(super) fn continue_large_write(&mut self, now: Now) {
+        if let ProposalJob::Done(results) = &mut self.large.proposal_job {
+            let results = mem::take(results);
+            self.large.proposal_job = ProposalJob::None;
+            if self.large.has_writes() && self.large.awaited_entry.is_none() {
+                self.propose_large_write(now, results);
+            } else {
+                // The write was rejected, and another one may have taken its place.
+                self.large.free(results, Vec::new());
+            }
+        }
         let Some((_, request)) = self.large.writes.front() else { return };
         if !self.raft.is_leader() {
             self.release_writes(now);
@@ -197,7 +218,7 @@ impl Replica {
             self.large.awaited_entry = None;
             match large::Job::of_entry(&self.store, request.batch.commands().take(1)) {
                 Some(job) => {
-                    self.large.has_proposal_job = true;
+                    self.large.proposal_job = ProposalJob::Running;
                     self.large.jobs.push(Job::Execute(Purpose::Proposal, job));
                 }
                 None => self.propose_large_write(now, Vec::new()),
@@ -259,21 +280,13 @@ impl Replica {
     }
 
     /// Handles the results of a job.
-    pub fn job_done(&mut self, now: Now, purpose: Purpose, mut results: Vec<Precomputed>) {
+    pub fn job_done(&mut self, purpose: Purpose, mut results: Vec<Precomputed>) {
         match purpose {
             Purpose::Read => {
                 let value = large::finish_read(&self.store, results.pop().expect("a read has one result"));
                 self.large.end_read(value);
             }
-            Purpose::Proposal => {
-                self.large.has_proposal_job = false;
-                // Otherwise the write was rejected, and another one may have taken its place.
-                if self.large.has_writes() && self.large.awaited_entry.is_none() {
-                    self.propose_large_write(now, results);
-                } else {
-                    self.large.free(results, Vec::new());
-                }
-            }
+            Purpose::Proposal => self.large.proposal_job = ProposalJob::Done(results),
             Purpose::Entry(index) => {
                 self.large.results.push(EntryResults { index, results, is_final: true });
                 self.large.is_stalled = false;

@@ -74,7 +74,9 @@ impl Leader {
         let (Some(Job::Execute(purpose, job)), 0) = (self.output.jobs.pop(), self.output.jobs.len()) else {
             panic!("there must be one job");
         };
-        self.replica.job_done(self.now(), purpose, job.run());
+        let last = self.replica.status().last;
+        self.replica.job_done(purpose, job.run());
+        assert_eq!(self.replica.status().last, last, "only a turn appends entries");
         purpose
     }
 }
@@ -104,6 +106,7 @@ fn an_entry_whose_keys_have_changed_gets_another_job() {
     leader.send(2, "eval return(redis.call('zadd','z',1,'new')) 0");
     assert_eq!(leader.replies(), ["2: [Integer(1)]"]);
     assert_eq!(leader.end_job(), Purpose::Proposal);
+    leader.turn();
     leader.send(3, "set other 1");
     assert!(leader.replies().is_empty());
     leader.send(4, "zcard z");

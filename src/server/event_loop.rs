@@ -334,7 +334,7 @@ impl EventLoop {
             match report {
                 Report::Log(report) => self.take_log_report(now, report),
                 Report::Snapshot(report) => self.node.snapshot_report(now, report),
-                Report::Job(result) => self.node.job_done(now, result),
+                Report::Job(result) => self.node.job_done(result),
                 Report::HostLookedUp(name, address) => {
                     for (id, address) in self.host_names.looked_up(&name, address) {
                         self.open(now, id, &address);

@@ -237,7 +237,7 @@ impl World {
             let Some(process) = &mut self.machines[at].process else { return };
             match report {
                 Report::Log(report) => process.node.log_report(now, report),
-                Report::Job(result) => process.node.job_done(now, result),
+                Report::Job(result) => process.node.job_done(result),
                 Report::Snapshot(mut report) => {
                     self.inject_bugs_into_snapshot_report(at, &mut report);
                     let process = self.machines[at].process.as_mut().expect("it is running");

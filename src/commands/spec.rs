@@ -42,7 +42,7 @@ pub struct Command {
 }
 
 impl Command {
-    /// Whether the command can touch so many elements that another thread executes it; see `Flags::LARGE`.
+    /// Whether the command may be slow enough to run on a background thread; see `Flags::LARGE`.
     /// Always true for a transaction, which may contain such a command.
     #[inline]
     pub fn may_be_large(&self) -> bool {
@@ -206,7 +206,7 @@ impl Flags {
     pub const VERSION_4: Flags = Flags(1 << 20);
     /// Needs cluster version 5. Not reported to clients.
     pub const VERSION_5: Flags = Flags(1 << 21);
-    /// Can touch so many elements that another thread executes it; see `execute::large` for the conditions.
+    /// Runs on a background thread if it processes many elements; see `execute::large` for the conditions.
     /// Not reported to clients.
     pub const LARGE: Flags = Flags(1 << 22);
     /// Is a subcommand. Not reported to clients.

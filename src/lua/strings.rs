@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::slots::{OBJECT_BYTES, Slots};
 use super::value::{StringId, Value};
+use crate::util::inline::inline;
 
 /// The strings.
 #[derive(Debug, Default)]
@@ -184,12 +185,10 @@ impl Strings {
 
     /// Adds a copy of these bytes.
     pub(super) fn add(&mut self, bytes: &[u8]) -> StringId {
-        let mut inline = [0; INLINE_BYTES_MAX];
-        let Some((part, length)) = inline.get_mut(..bytes.len()).zip(u8::try_from(bytes.len()).ok()) else {
-            return self.add_text(Text::Shared(bytes.into()));
-        };
-        part.copy_from_slice(bytes);
-        self.add_text(Text::Inline(length, inline))
+        self.add_text(match inline(bytes) {
+            Some((length, bytes)) => Text::Inline(length, bytes),
+            None => Text::Shared(bytes.into()),
+        })
     }
 
     #[inline]

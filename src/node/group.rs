@@ -3,7 +3,7 @@
 //! Any node accepts any command. If this node leads, its replica executes the command; otherwise the command
 //! is sent to the leader, once, and the reply comes back the same way.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use smallvec::SmallVec;
 
@@ -588,14 +588,11 @@ impl Group {
             return;
         }
         self.next_timeout_restart = now + self.pending.restart_interval();
-        let mut forwarded: Vec<(NodeId, Vec<RequestNumber>)> = Vec::new();
+        let mut forwarded: BTreeMap<NodeId, Vec<RequestNumber>> = BTreeMap::new();
         for reply_to in self.replica.delayed_requests() {
             match *reply_to {
                 ReplyTo::Local(number) => self.pending.restart_timeout(now, number, self.id),
-                ReplyTo::Peer(node, number) => match forwarded.iter_mut().find(|(other, _)| *other == node) {
-                    Some((_, numbers)) => numbers.push(number),
-                    None => forwarded.push((node, vec![number])),
-                },
+                ReplyTo::Peer(node, number) => forwarded.entry(node).or_default().push(number),
                 ReplyTo::ByRequestId(_) => {}
             }
         }

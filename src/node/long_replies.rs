@@ -1,5 +1,4 @@
-//! Replies with so many elements that a job encodes them. Until then, the request of the client is still in
-//! progress.
+//! Encodes long replies on a background thread. The client's request stays in progress until that is done.
 
 use super::Node;
 use super::buffers::ConnectionId;

@@ -26,7 +26,7 @@ pub struct Now {
 pub enum Job {
     /// Execute commands. The owner of the replica passes the results to `Replica::job_done`.
     Execute(Purpose, large::Job),
-    /// Free the memory of results and replies that nobody needs.
+    /// Drop unused results and replies, because freeing them can be slow.
     Free(Vec<Precomputed>, Vec<Value>),
 }
 

@@ -321,7 +321,8 @@ impl Replica {
         self.raft.transfer_leadership(now.monotonic, None)
     }
 
-    /// Ends a turn: handles timeouts and appends the results to `output`.
+    /// Ends a turn, which is one iteration of the owner's event loop: calls `flush` and then `apply`. An
+    /// owner that sends messages between the two calls them separately.
     pub fn turn(&mut self, now: Now, output: &mut Output) {
         self.flush(now, output);
         self.apply(now, output);

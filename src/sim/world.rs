@@ -365,7 +365,8 @@ impl World {
         self.oracle.process_ended(at, id)
     }
 
-    /// Ends the pause of a process.
+    /// Ends the pause of a process, and queues the events that were held back meanwhile. Does nothing if the
+    /// machine has restarted since, which changes its `process_number`.
     fn resume(&mut self, at: usize, process_number: u64) {
         let machine = &mut self.machines[at];
         if machine.process_number != process_number || !machine.is_paused {

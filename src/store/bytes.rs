@@ -15,6 +15,7 @@ use std::ops::{Deref, Range};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::util::inline::inline;
 use crate::util::limits::VALUE_BYTES_MAX_V3;
 
 /// Binary data. Up to 38 bytes are stored inline.
@@ -187,14 +188,6 @@ impl From<&[u8]> for Bytes {
             None => Bytes(Form::Heap { bytes: bytes.into(), digest: 0 }),
         }
     }
-}
-
-/// Copies the bytes into an array, if they fit. Returns their number and the array.
-#[inline]
-pub(super) fn inline<const MAX: usize>(bytes: &[u8]) -> Option<(u8, [u8; MAX])> {
-    let mut inline = [0; MAX];
-    inline.get_mut(..bytes.len())?.copy_from_slice(bytes);
-    Some((u8::try_from(bytes.len()).ok()?, inline))
 }
 
 impl From<&str> for Bytes {

@@ -20,7 +20,7 @@ use std::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::bytes::inline;
+use crate::util::inline::inline;
 
 /// Keys up to this size are stored inline.
 const INLINE_BYTES_MAX: usize = 18;

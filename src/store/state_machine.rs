@@ -115,7 +115,8 @@ impl Store {
         &self.interpreter
     }
 
-    /// The results of large commands in the log entry that is being applied.
+    /// Results that a background thread has computed for slow commands of the entry that is being applied.
+    /// They are a local cache: without a valid result, a command is executed as usual.
     pub fn precomputed(&self) -> &[Precomputed] {
         &self.precomputed
     }

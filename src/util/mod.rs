@@ -6,6 +6,7 @@ pub mod hexadecimal;
 pub mod histogram;
 pub mod id_map;
 pub mod identity;
+pub mod inline;
 pub mod limits;
 pub mod lower_limits;
 pub mod prng;

@@ -31,7 +31,17 @@ pub(super) fn written(process: u32) -> u64 {
 
 /// The CPU time of a process in milliseconds. A clock tick is 10 ms.
 pub(super) fn processor(process: u32) -> u64 {
-    let text = fs::read_to_string(format!("/proc/{process}/stat")).expect("it runs");
+    cpu_milliseconds(&format!("/proc/{process}/stat"))
+}
+
+/// The CPU time of the main thread of a process in milliseconds.
+pub(super) fn processor_of_main_thread(process: u32) -> u64 {
+    cpu_milliseconds(&format!("/proc/{process}/task/{process}/stat"))
+}
+
+/// The CPU time in a `stat` file of `/proc`, in milliseconds.
+fn cpu_milliseconds(path: &str) -> u64 {
+    let text = fs::read_to_string(path).expect("it runs");
     // The process name is in parentheses and can contain spaces.
     let fields: Vec<&str> = text.rsplit_once(')').expect("a name").1.split_whitespace().collect();
     let ticks = |place: usize| fields[place].parse::<u64>().expect("a number");

@@ -1,8 +1,7 @@
 //! Commands that touch many elements are executed by other threads, and their memory returns to the system.
 
-use std::fs;
-
 use super::client::{Client, Reply, command};
+use super::figures;
 use super::nodes::{Nodes, heavy_test, wait_until};
 
 const MEMBERS: usize = 200_000;
@@ -16,16 +15,9 @@ fn fill(client: &mut Client) {
     }
 }
 
-/// The CPU time in a file `stat` of the proc file system, in clock ticks.
-fn ticks(path: &str) -> u64 {
-    let text = fs::read_to_string(path).expect("the process is running");
-    let fields = text.rsplit(')').next().expect("the name is in parentheses").split_whitespace();
-    fields.skip(11).take(2).map(|field| field.parse::<u64>().expect("a number")).sum()
-}
-
 /// The CPU time of the main thread of a process, and that of all its threads.
 fn cpu_time(process: u32) -> (u64, u64) {
-    (ticks(&format!("/proc/{process}/task/{process}/stat")), ticks(&format!("/proc/{process}/stat")))
+    (figures::processor_of_main_thread(process), figures::processor(process))
 }
 
 #[test]
@@ -47,7 +39,7 @@ fn the_thread_of_a_node_does_little_for_large_commands() {
     }
     for ((main, all), (main_before, all_before)) in processes.map(cpu_time).into_iter().zip(before) {
         let (main, all) = (main - main_before, all - all_before);
-        assert!(main < all / 2, "the thread of a node has used {main} of {all} ticks");
+        assert!(main < all / 2, "the thread of a node has used {main} of {all} ms");
     }
 }
 

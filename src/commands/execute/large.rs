@@ -1,4 +1,4 @@
-//! Commands that touch so many elements that another thread executes them.
+//! Large commands: those that process many elements, and therefore run on a background thread.
 //!
 //! A [`Job`] has the commands, and an [`Excerpt`] with the keys of each. For a read, its result is the reply.
 //! For a log entry, the results are a cache: when the entry is applied, `take_result` uses a result if the
@@ -130,6 +130,7 @@ impl Job {
                 invocation.command.name,
                 "hrandfield" | "srandmember" | "zrandmember" | "xpending" | "xinfo|stream" | "keys"
             );
+            // A transaction can be large although each of its commands is below the limit.
             let is_worthwhile = is_large(own_steps(store, invocation).saturating_mul(8));
             if is_worthwhile && !needs_entry && job.commands.len() < JOB_COMMANDS_MAX {
                 job.add(store, invocation, reply_bytes_max);
@@ -181,8 +182,8 @@ fn encode(invocation: &Invocation<'_>) -> Batch {
     batch
 }
 
-/// Whether the keys that a job has used are unchanged, so that its results are still valid. `commands`: those
-/// of their log entry, which say in which databases to look.
+/// Whether the results of a job are still valid. `commands`: those of their log entry, which say in which
+/// databases to look.
 pub fn are_current(store: &Store, results: &[Precomputed], commands: Commands<'_>) -> bool {
     let mut databases = Vec::new();
     for invocation in commands {

@@ -145,7 +145,7 @@ fn pop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         return Ok(count.map_or(Value::Nil, |_| Value::Set(vec![])));
     };
     let wanted = i64::try_from(count.unwrap_or(1)).unwrap_or(i64::MAX);
-    let prng = match store.get(&key).filter(|_| is_chosen_by_revision(store, count.unwrap_or(1))) {
+    let prng = match is_chosen_by_revision(store, count.unwrap_or(1)).then(|| store.get(&key)).flatten() {
         Some(entry) => Prng::new(xxh3_64_with_seed(key.as_bytes(), entry.revision().0)),
         None => store.random(),
     };

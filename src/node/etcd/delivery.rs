@@ -81,6 +81,7 @@ impl Node {
         if self.etcd.delivered == delivered && !must_end_all && !must_notify {
             return;
         }
+        // Many watchers make a node busy, so that it does not spin before it sleeps.
         self.group.activity += self.etcd.watching.len();
         let mut etcd = std::mem::take(&mut self.etcd);
         let have_users_changed = etcd.delivered.users != users;

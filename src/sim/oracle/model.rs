@@ -199,8 +199,8 @@ impl ReferenceModel {
         Ok(())
     }
 
-    /// B8: the memory does not exceed its limit, if there are keys to evict. Returns the number of evicted
-    /// keys.
+    /// B8, at the end of a run: the memory does not exceed its limit, if there are keys to evict. Returns the
+    /// number of evicted keys, for the statistics of the run.
     pub(super) fn check_memory(&self) -> Result<u64, Violation> {
         let MemoryLimit { bytes, policy } = self.memory_limit;
         let (databases, memory) = (self.store.databases(), self.store.databases().memory());

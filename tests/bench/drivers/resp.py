@@ -21,16 +21,17 @@ def run(endpoints: Sequence[Endpoint], load: Load, seconds: float, rate: float) 
     """Runs a load for about this time, if the rate is about the expected one."""
     if has_redis_benchmark():
         return redis_benchmark.run(endpoints, load, int(rate * seconds))
-    found = quorate_bench.run(build.BINARY, endpoints, load, seconds)
-    if found.lost:
-        raise LoadFailed("%d requests got no successful reply" % found.lost)
-    return Outcome(found.answered, found.rate, found.p50, found.p99, found.p999)
+    return _outcome(quorate_bench.run(build.BINARY, endpoints, load, seconds))
 
 
 def run_with_wait(endpoints: Sequence[Endpoint], load: Load, seconds: float) -> Outcome:
     """Sends WAIT 1 after each request. redis-benchmark cannot do that."""
-    report = quorate_bench.run(build.BINARY, endpoints, load, seconds,
-                               options=("--wait", "1", "--warmup", "0"))
+    return _outcome(quorate_bench.run(build.BINARY, endpoints, load, seconds,
+                                      options=("--wait", "1", "--warmup", "0")))
+
+
+def _outcome(report: quorate_bench.Report) -> Outcome:
+    """The result of `quorate bench`. Fails unless all requests got a successful reply."""
     if report.lost:
         raise LoadFailed("%d requests got no successful reply" % report.lost)
     return Outcome(report.answered, report.rate, report.p50, report.p99, report.p999)

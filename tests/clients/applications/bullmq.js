@@ -10,6 +10,7 @@ const FAILURES = 2;
 // More attempts than needed: a job that is done fails if the reply to the command that stores its result
 // is unknown.
 const defaultJobOptions = { attempts: FAILURES + 3, backoff: 100 };
+const DRAINED_JOBS = 3000;
 const LIMIT = { max: 5, duration: 1000 };
 // Jobs whose worker got no clear reply run again after this time.
 const LOCK = { lockDuration: 5000, stalledInterval: 2000 };
@@ -30,6 +31,17 @@ const run = async (job) => {
   executed.push({ name: job.name, id: job.id, time: Date.now() });
   if (job.name === "failing" && job.attemptsMade < FAILURES) throw new Error("fails on purpose");
   return job.name;
+};
+
+// One script removes all jobs, with three commands for each.
+const drain = async () => {
+  const queue = new Queue("drained", { connection });
+  await queue.addBulk(Array.from({ length: DRAINED_JOBS }, () => ({ name: "waiting", data: {} })));
+  const before = await queue.count();
+  await queue.drain();
+  const left = await queue.count();
+  report("a long queue is drained", DRAINED_JOBS - before + left, `${left} of ${before} jobs are left`);
+  await queue.close();
 };
 
 const main = async () => {
@@ -74,6 +86,7 @@ const main = async () => {
     report(`${name} jobs run once`, twice, `${twice} of ${ids.length} jobs ran again`);
   }
   await Promise.all(all.map((part) => part.close()));
+  await drain();
 };
 
 main();

@@ -126,7 +126,9 @@ impl ClientState {
 
 /// Checks whether a client that is limited to subscriptions may send this command.
 fn check_in_subscription(command: &Command) -> Result<(), CommandError> {
-    if matches!(command.run, Run::Subscription(_)) || ["ping", "quit", "reset"].contains(&command.name) {
+    let changes_subscriptions =
+        matches!(command.run, Run::Subscription(_)) && command.flags.has(Flags::PUBSUB);
+    if changes_subscriptions || ["ping", "quit", "reset"].contains(&command.name) {
         return Ok(());
     }
     Err(CommandError::new(&format!(

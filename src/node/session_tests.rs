@@ -213,6 +213,8 @@ fn a_subscriber_that_uses_resp2_can_only_change_its_subscriptions() {
         ("PING", "*2 $4 pong $0"),
         ("PING x", "*2 $4 pong $1 x"),
         ("GET a", refused),
+        ("MONITOR", &refused.replace("'get'", "'monitor'")),
+        ("CLIENT REPLY OFF", &refused.replace("'get'", "'client|reply'")),
         ("UNSUBSCRIBE b x", "*3 $11 unsubscribe $1 b :2 *3 $11 unsubscribe $1 x :2"),
         ("PUNSUBSCRIBE", "*3 $12 punsubscribe $2 a* :1"),
         ("SUNSUBSCRIBE", "*3 $12 sunsubscribe $1 a :0"),

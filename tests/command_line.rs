@@ -534,10 +534,14 @@ fn the_prompt_completes_commands_and_has_a_history_without_passwords() {
 
 #[test]
 fn the_command_sim_starts_the_simulator() {
-    use std::os::unix::fs::PermissionsExt;
     let folder = Folder::new("simulator");
+    // Another process writes the programs. If this one did, a child of another test could inherit the open
+    // file, and starting the program would fail with "Text file busy".
+    let install = |from: &str, to: &str| {
+        assert!(Command::new("install").args([from, to]).status().expect("install can be started").success());
+    };
     let program = folder.path("quorate");
-    fs::copy(PROGRAM, &program).expect("the program can be copied");
+    install(PROGRAM, &program);
     let run_sim = || {
         let mut command = Command::new(&program);
         let output = command.args(["sim", "--seed", "7", "--help"]).env("PATH", folder.path("bin")).output();
@@ -548,9 +552,9 @@ fn the_command_sim_starts_the_simulator() {
     assert!(code == Some(64) && error.contains("quorate-sim, which is not installed"), "{error}");
     fs::create_dir(folder.path("bin")).expect("the directory can be created");
     for place in ["bin/quorate-sim", "quorate-sim"] {
-        let script = folder.path(place);
+        let script = folder.path("script");
         fs::write(&script, format!("#!/bin/sh\necho {place} \"$@\"\n")).expect("the script can be written");
-        fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("its mode can be changed");
+        install(&script, &folder.path(place));
         assert_eq!(run_sim(), (Some(0), format!("{place} --seed 7 --help\n"), String::new()));
     }
     assert!(text(&run(&["help", "sim"]).stdout).contains("quorate-sim"));

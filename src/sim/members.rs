@@ -66,8 +66,9 @@ impl World {
         leader.is_some_and(|(_, id)| !is_member(id))
     }
 
-    /// L6: whether one of these nodes has a joint configuration.
-    pub(super) fn is_changing(&self, nodes: &[usize]) -> bool {
+    /// Whether one of these nodes is in a membership change. After the last fault, every such change must
+    /// end (invariant L6).
+    pub(super) fn has_joint_configuration(&self, nodes: &[usize]) -> bool {
         let processes = nodes.iter().filter_map(|at| self.machines[*at].process.as_ref());
         processes.into_iter().any(|process| process.replica().membership().is_joint())
     }

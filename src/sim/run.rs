@@ -245,7 +245,7 @@ impl World {
         let committed = self.oracle.committed();
         let members = self.members_among(nodes);
         let statuses = self.statuses(&members);
-        !self.is_changing(&members)
+        !self.has_joint_configuration(&members)
             && statuses.into_iter().all(|status| {
                 status.is_some_and(|status| status.last.index.0 == committed && status.applied.0 == committed)
             })
@@ -268,7 +268,7 @@ impl World {
     /// The invariant that is violated when these nodes have not recovered in time.
     fn recovery_violation(&self, nodes: &[usize]) -> Checked {
         let (is_changing, committed) =
-            (self.is_changing(&self.members_among(nodes)), self.oracle.committed());
+            (self.has_joint_configuration(&self.members_among(nodes)), self.oracle.committed());
         // L8: the queue of blocked clients is not empty. L3: a request has no reply. L6: a node has a joint
         // configuration. L2: the nodes have different logs.
         let id = if self.has_converged(nodes) {

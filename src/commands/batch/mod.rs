@@ -541,7 +541,7 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
     let is_copy = arguments.len() > 2 && command.name == "copy";
     let uses_databases =
         database != Database::default() || is_copy && keys::copies_to_database(&arguments[2..]);
-    let version = match uses_databases || is_large(command, arguments) {
+    let version = match uses_databases || exceeds_version_3_limits(command, arguments) {
         true => ClusterVersion::V4,
         false => command.version(),
     };
@@ -571,10 +571,9 @@ fn size_of_words(words: &[&[u8]]) -> usize {
     words.iter().map(|word| word.len() + 1).sum()
 }
 
-/// Whether a command exceeds the size limits of cluster versions below 4. This is about its bytes, and is
-/// unrelated to the flag `LARGE`.
+/// Whether a command exceeds the size limits of cluster versions below 4.
 #[inline]
-fn is_large(command: &Command, arguments: &[&[u8]]) -> bool {
+fn exceeds_version_3_limits(command: &Command, arguments: &[&[u8]]) -> bool {
     let bytes = size_of_words(arguments);
     // The first argument of a transaction contains all its commands, and can be longer than a value.
     let is_transaction = matches!(command.run, Run::Transaction);

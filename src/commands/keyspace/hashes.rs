@@ -155,6 +155,8 @@ fn incrby(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let field = args.value(1)?;
     let increment = Number::parse(args[2]).ok_or_else(|| CommandError::new("value is not a valid float"))?;
+    // Release 0.2.0 replies with one of the errors below. All nodes must compute the same reply, so Redis'
+    // error is only used when all of them are upgraded.
     if increment == Number::Infinite && store.version() >= ClusterVersion::V5 {
         return Err(CommandError::new("value is NaN or Infinity"));
     }

@@ -3,6 +3,8 @@
 //! The scripts combine the features that applications use. They avoid what differs on purpose: addresses of
 //! tables in texts, and random numbers without a seed.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use quorate::store::Value;
 
 use super::{Client, Ours, Redis, setting};
@@ -269,6 +271,22 @@ impl Client {
     }
 }
 
+/// Whether docs/scripts.md lists this difference: the sign of NaN, or an error about `1 and x` that does not
+/// name the variable.
+fn is_documented(script: &str, theirs: &Value, ours: &Value) -> bool {
+    let (theirs, ours) = (format!("{theirs:?}"), format!("{ours:?}"));
+    // Redis has "attempt to index local 'x' (a nil value) ...", and quorate "attempt to index a nil value ...".
+    let lacks_name = |variable: &str| {
+        let Some((before, named)) = theirs.split_once(variable) else { return false };
+        named
+            .split_once("' (")
+            .is_some_and(|(_, rest)| format!("{before} {}", rest.replacen(')', "", 1)) == ours)
+    };
+    theirs.replace("-nan", "nan") == ours.replace("-nan", "nan")
+        || script.contains(" and ")
+            && [" local '", " field '", " upvalue '", " global '"].into_iter().any(lacks_name)
+}
+
 #[test]
 fn scripts_have_the_replies_of_redis() {
     let Some(mut redis) = Redis::start("scripts") else {
@@ -278,7 +296,7 @@ fn scripts_have_the_replies_of_redis() {
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
     let mut client = Client { prng: quorate::util::prng::Prng::new(seed), start: 0 };
     let mut store = Ours::default();
-    let (mut differences, mut successes) = (Vec::new(), 0);
+    let (mut differences, mut successes, mut stopped) = (Vec::new(), 0, 0);
     let steps = setting("REDIS_DIFFERENCE_SCRIPTS", 5_000);
     for step in 0..steps {
         let script = client.script();
@@ -287,6 +305,12 @@ fn scripts_have_the_replies_of_redis() {
             .map(|word| word.as_bytes().to_vec())
             .collect();
         let ours = store.ask(&words);
+        if matches!(&ours, Value::Error(text) if text.contains("it needs too many steps")) {
+            // Redis has no such limit: `table.insert(t, 1e15, v)` takes minutes there.
+            println!("stopped: {script}");
+            stopped += 1;
+            continue;
+        }
         let is_endless =
             |text: &str| text.contains("too many levels") || text.contains("answer exceeds maximum");
         if matches!(&ours, Value::Error(text) if is_endless(text)) {
@@ -295,9 +319,10 @@ fn scripts_have_the_replies_of_redis() {
             assert_eq!(redis.ask(&clear), store.ask(&clear));
             continue;
         }
-        let theirs = redis.ask(&words);
+        let theirs = catch_unwind(AssertUnwindSafe(|| redis.ask(&words)))
+            .unwrap_or_else(|_| panic!("seed {seed}, step {step}: no reply to {script}\n   store {ours:?}"));
         successes += u64::from(!matches!(theirs, Value::Error(_)));
-        if theirs != ours {
+        if theirs != ours && !is_documented(&script, &theirs, &ours) {
             differences.push(format!("step {step}: {script}\n   redis {theirs:?}\n   store {ours:?}"));
         }
         if differences.len() >= 20 {
@@ -305,5 +330,6 @@ fn scripts_have_the_replies_of_redis() {
         }
     }
     assert!(differences.is_empty(), "seed {seed}\n{}", differences.join("\n"));
+    assert!(stopped <= steps.div_ceil(10_000), "{stopped} of {steps} scripts were stopped");
     assert!(successes > steps / 5, "only {successes} of {steps} scripts have succeeded");
 }

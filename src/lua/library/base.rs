@@ -86,7 +86,7 @@ fn assert(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resu
 /// `error(value [, level])`. A text gets the position in the function at this level: that of the caller, or
 /// of its callers.
 fn error(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
-    let level = usize::try_from(machine.optional_integer(arguments, 1, 1)?).unwrap_or_default();
+    let level = usize::try_from(machine.optional_int(arguments, 1, 1)?).unwrap_or_default();
     let value = machine.argument(arguments, 0);
     if level == 0 || !matches!(value, Value::String(_) | Value::Number(_)) {
         return Err(Error::thrown(value));
@@ -305,8 +305,7 @@ fn select(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resu
         return machine.return_one(to_number(arguments.len() - 1));
     }
     // As in Redis, the index has 32 bits.
-    #[expect(clippy::cast_possible_truncation, reason = "see above")]
-    let index = i64::from(machine.integer_argument(arguments, 0)? as i32);
+    let index = i64::from(machine.int_argument(arguments, 0)?);
     let count = arguments.len();
     let skipped = if index < 0 {
         i64::try_from(count).ok().and_then(|count| usize::try_from(count + index).ok())
@@ -321,7 +320,7 @@ fn select(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resu
 
 /// `tonumber(value [, base])`
 fn tonumber(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
-    let base = machine.optional_integer(arguments, 1, 10)?;
+    let base = machine.optional_int(arguments, 1, 10)?;
     if base == 10 {
         let value = machine.any_argument(arguments, 0)?;
         let number = machine.to_number(value);
@@ -353,19 +352,18 @@ fn tonumber(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Re
 /// `unpack(table [, first [, last]])`
 fn unpack(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
     let table = machine.table_argument(arguments, 0)?;
-    let first = machine.optional_integer(arguments, 1, 1)?;
-    let length = i64::try_from(machine.heap.length(table)).unwrap_or(i64::MAX);
-    let last = machine.optional_integer(arguments, 2, length)?;
+    let first = machine.optional_int(arguments, 1, 1)?;
+    let length = i32::try_from(machine.heap.length(table)).unwrap_or(i32::MAX);
+    let last = machine.optional_int(arguments, 2, length)?;
     if first > last {
         return Ok(0);
     }
-    let count = last.saturating_sub(first).saturating_add(1);
+    let count = i64::from(last) - i64::from(first) + 1;
     if count > UNPACKED_MAX {
         return Err(Error::new("too many results to unpack"));
     }
     for index in first..=last {
-        #[expect(clippy::cast_precision_loss, reason = "as in Lua")]
-        let value = machine.heap.get(table, Value::Number(index as f64));
+        let value = machine.heap.get(table, Value::Number(index.into()));
         machine.push(value);
     }
     let count = usize::try_from(count).expect("the number is small");

@@ -111,8 +111,7 @@ fn integer_setting(
     setting: fn(&mut JsonSettings) -> &mut i32,
 ) -> Result<usize, Error> {
     if !machine.argument(arguments, index).is_nil() {
-        #[expect(clippy::cast_possible_truncation, reason = "as in Redis")]
-        let value = machine.integer_argument(arguments, index)? as i32;
+        let value = machine.int_argument(arguments, index)?;
         if !allowed.contains(&value) {
             let text = format!("expected integer between {} and {}", allowed.start(), allowed.end());
             return Err(Error::Argument(1, text));

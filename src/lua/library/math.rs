@@ -93,9 +93,7 @@ fn frexp(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resul
 }
 
 fn ldexp(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
-    let (number, exponent) =
-        (machine.number_argument(arguments, 0)?, machine.integer_argument(arguments, 1)?);
-    let exponent = i32::try_from(exponent).unwrap_or(if exponent < 0 { i32::MIN } else { i32::MAX });
+    let (number, exponent) = (machine.number_argument(arguments, 0)?, machine.int_argument(arguments, 1)?);
     machine.return_one(Value::Number(libm::ldexp(number, exponent)))
 }
 

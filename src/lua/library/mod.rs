@@ -149,6 +149,14 @@ impl Machine {
         }
     }
 
+    /// Like [`Machine::optional_integer`], but only the lower 32 bits.
+    fn optional_int(&self, arguments: Arguments, index: usize, missing: i32) -> Result<i32, Error> {
+        match self.argument(arguments, index) {
+            Value::Nil => Ok(missing),
+            _ => self.int_argument(arguments, index),
+        }
+    }
+
     /// An argument that is a string. A number is converted.
     ///
     /// # Errors

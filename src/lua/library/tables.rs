@@ -46,13 +46,6 @@ fn set(machine: &mut Machine, table: TableId, index: i32, value: Value) -> Resul
     machine.set_element(table, Value::Number(index.into()), value)
 }
 
-fn optional_int(machine: &Machine, arguments: Arguments, index: usize, missing: i32) -> Result<i32, Error> {
-    match machine.argument(arguments, index) {
-        Value::Nil => Ok(missing),
-        _ => machine.int_argument(arguments, index),
-    }
-}
-
 /// Counts the steps for shifting the elements between two positions, as `insert` and `remove` do.
 fn charge_range(machine: &mut Machine, first: i32, last: i32) -> Result<(), Error> {
     machine.charge(usize::try_from(2 * (i64::from(last) - i64::from(first))).unwrap_or(0))
@@ -65,7 +58,7 @@ fn concatenate(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) ->
         _ => Some(machine.text_argument(arguments, 1)?),
     };
     let table = machine.table_argument(arguments, 0)?;
-    let first = optional_int(machine, arguments, 2, 1)?;
+    let first = machine.optional_int(arguments, 2, 1)?;
     let last = match machine.argument(arguments, 3) {
         Value::Nil => length(machine, table),
         _ => machine.int_argument(arguments, 3)?,
@@ -180,7 +173,7 @@ fn insert(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resu
 fn remove(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
     let table = machine.table_argument(arguments, 0)?;
     let end = length(machine, table);
-    let position = optional_int(machine, arguments, 1, end)?;
+    let position = machine.optional_int(arguments, 1, end)?;
     if !(1..=end).contains(&position) {
         return Ok(0);
     }

@@ -293,7 +293,10 @@ pub struct CompiledScripts {
     pub machine: Machine,
     /// The compiled scripts, with what is known about them.
     pub scripts: BTreeMap<ScriptHash, KnownScript>,
-    /// The size of the texts of all compiled scripts, in bytes.
+    /// The compiled libraries. A script can have the same text, and must get the same result whether or not
+    /// this node has compiled that text as a library.
+    pub libraries: BTreeMap<ScriptHash, KnownScript>,
+    /// The size of the texts of all compiled scripts and libraries, in bytes.
     pub bytes: usize,
 }
 

@@ -27,14 +27,20 @@ pub(in crate::commands) fn names(flags: u8) -> impl Iterator<Item = &'static str
     FLAGS.into_iter().filter(move |(_, flag)| flags & flag != 0).map(|(name, _)| name)
 }
 
+/// The text without the byte order mark that some editors put before UTF-8.
+pub(in crate::commands) fn without_byte_order_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
+}
+
 /// The words after `#!` in the first line. `None` if the text does not begin with `#!`.
 fn words(text: &[u8]) -> Option<Vec<String>> {
-    let line = text.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
+    let line = without_byte_order_mark(text).strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
     Some(String::from_utf8_lossy(line).split_whitespace().map(str::to_owned).collect())
 }
 
 /// The text without its first line, which remains empty, so that errors have the right line.
 pub(in crate::commands) fn body(text: &[u8]) -> &[u8] {
+    let text = without_byte_order_mark(text);
     if !text.starts_with(b"#!") {
         return text;
     }

@@ -229,6 +229,25 @@ fn a_script_may_not_use_more_memory_while_the_limit_is_exceeded() {
 }
 
 #[test]
+fn scripts_may_be_saved_by_windows_editors() {
+    let mut shell = Shell::with_scripts();
+    assert_eq!(shell.log(&["eval", "\u{feff}return 1\r\n", "0"]), "1");
+    let write = "\u{feff}#!lua flags=no-writes\r\nreturn redis.call('incr', 'n')\r\n";
+    let reply = shell.log(&["eval", write, "0"]);
+    assert!(reply.contains("not allowed from read-only scripts"), "{reply}");
+    let library = "\u{feff}#!lua name=lib\r\nredis.register_function('f', function() return 2 end)\r\n";
+    shell.log(&["function", "load", library]);
+    assert_eq!(shell.log(&["fcall", "f", "0"]), "2");
+    let exported = &shell.store.scripts().libraries()["lib"].code;
+    assert!(exported.starts_with(b"#!lua"), "Redis would not load it");
+    let utf16 = b"\xff\xfe#\0!\0".as_slice();
+    for words in [&[b"eval", utf16, b"0"][..], &[b"function|load", utf16]] {
+        let reply = format_reply(&shell.apply(&Batch::one(words)));
+        assert!(reply.contains("encoded in UTF-16"), "{reply}");
+    }
+}
+
+#[test]
 fn what_scripts_may_not_do_is_refused() {
     let mut shell = Shell::with_scripts();
     let read = "return redis.call('XREAD', 'BLOCK', 0, 'STREAMS', 's', 0)";
@@ -309,6 +328,17 @@ fn all_nodes_get_the_same_results() {
         (first.clone(), second.clone())
     );
     assert_ne!(first, second, "random numbers differ");
+}
+
+/// A node that has compiled a text as a library must reject it as a script, like a node that has just started.
+#[test]
+fn a_library_is_no_script() {
+    let mut shell = Shell::with_scripts();
+    let text = "#!lua name=lib\nreturn redis.call('incr', 'n')";
+    assert!(shell.log(&["function", "load", text]).starts_with("-ERR Error registering functions"));
+    for words in [&["eval", text, "0"][..], &["script", "load", text]] {
+        assert_eq!(shell.log(words), "-ERR Unknown lua shebang option: name=lib");
+    }
 }
 
 /// A pipeline of long scripts is divided among log entries, and the scripts of a transaction have a common

@@ -6,7 +6,7 @@
 
 use super::host::{Access, Registered, ScriptHost};
 use super::machine::{Call, FunctionCall, LIMITS};
-use super::{check_length, hash_of, machine};
+use super::{check_text, hash_of, machine};
 use crate::commands::arguments::{Arguments, to_option};
 use crate::commands::batch::Batch;
 use crate::commands::error::CommandError;
@@ -32,7 +32,7 @@ pub(super) fn compile(
     store: &Store,
     hash: ScriptHash,
 ) -> Result<(), CommandError> {
-    if !compiled.scripts.contains_key(&hash) {
+    if !compiled.libraries.contains_key(&hash) {
         let library = store.scripts().libraries().values().find(|library| library.hash == hash);
         compile_text(compiled, hash, &library.expect("it has a function").code)?;
     }
@@ -49,7 +49,7 @@ fn compile_text(
     compiled.bytes += code.len();
     let script = script.map_err(|error| CommandError::new(&format!("Error compiling function: {error}")))?;
     let known = KnownScript { compiled: script.clone(), flags: None, has_written: false };
-    compiled.scripts.insert(hash, known);
+    compiled.libraries.insert(hash, known);
     Ok(script)
 }
 
@@ -158,7 +158,9 @@ pub(super) fn load(store: &mut Store, args: &Arguments<'_>) -> Outcome {
 
 /// Adds a library, and returns its name. With `replaces`, there may be a library with the same name.
 fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, CommandError> {
-    check_length(code)?;
+    check_text(code)?;
+    // With the mark, Redis would not load an exported file that contains the library.
+    let code = shebang::without_byte_order_mark(code);
     let name = shebang::library_name(code)?;
     if !replaces && store.scripts().libraries().contains_key(&*name) {
         return Err(CommandError::new(&format!("Library '{name}' already exists")));

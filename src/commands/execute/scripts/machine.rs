@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::host::{Access, HostFunction, ScriptHost};
-use super::{check_length, values};
+use super::{check_text, values};
 use crate::commands::error::CommandError;
 use crate::commands::invocation::Invocation;
 use crate::commands::scripts::missing_script;
@@ -89,7 +89,12 @@ pub(super) fn set_arguments(machine: &mut Machine, values: [lua::Value; 2]) {
 pub(super) fn take(store: &Store) -> Box<CompiledScripts> {
     let taken = store.interpreter().take().filter(|compiled| compiled.bytes <= COMPILED_BYTES_MAX);
     taken.unwrap_or_else(|| {
-        Box::new(CompiledScripts { machine: new_machine(), scripts: BTreeMap::new(), bytes: 0 })
+        Box::new(CompiledScripts {
+            machine: new_machine(),
+            scripts: BTreeMap::new(),
+            libraries: BTreeMap::new(),
+            bytes: 0,
+        })
     })
 }
 
@@ -108,7 +113,7 @@ fn add<'a>(
     text: &[u8],
 ) -> Result<&'a mut KnownScript, CommandError> {
     if !compiled.scripts.contains_key(&hash) {
-        check_length(text)?;
+        check_text(text)?;
         let flags = shebang::script_flags(text)?;
         let script = compiled.machine.compile("user_script", shebang::body(text));
         compiled.bytes += text.len();
@@ -139,21 +144,20 @@ fn run_with(
     invocation: &Invocation<'_>,
     call: &Call<'_>,
 ) -> Result<Value, ScriptError> {
-    let (hash, flags) = match &call.source {
+    let (known, flags) = match &call.source {
         Source::Script { hash, text } => {
             if !compiled.scripts.contains_key(hash) {
                 let stored = || access.store().scripts().get(hash).map(|text| &**text);
                 add(compiled, *hash, text.or_else(stored).ok_or_else(missing_script)?)?;
             }
-            (hash, None)
+            (compiled.scripts.get_mut(hash), None)
         }
         Source::Function(function) => {
             super::libraries::compile(compiled, access.store(), function.library)?;
-            (&function.library, Some(function.flags))
+            (compiled.libraries.get_mut(&function.library), Some(function.flags))
         }
     };
-    let CompiledScripts { machine, scripts, .. } = compiled;
-    let known = scripts.get_mut(hash).expect("it was compiled");
+    let (machine, known) = (&mut compiled.machine, known.expect("it was compiled"));
     let flags = flags.or(known.flags);
     check_flags(flags, invocation, call)?;
     let is_readonly = call.is_readonly || flags.is_some_and(|flags| flags & NO_WRITES != 0);

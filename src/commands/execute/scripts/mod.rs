@@ -174,10 +174,13 @@ pub(super) fn load(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     }
 }
 
-/// Checks the length of a script.
-fn check_length(text: &[u8]) -> Result<(), CommandError> {
+/// Checks the length and the encoding of a script or a library.
+fn check_text(text: &[u8]) -> Result<(), CommandError> {
     if text.len() > SCRIPT_BYTES_MAX {
         return Err(CommandError::new(&format!("a script can have at most {SCRIPT_BYTES_MAX} bytes")));
+    }
+    if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
+        return Err(CommandError::new("the script is encoded in UTF-16; save it as UTF-8"));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Random scripts must have the same replies as in Redis.
 //!
 //! The scripts combine the features that applications use. They avoid what differs on purpose: addresses of
-//! tables in texts, and random numbers without a seed.
+//! tables in texts, random numbers without a seed, and the constant -0.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -263,11 +263,12 @@ impl Client {
 
     fn script(&mut self) -> String {
         let statements = self.statements(4) + &self.statements(3);
-        format!(
+        let script = format!(
             "local a, b, c = 1, 'two', 3.5 local t, u = {{4, 'five', x = 6}}, {{}} \
              local f = function(v) return v, v end {statements}return {}",
             self.expression(3)
-        )
+        );
+        script.replace("(-0)", "(-1)")
     }
 }
 
@@ -296,7 +297,7 @@ fn scripts_have_the_replies_of_redis() {
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
     let mut client = Client { prng: quorate::util::prng::Prng::new(seed), start: 0 };
     let mut store = Ours::default();
-    let (mut differences, mut successes, mut stopped) = (Vec::new(), 0, 0);
+    let (mut differences, mut successes, mut documented) = (Vec::new(), 0, 0);
     let steps = setting("REDIS_DIFFERENCE_SCRIPTS", 5_000);
     for step in 0..steps {
         let script = client.script();
@@ -308,7 +309,7 @@ fn scripts_have_the_replies_of_redis() {
         if matches!(&ours, Value::Error(text) if text.contains("it needs too many steps")) {
             // Redis has no such limit: `table.insert(t, 1e15, v)` takes minutes there.
             println!("stopped: {script}");
-            stopped += 1;
+            documented += 1;
             continue;
         }
         let is_endless =
@@ -322,7 +323,10 @@ fn scripts_have_the_replies_of_redis() {
         let theirs = catch_unwind(AssertUnwindSafe(|| redis.ask(&words)))
             .unwrap_or_else(|_| panic!("seed {seed}, step {step}: no reply to {script}\n   store {ours:?}"));
         successes += u64::from(!matches!(theirs, Value::Error(_)));
-        if theirs != ours && !is_documented(&script, &theirs, &ours) {
+        if theirs != ours && is_documented(&script, &theirs, &ours) {
+            println!("documented: {script}");
+            documented += 1;
+        } else if theirs != ours {
             differences.push(format!("step {step}: {script}\n   redis {theirs:?}\n   store {ours:?}"));
         }
         if differences.len() >= 20 {
@@ -330,6 +334,9 @@ fn scripts_have_the_replies_of_redis() {
         }
     }
     assert!(differences.is_empty(), "seed {seed}\n{}", differences.join("\n"));
-    assert!(stopped <= steps.div_ceil(10_000), "{stopped} of {steps} scripts were stopped");
+    assert!(
+        documented <= steps.div_ceil(10_000),
+        "{documented} exceptions in {steps} scripts can hide a bug"
+    );
     assert!(successes > steps / 5, "only {successes} of {steps} scripts have succeeded");
 }

@@ -107,8 +107,6 @@ impl Compiler<'_> {
     fn constant(&mut self, value: Value) -> Compiled<Operand> {
         let key = match value {
             Value::Boolean(value) => ConstantKey::Boolean(value),
-            // As in Lua 5.1, 0 and -0 are one constant: the one that comes first in the function.
-            Value::Number(0.0) => ConstantKey::Number(0),
             Value::Number(number) => ConstantKey::Number(number.to_bits()),
             Value::String(id) => ConstantKey::String(id.0),
             _ => ConstantKey::Nil,

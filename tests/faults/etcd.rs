@@ -219,7 +219,7 @@ fn without_a_password_websites_are_rejected() {
 /// connections may use, and one client reads nothing.
 #[test]
 fn large_lists_are_answered_in_turn() {
-    const CLIENTS: usize = 24;
+    const CLIENTS: usize = 40;
     let mut nodes = nodes("etcd-lists", 1).started();
     let mut writer = connect(&nodes, 1);
     let value = "YWJj".repeat(250_000);
@@ -246,7 +246,7 @@ fn large_lists_are_answered_in_turn() {
     lists.into_iter().for_each(|list| assert_eq!(list.join().expect("a response"), "12"));
     let grown = highest.saturating_sub(before);
     println!("{CLIENTS} lists of 12 MB in JSON: grown by {} KiB", grown >> 10);
-    // All responses together have 400 MB. Up to 200 MiB are normal with any number of clients, because the
+    // All responses together have 480 MB. Up to 200 MiB are normal with any number of clients, because the
     // allocator keeps freed memory for some seconds.
     assert!(grown < 300 << 20, "{grown} bytes");
 }

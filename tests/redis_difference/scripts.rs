@@ -276,7 +276,7 @@ impl Client {
 /// name the variable.
 fn is_documented(script: &str, theirs: &Value, ours: &Value) -> bool {
     let (theirs, ours) = (format!("{theirs:?}"), format!("{ours:?}"));
-    // Redis has "attempt to index local 'x' (a nil value) ...", and quorate "attempt to index a nil value ...".
+    // Redis has "attempt to index local 'x' (a nil value)", and quorate "attempt to index a nil value".
     let lacks_name = |variable: &str| {
         let Some((before, named)) = theirs.split_once(variable) else { return false };
         named

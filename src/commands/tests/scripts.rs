@@ -330,7 +330,7 @@ fn all_nodes_get_the_same_results() {
     assert_ne!(first, second, "random numbers differ");
 }
 
-/// A node that has compiled a text as a library must reject it as a script, like a node that has just started.
+/// A node that has compiled a text as a library must reject it as a script, like all other nodes.
 #[test]
 fn a_library_is_no_script() {
     let mut shell = Shell::with_scripts();

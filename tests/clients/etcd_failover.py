@@ -87,10 +87,15 @@ def run_etcdctl(nodes: QuorateNodes) -> dict[str, str]:
     """Watches a key, and holds a lock for which a second process waits, while the leader is killed.
     """
     ctl = Etcdctl(nodes.endpoints(), "unused/")
-    watching, holding, waiting = (
-        subprocess.Popen(["etcdctl", *words], env=ctl.environment, text=True,
-                         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-        for words in (["watch", "watched"], ["lock", "lock"], ["lock", "lock", "echo", "locked"]))
+
+    def start(*words: str) -> "subprocess.Popen[str]":
+        return subprocess.Popen(["etcdctl", *words], env=ctl.environment, text=True,
+                                stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+
+    watching, holding = start("watch", "watched"), start("lock", "lock")
+    # It prints its key when it has the lock. Before that, the second process could be the first.
+    assert holding.stdout is not None and holding.stdout.readline().startswith("lock/")
+    waiting = start("lock", "lock", "echo", "locked")
     time.sleep(1)
     for number in range(PUTS):
         if number == PUTS // 3:
@@ -110,7 +115,8 @@ def run_etcdctl(nodes: QuorateNodes) -> dict[str, str]:
     values = watching.communicate(timeout=END_TIMEOUT)[0].split("\n")[2::3]
     return {"watches": "" if len(values) == last and values == sorted(values, key=int)
             else f"{len(values)} of {last} changes",
-            "locks": "" if has_waited and locked == "locked\n" else "two clients have the lock"}
+            "locks": "" if has_waited and locked == "locked\n"
+            else f"the second client ended {'late' if has_waited else 'early'} with {locked!r}"}
 
 
 # Each function runs a client. It is installed before.

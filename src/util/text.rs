@@ -11,6 +11,11 @@ pub struct NotText {
     pub line: usize,
 }
 
+/// Removes the byte order mark that some editors put before UTF-8.
+pub fn without_byte_order_mark(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
+}
+
 /// Decodes text in UTF-8, or in UTF-16, which Windows programs write. Removes the byte order mark.
 ///
 /// # Errors
@@ -22,7 +27,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => u16::from_be_bytes,
         _ => {
-            let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+            let bytes = without_byte_order_mark(bytes);
             let text = std::str::from_utf8(bytes).map_err(|error| {
                 let before = &bytes[..error.valid_up_to()];
                 NotText { line: 1 + before.iter().filter(|byte| **byte == b'\n').count() }

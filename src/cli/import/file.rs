@@ -36,11 +36,6 @@ fn cannot_read(path: &Path, error: &io::Error) -> Failure {
     Failure::io(format!("cannot read {}: {error}", path.display()))
 }
 
-/// Removes the byte order mark that some editors add. People edit append-only files to remove a command.
-fn without_mark(start: &[u8]) -> &[u8] {
-    start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(start)
-}
-
 /// Bytes with which compressed files begin, and the program that decompresses them.
 const COMPRESSED: [(&[u8], &str); 5] = [
     (&[0x1F, 0x8B], "gunzip"),
@@ -87,7 +82,8 @@ impl Files {
             let text = "is only one of several append-only files; import the directory";
             return Err(Failure::usage_of("import", format!("{} {text}", path.display())));
         }
-        let start = without_mark(&start);
+        // People edit append-only files to remove a command, and some editors add the mark.
+        let start = text::without_byte_order_mark(&start);
         if FileReader::<&[u8]>::is_header(start) {
             return Ok(Files::Rdb(path.to_owned()));
         }
@@ -199,7 +195,7 @@ impl Input {
             let bytes = file.metadata()?.len();
             let mut file = BufReader::with_capacity(BUFFER_BYTES, file.try_clone()?);
             let start = file.fill_buf()?;
-            let mark_bytes = start.len() - without_mark(start).len();
+            let mark_bytes = start.len() - text::without_byte_order_mark(start).len();
             file.consume(mark_bytes);
             Ok((file, bytes))
         };

@@ -1,6 +1,7 @@
 //! The first line of a script or of a library of functions, such as `#!lua name=mylib flags=no-writes`.
 
 use crate::commands::error::CommandError;
+use crate::util::text::without_byte_order_mark;
 
 /// The script executes no commands that write.
 pub(in crate::commands) const NO_WRITES: u8 = 1;
@@ -25,11 +26,6 @@ pub(in crate::commands) fn flag(name: &str) -> Option<u8> {
 /// The names of flags.
 pub(in crate::commands) fn names(flags: u8) -> impl Iterator<Item = &'static str> {
     FLAGS.into_iter().filter(move |(_, flag)| flags & flag != 0).map(|(name, _)| name)
-}
-
-/// The text without the byte order mark that some editors put before UTF-8.
-pub(in crate::commands) fn without_byte_order_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 
 /// The words after `#!` in the first line. `None` if the text does not begin with `#!`.

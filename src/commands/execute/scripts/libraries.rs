@@ -18,6 +18,7 @@ use crate::rdb::{OPCODE_FUNCTION, encoding};
 use crate::store::scripts::{CompiledScripts, KnownScript, Library, LibraryFunction, ScriptHash};
 use crate::store::{Store, Value};
 use crate::util::limits::SCRIPT_BYTES_MAX;
+use crate::util::text::without_byte_order_mark;
 
 /// The function with this name.
 pub(super) fn find(store: &Store, name: &[u8]) -> Result<FunctionCall, CommandError> {
@@ -160,7 +161,7 @@ pub(super) fn load(store: &mut Store, args: &Arguments<'_>) -> Outcome {
 fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, CommandError> {
     check_text(code)?;
     // With the mark, Redis would not load an exported file that contains the library.
-    let code = shebang::without_byte_order_mark(code);
+    let code = without_byte_order_mark(code);
     let name = shebang::library_name(code)?;
     if !replaces && store.scripts().libraries().contains_key(&*name) {
         return Err(CommandError::new(&format!("Library '{name}' already exists")));

@@ -352,7 +352,7 @@ impl EventLoop {
     /// Handles a report of the log worker, which may run on the log thread or on this thread.
     fn take_log_report(&mut self, now: Now, report: LogReport) {
         match &report {
-            LogReport::Written { ack, .. } => self.log.write_reported(*ack),
+            LogReport::Written { ack, duration, .. } => self.log.write_reported(*ack, *duration),
             LogReport::Read(..) => self.log.read_reported(),
             LogReport::DiskFull | LogReport::SpaceAvailable => {}
         }

@@ -10,8 +10,8 @@
 //!   other's messages before they sleep (see `spin`);
 //! * the batch is short. While the log thread writes a long batch, the node thread can do other work;
 //! * the log thread is idle, so that all writes keep their order;
-//! * the disk was fast recently. While the node thread waits for the disk, it receives no messages and sends
-//!   no heartbeats.
+//! * recent writes were fast on average, and no write of the node thread has stalled recently. While it waits
+//!   for the disk, it receives no messages, answers no reads and sends no heartbeats.
 //!
 //! A lock protects the log worker. The node thread only takes it while the log thread is idle, so neither
 //! waits for it.
@@ -36,11 +36,18 @@ const LARGE_BATCH_MEMORY: u32 = 8;
 /// Maximum size of the entries in a batch that the node thread writes.
 const OWN_WRITE_BYTES_MAX: usize = 10 << 10;
 
-/// A write that takes longer counts as slow.
+/// The disk is slow if writes take longer on average. Single writes often take that long on a busy machine,
+/// because the thread has to wait for a processor afterwards.
 const SLOW_WRITE: Span = Span::milliseconds(2);
 
-/// After a slow write, the log thread writes everything for 50 times its duration. So the node thread waits
-/// for a slow disk for at most 2 % of the time.
+/// The latest write counts as one of this many in the moving average.
+const AVERAGED_WRITES: u64 = 8;
+
+/// A write that takes longer has stalled.
+const STALLED_WRITE: Span = Span::milliseconds(20);
+
+/// After a stalled write, the log thread writes everything for 50 times its duration. So the node thread
+/// waits for a stalling disk for at most 2 % of the time.
 const PAUSE_FACTOR: u64 = 50;
 
 /// The node thread's access to the log.
@@ -57,7 +64,9 @@ pub(super) struct LogHandle<D: Disk> {
     last_requested: Option<WriteSequence>,
     /// Number of requested reads that were not reported yet.
     pending_reads: usize,
-    /// Until this time the log thread writes everything, because the disk was slow.
+    /// The moving average of the duration of writes, on either thread.
+    average_write: Span,
+    /// Until this time the log thread writes everything, because a write has stalled.
     own_writes_paused_until: Instant,
 }
 
@@ -76,6 +85,7 @@ impl<D: Disk> LogHandle<D> {
             own_write: None,
             last_requested: None,
             pending_reads: 0,
+            average_write: Span(0),
             own_writes_paused_until: Instant(0),
         }
     }
@@ -111,6 +121,7 @@ impl<D: Disk> LogHandle<D> {
         had_large_batch_recently
             && self.last_requested.is_none()
             && self.pending_reads == 0
+            && self.average_write <= SLOW_WRITE
             && self.own_writes_paused_until <= self.clock.now()
             && write.start.is_none()
             && write.entry_bytes() <= OWN_WRITE_BYTES_MAX
@@ -141,9 +152,11 @@ impl<D: Disk> LogHandle<D> {
         self.pending_reads -= 1;
     }
 
-    /// Records that this write and all earlier ones are durable. The node thread can only take over a write
-    /// from the log thread when all earlier ones are durable.
-    pub(super) fn write_reported(&mut self, ack: WriteAck) {
+    /// Records that this write and all earlier ones are durable, and how long their batch took. The node
+    /// thread can only take over a write from the log thread when all earlier ones are durable.
+    pub(super) fn write_reported(&mut self, ack: WriteAck, duration: Span) {
+        let sum = self.average_write.times(AVERAGED_WRITES - 1).0 + duration.0;
+        self.average_write = Span(sum / AVERAGED_WRITES);
         self.last_requested = self.last_requested.filter(|last| *last > ack.0);
     }
 
@@ -189,7 +202,7 @@ impl<D: Disk> LogHandle<D> {
 /// After the node thread has written a batch itself, which took `duration`: for how long it leaves all writes
 /// to the log thread.
 fn own_write_pause(duration: Span) -> Span {
-    if duration <= SLOW_WRITE { Span(0) } else { duration.times(PAUSE_FACTOR) }
+    if duration <= STALLED_WRITE { Span(0) } else { duration.times(PAUSE_FACTOR) }
 }
 
 #[cfg(test)]
@@ -245,7 +258,7 @@ mod tests {
             for report in &reports {
                 let LogReport::Written { ack, .. } = report else { panic!("{report:?}") };
                 assert_eq!(ack.0, sequence);
-                handle.write_reported(*ack);
+                handle.write_reported(*ack, Span(0));
             }
             // The disk of the test machine may be slow.
             handle.own_writes_paused_until = Instant(0);
@@ -283,9 +296,9 @@ mod tests {
         assert_eq!(sent.len(), 3);
         sent.into_iter().for_each(|request| handle.worker.lock().add(request));
         handle.worker.lock().work(&mut |_| ()).unwrap();
-        handle.write_reported(WriteAck(WriteSequence(2)));
+        handle.write_reported(WriteAck(WriteSequence(2)), Span(0));
         assert!(handle.last_requested.is_some(), "the third write was not reported");
-        handle.write_reported(WriteAck(WriteSequence(3)));
+        handle.write_reported(WriteAck(WriteSequence(3)), Span(0));
         let next =
             writes(&[(1, 100), (LARGE_BATCH, 100), (LARGE_BATCH, 100), (LARGE_BATCH, 100)]).pop().unwrap();
         handle.write(next).unwrap();
@@ -323,7 +336,7 @@ mod tests {
         assert!(matches!(sent[..], [LogRequest::Read(..), LogRequest::Write(_)]));
         sent.into_iter().for_each(|request| handle.worker.lock().add(request));
         handle.worker.lock().work(&mut |_| ()).unwrap();
-        handle.write_reported(WriteAck(WriteSequence(1)));
+        handle.write_reported(WriteAck(WriteSequence(1)), Span(0));
         handle.read_reported();
         handle.write(second).unwrap();
         assert!(handle.own_write.is_some());
@@ -343,7 +356,7 @@ mod tests {
             let Some(_) = handle.own_write else { break };
             for report in handle.work().unwrap() {
                 match report {
-                    LogReport::Written { ack, .. } => handle.write_reported(ack),
+                    LogReport::Written { ack, .. } => handle.write_reported(ack, Span(0)),
                     LogReport::DiskFull => full = Some(sequence),
                     other => panic!("{other:?}"),
                 }
@@ -370,9 +383,25 @@ mod tests {
     }
 
     #[test]
-    fn after_a_slow_write_the_log_thread_writes_everything() {
-        assert_eq!(own_write_pause(SLOW_WRITE), Span(0));
-        assert_eq!(own_write_pause(Span::milliseconds(10)), Span::milliseconds(500));
+    fn the_log_thread_writes_while_most_writes_are_slow() {
+        let (mut handle, _requests) = handle();
+        let write = writes(&[(LARGE_BATCH, 100)]).remove(0);
+        handle.large_batch_memory = LARGE_BATCH_MEMORY;
+        let mut writes_itself_after = |count, duration| {
+            (0..count).for_each(|_| handle.write_reported(WriteAck(WriteSequence(0)), duration));
+            handle.is_own_write(&write)
+        };
+        let (fast, slow) = (Span(300), Span::milliseconds(5));
+        assert!(writes_itself_after(20, fast));
+        assert!(writes_itself_after(1, slow), "one slow write is no slow disk");
+        assert!(!writes_itself_after(4, slow));
+        assert!(writes_itself_after(8, fast));
+    }
+
+    #[test]
+    fn after_a_stalled_write_the_log_thread_writes_everything() {
+        assert_eq!(own_write_pause(STALLED_WRITE), Span(0));
+        assert_eq!(own_write_pause(Span::milliseconds(100)), Span::milliseconds(5_000));
         let (mut handle, _requests) = handle();
         handle.own_writes_paused_until = handle.clock.now() + Span::milliseconds(3_600_000);
         handle.write(writes(&[(LARGE_BATCH, 100)]).remove(0)).unwrap();

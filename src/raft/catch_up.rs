@@ -295,6 +295,33 @@ mod tests {
     }
 
     #[test]
+    fn many_entries_only_stay_in_memory_while_a_follower_needs_them() {
+        let config = Config { cached_log_bytes_max: 64_500, ..Config::for_tests(NodeId(1), vec![NodeId(1)]) };
+        let mut raft = Raft::new(config, Recovered::default(), Instant(0), 1);
+        let now = Instant(5_000_000);
+        let cached_after_writes = |raft: &mut Raft| {
+            for _ in 0..20 {
+                raft.propose(Payload::Command(vec![0; 5_000].into()));
+            }
+            for _ in 0..3 {
+                let mut effects = Effects::default();
+                raft.flush(now, &mut effects);
+                effects.write.into_iter().for_each(|write| raft.write_completed(WriteAck(write.sequence)));
+            }
+            raft.log.last().index.0 - raft.log.start().index.0
+        };
+        read_damaged(&mut raft, 0..5_000);
+        assert_eq!(cached_after_writes(&mut raft), 0);
+        raft.change(now, &Change::Add { id: FOLLOWER, note: "".into() });
+        assert_eq!(cached_after_writes(&mut raft), 12);
+        let last = raft.log.last().index;
+        let Role::Leader(leader) = &mut raft.role else { panic!("it is the only voter") };
+        leader.followers[0].record_match(now, Index(last.0 - 3), &raft.config);
+        raft.flush(now, &mut Effects::default());
+        assert_eq!(raft.log.start().index, Index(last.0 - 3));
+    }
+
+    #[test]
     fn entries_that_a_snapshot_removes_are_not_acknowledged() {
         let (id, leader, now) = (NodeId(1), NodeId(2), Instant(0));
         let mut raft = Raft::new(Config::for_tests(id, vec![id, leader]), Recovered::default(), now, 1);

@@ -45,8 +45,8 @@ pub struct Config {
     /// Maximum size of uncommitted entries, in bytes. The leader rejects proposals beyond it (R11).
     pub uncommitted_bytes_max: usize,
     /// Applied and durable entries stay in memory up to this size, in bytes. The leader sends them to
-    /// followers that are slightly behind without reading its log files. If no follower is behind, only an
-    /// eighth is used.
+    /// followers that are slightly behind without reading its log files. Entries that no follower needs are
+    /// discarded as soon as the log in memory exceeds 1/32 of this size.
     pub cached_log_bytes_max: usize,
     /// A leader steps down when a log write takes longer than this (R8).
     pub write_timeout: Span,

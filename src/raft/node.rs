@@ -181,6 +181,7 @@ impl Raft {
     }
 
     /// The leader of the current term, if known. It can be this node.
+    #[inline]
     pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
             Role::Leader(_) => Some(self.config.id),
@@ -231,6 +232,7 @@ impl Raft {
     }
 
     /// The current state, for monitoring.
+    #[inline]
     pub fn status(&self) -> Status {
         Status {
             term: self.hard_state.term,
@@ -378,7 +380,7 @@ impl Raft {
         effects.invalid.append(&mut self.invalid);
         self.write(now, effects);
         // The caller can still return the entries after `applied`, see `return_unapplied`.
-        self.log.compact(applied, self.cached_log_bytes_max());
+        self.discard_cached_entries(applied);
         self.memberships.compact(applied);
         effects.members_changed = self.take_members_changed();
         effects.send.append(&mut self.send_now);
@@ -438,18 +440,13 @@ impl Raft {
         self.hard_state == self.submitted_hard_state && self.log.is_confirmed(self.hard_state_write)
     }
 
-    /// How many bytes of applied and durable entries stay in memory. Few are useful unless a follower still
-    /// needs them.
-    fn cached_log_bytes_max(&self) -> usize {
-        let is_follower_behind = matches!(
-            &self.role,
-            Role::Leader(leader) if leader.followers.iter().any(|follower| follower.matched < self.applied)
-        );
-        if is_follower_behind {
-            self.config.cached_log_bytes_max
-        } else {
-            self.config.cached_log_bytes_max / 8
-        }
+    /// Removes entries up to `applied` from memory. Few are useful unless a follower still needs them, and
+    /// memory that is reused soon is still in the processor's cache.
+    fn discard_cached_entries(&mut self, applied: Index) {
+        let followers = if let Role::Leader(leader) = &self.role { &leader.followers[..] } else { &[] };
+        let not_needed = followers.iter().map(|follower| follower.matched).fold(applied, Index::min);
+        self.log.compact(not_needed, self.config.cached_log_bytes_max / 32);
+        self.log.compact(applied, self.config.cached_log_bytes_max);
     }
 
     /// Handles the timeouts that have expired: starts elections, repeats messages that were not answered, and

@@ -27,6 +27,9 @@ use crate::raft::{
 };
 use crate::storage::disk::{Disk, DiskFailure, During};
 
+/// The size of the buffer that is kept after a small record.
+const KEPT_BYTES: usize = 256 << 10;
+
 /// Appends to a log and reads its entries.
 #[derive(Debug)]
 pub struct Writer<D: Disk> {
@@ -379,7 +382,7 @@ impl<D: Disk> Writer<D> {
             self.rotate(parts_bytes)
         };
         let result = result.map(|location| self.index_record(location));
-        self.record.shrink(2 * self.options.batch_bytes);
+        self.record.shrink(2 * parts_bytes.max(KEPT_BYTES / 2).min(self.options.batch_bytes));
         self.remember_failure(result)
     }
 

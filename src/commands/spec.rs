@@ -49,6 +49,17 @@ impl Command {
         self.flags.has(Flags::LARGE) || matches!(self.run, Run::Transaction)
     }
 
+    /// Whether the command nearly always changes something, so that the leader need not check that before it
+    /// writes a log entry. That is true for most commands that can create a key.
+    pub fn usually_changes_data(&self, arguments: &[&[u8]]) -> bool {
+        let is_often_unnecessary = || match self.name {
+            "sadd" | "zadd" | "setnx" => true,
+            "set" => arguments.iter().skip(2).any(|option| option.eq_ignore_ascii_case(b"nx")),
+            _ => false,
+        };
+        matches!(self.run, Run::Write(_)) && self.flags.has(Flags::DENYOOM) && !is_often_unnecessary()
+    }
+
     /// Whether the command may visit all keys of the store, like KEYS and FLUSHALL. It can then take long, so
     /// a client's batch ends with it. This also applies to SWAPDB, although it has the flag `FAST`: after it,
     /// all keys for which clients wait (BLPOP) must be checked.

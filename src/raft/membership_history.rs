@@ -34,6 +34,7 @@ impl MembershipHistory {
         MembershipHistory(VecDeque::from([Record::new(index, membership)]))
     }
 
+    #[inline]
     fn last(&self) -> &Record {
         self.0.back().expect("the history is never empty")
     }

@@ -57,8 +57,13 @@ impl Replica {
     /// Applies these entries to the store, and clears the list. Returns `false` if the last entries were not
     /// applied, which the consensus core then returns again.
     fn apply_updates(&mut self, entries: &mut Vec<(Index, Term, Arc<[u8]>)>, steps_before: u64) -> bool {
-        // A malformed entry does nothing (R27).
-        let decode = |bytes| Update::decode(bytes).unwrap_or_default();
+        let mut previous = None;
+        let mut decode = |bytes| {
+            // A malformed entry does nothing (R27).
+            let mut update = Update::decode(bytes).unwrap_or_default();
+            previous = update.commands.look_up_first(previous);
+            update
+        };
         let updates = entries.iter().map(|(index, term, bytes)| (*index, *term, decode(bytes)));
         let updates: Vec<(Index, Term, Update<'_>)> = updates.collect();
         let may_be_large =

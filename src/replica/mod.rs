@@ -430,6 +430,7 @@ impl Replica {
     }
 
     /// The state of the consensus core.
+    #[inline]
     pub fn status(&self) -> Status {
         self.raft.status()
     }
@@ -530,6 +531,9 @@ impl Replica {
     fn changes_nothing(&mut self, now: Now, batch: &Batch) -> bool {
         // A key, such as a lock, may have expired since the latest log entry.
         self.store.set_now(self.clock.time(now.monotonic));
+        if batch.usually_changes_data() {
+            return false;
+        }
         let changes_nothing = || !self.raft.uses_leases() && commands::change_nothing(&self.store, batch);
         // Reads between writes are only executed by another thread if they are in the log.
         let is_small = || large::first_part(&self.store, batch) == large::FirstPart::whole(batch);

@@ -83,6 +83,8 @@ pub struct Batch {
     count: usize,
     /// Whether one of the commands may change something.
     has_writes: bool,
+    /// Whether one of the commands nearly always changes something.
+    usually_changes_data: bool,
     /// Whether one of the commands can be large.
     may_be_large: bool,
     /// The cluster version that the commands need.
@@ -212,6 +214,7 @@ impl Batch {
         arguments.iter().for_each(|argument| write_word(&mut self.bytes, argument));
         self.count += 1;
         self.has_writes |= command.is_write();
+        self.usually_changes_data = self.usually_changes_data || command.usually_changes_data(arguments);
         self.may_be_large |= command.may_be_large();
         self.version = self.version.max(needed_version(command, self.database, arguments));
         Ok(())
@@ -231,6 +234,7 @@ impl Batch {
         self.bytes.extend_from_slice(&other.bytes);
         self.count += other.count;
         self.has_writes |= other.has_writes;
+        self.usually_changes_data |= other.usually_changes_data;
         self.may_be_large |= other.may_be_large;
         self.version = self.version.max(other.version);
     }
@@ -282,6 +286,11 @@ impl Batch {
         !self.has_writes
     }
 
+    /// Whether one of the commands nearly always changes something; see [`Command::usually_changes_data`].
+    pub fn usually_changes_data(&self) -> bool {
+        self.usually_changes_data
+    }
+
     /// Whether one of the commands can be large; see [`large`](super::large).
     pub fn may_be_large(&self) -> bool {
         self.may_be_large
@@ -312,12 +321,13 @@ impl TryFrom<Vec<u8>> for Batch {
     fn try_from(bytes: Vec<u8>) -> Result<Batch, Malformed> {
         let mut commands = Commands::read(&bytes)?;
         let (mut count, mut has_writes, mut version) = (0, false, ClusterVersion::default());
-        let mut may_be_large = false;
+        let (mut may_be_large, mut usually_changes_data) = (false, false);
         for invocation in commands.by_ref() {
             may_be_large |= invocation.command.may_be_large();
             count += 1;
             has_writes |= invocation.command.is_write();
             let Invocation { command, database, words, .. } = &invocation;
+            usually_changes_data = usually_changes_data || command.usually_changes_data(words);
             version = version.max(needed_version(command, *database, words));
         }
         if commands.is_malformed {
@@ -325,19 +335,19 @@ impl TryFrom<Vec<u8>> for Batch {
         }
         let database = commands.database;
         version = version.max(commands.origin.map_or(version, |_| ORIGIN_VERSION));
-        Ok(Batch { bytes, database, count, has_writes, may_be_large, version })
+        Ok(Batch { bytes, database, count, has_writes, usually_changes_data, may_be_large, version })
     }
 }
 
 /// Encodes the commands that an iterator has not returned yet.
 impl From<Commands<'_>> for Batch {
     fn from(commands: Commands<'_>) -> Batch {
-        let mut batch = Batch::default();
-        if !commands.bytes.is_empty() {
-            batch = Batch::for_client(commands.user, commands.origin);
-            batch.select(commands.database);
-            batch.bytes.extend_from_slice(commands.bytes);
+        if commands.bytes.is_empty() {
+            return Batch::default();
         }
+        let mut batch = Batch::for_client(commands.user, commands.origin);
+        batch.select(commands.database);
+        batch.bytes.extend_from_slice(commands.bytes);
         // Malformed commands are ignored: no correct leader writes them (rule R27 in docs/raft.md).
         Batch::try_from(batch.bytes).unwrap_or_default()
     }
@@ -365,6 +375,13 @@ impl<'a> Commands<'a> {
             commands.user = Some(UserId { name, created: read_u64(&mut commands.bytes)? });
         }
         Ok(commands)
+    }
+
+    /// Looks up the first command and returns it, so that copies of this iterator need not look it up again.
+    /// That is fast if it equals `previous`.
+    pub fn look_up_first(&mut self, previous: Option<&'static Command>) -> Option<&'static Command> {
+        self.last = Commands { last: previous, ..*self }.next_command();
+        self.last
     }
 
     /// Calls `visit` with the database of each command and the argument that is usually its first key, which

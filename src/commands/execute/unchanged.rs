@@ -88,17 +88,10 @@ fn reply_without_change(store: &Store, empty: &mut Keyspace, invocation: &Invoca
 /// Why a command changes nothing. `None` if it needs a log entry.
 fn find_reason(store: &Store, invocation: &Invocation<'_>) -> Option<Reason> {
     let (name, arguments) = (invocation.command.name, invocation.arguments());
-    // Only commands with this flag can create a key. Most of them nearly always change something, so they
-    // are not checked further.
-    let may_create_key = invocation.command.flags.has(Flags::DENYOOM);
-    let is_often_unnecessary = match name {
-        "sadd" | "zadd" | "setnx" => true,
-        "set" => arguments[2..].iter().any(|option| option.eq_ignore_ascii_case(b"nx")),
-        _ => false,
-    };
-    if may_create_key && !is_often_unnecessary {
+    if invocation.command.usually_changes_data(&invocation.words) {
         return None;
     }
+    let may_create_key = invocation.command.flags.has(Flags::DENYOOM);
     let key = to_key(only_key(invocation)?).ok()?;
     if let Err(error) = check(store, invocation) {
         return Some(Reason::Denied(error));
@@ -165,6 +158,7 @@ mod tests {
             (&["del", "missing"], Value::Integer(0)),
         ] {
             assert_eq!(reply(&store, words), Some(expected), "{words:?}");
+            assert!(!Batch::one(words).usually_changes_data(), "{words:?}");
         }
         for words in [
             &["set", "lock", "b", "xx"][..],
@@ -200,6 +194,17 @@ mod tests {
         for other in [&["rpush", "a", "1"][..], &["move", "a", "1"], &["get", "a"], &["publish", "a", "1"]] {
             assert!(!changes_nothing(&[&["del", "a"], other]), "{other:?}");
         }
+    }
+
+    #[test]
+    fn a_batch_usually_changes_data_if_one_of_its_commands_does() {
+        let mut batch = Batch::one(&["eval", "return 1", "0"]);
+        assert!(!batch.usually_changes_data(), "a script may only read");
+        batch.add(&["set", "a", "1"]);
+        batch.add(&["get", "a"]);
+        assert!(batch.usually_changes_data());
+        assert!(Batch::try_from(batch.as_bytes().to_vec()).unwrap().usually_changes_data());
+        assert!(!batch.without_first(2).usually_changes_data());
     }
 
     #[test]

@@ -18,6 +18,7 @@ pub(super) struct Element<'a> {
 
 impl Element<'_> {
     /// The size of the element in a packed list, in bytes.
+    #[inline]
     pub(super) fn packed_bytes(&self) -> usize {
         packed_bytes(self.key.len(), self.value.len())
     }
@@ -50,6 +51,7 @@ fn append_length(length: usize, bytes: &mut Vec<u8>) {
 }
 
 /// Reads a length. Returns it with the remaining bytes.
+#[inline]
 fn read_length(bytes: &[u8]) -> Option<(usize, &[u8])> {
     let (&first, rest) = bytes.split_first()?;
     if first < LONG {
@@ -201,6 +203,7 @@ impl<'a> Elements<'a> {
     }
 
     /// Reads the next element. `None` if the bytes end too early.
+    #[inline]
     fn read(&mut self) -> Option<Element<'a>> {
         let (key, rest) = read_length(self.0)?;
         let (value, rest) = read_length(rest)?;
@@ -213,6 +216,7 @@ impl<'a> Elements<'a> {
 
 impl<'a> Iterator for Elements<'a> {
     type Item = Element<'a>;
+    #[inline]
     fn next(&mut self) -> Option<Element<'a>> {
         if self.0.is_empty() { None } else { Some(self.read().expect("packed elements are complete")) }
     }

@@ -125,11 +125,10 @@ impl TreeBuilder {
 }
 
 /// The first bytes of a key, as a number with the same order. Shorter keys are filled with zeros.
+#[inline]
 fn prefix(key: &[u8]) -> u64 {
-    let mut bytes = [0; 8];
-    let length = key.len().min(8);
-    bytes[..length].copy_from_slice(&key[..length]);
-    u64::from_be_bytes(bytes)
+    let short = || (0..).zip(key).fold(0, |prefix, (at, byte)| prefix | u64::from(*byte) << (56 - 8 * at));
+    key.first_chunk().map_or_else(short, |bytes| u64::from_be_bytes(*bytes))
 }
 
 impl Default for Node {
@@ -176,19 +175,20 @@ impl Tree {
 
     /// The place of a key with its element; or the place at which it would be inserted.
     pub(super) fn find(&self, key: &[u8]) -> (Place, Option<Element<'_>>) {
-        let prefix = prefix(key);
+        let wanted = prefix(key);
         let (mut node, mut before) = (&self.root, 0);
         loop {
             match node {
                 Node::Branch(children) => {
-                    let next = child_of(children, key, prefix);
+                    let next = child_of(children, key, wanted);
                     before += children[..next].iter().map(|child| child.len).sum::<usize>();
                     node = &children[next].node;
                 }
                 Node::Leaf(packed) => {
                     let (mut at, mut offset, mut found) = (before, 0, None);
                     for element in packed.elements() {
-                        if element.key >= key {
+                        // Comparing the prefixes first saves most calls of `memcmp`.
+                        if prefix(element.key) >= wanted && element.key >= key {
                             found = (element.key == key).then_some(element);
                             break;
                         }

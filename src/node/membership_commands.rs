@@ -3,6 +3,8 @@
 //! Every node accepts them and forwards them to the leader, like other requests. As with other requests, an
 //! error reply says whether nothing was done or the outcome is unknown.
 
+use std::sync::Arc;
+
 use crate::commands::{self, Access, CommandError, Special};
 use crate::net::{ADDRESS_FORMS, Address, Url, quote_address};
 use crate::raft::{Change, NodeId};
@@ -64,7 +66,7 @@ fn add(request: Request<'_>) -> Result<AdminRequest, String> {
         format!("ERR invalid address {} ({reason}): {ADDRESS_FORMS}", quote_address(&text))
     })?;
     // The consensus core stores the address as a note, which it does not interpret.
-    let note: Box<str> = address.to_string().into();
+    let note: Arc<str> = address.to_string().into();
     if note.len() > CLIENT_ADDRESS_BYTES_MAX {
         return Err(format!("ERR an address has at most {CLIENT_ADDRESS_BYTES_MAX} bytes"));
     }

@@ -11,6 +11,7 @@
 //! as that is the case, and other learners only on request.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -36,9 +37,10 @@ pub struct Member {
     pub since: Index,
     /// Whether and how it votes.
     pub role: MemberRole,
-    /// Information for the caller, such as the node's address. Raft does not interpret it.
+    /// Information for the caller, such as the node's address. Raft does not interpret it. This is no `Box`,
+    /// because empty ones point to no memory, and comparing them is very slow on some processors.
     #[serde(deserialize_with = "crate::util::bounded::text")]
-    pub note: Box<str>,
+    pub note: Arc<str>,
 }
 
 /// Whether and how a member votes.
@@ -75,7 +77,7 @@ pub enum Change {
         id: NodeId,
         /// See [`Member::note`].
         #[serde(deserialize_with = "crate::util::bounded::text")]
-        note: Box<str>,
+        note: Arc<str>,
     },
     /// Promotes learners and removes members in one step. If a promoted member is staging and replaces
     /// another member, that one is removed, too.
@@ -93,7 +95,7 @@ pub enum Change {
         id: NodeId,
         /// See [`Member::note`].
         #[serde(deserialize_with = "crate::util::bounded::text")]
-        note: Box<str>,
+        note: Arc<str>,
         /// The member that it replaces.
         replaces: Option<NodeId>,
     },

@@ -29,8 +29,8 @@ pub(super) fn random_blocking_request(prng: &mut Prng, number: u64, keys: u64) -
     }
 }
 
-/// The number of members of the large sorted set.
-const LARGE: u32 = 1_000;
+/// The number of members of the large sorted set: more than the steps that B9 allows for a short command.
+const LARGE: u32 = 600;
 
 /// Fills a large sorted set, or removes all its members. This tests that a short command does not cause work
 /// in proportion to the size of the value (B9).

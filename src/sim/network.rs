@@ -201,22 +201,22 @@ impl World {
         let is_datagram = self.settings.config.transport == Transport::Datagram;
         let (mut stream, mut has_invalid) = (Vec::new(), false);
         for frame in frames(&bytes) {
-            let mut frame = frame.to_vec();
             if self.prng.chance(self.settings.network.damaged) && frame.len() > FRAME_HEAD_BYTES {
+                let mut frame = frame.to_vec();
                 let bit = self.prng.place((frame.len() - FRAME_HEAD_BYTES) * 8) + FRAME_HEAD_BYTES * 8;
                 frame[bit / 8] ^= 1 << (bit % 8);
                 self.sometimes.messages_damaged += 1;
                 self.inject_bugs_into_checksum(&mut frame);
                 has_invalid = true;
                 stream.append(&mut frame);
-            } else if is_datagram && is_raft(&frame) {
+            } else if is_datagram && is_raft(frame) {
                 // First send what was written before this frame.
                 if !stream.is_empty() {
                     self.transmit(id, to, Chunk::Bytes(std::mem::take(&mut stream)));
                 }
-                self.send_datagram(id, to, &frame);
+                self.send_datagram(id, to, frame);
             } else {
-                stream.append(&mut frame);
+                stream.extend_from_slice(frame);
             }
         }
         // One write can arrive in several pieces, but not with an injected bug: `inject_bugs_into_input`

@@ -24,8 +24,8 @@ use crate::util::work;
 /// large amount of input.
 const BUSY_TURNS_MAX: u32 = 500;
 
-/// How long a node needs to change a leaf of a large value. A real one is much faster. So 1,000 members in
-/// the simulator stand for a value with 100,000.
+/// How long a node needs to change a leaf of a large value. A real one is much faster. So 600 members in
+/// the simulator stand for a value with 60,000.
 const STEP: Span = Span(20);
 
 /// B9: how many leaves the commands of a turn may change, whatever their arguments are.

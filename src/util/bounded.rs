@@ -96,6 +96,6 @@ impl Drop for Level {
 
 /// Decodes a string. Copies it only after the whole string was found in the input, so that a wrong length
 /// allocates no memory.
-pub fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<str>, D::Error> {
-    <&str>::deserialize(deserializer).map(Box::from)
+pub fn text<'de, D: Deserializer<'de>, T: From<&'de str>>(deserializer: D) -> Result<T, D::Error> {
+    <&str>::deserialize(deserializer).map(T::from)
 }

@@ -3,11 +3,14 @@
 /// Sorts elements by a key, and keeps the order of those with equal keys.
 ///
 /// The functions of the standard library take 3 to 14 KB of code for each type of element, and are only
-/// faster with many elements. This one moves up to half of the elements for each one.
+/// faster with many elements. This one is an insertion sort.
 pub fn sort_few<T, K: Ord>(elements: &mut [T], key: impl Fn(&T) -> K) {
     for end in 1..elements.len() {
-        let at = elements[..end].partition_point(|other| key(other) <= key(&elements[end]));
-        elements[at..=end].rotate_right(1);
+        let mut at = end;
+        while at > 0 && key(&elements[at - 1]) > key(&elements[at]) {
+            elements.swap(at - 1, at);
+            at -= 1;
+        }
     }
 }
 

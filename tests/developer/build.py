@@ -77,7 +77,7 @@ def build_simulator_if_needed() -> int:
     """Builds the program that `simulator` returns, if it is outdated."""
     if FOLDER_VARIABLE in os.environ or not is_outdated([FAST_SIMULATOR]):
         return 0
-    print("building the simulator. This takes five to ten minutes on two cores.", file=sys.stderr)
+    print("building the simulator. This takes about ten minutes on two cores.", file=sys.stderr)
     options = ["--profile", "simulator", "--features", "developer", "--bin", "quorate-sim"]
     return _run_cargo(options, [FAST_SIMULATOR])
 

@@ -364,6 +364,9 @@ pub const REPLY_DEPTH_MAX: usize = 32;
 /// Size of a segment of the log, in bytes. It is filled with zeros in advance, which makes syncs faster.
 pub const WAL_SEGMENT_BYTES: u64 = 16 << 20;
 
+/// The zeros of a new segment are synced after this many bytes, because log writes wait for each sync.
+pub const WAL_ZEROS_SYNC_BYTES: u64 = 1 << 20;
+
 /// Free space that a node should have to start again after its disk was full, in bytes. It is enough for a
 /// copy of the last segment and two new ones. With less, the node may start, but its disk is soon full again.
 pub const FREE_BYTES_TO_START: u64 = 50_000_000;
@@ -400,7 +403,7 @@ pub const SNAPSHOT_MEMBERSHIP_BYTES_MAX: usize = 64 << 10;
 pub const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
 
 /// A snapshot that is being written is synced after this many bytes, so that no sync takes long.
-pub const SNAPSHOT_SYNC_BYTES: u64 = 16 << 20;
+pub const SNAPSHOT_SYNC_BYTES: u64 = 2 << 20;
 
 /// Number of snapshots that are kept: the newest, and one more in case it is damaged.
 pub const SNAPSHOTS_KEPT: usize = 2;

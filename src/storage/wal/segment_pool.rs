@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use super::error::WriteError;
 use super::segment::{PREPARED_NAME, SegmentNumber};
 use crate::storage::disk::{Disk, DiskFailure, During, write_zeros};
-use crate::util::limits::WAL_RECYCLED_MAX;
+use crate::util::limits::{WAL_RECYCLED_MAX, WAL_ZEROS_SYNC_BYTES};
 
 /// The file in preparation, and segments that can be recycled.
 #[derive(Debug)]
@@ -25,8 +25,8 @@ pub(super) struct PreparedFile<F> {
     pub(super) file: F,
     /// How many bytes of the file have been written.
     pub(super) length: u64,
-    /// Whether these bytes are durable.
-    synced: bool,
+    /// How many of these bytes are not durable yet.
+    unsynced: u64,
 }
 
 /// The state of the next segment.
@@ -56,21 +56,31 @@ impl<F> SegmentPool<F> {
     }
 
     /// Does one step towards a file of this length: opens a recycled segment or creates a file, writes some
-    /// zeros, or syncs it.
+    /// zeros, or syncs them.
     pub(super) fn prepare<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
         length: u64,
     ) -> Result<NextSegment, WriteError> {
+        self.step(disk, length, WAL_ZEROS_SYNC_BYTES)
+    }
+
+    /// Like [`SegmentPool::prepare`]. Syncs after `sync_bytes` zeros, and at the end.
+    fn step<D: Disk<File = F>>(
+        &mut self,
+        disk: &mut D,
+        length: u64,
+        sync_bytes: u64,
+    ) -> Result<NextSegment, WriteError> {
         let Some(prepared) = &mut self.preparing else {
             let file = match self.recycled.pop_front() {
                 Some(number) => open_recycled(disk, number)?,
-                None => PreparedFile { file: create(disk, length)?, length: 0, synced: false },
+                None => PreparedFile { file: create(disk, length)?, length: 0, unsynced: 0 },
             };
             self.preparing = Some(file);
             return Ok(NextSegment::Preparing);
         };
-        if prepared.length < length {
+        if prepared.length < length && prepared.unsynced < sync_bytes {
             let missing = length - prepared.length;
             let written =
                 write_zeros(disk, &prepared.file, prepared.length, missing).during("write", PREPARED_NAME);
@@ -79,29 +89,36 @@ impl<F> SegmentPool<F> {
                 self.preparing = None;
                 return Ok(NextSegment::Preparing);
             }
-            prepared.length += written.map_err(|failure| full_or_failed(failure, missing))?;
-            prepared.synced = false;
+            let written = written.map_err(|failure| full_or_failed(failure, missing))?;
+            prepared.length += written;
+            prepared.unsynced += written;
             return Ok(NextSegment::Preparing);
         }
-        if !prepared.synced {
+        if prepared.unsynced > 0 {
             disk.sync(&prepared.file).during("sync", PREPARED_NAME)?;
-            prepared.synced = true;
+            prepared.unsynced = 0;
         }
-        Ok(NextSegment::Ready)
+        Ok(if prepared.length < length { NextSegment::Preparing } else { NextSegment::Ready })
+    }
+
+    /// The length of the file in preparation, in bytes.
+    pub(super) fn prepared_bytes(&self) -> u64 {
+        self.preparing.as_ref().map_or(0, |prepared| prepared.length)
     }
 
     /// Whether a file of this length is ready.
     pub(super) fn is_ready(&self, length: u64) -> bool {
-        self.preparing.as_ref().is_some_and(|prepared| prepared.synced && prepared.length >= length)
+        self.preparing.as_ref().is_some_and(|prepared| prepared.unsynced == 0 && prepared.length >= length)
     }
 
-    /// Returns the prepared file, after doing any remaining work to prepare it.
+    /// Returns the prepared file, after doing any remaining work to prepare it. The caller waits for all
+    /// of that, so one sync is enough.
     pub(super) fn take<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
         length: u64,
     ) -> Result<PreparedFile<F>, WriteError> {
-        while self.prepare(disk, length)? == NextSegment::Preparing {}
+        while self.step(disk, length, u64::MAX)? == NextSegment::Preparing {}
         Ok(self.preparing.take().expect("the file is ready"))
     }
 }
@@ -120,7 +137,7 @@ fn open_recycled<D: Disk>(disk: &mut D, number: SegmentNumber) -> Result<Prepare
     disk.rename(&name, PREPARED_NAME).during("rename", &name)?;
     let file = disk.open(PREPARED_NAME).during("open", PREPARED_NAME)?;
     let length = disk.length(&file).during("read the length of", PREPARED_NAME)?;
-    Ok(PreparedFile { file, length, synced: true })
+    Ok(PreparedFile { file, length, unsynced: 0 })
 }
 
 /// Converts a failed operation that needed this many bytes. Distinguishes a full disk from other failures.

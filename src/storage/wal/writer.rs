@@ -304,7 +304,8 @@ impl<D: Disk> Writer<D> {
     }
 
     /// Does a small part of the work to prepare the next segment. To be called repeatedly while the log is
-    /// idle. If a batch needs the segment before it is ready, the batch waits for the rest of the work.
+    /// idle, or [`Writer::is_preparation_behind`]. If a batch needs the segment before it is ready, the batch
+    /// waits for the rest of the work.
     ///
     /// # Errors
     ///
@@ -319,6 +320,12 @@ impl<D: Disk> Writer<D> {
     /// Whether the next segment is ready.
     pub fn is_next_segment_ready(&self) -> bool {
         self.segment_pool.is_ready(self.options.segment_bytes)
+    }
+
+    /// Whether less of the next segment is prepared than is used of the present one. At this pace, a batch
+    /// will have to wait for the rest.
+    pub fn is_preparation_behind(&self) -> bool {
+        self.segment_pool.prepared_bytes() < self.active.offset.min(self.options.segment_bytes)
     }
 
     /// Returns the earlier disk failure, if there was one. After a failed sync the content of the disk is

@@ -2,9 +2,9 @@
 //!
 //! One step of the worker writes a batch of log writes with a single sync, and reports them. The report
 //! contains the messages to other nodes that had to wait for the sync. Requests that arrive during a sync
-//! form the next batch. When there is nothing to write, the worker prepares the next segment. While the disk
-//! is full, it also does so between two batches. In each step it also reads at most one range of entries for
-//! a follower, so that writes never wait for long.
+//! form the next batch. When there is nothing to write, the worker prepares the next segment. If writes
+//! leave no time for that, or the disk is full, it also does so between two batches. In each step it also
+//! reads at most one range of entries for a follower, so that writes never wait for long.
 //!
 //! When the disk is full, nothing of the batch was written. The worker reports it and retries. After every
 //! other error, the contents of the disk are unknown, so the process ends (D5).
@@ -128,8 +128,9 @@ impl<D: Disk> LogWorker<D> {
     pub fn work(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
         // Only a prepared segment ends the state of a full disk, so constant writes must not prevent the
         // preparation then: every second step prepares.
-        let prepares = !self.is_next_segment_ready
-            && (!self.has_writes() || self.is_full && self.last_step == Step::Write);
+        let is_urgent =
+            if self.is_full { self.last_step == Step::Write } else { self.writer.is_preparation_behind() };
+        let prepares = !self.is_next_segment_ready && (!self.has_writes() || is_urgent);
         let outcome = if prepares {
             self.last_step = Step::Prepare;
             self.prepare(report)
@@ -252,10 +253,15 @@ mod tests {
     use crate::storage::disk::SimDisk;
     use crate::storage::wal::{Identity, Options, create};
     use crate::util::identity::{ClusterId, Incarnation};
+    use crate::util::limits::{WAL_SEGMENT_BYTES, WAL_ZEROS_SYNC_BYTES};
 
     /// A request to write one entry.
     fn entry(index: u64) -> LogRequest {
-        let entries = vec![Entry { term: Term(1), payload: Payload::Command(vec![7; 100].into()) }];
+        entry_with(index, 100)
+    }
+
+    fn entry_with(index: u64, bytes: usize) -> LogRequest {
+        let entries = vec![Entry { term: Term(1), payload: Payload::Command(vec![7; bytes].into()) }];
         LogRequest::Write(LogWrite {
             sequence: WriteSequence(index),
             hard_state: Some(HardState { term: Term(1), vote: None }),
@@ -276,6 +282,25 @@ mod tests {
             worker.work(&mut |_| ()).unwrap();
         }
         (disk, worker)
+    }
+
+    #[test]
+    fn no_batch_waits_for_the_zeros_of_a_whole_segment() {
+        const BATCH_BYTES: u64 = 200_000;
+        let disk = SimDisk::new();
+        let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
+        let mut worker = LogWorker::new(create(disk.clone(), identity, Options::default()).unwrap(), 1 << 20);
+        // The worker is never idle.
+        for index in 1..=WAL_SEGMENT_BYTES / BATCH_BYTES + 1 {
+            worker.add(entry_with(index, BATCH_BYTES as usize));
+            let operations = disk.operations();
+            while worker.has_writes() {
+                worker.work(&mut |_| ()).unwrap();
+                assert!(disk.pending_bytes() <= WAL_ZEROS_SYNC_BYTES, "the next sync would take long");
+            }
+            assert!(disk.operations() - operations < 10, "batch {index}");
+        }
+        assert_eq!(worker.writer.stored_bytes(), 2 * WAL_SEGMENT_BYTES);
     }
 
     #[test]

@@ -4,7 +4,8 @@
 //! two of four) in batches. With a batch, such a follower needs one disk write instead of many. The delay
 //! must be short: when a follower in the majority becomes slow, one of the others replaces it, and needs the
 //! same entries. So a follower receives a batch as soon as the batch interval has passed since its last
-//! message. With few writes this means that every follower receives each write immediately.
+//! message. With few writes this means that every follower receives each write immediately. A follower also
+//! receives entries at once if reads of its clients wait for them.
 //!
 //! Only followers in the `Replicate` state count towards the majority here, in order of their priority. A
 //! follower that stores entries much faster than the slowest one in the majority exchanges priorities with
@@ -48,7 +49,9 @@ impl Raft {
             Replication::All { batch_interval }
                 if batch_interval > Span(0) && self.can_batch(leader, priority) =>
             {
-                SendPolicy::NotBefore(leader.followers[priority].sent_at + batch_interval)
+                let follower = &leader.followers[priority];
+                let do_reads_wait = follower.next <= follower.read_index;
+                SendPolicy::NotBefore(follower.sent_at + if do_reads_wait { Span(0) } else { batch_interval })
             }
             Replication::All { .. } => SendPolicy::EveryFlush,
         }

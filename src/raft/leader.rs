@@ -12,7 +12,7 @@ use super::node::{Raft, Role};
 use super::progress::Progress;
 use super::quorum::Voters;
 use super::reads::Reads;
-use super::types::{Entry, Index, Instant, NodeId, Payload};
+use super::types::{Entry, Index, Instant, NodeId, Payload, Span};
 use crate::util::sort::sort_few;
 
 /// The state of a leader. Discarded when its term ends.
@@ -140,7 +140,8 @@ impl Leader {
     /// When [`Raft::flush`] must be called next.
     pub(super) fn next_event(&self, config: &Config, voters: &Voters) -> Instant {
         let heartbeat_or_retry_at = |follower: &Progress| {
-            let heartbeat_at = follower.sent_at + config.heartbeat;
+            let do_reads_wait = follower.lacks_commit(follower.read_index);
+            let heartbeat_at = follower.sent_at + if do_reads_wait { Span(0) } else { config.heartbeat };
             follower.reply_deadline.map_or(heartbeat_at, |deadline| deadline.min(heartbeat_at))
         };
         let next_message_at = self.followers.iter().map(heartbeat_or_retry_at).min();

@@ -34,7 +34,6 @@
 //!
 //! # Known limitations
 //!
-//! * Only the leader answers reads (R21).
 //! * The leader only promotes staging members by itself; an administrator promotes other learners.
 mod batching;
 mod catch_up;

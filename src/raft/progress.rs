@@ -88,6 +88,8 @@ pub(super) struct Progress {
     round_trip: Span,
     /// Average time to store entries, including the round trip. `None`: the follower has not stored any.
     pub(super) append_latency: Option<Span>,
+    /// The latest read index that the follower has got. Its reads wait until it has applied this entry.
+    pub(super) read_index: Index,
 }
 
 /// A removed follower receives messages until it knows about its removal, but only for a limited time.
@@ -203,6 +205,7 @@ impl Progress {
             reset_at: now,
             round_trip: Span(0),
             append_latency: None,
+            read_index: Index(0),
         }
     }
 

@@ -1,8 +1,8 @@
 //! Log replication: appends, heartbeats, their replies, and the commit rule (5.3, 5.4.2).
 //!
 //! A follower gets a message if it lacks entries that are due (see `batching`), or if it has received nothing
-//! for a heartbeat interval. A new commit index usually waits for the next message. Only
-//! `send_commit_to_next_leader` and `send_announced_commit` send it earlier.
+//! for a heartbeat interval. A new commit index usually waits for the next message. It is sent earlier
+//! if reads on the follower wait for it, and by `send_commit_to_next_leader` and `send_announced_commit`.
 
 use super::config::{ReadMode, Transport};
 use super::effects::Effects;
@@ -102,6 +102,8 @@ impl Raft {
             // the replies of a majority (R7).
             let reply = is_batch_due || follower.needs_heartbeat_reply(now, &self.config);
             self.send_heartbeat(now, priority, reply);
+        } else if follower.lacks_commit(follower.read_index) {
+            self.send_heartbeat(now, priority, false);
         }
         if !is_next_in_memory {
             self.read_storage(priority, effects);
@@ -194,15 +196,20 @@ impl Raft {
     /// earlier. Used when clients of followers wait for a commit: the next heartbeat could be too late for
     /// them. Does nothing if this node is not the leader.
     pub fn announce_commit(&mut self, now: Instant) {
-        self.announce_commit_at(now + ANNOUNCEMENT_DELAY);
-    }
-
-    /// Like [`Raft::announce_commit`], but sends the present commit index at the time `at`, or earlier if
-    /// another announcement is due before.
-    pub fn announce_commit_at(&mut self, at: Instant) {
         if let Role::Leader(leader) = &mut self.role {
             leader.announced_commit = self.commit;
-            leader.commit_announcement_at = Some(leader.commit_announcement_at.map_or(at, |due| due.min(at)));
+            leader.commit_announcement_at.get_or_insert(now + ANNOUNCEMENT_DELAY);
+        }
+    }
+
+    /// Records that reads on a follower wait until it has applied the committed entry at `index`. It gets the
+    /// entries and the commit index that it lacks for them at once. Does nothing if this node is not the
+    /// leader.
+    pub fn record_read_index(&mut self, follower: NodeId, index: Index) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(follower) = leader.follower(follower)
+        {
+            follower.read_index = index;
         }
     }
 

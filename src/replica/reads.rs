@@ -39,7 +39,7 @@ impl Replica {
             && reply_bytes < REPLY_BYTES_PER_TURN
             && let Some(read) = self.postponed_reads.pop_front()
         {
-            reply_bytes += self.execute_read(now, read);
+            reply_bytes += self.execute_read(read);
         }
     }
 
@@ -52,23 +52,23 @@ impl Replica {
     }
 
     /// Answers a request for the read index, after it was confirmed that this replica still leads.
-    fn reply_with_read_index(&mut self, now: Now, reply_to: ReplyTo) {
-        if matches!(reply_to, ReplyTo::Peer(..)) {
-            // That node executes its reads when it knows that this entry is committed.
-            self.raft.announce_commit_at(now.monotonic);
+    fn reply_with_read_index(&mut self, reply_to: ReplyTo) {
+        let applied = self.raft.status().applied;
+        if let ReplyTo::Peer(follower, _) = reply_to {
+            self.raft.record_read_index(follower, applied);
         }
-        let index = i64::try_from(self.raft.status().applied.0).unwrap_or(i64::MAX);
+        let index = i64::try_from(applied.0).unwrap_or(i64::MAX);
         self.reply(reply_to, Response::Done(vec![Value::Integer(index)]));
     }
 
     /// Executes a read whose read index was applied, on a leader or a follower. Commands whose replies do not
     /// fit are returned to be sent again; a large first command is executed later (see `large_commands`).
     /// Returns the size of the values that were read, in bytes, which limits the work of a turn.
-    pub(super) fn execute_read(&mut self, now: Now, read: ReadId) -> usize {
+    pub(super) fn execute_read(&mut self, read: ReadId) -> usize {
         let PendingRead { reply_to, request: Request { batch, reply_bytes_max, .. }, .. } =
             self.take_read(read);
         if batch.is_empty() {
-            self.reply_with_read_index(now, reply_to);
+            self.reply_with_read_index(reply_to);
             return 0;
         }
         if !batch.is_read_only() {

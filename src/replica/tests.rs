@@ -174,7 +174,7 @@ fn a_write_that_needs_a_log_entry_after_all_is_sent_again() {
     let reply_to = ReplyTo::Local(RequestNumber(1));
     let request = PendingRead { id: ReadId(1), reply_to, request: Request::new(batch) };
     replica.pending_reads.push_back(request);
-    replica.execute_read(NOW, ReadId(1));
+    replica.execute_read(ReadId(1));
     let response = replica.replies.pop().expect("a reply").response;
     let Response::Partial(values, rest) = response else { panic!("{response:?}") };
     assert_eq!((&values[..], rest.batch.len()), (&[Value::Nil][..], 2));
@@ -196,7 +196,7 @@ fn reads_that_exceed_the_limit_of_the_reply_are_returned() {
             request: Request { reply_bytes_max, ..Request::new(batch.clone()) },
         };
         replica.pending_reads.push_back(read);
-        replica.execute_read(NOW, ReadId(1));
+        replica.execute_read(ReadId(1));
         let (values, rest) = match replica.replies.pop().expect("a reply").response {
             Response::Done(values) => (values, Batch::default()),
             Response::Partial(values, rest) => (values, rest.batch),

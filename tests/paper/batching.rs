@@ -1,6 +1,6 @@
 //! R10: batches for followers that the majority does not need.
 
-use quorate::raft::{Change, ChangeOutcome, Config, NodeId, Replication, Span};
+use quorate::raft::{Change, ChangeOutcome, Config, Index, Message, NodeId, Replication, Span};
 
 use super::node::{Node, appends_to, config};
 
@@ -77,6 +77,48 @@ fn r10_followers_outside_the_majority_receive_batches() {
         node.raft.deadline() > node.now + BATCH_INTERVAL,
         "there is nothing to do before the next heartbeat"
     );
+}
+
+#[test]
+fn r21_a_batched_follower_gets_entries_at_once_if_its_reads_wait_for_them() {
+    let mut node = idle_leader(3);
+    for index in [2, 3] {
+        propose_one(&mut node);
+        node.acknowledge(1, index);
+        node.settle();
+    }
+    assert_eq!(appends_to(&node.take_sent(), 2), [(2, 1)], "entry 3 waits for the next batch");
+    node.raft.record_read_index(NodeId(2), Index(3));
+    assert!(node.raft.deadline() <= node.now);
+    node.settle();
+    assert_eq!(appends_to(&node.take_sent(), 2), [(3, 1)]);
+    propose_one(&mut node);
+    assert_eq!(node.take_kinds(), ["append>1"], "no read waits for entry 4");
+}
+
+#[test]
+fn r21_a_follower_gets_the_commit_index_as_soon_as_its_reads_can_use_it() {
+    for has_acknowledged in [true, false] {
+        let mut node = idle_leader(3);
+        propose_one(&mut node);
+        node.acknowledge(1, 2);
+        if has_acknowledged {
+            node.acknowledge(2, 2);
+        }
+        node.settle();
+        node.take_sent();
+        node.raft.record_read_index(NodeId(2), Index(2));
+        assert_eq!(node.raft.deadline() <= node.now, has_acknowledged);
+        if !has_acknowledged {
+            node.acknowledge(2, 2);
+        }
+        node.settle();
+        let sent = node.take_one();
+        assert_eq!(sent.to, NodeId(2));
+        assert!(matches!(sent.message, Message::Heartbeat { commit: Index(2), reply: false, .. }));
+        node.raft.record_read_index(NodeId(2), Index(2));
+        assert!(node.raft.deadline() > node.now, "further reads need no further turn");
+    }
 }
 
 #[test]

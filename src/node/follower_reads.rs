@@ -6,7 +6,8 @@
 //! store. So every node answers the reads of its clients, and they are as linearizable as those of the
 //! leader.
 //!
-//! One question serves all reads that have arrived before it was sent. There is one question at a time.
+//! One question serves all reads that have arrived before it was sent. There is one question at a time;
+//! `question_pacing` decides when the next one is sent.
 //!
 //! A node that is too far behind forwards its reads to the leader for a while, like writes. It forwards all
 //! of them if the leader has to know which keys are used, because it evicts the others.
@@ -16,6 +17,7 @@ use super::client::ClientBatch;
 use super::group::Group;
 use super::peers::Peers;
 use super::pending::Outcome;
+use super::question_pacing::QuestionPacing;
 use crate::commands::Run;
 use crate::raft::{Index, Instant, NodeId, Span};
 use crate::replica::{Now, RequestNumber};
@@ -40,6 +42,7 @@ pub(crate) struct FollowerReads {
     answer: Option<Outcome>,
     /// Until then, reads are forwarded to the leader.
     paused_until: Instant,
+    pacing: QuestionPacing,
 }
 
 /// A question to the leader.
@@ -57,9 +60,13 @@ impl FollowerReads {
         self.answer = Some(outcome);
     }
 
-    /// Whether the next turn has something to do at once.
-    pub(super) fn has_answer(&self) -> bool {
-        self.answer.is_some()
+    /// When `continue_reads` has to handle the answer, or to send the next question.
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        match (&self.answer, &self.question) {
+            (Some(_), _) => Some(now),
+            (None, Some(_)) => None,
+            (None, None) => self.pacing.question_at(now, self.waiting.len()),
+        }
     }
 }
 
@@ -100,6 +107,9 @@ impl Group {
             return Some(batch);
         }
         self.pending.record_sent(number, self.id(), false);
+        if let Some(pending) = self.pending.requests.get(&number) {
+            self.reads.pacing.record_read(now, pending.client);
+        }
         self.reads.waiting.push((number, batch));
         None
     }
@@ -127,7 +137,8 @@ impl Group {
             let late = late.into_iter().map(|(number, request)| (number, request.into()));
             self.forward_all(now, late.collect(), peers);
         }
-        if self.reads.question.is_none() && !self.reads.waiting.is_empty() {
+        if self.reads.deadline(now.monotonic).is_some_and(|at| at <= now.monotonic) {
+            self.reads.pacing.record_question(now.monotonic);
             let reads = std::mem::take(&mut self.reads.waiting);
             let number = self.request(now, READING_CLIENT, ClientBatch::default(), peers);
             self.reads.question = Some(Question { number, leader, reads });

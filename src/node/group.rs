@@ -624,12 +624,11 @@ impl Group {
     /// accepted the last write, the deadline of the replica does not count, because its turns are skipped.
     pub fn deadline(&self, now: Instant, storage: &StorageRequests) -> Option<Instant> {
         let replica = storage.write.is_none().then(|| self.replica.deadline());
-        let answer = self.reads.has_answer().then_some(now);
         replica
             .into_iter()
             .chain(self.pending.deadline(now))
             .chain(self.blocked.deadline())
-            .chain(answer)
+            .chain(self.reads.deadline(now))
             .min()
     }
 

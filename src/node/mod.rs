@@ -46,6 +46,7 @@ mod output;
 pub mod peers;
 pub(crate) mod pending;
 mod push_queue;
+mod question_pacing;
 mod replica_wait;
 mod report;
 mod session;

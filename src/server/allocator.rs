@@ -58,9 +58,10 @@ pub fn restart_with_small_pages() {
     }
 }
 
-/// Returns memory that the calling thread has freed, and that it would otherwise keep for itself.
+/// Returns memory that the calling thread has freed, and that it would otherwise keep for itself. Without
+/// `force`, the allocator would keep an empty page for each size through which a buffer has grown.
 pub(super) fn return_own_memory() {
-    mimalloc::collect(false);
+    mimalloc::collect(true);
 }
 
 /// The size of the memory pages of a node.
@@ -100,7 +101,7 @@ impl Pages {
         // Each thread keeps some memory that only it can return. With a large store, that would take long.
         if !self.is_store_large && self.next_collection <= now {
             self.next_collection = now + OWN_INTERVAL;
-            mimalloc::collect(true);
+            return_own_memory();
         }
     }
 

@@ -91,6 +91,7 @@ fn find_reason(store: &Store, invocation: &Invocation<'_>) -> Option<Reason> {
     if invocation.command.usually_changes_data(&invocation.words) {
         return None;
     }
+    // Only commands that may need more memory create keys.
     let may_create_key = invocation.command.flags.has(Flags::DENYOOM);
     let key = to_key(only_key(invocation)?).ok()?;
     if let Err(error) = check(store, invocation) {

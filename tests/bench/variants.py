@@ -22,6 +22,8 @@ QUORATE = Variant("quorate", "quorate, 3 nodes", "quorate")
 OTHER_BUILD = Variant("other-build", "quorate, other build", "other-build")
 QUORATE_LEASES = Variant("quorate-leases", "quorate, leases", "quorate-leases")
 QUORATE_ALL = Variant("quorate-all", "quorate, clients on all nodes", "quorate", Route.ALL_NODES)
+QUORATE_FOLLOWER = Variant("quorate-follower", "quorate, clients on one follower", "quorate",
+                           Route.FOLLOWER)
 QUORATE_WAIT = Variant("quorate-wait", "quorate, WAIT 1", "quorate", Route.WAIT)
 QUORATE_TLS = Variant("quorate-tls", "quorate, TLS", "quorate", Route.TLS)
 QUORATE_SOCKET = Variant("quorate-unix", "quorate, Unix socket", "quorate", Route.UNIX_SOCKET)
@@ -41,8 +43,9 @@ ETCD = Variant("etcd", "etcd, 3 nodes", "etcd")
 
 MAIN: Sequence[Variant] = (QUORATE, OTHER_BUILD, QUORATE_LEASES, REDIS_ALWAYS, REDIS_REPLICAS,
                            REDIS, ETCD)
-MORE: Sequence[Variant] = (QUORATE_WAIT, REDIS_WAIT, QUORATE_ALL, QUORATE_SOCKET,
-                           REDIS_ALWAYS_SOCKET, REDIS_SOCKET, QUORATE_TLS, REDIS_ALWAYS_TLS)
+MORE: Sequence[Variant] = (QUORATE_WAIT, REDIS_WAIT, QUORATE_ALL, QUORATE_FOLLOWER,
+                           QUORATE_SOCKET, REDIS_ALWAYS_SOCKET, REDIS_SOCKET, QUORATE_TLS,
+                           REDIS_ALWAYS_TLS)
 BY_NAME: Dict[str, Variant] = {variant.name: variant for variant in (*MAIN, *MORE)}
 
 Cell = Tuple[Load, Variant]
@@ -50,7 +53,7 @@ Cell = Tuple[Load, Variant]
 
 def is_measured(variant: Variant, load: Load) -> bool:
     """Whether to measure a load with this variant."""
-    if variant is QUORATE_LEASES:
+    if variant in (QUORATE_LEASES, QUORATE_FOLLOWER):
         return load.is_read
     if variant.route is Route.WAIT:
         return not load.is_read

@@ -10,7 +10,8 @@ from typing import Callable, List, Optional, Sequence
 from .. import open_loop
 from ..loads import GET, GET_64, GET_ONE, SET, SET_64, SET_ONE, Load
 from ..results import Results
-from ..variants import ETCD, QUORATE, QUORATE_LEASES, REDIS, REDIS_ALWAYS, REDIS_REPLICAS, Variant
+from ..variants import (ETCD, QUORATE, QUORATE_FOLLOWER, QUORATE_LEASES, REDIS, REDIS_ALWAYS,
+                        REDIS_REPLICAS, Variant)
 from .table import Table, figure
 
 MIB = 1 << 20
@@ -55,6 +56,20 @@ def cheaper(figure_name: str, what: str, load: Load, theirs: Variant, limit: flo
                                  results.median(load.name, theirs.name, figure_name)))
 
 
+def follower_reads(who: str, share: Callable[[float, float], float], limit: float) -> Target:
+    """CPU time for GETs on a follower of at most this ratio to Redis. `share` gets the CPU time of
+    all nodes and that of the leader.
+    """
+    def find(results: Results) -> Optional[float]:
+        total = results.median(GET.name, QUORATE_FOLLOWER.name, "cpu")
+        leader = results.median(GET.name, QUORATE_FOLLOWER.name, "leader_cpu")
+        ours = None if total is None or leader is None else share(total, leader)
+        return _divided(ours, results.median(GET.name, REDIS_REPLICAS.name, "leader_cpu"))
+
+    title = "%s on one follower: CPU time of %s relative to %s"
+    return Target(title % (GET.title, who, REDIS_REPLICAS.title), limit, False, find)
+
+
 def etcd_best(results: Results) -> Optional[float]:
     """The highest write rate of etcd with any load."""
     rates = [results.median(load.name, ETCD.name, "rate") for load in (SET, SET_64)]
@@ -86,6 +101,8 @@ TARGETS: Sequence[Target] = (
     faster(SET, QUORATE, ETCD, 6.0),
     cheaper("leader_cpu", "CPU time of the leader", SET, REDIS_REPLICAS, 1.0),
     faster(GET, QUORATE, REDIS_REPLICAS, 0.9),
+    follower_reads("the leader", lambda _, leader: leader, 0.12),
+    follower_reads("the followers", lambda total, leader: total - leader, 1.1),
     faster(GET, QUORATE, REDIS, 0.7),
     faster(GET_64, QUORATE, REDIS, 0.5),
     faster(GET, QUORATE_LEASES, REDIS, 0.9),

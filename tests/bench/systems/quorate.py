@@ -72,6 +72,8 @@ class Quorate(System):
         nodes, leader = self.cluster.nodes, self.leader()
         if route is Route.ALL_NODES:
             return [Endpoint("node %d" % node.id, port=node.client_port) for node in nodes]
+        if route is Route.FOLLOWER:
+            return [Endpoint("follower", port=nodes[leader - 1].client_port)]
         if route is Route.TLS:
             return [tls_endpoints(nodes, self._certificates)[leader]]
         if route is Route.UNIX_SOCKET:

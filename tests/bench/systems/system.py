@@ -16,6 +16,7 @@ class Route(enum.Enum):
 
     TCP = "TCP, all clients at the leader"
     ALL_NODES = "TCP, clients spread over all nodes"
+    FOLLOWER = "TCP, all clients at one follower"
     UNIX_SOCKET = "Unix socket, all clients at the leader"
     TLS = "TLS, all clients at the leader"
     WAIT = "TCP, all clients at the leader, WAIT 1 after each write"

@@ -111,6 +111,13 @@ class Targets(unittest.TestCase):
         value = target.find(found)
         return value, target.is_met(value)
 
+    def test_the_cpu_time_of_followers_is_the_part_that_is_not_the_leaders(self):
+        found = results()
+        for variant, total, leader in (("quorate-follower", 26, 2), ("redis-replicas", 21, 20)):
+            found.cells["get", variant] = measurement(Sample(1, 1, 1, 1, total, None, leader))
+        self.assertEqual(self.figure("follower: CPU time of the leader", found), (0.1, True))
+        self.assertEqual(self.figure("CPU time of the followers", found), (1.2, False))
+
     def test_values_are_compared_with_limits(self):
         found = results()
         self.assertEqual(self.figure("pipeline 64: throughput of (quorate, 3 nodes)", found),

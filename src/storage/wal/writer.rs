@@ -304,8 +304,8 @@ impl<D: Disk> Writer<D> {
     }
 
     /// Does a small part of the work to prepare the next segment. To be called repeatedly while the log is
-    /// idle, or [`Writer::is_preparation_behind`]. If a batch needs the segment before it is ready, the batch
-    /// waits for the rest of the work.
+    /// idle, and between batches if [`Writer::is_preparation_behind`] says so. If a batch needs the segment
+    /// before it is ready, the batch waits for the rest of the work.
     ///
     /// # Errors
     ///

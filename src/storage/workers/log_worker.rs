@@ -15,11 +15,15 @@ use std::io;
 use log::{info, warn};
 
 use crate::raft::{EntryRange, Envelope, Index, LogWrite, NodeId, Span, WriteAck};
-use crate::storage::disk::Disk;
+use crate::storage::disk::{Disk, ZEROS_PER_CALL};
 use crate::storage::wal::{NextSegment, ReadError, WriteError, Writer};
+use crate::util::limits::WAL_ZEROS_SYNC_BYTES;
 
 /// The interval between two attempts to write while the disk is full.
 const FULL_RETRY: Span = Span::milliseconds(200);
+
+/// For how many steps of preparation a batch waits at most: enough for one sync and its zeros.
+const STEPS_BETWEEN_BATCHES: u64 = WAL_ZEROS_SYNC_BYTES / ZEROS_PER_CALL + 1;
 
 /// The pause of a worker that has nothing to do. The next request ends the pause, so its length does not
 /// matter.
@@ -72,18 +76,12 @@ pub struct LogWorker<D: Disk> {
     is_full: bool,
     /// Whether the last step failed because the disk is full.
     last_step_failed: bool,
-    last_step: Step,
+    /// The number of steps since the last write, or attempt to write, that have prepared the next segment.
+    steps_since_write: u64,
     /// Whether [`Writer::prepare`] has nothing left to do.
     is_next_segment_ready: bool,
     /// Maximum size of the entries that are read in one step.
     read_bytes_max: usize,
-}
-
-/// What the worker did in a step, besides reading.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
-    Write,
-    Prepare,
 }
 
 impl LogReport {
@@ -105,7 +103,7 @@ impl<D: Disk> LogWorker<D> {
             reads: VecDeque::new(),
             is_full: false,
             last_step_failed: false,
-            last_step: Step::Prepare,
+            steps_since_write: 0,
             is_next_segment_ready: false,
             read_bytes_max,
         }
@@ -128,14 +126,16 @@ impl<D: Disk> LogWorker<D> {
     pub fn work(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
         // Only a prepared segment ends the state of a full disk, so constant writes must not prevent the
         // preparation then: every second step prepares.
-        let is_urgent =
-            if self.is_full { self.last_step == Step::Write } else { self.writer.is_preparation_behind() };
+        let is_urgent = match self.is_full {
+            true => self.steps_since_write == 0,
+            false => self.steps_since_write < STEPS_BETWEEN_BATCHES && self.writer.is_preparation_behind(),
+        };
         let prepares = !self.is_next_segment_ready && (!self.has_writes() || is_urgent);
         let outcome = if prepares {
-            self.last_step = Step::Prepare;
+            self.steps_since_write += 1;
             self.prepare(report)
         } else if self.has_writes() {
-            self.last_step = Step::Write;
+            self.steps_since_write = 0;
             self.write(report)
         } else {
             Ok(())
@@ -166,7 +166,7 @@ impl<D: Disk> LogWorker<D> {
         }
         let is_idle = self.writes.is_empty() && self.is_next_segment_ready;
         // If only the preparation has failed, a waiting write may still fit into the current segment.
-        let is_blocked = self.last_step_failed && (self.last_step == Step::Write || !self.has_writes());
+        let is_blocked = self.last_step_failed && (self.steps_since_write == 0 || !self.has_writes());
         match (is_blocked, is_idle) {
             (true, _) => FULL_RETRY,
             (false, true) => IDLE,
@@ -253,7 +253,7 @@ mod tests {
     use crate::storage::disk::SimDisk;
     use crate::storage::wal::{Identity, Options, create};
     use crate::util::identity::{ClusterId, Incarnation};
-    use crate::util::limits::{WAL_SEGMENT_BYTES, WAL_ZEROS_SYNC_BYTES};
+    use crate::util::limits::WAL_SEGMENT_BYTES;
 
     /// A request to write one entry.
     fn entry(index: u64) -> LogRequest {
@@ -286,19 +286,20 @@ mod tests {
 
     #[test]
     fn no_batch_waits_for_the_zeros_of_a_whole_segment() {
-        const BATCH_BYTES: u64 = 200_000;
         let disk = SimDisk::new();
         let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
         let mut worker = LogWorker::new(create(disk.clone(), identity, Options::default()).unwrap(), 1 << 20);
-        // The worker is never idle.
-        for index in 1..=WAL_SEGMENT_BYTES / BATCH_BYTES + 1 {
-            worker.add(entry_with(index, BATCH_BYTES as usize));
+        // The worker is never idle, and the first batch uses a quarter of the segment.
+        for index in 1..=70 {
+            worker.add(entry_with(index, if index == 1 { 4 << 20 } else { 200_000 }));
             let operations = disk.operations();
             while worker.has_writes() {
                 worker.work(&mut |_| ()).unwrap();
-                assert!(disk.pending_bytes() <= WAL_ZEROS_SYNC_BYTES, "the next sync would take long");
+                // The name of the new file counts as one byte.
+                assert!(disk.pending_bytes() <= WAL_ZEROS_SYNC_BYTES + 1, "the next sync would take long");
             }
-            assert!(disk.operations() - operations < 10, "batch {index}");
+            // The zeros of the whole segment would need 64 writes.
+            assert!(index == 1 || disk.operations() - operations < 10, "batch {index}");
         }
         assert_eq!(worker.writer.stored_bytes(), 2 * WAL_SEGMENT_BYTES);
     }

@@ -60,6 +60,21 @@ impl FollowerReads {
         self.answer = Some(outcome);
     }
 
+    /// Adds a read of this client. It waits for the next question.
+    fn add(&mut self, now: Instant, client: ConnectionId, read: (RequestNumber, ClientBatch)) {
+        self.pacing.record_read(now, client);
+        self.waiting.push(read);
+    }
+
+    /// Takes the waiting reads, if the next question is due.
+    fn take_for_question(&mut self, now: Instant) -> Option<Vec<(RequestNumber, ClientBatch)>> {
+        if self.question.is_some() || self.pacing.question_at(now, self.waiting.len())? > now {
+            return None;
+        }
+        self.pacing.record_question(now);
+        Some(std::mem::take(&mut self.waiting))
+    }
+
     /// When `continue_reads` has to handle the answer, or to send the next question.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         match (&self.answer, &self.question) {
@@ -100,7 +115,7 @@ impl Group {
         leader: NodeId,
         peers: &Peers,
     ) -> Option<ClientBatch> {
-        // Earlier releases do not send the commit index with the answer.
+        // Earlier releases would only send the commit index with their next heartbeat.
         let is_supported = peers.version(leader).is_some_and(|version| version >= ClusterVersion::V5);
         let is_leader_needed = now < self.reads.paused_until || self.replica.needs_access_times();
         if !is_supported || is_leader_needed || !can_follower_execute(&batch) {
@@ -108,9 +123,8 @@ impl Group {
         }
         self.pending.record_sent(number, self.id(), false);
         if let Some(pending) = self.pending.requests.get(&number) {
-            self.reads.pacing.record_read(now, pending.client);
+            self.reads.add(now, pending.client, (number, batch));
         }
-        self.reads.waiting.push((number, batch));
         None
     }
 
@@ -137,9 +151,7 @@ impl Group {
             let late = late.into_iter().map(|(number, request)| (number, request.into()));
             self.forward_all(now, late.collect(), peers);
         }
-        if self.reads.deadline(now.monotonic).is_some_and(|at| at <= now.monotonic) {
-            self.reads.pacing.record_question(now.monotonic);
-            let reads = std::mem::take(&mut self.reads.waiting);
+        if let Some(reads) = self.reads.take_for_question(now.monotonic) {
             let number = self.request(now, READING_CLIENT, ClientBatch::default(), peers);
             self.reads.question = Some(Question { number, leader, reads });
         }
@@ -181,5 +193,25 @@ impl Group {
                 self.submit(now, number, batch, peers);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_follower_asks_once_for_many_reads_and_forgets_none() {
+        let (mut reads, mut questions) = (FollowerReads::default(), Vec::new());
+        // Each of 40 clients reads once in a millisecond, and the leader answers at once.
+        for read in 0..1_003 {
+            let now = Instant(25 * read as u64);
+            reads.add(now, ConnectionId(read % 40), (RequestNumber(now.0), ClientBatch::default()));
+            questions.extend(reads.take_for_question(now).map(|reads| reads.len()));
+        }
+        assert_eq!((questions.first(), questions.last()), (Some(&1), Some(&20)));
+        let deadline = reads.deadline(Instant(25 * 1_003)).expect("the last reads still wait");
+        questions.extend(reads.take_for_question(deadline).map(|reads| reads.len()));
+        assert_eq!((questions.iter().sum(), reads.deadline(deadline)), (1_003_usize, None));
     }
 }

@@ -50,8 +50,8 @@ impl Raft {
                 if batch_interval > Span(0) && self.can_batch(leader, priority) =>
             {
                 let follower = &leader.followers[priority];
-                let do_reads_wait = follower.next <= follower.read_index;
-                SendPolicy::NotBefore(follower.sent_at + if do_reads_wait { Span(0) } else { batch_interval })
+                let interval = if follower.reads_need_entries() { Span(0) } else { batch_interval };
+                SendPolicy::NotBefore(follower.sent_at + interval)
             }
             Replication::All { .. } => SendPolicy::EveryFlush,
         }

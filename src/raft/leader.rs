@@ -140,8 +140,8 @@ impl Leader {
     /// When [`Raft::flush`] must be called next.
     pub(super) fn next_event(&self, config: &Config, voters: &Voters) -> Instant {
         let heartbeat_or_retry_at = |follower: &Progress| {
-            let do_reads_wait = follower.lacks_commit(follower.read_index);
-            let heartbeat_at = follower.sent_at + if do_reads_wait { Span(0) } else { config.heartbeat };
+            let interval = if follower.reads_need_commit() { Span(0) } else { config.heartbeat };
+            let heartbeat_at = follower.sent_at + interval;
             follower.reply_deadline.map_or(heartbeat_at, |deadline| deadline.min(heartbeat_at))
         };
         let next_message_at = self.followers.iter().map(heartbeat_or_retry_at).min();

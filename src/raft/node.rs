@@ -443,8 +443,8 @@ impl Raft {
     /// Removes entries up to `applied` from memory. Few are useful unless a follower still needs them, and
     /// memory that is reused soon is still in the processor's cache.
     fn discard_cached_entries(&mut self, applied: Index) {
-        /// Entries that no follower needs may use this part of the cache. A new leader sends them to
-        /// followers that are slightly behind.
+        /// Entries that no follower needs may use 1/32 of the cache. A new leader sends them to followers
+        /// that are slightly behind.
         const UNNEEDED_DIVISOR: usize = 32;
         let followers = if let Role::Leader(leader) = &self.role { &leader.followers[..] } else { &[] };
         let not_needed = followers.iter().map(|follower| follower.matched).fold(applied, Index::min);

@@ -214,6 +214,16 @@ impl Progress {
         self.commit_sent < commit.min(self.matched)
     }
 
+    /// Whether reads on the follower wait for entries that were not sent to it.
+    pub(super) fn reads_need_entries(&self) -> bool {
+        self.next <= self.read_index
+    }
+
+    /// Whether reads on the follower wait for entries that it has, but does not know to be committed.
+    pub(super) fn reads_need_commit(&self) -> bool {
+        self.lacks_commit(self.read_index)
+    }
+
     /// Whether the leader still sends messages to this follower. A removed follower receives them until the
     /// commit index that includes its removal was sent, or the time limit has passed.
     pub(super) fn is_active(&self, now: Instant) -> bool {

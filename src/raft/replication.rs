@@ -102,7 +102,7 @@ impl Raft {
             // the replies of a majority (R7).
             let reply = is_batch_due || follower.needs_heartbeat_reply(now, &self.config);
             self.send_heartbeat(now, priority, reply);
-        } else if follower.lacks_commit(follower.read_index) {
+        } else if follower.reads_need_commit() {
             self.send_heartbeat(now, priority, false);
         }
         if !is_next_in_memory {
@@ -202,9 +202,8 @@ impl Raft {
         }
     }
 
-    /// Records that reads on a follower wait until it has applied the committed entry at `index`. It gets the
-    /// entries and the commit index that it lacks for them at once. Does nothing if this node is not the
-    /// leader.
+    /// Records that reads on a follower wait until it has applied the committed entry at `index`. What it
+    /// lacks for them does not wait for the batch interval. Does nothing if this node is not the leader.
     pub fn record_read_index(&mut self, follower: NodeId, index: Index) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(follower) = leader.follower(follower)

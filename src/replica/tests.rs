@@ -1,12 +1,10 @@
 //! Tests of a replica that is alone in its cluster.
 
 use super::*;
-use crate::raft::ChangeRejection;
+use crate::raft::{AppendOutcome, ChangeRejection, Envelope, Message};
 use crate::store::ClusterTime;
 use crate::util::limits::READ_REPLY_BYTES;
 use crate::util::limits::REPLY_BYTES_PER_TURN;
-
-const NOW: Now = Now { monotonic: Instant(0), wall: WallClock(0) };
 
 /// A replica that is the only member of its cluster.
 fn replica() -> Replica {
@@ -89,6 +87,41 @@ fn a_failed_transfer_of_the_leadership_is_explained() {
     replica.pending_transfer = Some((reply_to(), NodeId(2)));
     let reply = Response::Rejected(ChangeRejection::NotCaughtUp(NodeId(2)));
     assert_eq!(work(&mut replica, 1_030..1_040), [reply]);
+}
+
+#[test]
+fn a_follower_that_asks_for_the_read_index_learns_at_once_that_it_is_committed() {
+    let (mut replica, learner) = (replica(), NodeId(4));
+    work(&mut replica, 0..1_000);
+    let now = Now { monotonic: Instant(1_000_000), wall: WallClock(1_000) };
+    // Runs some turns at the same time. Returns the highest commit index that the learner has got in them.
+    let handle = |replica: &mut Replica, event| {
+        replica.on(now, event);
+        let mut known = None;
+        for _ in 0..5 {
+            let mut output = Output::default();
+            replica.turn(now, &mut output);
+            output.write.into_iter().for_each(|write| replica.write_completed(WriteAck(write.sequence)));
+            for Envelope { from, to, term, message } in output.peers {
+                if let Message::Append { header, previous, entries, commit } = message {
+                    let outcome = AppendOutcome::Matched(Index(previous.index.0 + entries.len() as u64));
+                    let message = Message::AppendReply { stamp: header.stamp, outcome };
+                    replica.on(now, Event::Peer(Envelope { from: to, to: from, term, message }));
+                    known = Some(commit);
+                } else if let Message::Heartbeat { commit, .. } = message {
+                    known = Some(commit);
+                }
+            }
+        }
+        known
+    };
+    let reply_to = || ReplyTo::Local(RequestNumber(1));
+    let add = AdminRequest::Change(Change::Add { id: learner, note: "".into() });
+    handle(&mut replica, Event::Admin(reply_to(), add));
+    let known = handle(&mut replica, Event::Request(reply_to(), Request::new(Batch::one(&["incr", "a"]))));
+    let Status { applied, term, .. } = replica.status();
+    assert_eq!(known, Some(Index(applied.0 - 1)));
+    assert_eq!(handle(&mut replica, Event::ReadIndex(learner, RequestNumber(1), term)), Some(applied));
 }
 
 #[test]

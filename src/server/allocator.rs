@@ -58,8 +58,8 @@ pub fn restart_with_small_pages() {
     }
 }
 
-/// Returns memory that the calling thread has freed, and that it would otherwise keep for itself. Without
-/// `force`, the allocator would keep an empty page for each size through which a buffer has grown.
+/// Returns memory that the calling thread has freed, and that it would otherwise keep for itself. Only a
+/// forced collection returns the empty page for each size through which a buffer has grown.
 pub(super) fn return_own_memory() {
     mimalloc::collect(true);
 }

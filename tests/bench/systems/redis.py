@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import time
 from typing import List
 
 from clients.certificates import make_certificates
@@ -18,6 +19,9 @@ from .system import Route, System
 PROGRAM = "redis-server"
 ALWAYS = ["--appendonly", "yes", "--appendfsync", "always"]
 NOTHING = ["--appendonly", "no"]
+# Redis checks ten times per second whether to rewrite its append-only file.
+REWRITE_CHECK_SECONDS = 0.15
+BUSY_SECONDS_MAX = 20.0
 
 
 class Redis(System):
@@ -80,6 +84,31 @@ class Redis(System):
                 return replicas.count(b"state=online") == self._replicas
         except (OSError, ReplyError):
             return False
+
+    def pause(self) -> None:
+        """Waits for work that continues after a load, and would slow down the next system."""
+        deadline, was_idle = time.monotonic() + BUSY_SECONDS_MAX, False
+        while self.is_durable and time.monotonic() < deadline:
+            is_idle = self._is_idle()
+            if was_idle and is_idle:
+                return
+            was_idle = is_idle
+            time.sleep(REWRITE_CHECK_SECONDS)
+
+    def _is_idle(self) -> bool:
+        """Whether the replicas have all writes, and no server rewrites its append-only file."""
+        offsets = set()
+        for port in [self._port, *range(self._port + 2, self._port + 2 + self._replicas)]:
+            try:
+                with Connection((HOST, port), timeout=BUSY_SECONDS_MAX) as connection:
+                    lines = connection.ask("INFO").splitlines()
+            except (OSError, ReplyError):
+                # `exits` reports a server that has ended.
+                continue
+            if b"aof_rewrite_in_progress:1" in lines:
+                return False
+            offsets.update(line for line in lines if line.startswith(b"master_repl_offset:"))
+        return len(offsets) <= 1
 
     def stop(self) -> None:
         for server in self._servers:

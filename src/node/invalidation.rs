@@ -225,6 +225,20 @@ mod tests {
     }
 
     #[test]
+    fn the_keys_of_a_script_are_tracked() {
+        let mut clients = clients(1);
+        ask(&mut clients, 1, "HELLO 3");
+        ask(&mut clients, 1, "CLIENT TRACKING ON");
+        for command in ["EVAL", "EVALSHA", "FCALL", "EVAL_RO", "EVALSHA_RO", "FCALL_RO"] {
+            ask(&mut clients, 1, &format!("{command} script 1 a b"));
+            change(&mut clients, Some("b"));
+            assert_eq!(sent(&mut clients, 1), "", "{command}");
+            change(&mut clients, Some("a"));
+            assert_eq!(sent(&mut clients, 1), ">2 $10 invalidate *1 $1 a ", "{command}");
+        }
+    }
+
+    #[test]
     fn the_keys_of_a_rejected_command_are_not_tracked() {
         let mut clients = clients(1);
         ask(&mut clients, 1, "HELLO 3");

@@ -18,11 +18,13 @@
 //!
 //! * **A command** gets the flag of the version in its row, such as `VERSION_5`. This is all: the leader
 //!   rejects requests with the command until the version is active, and other nodes do not forward them to a
-//!   leader that does not know the command. So neither the log nor a message contains it before.
+//!   leader that does not know the command. So neither the log nor a message contains it before. For
+//!   scripts, it is an unknown command until then.
 //! * **A log entry** that no client has requested is an internal command, like `_expire`. Propose it only if
 //!   [`Replica::version`](crate::replica::Replica::version) is high enough.
 //! * **Something new in an existing command**, such as an option: `needed_version` in `commands/batch/mod.rs`
-//!   sees the arguments, and returns the version that a command needs.
+//!   sees the arguments, and returns the version that a command needs. It does not see the commands of
+//!   scripts, so the command must also reject the option while the version of the store is lower.
 //! * **A snapshot block**, or a new kind of value in one, must only be written if the store contains
 //!   something that a gated command has created, or if [`Store::version`](super::Store::version) is high
 //!   enough.

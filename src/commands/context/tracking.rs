@@ -27,7 +27,7 @@ use super::call::Call;
 use crate::commands::arguments::{to_integer, to_option};
 use crate::commands::error::CommandError;
 use crate::commands::invocation::Invocation;
-use crate::commands::spec::{Command, Flags};
+use crate::commands::spec::{Command, Flags, Run};
 use crate::raft::Index;
 use crate::store::{Key, Origin, OutdatedKey};
 use crate::util::limits::{SUBSCRIPTIONS_BYTES_MAX, TRACKED_BYTES_MAX};
@@ -267,7 +267,8 @@ impl Tracking {
     }
 
     /// Tracks the keys that a client reads with a command. Must be called before the command is sent to the
-    /// leader, so that no change is missed.
+    /// leader, so that no change is missed. For a script, these are the keys in its arguments, as in
+    /// Redis 7.0.
     pub fn record_reads(&mut self, client: u64, command: &Command, arguments: &[&[u8]]) {
         let Some(tracked) = self.clients.get_mut(&client) else { return };
         let is_tracked = match tracked.options.mode {
@@ -275,7 +276,8 @@ impl Tracking {
             Mode::OptIn => tracked.is_caching_given,
             Mode::OptOut => !tracked.is_caching_given,
         };
-        if !is_tracked || !command.flags.has(Flags::READONLY) {
+        let may_read = command.flags.has(Flags::READONLY) || matches!(command.run, Run::Script { .. });
+        if !is_tracked || !may_read {
             return;
         }
         let keys = command.keys_among(arguments).unwrap_or_default();

@@ -2,6 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `checks` | whether a command may run: cluster version, permission and memory |
 //! | `transaction` | executes the commands between MULTI and EXEC |
 //! | `scripts` | runs scripts and functions |
 //! | `blocked_clients` | the queue of the clients that wait for an element |
@@ -12,6 +13,7 @@
 //! | `unchanged` | writes that would change nothing, which need no log entry |
 
 mod blocked_clients;
+mod checks;
 mod key_listing;
 pub mod large;
 mod lookups;
@@ -20,15 +22,15 @@ mod scripts;
 mod transaction;
 mod unchanged;
 
-use super::acl;
 use super::batch::{Commands, Update};
 use super::error::CommandError;
 use super::invocation::Invocation;
 use super::spec::{Flags, Outcome, Run};
-use crate::store::{ClusterVersion, Database, Key, Store, UserId, Value};
+use crate::store::{ClusterVersion, Database, Key, Store, Value};
 use crate::util::limits::{
     KEY_BYTES_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX, SCRIPT_STEPS_PER_ENTRY,
 };
+pub(super) use checks::check;
 pub use key_listing::KeyListing;
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
@@ -235,24 +237,9 @@ pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>) -> Vec<Valu
     replies.collect()
 }
 
-/// Whether a command needs no permission check, because its client has not authenticated and the default user
-/// may do everything.
-#[inline]
-pub(super) fn is_open(store: &Store, user: Option<UserId<'_>>) -> bool {
-    user.is_none() && store.users().is_open()
-}
-
-/// Whether the user of a command may execute it now. This is checked here, at the position of the command in
-/// the log, and not when a node receives it. So once a change of a user's permissions is confirmed, no node
-/// executes a command that the change forbids.
-#[inline]
-pub(super) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), CommandError> {
-    if is_open(store, invocation.user) { Ok(()) } else { acl::check(store, invocation) }
-}
-
 /// Executes one command of a client, a transaction or a script, with everything that belongs to it: checks
-/// the permissions of its user, records the keys for which blocked clients wait, and publishes keyspace
-/// notifications.
+/// that it may run ([`check`]), records the keys for which blocked clients wait and those that clients may
+/// have cached, and publishes keyspace notifications. Expired keys are missing for every command.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     check(store, invocation)?;
     let may_be_large = invocation.command.flags.has(Flags::LARGE);
@@ -264,7 +251,7 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     outcome
 }
 
-/// Calls the function of a command, without checking permissions.
+/// Calls the function of a command, without any check.
 fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     let database = invocation.database;
     match invocation.command.run {

@@ -1,6 +1,7 @@
 //! Executes transactions.
 
-use super::{check, execute_all, is_open};
+use super::checks::{check, is_open};
+use super::execute_all;
 use crate::commands::batch::Batch;
 use crate::commands::error::CommandError;
 use crate::commands::invocation::Invocation;

@@ -11,6 +11,7 @@ mod collections;
 mod counters;
 mod databases;
 mod durations;
+mod execution;
 mod expiry;
 mod field_expiry;
 mod introspection;

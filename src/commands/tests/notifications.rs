@@ -15,7 +15,7 @@ fn shell(classes: &str) -> Shell {
 
 impl Shell {
     /// The messages since the last call, without `__key` and the number of the first database.
-    fn published(&mut self) -> String {
+    pub(super) fn published(&mut self) -> String {
         let mut messages = Vec::new();
         self.store.take_messages(&mut messages);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace("__key", "").replace("@0__", "");

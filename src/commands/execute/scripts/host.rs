@@ -9,6 +9,7 @@ use super::{hash_of, work};
 use crate::commands::arguments::{Words, to_database};
 use crate::commands::error::CommandError;
 use crate::commands::execute;
+use crate::commands::execute::checks::{check_permission, check_version, unknown_in_script};
 use crate::commands::invocation::Invocation;
 use crate::commands::keyspace::blocking::may_wait;
 use crate::commands::keyspace::geo::{self, GEORADIUS_STORE};
@@ -133,15 +134,13 @@ pub(super) struct ScriptHost<'a, 'b> {
     database: Database,
     is_resp3: bool,
     is_readonly: bool,
-    /// Whether commands may need more memory.
+    /// Whether commands may need more memory. After its first write, a script may finish its work even if the
+    /// memory is full, as in Redis: a value that it has removed from one key can still be added to another.
     may_grow: bool,
     /// The steps of the latest command.
     work: usize,
     /// Whether the script has executed a command that writes, or would have.
     pub(super) attempted_write: bool,
-    /// Whether it has executed one. Then it may finish its work even if the memory is full, as in Redis: a
-    /// value that it has removed from one key is not lost because it cannot be added to another.
-    has_written: bool,
     /// The functions of the library that is being loaded. `None` unless a library is loaded.
     pub(super) registered: Option<Vec<Registered>>,
 }
@@ -163,7 +162,6 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             may_grow: !script.is_memory_full || flags.is_some_and(|flags| flags & ALLOW_OOM != 0),
             work: 0,
             attempted_write: false,
-            has_written: false,
             registered: None,
         }
     }
@@ -171,7 +169,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
     /// Executes a command, and returns its reply. `steps`: how many steps the script has left.
     fn execute(&mut self, words: &[&[u8]], steps: usize) -> Outcome {
         self.work = 0;
-        let command = find(words)?;
+        let command = find(self.access.store(), words)?;
         let arguments = command.arguments(words);
         let storing = geo::storing(command, arguments);
         let (command, arguments) = match &storing {
@@ -201,11 +199,16 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         if words.iter().map(|word| word.len()).sum::<usize>() > COMMAND_BYTES_MAX {
             return Err(CommandError::new("command exceeds maximum allowed size"));
         }
-        let invocation = Invocation::in_script(self.script, command, self.database, arguments);
-        if let Some(refusal) = self.refusal(command) {
-            // As in Redis, a missing permission is reported first.
-            execute::check(self.access.store(), &invocation)?;
-            return Err(refusal);
+        let mut invocation = Invocation::in_script(self.script, command, self.database, arguments);
+        invocation.is_memory_full = !self.may_grow;
+        if command.is_write() {
+            self.attempted_write = true;
+            if self.is_readonly {
+                // As in Redis, a missing permission is reported first.
+                check_permission(self.access.store(), &invocation)?;
+                return Err(CommandError::new("Write commands are not allowed from read-only scripts."));
+            }
+            self.may_grow |= !command.flags.has(Flags::DENYOOM);
         }
         self.work = work::of_command(self.access.store(), &invocation);
         if self.work > steps {
@@ -224,23 +227,6 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
                 value => Ok(value),
             },
         }
-    }
-
-    /// Why a script may not execute a command now, whatever its arguments are. Also records a write in
-    /// `attempted_write`, and in `has_written` if it is not refused.
-    fn refusal(&mut self, command: &Command) -> Option<CommandError> {
-        if !command.is_write() {
-            return None;
-        }
-        self.attempted_write = true;
-        if self.is_readonly {
-            return Some(CommandError::new("Write commands are not allowed from read-only scripts."));
-        }
-        if !self.may_grow && !self.has_written && command.flags.has(Flags::DENYOOM) {
-            return Some(CommandError("OOM command not allowed when used memory > 'maxmemory'.".into()));
-        }
-        self.has_written = true;
-        None
     }
 
     /// The time of the log entry, as TIME returns it.
@@ -285,21 +271,27 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         let words = words(machine, arguments)
             .map_err(|CommandError(error)| Error::new(error.strip_prefix("ERR ").unwrap_or(&error)))?;
         let words = Words::new(words.iter().map(|word| &**word));
-        let command = find_any_arity(&words);
+        let command = find_active(self.access.store(), &words);
         let command = command.map_err(|_| Error::new("Invalid command passed to redis.acl_check_cmd()"))?;
         if !command.uses_store() {
             return Ok(true);
         }
         let invocation =
             Invocation::in_script(self.script, command, self.database, command.arguments(&words));
-        Ok(execute::check(self.access.store(), &invocation).is_ok())
+        Ok(check_permission(self.access.store(), &invocation).is_ok())
     }
 }
 
+/// Finds a command of the active cluster version. A later one must be unknown before anything else is said
+/// about it, such as that its number of arguments is wrong: a node of an earlier release could not say that.
+fn find_active(store: &Store, words: &[&[u8]]) -> Result<&'static Command, CommandError> {
+    let command = find_any_arity(words).map_err(|_| unknown_in_script())?;
+    check_version(store, command).map(|()| command)
+}
+
 /// Finds a command for a script. The texts of errors are those of Redis.
-fn find(words: &[&[u8]]) -> Result<&'static Command, CommandError> {
-    let command = find_any_arity(words);
-    let command = command.map_err(|_| CommandError::new("Unknown Redis command called from script"))?;
+fn find(store: &Store, words: &[&[u8]]) -> Result<&'static Command, CommandError> {
+    let command = find_active(store, words)?;
     if command.accepts(words.len()) {
         Ok(command)
     } else {

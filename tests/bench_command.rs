@@ -1,11 +1,13 @@
 //! `quorate bench` with a real cluster, and with a fake server that injects faults.
 
-#[path = "bench_command/cluster.rs"]
-mod cluster;
+#[path = "support/client.rs"]
+mod client;
 #[path = "bench_command/fake.rs"]
 mod fake;
 #[path = "support/folder.rs"]
 mod folder;
+#[path = "support/nodes.rs"]
+mod nodes;
 
 use std::process::{Command, Output, Stdio};
 use std::thread;
@@ -13,9 +15,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use cluster::Cluster;
 use fake::{Fake, Fault};
 use folder::Folder;
+use nodes::Nodes;
+
+fn addresses(nodes: &Nodes) -> Vec<String> {
+    (1..=nodes.size).map(|id| nodes.socket(id).display().to_string()).collect()
+}
 
 fn command(addresses: &[String], line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
@@ -57,15 +63,14 @@ fn fake(
 
 #[test]
 fn a_real_cluster_is_linearizable() {
-    let folder = Folder::new("bench-real");
-    let cluster = Cluster::start(&folder.0);
+    let nodes = Nodes::new("bench-real", 3).started();
     for line in [
         "--mix set=1,get=1 --keys 50 --fill --clients 12 --requests 6000 --check",
         "--mix set=1,get=2,incr=1 --keys 200 --clients 9 --pipeline 8 --requests 6000 --check --value 16-300",
         "--mix set=1,get=1 --keys 50 --clients 4 --pipeline 2 --requests 500 --check --wait 1",
         "--mix set,get --distribution zipf --keys 300 --rate 2000 --seconds 1.5 --warmup 0.2 --check",
     ] {
-        let (report, code) = measure(&cluster.addresses(), line);
+        let (report, code) = measure(&addresses(&nodes), line);
         assert_eq!(report["check"]["verdict"], "linearizable", "{line}: {report:#}");
         assert_eq!((code, number(&report, "lost_connections")), (Some(0), 0), "{line}: {report:#}");
         // An election or a slow disk causes temporary errors.
@@ -75,10 +80,9 @@ fn a_real_cluster_is_linearizable() {
 
 #[test]
 fn an_open_loop_sends_all_scheduled_requests() {
-    let folder = Folder::new("bench-rate");
-    let cluster = Cluster::start(&folder.0);
+    let nodes = Nodes::new("bench-rate", 3).started();
     let (report, code) =
-        measure(&cluster.addresses(), "--rate 500 --seconds 2 --warmup 0.5 --mix set=1,ping=1");
+        measure(&addresses(&nodes), "--rate 500 --seconds 2 --warmup 0.5 --mix set=1,ping=1");
     assert_eq!((code, number(&report, "sent"), number(&report, "unsent")), (Some(0), 1_000, 0));
     let kinds = report["operations"].as_object().expect("an object");
     assert_eq!(kinds.keys().collect::<Vec<_>>(), ["ping", "set"]);
@@ -86,13 +90,13 @@ fn an_open_loop_sends_all_scheduled_requests() {
 
 #[test]
 fn only_requests_in_flight_are_unknown_after_a_crash() {
-    let folder = Folder::new("bench-dies");
-    let mut cluster = Cluster::start(&folder.0);
-    let doors = cluster.addresses();
-    let load =
-        thread::spawn(move || measure(&doors, "--mix set,get --keys 100 --seconds 6 --clients 9 --check"));
+    let mut nodes = Nodes::new("bench-dies", 3).started();
+    let addresses = addresses(&nodes);
+    let load = thread::spawn(move || {
+        measure(&addresses, "--mix set,get --keys 100 --seconds 6 --clients 9 --check")
+    });
     thread::sleep(Duration::from_secs(3));
-    cluster.kill(2);
+    nodes.kill(2);
     let (report, code) = load.join().expect("it does not panic");
     assert_eq!((code, &report["check"]["verdict"]), (Some(0), &Value::from("linearizable")), "{report:#}");
     assert_eq!(number(&report, "lost_connections"), 3, "{report:#}");

@@ -4,15 +4,17 @@
 //! root or a missing tool prints a message and passes.
 
 mod faults {
+    #[path = "../support/client.rs"]
+    mod client;
     #[path = "../support/http.rs"]
     mod http_client;
+    #[path = "../support/nodes.rs"]
+    mod nodes;
 
-    mod client;
     mod control_group;
     mod figures;
     mod load;
     mod network;
-    mod nodes;
     mod random_commands;
     mod redis;
     mod relay;

@@ -19,8 +19,12 @@
 //! `KILLS_CLIENTS` (per node), `KILLS_LEASES=1`, `KILLS_SNAPSHOT_BYTES` and `KILLS_GRACEFUL` (1: a node must
 //! exit with code 0 after SIGTERM; 0: SIGTERM counts as a kill) change the parameters.
 
-#[path = "kills/client.rs"]
+#[path = "support/client.rs"]
 mod client;
+#[path = "kills/cluster.rs"]
+mod cluster;
+#[path = "kills/failover.rs"]
+mod failover;
 #[path = "kills/former_life.rs"]
 mod former_life;
 #[path = "kills/judge.rs"]
@@ -29,10 +33,8 @@ mod judge;
 mod load;
 #[path = "kills/nemesis.rs"]
 mod nemesis;
-#[path = "kills/node.rs"]
-mod node;
-#[path = "kills/resp.rs"]
-mod resp;
+#[path = "support/nodes.rs"]
+mod nodes;
 #[path = "kills/settings.rs"]
 mod settings;
 
@@ -40,9 +42,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use cluster::Cluster;
 use load::{Notes, Shared};
 use nemesis::Nemesis;
-use node::Cluster;
 use settings::Settings;
 
 /// How long clients continue after the last fault.

@@ -25,6 +25,8 @@
 
 #[path = "redis_difference/blocking.rs"]
 mod blocking;
+#[path = "support/client.rs"]
+mod client;
 #[path = "redis_difference/collections.rs"]
 mod collections;
 #[path = "redis_difference/connections.rs"]
@@ -41,8 +43,7 @@ mod settings;
 mod streams;
 
 use std::env;
-use std::io::{BufRead, BufReader, Write};
-use std::os::unix::net::UnixStream;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -50,6 +51,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate::commands::{self, Batch, CommandError, Update};
 use quorate::store::{ClusterTime, Database, Score, Store, SupportedVersions, Value};
 use quorate::util::prng::Prng;
+
+use client::Reply;
 
 /// Maximum difference between two clocks that are read one after the other, in milliseconds.
 const TOLERANCE: i64 = 10_000;
@@ -70,7 +73,7 @@ fn words(text: &[impl AsRef<str>]) -> Vec<Vec<u8>> {
 }
 
 /// A connection to Redis.
-struct Connection(BufReader<UnixStream>);
+struct Connection(client::Client);
 
 impl Redis {
     /// Starts Redis. `test` names its folder.
@@ -107,58 +110,48 @@ impl Redis {
 }
 
 impl Connection {
+    /// Connects to a server that may still be starting.
     fn new(socket: &Path) -> Connection {
-        let stream = connect(socket);
-        stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a valid timeout");
-        Connection(BufReader::new(stream))
+        for _ in 0..500 {
+            if let Ok(client) = client::Client::connect_with_timeout(socket, Duration::from_secs(20)) {
+                return Connection(client);
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        panic!("redis-server does not listen");
     }
 
     fn send(&mut self, words: &[Vec<u8>]) {
-        let mut request = format!("*{}\r\n", words.len()).into_bytes();
-        for word in words {
-            request.extend(format!("${}\r\n", word.len()).bytes());
-            request.extend(word);
-            request.extend(b"\r\n");
-        }
-        self.0.get_mut().write_all(&request).expect("Redis listens");
+        self.0.send(&client::command(words)).expect("Redis listens");
     }
 
     fn send_text(&mut self, text: &str) {
-        self.0.get_mut().write_all(text.as_bytes()).expect("Redis listens");
+        self.0.send(text.as_bytes()).expect("Redis listens");
     }
 
     fn answer(&mut self) -> Value {
-        read_value(&mut self.0)
+        to_value(self.0.read_reply())
     }
 }
 
-/// Reads a reply.
-fn read_value(input: &mut impl BufRead) -> Value {
-    let mut line = Vec::new();
-    input.read_until(b'\n', &mut line).expect("Redis answers");
-    if line.is_empty() {
-        return Value::Text("the connection is closed".into());
-    }
-    let text = String::from_utf8_lossy(&line[1..]).trim_end_matches('\n').trim_end_matches('\r').to_string();
-    let number = || text.parse::<i64>().expect("a number");
-    match line[0] {
-        b'+' if text == "OK" => Value::Okay,
-        b'+' => Value::Text(text.into()),
-        b'-' => Value::Error(text.into()),
-        b':' => Value::Integer(number()),
-        b'$' | b'*' if number() < 0 => Value::Nil,
-        b'*' => Value::Array((0..number()).map(|_| read_value(input)).collect()),
-        b'~' => Value::Set((0..number()).map(|_| read_value(input)).collect()),
-        b'%' => Value::Map((0..2 * number()).map(|_| read_value(input)).collect()),
-        b',' => Value::Double(text.parse().ok().and_then(Score::new).expect("a number")),
-        b'_' => Value::Nil,
-        b'$' => {
-            let mut bytes = vec![0; usize::try_from(number()).expect("a length") + 2];
-            input.read_exact(&mut bytes).expect("as many bytes as were announced");
-            bytes.truncate(bytes.len() - 2);
-            Value::Bytes(bytes.into())
+/// A reply as the store would return it.
+fn to_value(reply: io::Result<Reply>) -> Value {
+    let all = |elements: Vec<Reply>| elements.into_iter().map(Ok).map(to_value).collect();
+    match reply {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+            Value::Text("the connection is closed".into())
         }
-        other => panic!("a RESP type {other}"),
+        Err(error) => panic!("no reply: {error}"),
+        Ok(Reply::Status(text)) if text == "OK" => Value::Okay,
+        Ok(Reply::Status(text)) => Value::Text(text.into()),
+        Ok(Reply::Error(text)) => Value::Error(text.into()),
+        Ok(Reply::Integer(number)) => Value::Integer(number),
+        Ok(Reply::Double(text)) => Value::Double(text.parse().ok().and_then(Score::new).expect("a number")),
+        Ok(Reply::Bulk(bytes)) => Value::Bytes(bytes.into()),
+        Ok(Reply::Nil) => Value::Nil,
+        Ok(Reply::Array(elements)) => Value::Array(all(elements)),
+        Ok(Reply::Set(elements)) => Value::Set(all(elements)),
+        Ok(Reply::Map(elements)) => Value::Map(all(elements)),
     }
 }
 
@@ -168,16 +161,6 @@ impl Drop for Redis {
         let _ = self.child.wait();
         let _ = std::fs::remove_dir_all(&self.folder);
     }
-}
-
-fn connect(socket: &Path) -> UnixStream {
-    for _ in 0..500 {
-        if let Ok(stream) = UnixStream::connect(socket) {
-            return stream;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    panic!("redis-server does not listen");
 }
 
 fn now() -> ClusterTime {

@@ -34,7 +34,7 @@ fn notifications_are_configured_once_and_published_on_all_nodes() {
 /// A client of this node that is told of changed keys.
 fn caching_client(nodes: &Nodes, id: u16) -> Client {
     let mut client = nodes.client(id);
-    assert!(matches!(client.run(&["HELLO", "3"]), Reply::Array(_)));
+    assert!(matches!(client.run(&["HELLO", "3"]), Reply::Map(_)));
     assert_eq!(client.run(&["CLIENT", "TRACKING", "ON"]), Reply::ok());
     client
 }

@@ -13,7 +13,7 @@ use super::nodes::{Nodes, wait_until};
 #[test]
 fn a_stalled_append_does_not_delay_heartbeats() {
     let Some(network) = Network::new() else { return };
-    let nodes = Nodes::new("stalled", 3).in_network(&network).started();
+    let nodes = Nodes::new("stalled", 3).in_network(network.option()).started();
     let leader = nodes.leader();
     let terms = || [1, 2, 3].map(|id| nodes.info(id, "term"));
     let before = terms();
@@ -34,7 +34,7 @@ fn a_stalled_append_does_not_delay_heartbeats() {
 #[ignore = "it measures, and takes half a minute; docs/testing.md has the command"]
 fn writes_with_a_fifth_of_all_packets_lost() {
     let Some(network) = Network::new() else { return };
-    let nodes = Nodes::new("loss", 3).in_network(&network).started();
+    let nodes = Nodes::new("loss", 3).in_network(network.option()).started();
     let term = || nodes.info(nodes.leader(), "term").parse::<u64>().expect("a number");
     let before = term();
     network.drop_packets("numgen random mod 100 < 20");

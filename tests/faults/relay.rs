@@ -13,6 +13,8 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::nodes::Nodes;
+
 /// Number of bytes that are forwarded at a time.
 const PIECE_BYTES: usize = 16 << 10;
 
@@ -27,6 +29,14 @@ struct Link {
     is_cut: AtomicBool,
     /// All bytes that the senders have written.
     sent: AtomicU64,
+}
+
+impl Nodes {
+    /// The others reach this node over a connection with this number of bytes per second.
+    pub(super) fn with_relay(self, id: u16, bytes_per_second: u64) -> (Nodes, Relay) {
+        let (from, to) = (self.folder.join("relay"), self.folder.join(format!("p{id}")));
+        (self.relayed(id), Relay::start(&from, to, bytes_per_second))
+    }
 }
 
 impl Relay {

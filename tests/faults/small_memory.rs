@@ -40,7 +40,8 @@ fn a_node_with_100000_keys_survives_20_kills_in_64_mib() {
 /// Kills a node in a control group of 64 MiB repeatedly while clients write.
 fn survives(kills: usize) {
     let Some(group) = ControlGroup::new("small", LIMIT) else { return };
-    let mut nodes = Nodes::new("small-memory", 1).with(&SNAPSHOT_BYTES).in_group(&group).started();
+    let mut nodes =
+        Nodes::new("small-memory", 1).with(&SNAPSHOT_BYTES).in_group(&group.processes()).started();
     write_all(&nodes);
     let load = Load::over(&[nodes.socket(1), nodes.socket(1), nodes.socket(1)], 20_000, 20);
     for _ in 0..kills {

@@ -175,8 +175,10 @@ fn text_of(reply: &Reply) -> String {
     match reply {
         Reply::Status(text) | Reply::Error(text) => format!("{text} "),
         Reply::Bulk(bytes) => format!("{} ", String::from_utf8_lossy(bytes)),
-        Reply::Array(replies) => replies.iter().map(text_of).collect(),
-        Reply::Integer(_) | Reply::Nil => String::new(),
+        Reply::Array(replies) | Reply::Set(replies) | Reply::Map(replies) => {
+            replies.iter().map(text_of).collect()
+        }
+        Reply::Integer(_) | Reply::Double(_) | Reply::Nil => String::new(),
     }
 }
 
@@ -256,7 +258,7 @@ fn without_a_password_only_clients_of_the_same_machine_are_served() {
     let added = network.command("ip").args(["address", "add", "10.1.1.1/32", "dev", "lo"]).status();
     assert!(added.expect("ip is there").success());
     let listen = ["--client", "tcp:10.1.1.1:6379,tcp:127.0.0.1:6379"];
-    let nodes = Nodes::new("protected-mode", 1).with(&listen).in_network(&network).started();
+    let nodes = Nodes::new("protected-mode", 1).with(&listen).in_network(network.option()).started();
     let ask = |address: &str, words: &[&str], password: Option<&str>| {
         let mut command = network.command(env!("CARGO_BIN_EXE_quorate"));
         output(command.args(["cli", "--connect", address]).args(words), password).1

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use quorate::lincheck::{self, Action, Answer, Key, Operation, Outcome, Verdict};
 use quorate::util::limits::CHECK_STEPS_MAX;
 
-use crate::client::{Client, RequestResult};
+use crate::cluster::Cluster;
+use crate::failover::{Client, RequestResult};
 use crate::load::{Notes, Shared, answer};
 use crate::nemesis::Damage;
-use crate::node::{Cluster, Node};
 use crate::settings::Settings;
 
 /// Time limit for a read after the last fault.
@@ -24,7 +24,7 @@ const JUDGE: u64 = 100;
 pub(crate) fn judge(shared: &Shared<'_>, cluster: &Cluster, damage: &Damage, notes: &mut Notes) {
     let begin = Instant::now();
     for id in cluster.ids() {
-        if let Err(fault) = cluster.with(id, Node::inspect) {
+        if let Err(fault) = cluster.inspect(id) {
             notes.fault(fault);
         }
     }
@@ -151,21 +151,13 @@ fn write_events(cluster: &Cluster, damage: &Damage) {
     fs::write(cluster.folder.join("events.txt"), text).expect("a folder that this test created");
 }
 
-/// Ends the run. If there were errors, prints them and keeps all files; otherwise deletes the files.
+/// Fails if there were errors.
 pub(crate) fn conclude(settings: &Settings, cluster: &Cluster, notes: &Notes) {
-    let words = cluster.log_ends();
-    for id in cluster.ids() {
-        // The errors were already printed.
-        let _ = cluster.with(id, Node::kill);
-    }
-    if notes.faults.is_empty() {
-        fs::remove_dir_all(&cluster.folder).expect("a folder that this test created");
-        return;
-    }
-    let (folder, seed) = (cluster.folder.display(), settings.seed);
-    panic!(
-        "{} faults:\n{}\n\n{words}\nkept: {folder}\nKILLS_SEED={seed}",
-        notes.faults.len(),
-        notes.faults.join("\n")
+    let (faults, folder, seed) = (&notes.faults, cluster.folder.display(), settings.seed);
+    assert!(
+        faults.is_empty(),
+        "{} faults:\n{}\nkept: {folder}\nKILLS_SEED={seed}",
+        faults.len(),
+        faults.join("\n")
     );
 }

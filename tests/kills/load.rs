@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 use quorate::lincheck::{self, Action, Answer, Key, Operation, Outcome};
 use quorate::util::prng::Prng;
 
-use crate::client::{Client, RequestResult};
-use crate::node::Cluster;
-use crate::resp::Reply;
+use crate::client::Reply;
+use crate::cluster::Cluster;
+use crate::failover::{Client, RequestResult};
 use crate::settings::Settings;
 
 /// Number of operations on a key that is expensive to check.
@@ -180,7 +180,7 @@ impl Worker<'_> {
         let invoked = self.shared.now();
         let words = words(&action);
         let told = self.client.request(&words.iter().map(Vec::as_slice).collect::<Vec<_>>());
-        if let RequestResult::Answer(Reply::Bytes(Some(value))) = &told {
+        if let RequestResult::Answer(Reply::Bulk(value)) = &told {
             self.seen.clone_from(value);
         }
         self.note(invoked, action, &told);
@@ -292,17 +292,17 @@ fn words(action: &Action) -> Vec<Vec<u8>> {
 /// The meaning of a reply to an action. `None` if it is not a valid reply.
 pub(crate) fn answer(action: &Action, reply: &Reply) -> Option<Answer> {
     match (action, reply) {
-        (Action::All(actions), Reply::Simple(_)) => {
+        (Action::All(actions), Reply::Status(_)) => {
             actions.iter().map(|part| answer(part, reply)).collect::<Option<_>>().map(Answer::All)
         }
         (Action::All(actions), Reply::Array(replies)) if actions.len() == replies.len() => {
             let parts = actions.iter().zip(replies).map(|(part, reply)| answer(part, reply));
             parts.collect::<Option<_>>().map(Answer::All)
         }
-        (_, Reply::Simple(text)) if text == "OK" => Some(Answer::Okay),
+        (_, Reply::Status(text)) if text == "OK" => Some(Answer::Okay),
         (_, Reply::Integer(number)) => Some(Answer::Number(*number)),
-        (_, Reply::Bytes(None)) => Some(Answer::Nil),
-        (_, Reply::Bytes(Some(value))) => Some(Answer::Bytes(value.as_slice().into())),
+        (_, Reply::Nil) => Some(Answer::Nil),
+        (_, Reply::Bulk(value)) => Some(Answer::Bytes(value.as_slice().into())),
         (Action::Add { .. }, Reply::Error(_)) => Some(Answer::Error),
         _ => None,
     }

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use quorate::util::prng::Prng;
 
+use crate::cluster::Cluster;
 use crate::load::Shared;
-use crate::node::{Cluster, Node};
 use crate::settings::Settings;
 
 /// Time limit for a graceful shutdown.
@@ -100,8 +100,8 @@ impl<'a> Nemesis<'a> {
     fn kill(&mut self, ids: &[u64]) {
         for id in ids {
             self.log(format!("kill {id}"));
-            match self.cluster.with(*id, Node::kill) {
-                Ok(ran) => self.damage.kills += u64::from(ran),
+            match self.cluster.kill(*id) {
+                Ok(()) => self.damage.kills += 1,
                 Err(fault) => self.damage.faults.push(fault),
             }
         }
@@ -113,12 +113,12 @@ impl<'a> Nemesis<'a> {
 
     fn start(&mut self, id: u64) {
         self.log(format!("start {id}"));
-        self.cluster.with(id, Node::start);
+        self.cluster.restart(id);
     }
 
     fn signal(&mut self, id: u64, signal: &str) {
         self.log(format!("{signal} {id}"));
-        self.cluster.with(id, |node| node.signal(signal));
+        self.cluster.signal(id, signal);
     }
 
     fn log(&mut self, event: String) {
@@ -130,9 +130,9 @@ impl<'a> Nemesis<'a> {
         let wants_leader = self.prng.below(2) == 0;
         let id = self.cluster.leader().filter(|_| wants_leader).unwrap_or(any);
         self.damage.pauses += 1;
-        self.signal(id, "-STOP");
+        self.signal(id, "STOP");
         thread::sleep(Duration::from_millis(self.prng.below(self.settings.pause_ms_max)));
-        self.signal(id, "-CONT");
+        self.signal(id, "CONT");
     }
 
     /// Kills a node repeatedly while another one is paused, so that replies arrive after restarts.
@@ -140,23 +140,19 @@ impl<'a> Nemesis<'a> {
         let id = self.any();
         let neighbour = id % self.settings.nodes + 1;
         self.damage.pauses += 1;
-        self.signal(neighbour, "-STOP");
+        self.signal(neighbour, "STOP");
         for _ in 0..3 {
             self.kill(&[id]);
             thread::sleep(Duration::from_millis(20 + self.prng.below(130)));
         }
-        self.signal(neighbour, "-CONT");
+        self.signal(neighbour, "CONT");
     }
 
     fn end(&mut self) {
         let id = self.any();
         self.damage.ends += 1;
         self.log(format!("end {id}"));
-        let give_up = Instant::now() + SHUTDOWN_TIMEOUT;
-        while !self.cluster.with(id, |node| node.handles_sigterm()) && Instant::now() < give_up {
-            thread::sleep(Duration::from_millis(5));
-        }
-        let status = self.cluster.with(id, |node| node.end(SHUTDOWN_TIMEOUT));
+        let status = self.cluster.shut_down(id, SHUTDOWN_TIMEOUT);
         if self.settings.is_graceful && !status.is_some_and(|status| status.success()) {
             self.damage.faults.push(format!("node {id} was asked to end, and did so with {status:?}"));
         }
@@ -171,9 +167,9 @@ impl<'a> Nemesis<'a> {
     /// Records the nodes that have exited by themselves, and starts them again.
     fn inspect(&mut self) {
         for id in self.cluster.ids() {
-            if let Err(fault) = self.cluster.with(id, Node::inspect) {
+            if let Err(fault) = self.cluster.inspect(id) {
                 self.damage.faults.push(fault);
-                self.cluster.with(id, Node::start);
+                self.cluster.restart(id);
             }
         }
     }

@@ -4,7 +4,8 @@ use quorate::commands::{self, Call, ClientState, CommandError, NodeInfo, Run};
 use quorate::resp::ReplyWriter;
 use quorate::store::Value;
 
-use super::{Redis, read_value, words};
+use super::client::read_reply;
+use super::{Redis, to_value, words};
 
 /// The names of the settings without an effect that Redis 7.0 has, too. Old names are among them. Not
 /// `repl-backlog-size`: Redis replaces small sizes by 16 KiB.
@@ -78,7 +79,7 @@ fn ask_node(client: &mut ClientState, node: &NodeInfo, request: &[&str]) -> Valu
     let mut reply = Vec::new();
     let mut writer = ReplyWriter::new(&mut reply, client.protocol);
     run(&mut Call { words: &words, client, node, reply: &mut writer });
-    read_value(&mut &*reply)
+    to_value(read_reply(&mut &*reply))
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! A small Redis client that waits for each reply, and can send any bytes.
 
+#![allow(dead_code, reason = "each test program uses a part")]
+
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Error, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -20,18 +22,24 @@ pub(super) enum Reply {
     Integer(i64),
     Bulk(Vec<u8>),
     Nil,
+    /// An array, or a push message of RESP3.
     Array(Vec<Reply>),
+    Set(Vec<Reply>),
+    /// Keys and values in turn.
+    Map(Vec<Reply>),
+    Double(String),
 }
 
 impl fmt::Debug for Reply {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reply::Status(text) => formatter.write_str(text),
+            Reply::Status(text) | Reply::Double(text) => formatter.write_str(text),
             Reply::Error(text) => write!(formatter, "error {text:?}"),
             Reply::Integer(number) => number.fmt(formatter),
             Reply::Bulk(bytes) => write!(formatter, "\"{}\"", bytes.escape_ascii()),
             Reply::Nil => formatter.write_str("nil"),
             Reply::Array(elements) => formatter.debug_list().entries(elements).finish(),
+            Reply::Set(elements) | Reply::Map(elements) => formatter.debug_set().entries(elements).finish(),
         }
     }
 }
@@ -66,9 +74,14 @@ pub(super) struct Client(BufReader<UnixStream>);
 
 impl Client {
     pub(super) fn connect(path: &Path) -> io::Result<Client> {
+        Client::connect_with_timeout(path, TIMEOUT)
+    }
+
+    /// `timeout` applies to each read and write. After an error, the connection must not be used any more.
+    pub(super) fn connect_with_timeout(path: &Path, timeout: Duration) -> io::Result<Client> {
         let stream = UnixStream::connect(path)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.set_write_timeout(Some(TIMEOUT))?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         Ok(Client(BufReader::new(stream)))
     }
 
@@ -100,32 +113,7 @@ impl Client {
     }
 
     pub(super) fn read_reply(&mut self) -> io::Result<Reply> {
-        let mut line = Vec::new();
-        self.0.read_until(b'\n', &mut line)?;
-        if line.is_empty() {
-            return Err(Error::new(ErrorKind::UnexpectedEof, "closed"));
-        }
-        let line = String::from_utf8_lossy(&line).trim_end().to_owned();
-        let (kind, rest) = line.split_at(1);
-        let number = || rest.parse::<i64>().map_err(|_| Error::other(format!("no number: {line}")));
-        match kind {
-            "+" => Ok(Reply::Status(rest.to_owned())),
-            "-" => Ok(Reply::Error(rest.to_owned())),
-            ":" => Ok(Reply::Integer(number()?)),
-            "$" | "*" if number()? < 0 => Ok(Reply::Nil),
-            "$" => {
-                let mut bytes = vec![0; usize::try_from(number()?).expect("not negative") + 2];
-                self.0.read_exact(&mut bytes)?;
-                bytes.truncate(bytes.len() - 2);
-                Ok(Reply::Bulk(bytes))
-            }
-            "_" => Ok(Reply::Nil),
-            "*" | ">" | "%" => {
-                let count = if kind == "%" { 2 * number()? } else { number()? };
-                Ok(Reply::Array((0..count).map(|_| self.read_reply()).collect::<io::Result<_>>()?))
-            }
-            _ => Err(Error::other(format!("no answer: {line}"))),
-        }
+        read_reply(&mut self.0)
     }
 
     /// Whether the node closes the connection, possibly after further replies.
@@ -140,6 +128,37 @@ impl Client {
     pub(super) fn stream(&self) -> &UnixStream {
         self.0.get_ref()
     }
+}
+
+/// Reads a reply of RESP2 or RESP3. Anything else is an error of the kind `InvalidData`.
+pub(super) fn read_reply(input: &mut impl BufRead) -> io::Result<Reply> {
+    let mut line = Vec::new();
+    input.read_until(b'\n', &mut line)?;
+    let line = String::from_utf8_lossy(&line);
+    let invalid = || Error::new(ErrorKind::InvalidData, format!("not a reply: {line:?}"));
+    let line = line.strip_suffix('\n').ok_or(ErrorKind::UnexpectedEof)?;
+    let (kind, rest) =
+        line.strip_suffix('\r').and_then(|line| line.split_at_checked(1)).ok_or_else(invalid)?;
+    let number = || rest.parse::<i64>().map_err(|_| invalid());
+    let mut elements = |count| (0..count).map(|_| read_reply(input)).collect::<io::Result<Vec<_>>>();
+    Ok(match kind {
+        "+" => Reply::Status(rest.to_owned()),
+        "-" => Reply::Error(rest.to_owned()),
+        ":" => Reply::Integer(number()?),
+        "," => Reply::Double(rest.to_owned()),
+        "_" => Reply::Nil,
+        "$" | "*" if number()? < 0 => Reply::Nil,
+        "*" | ">" => Reply::Array(elements(number()?)?),
+        "~" => Reply::Set(elements(number()?)?),
+        "%" => Reply::Map(elements(2 * number()?)?),
+        "$" => {
+            let mut bytes = vec![0; usize::try_from(number()?).expect("not negative") + 2];
+            input.read_exact(&mut bytes)?;
+            bytes.truncate(bytes.len() - 2);
+            Reply::Bulk(bytes)
+        }
+        _ => return Err(invalid()),
+    })
 }
 
 /// An encoded command.

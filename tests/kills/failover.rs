@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::node::Cluster;
-use crate::resp::{Connection, Reply};
+use crate::client::{self, Reply};
+use crate::cluster::Cluster;
 
 /// Time limit for a reply. Nodes have a shorter one and return an error.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ pub(crate) struct Client<'a> {
     cluster: &'a Cluster,
     node: u64,
     nodes: u64,
-    connection: Option<Connection>,
+    connection: Option<client::Client>,
     /// The number of requests without a reply in time.
     pub(crate) late: u64,
 }
@@ -49,7 +49,7 @@ impl<'a> Client<'a> {
     pub(crate) fn connect(&mut self) -> bool {
         for _ in 0..self.nodes {
             if self.connection.is_none() {
-                self.connection = Connection::open(&self.cluster.client_socket(self.node)).ok();
+                self.connection = self.cluster.connect(self.node, TIMEOUT);
             }
             if self.connection.is_some() {
                 return true;
@@ -63,7 +63,7 @@ impl<'a> Client<'a> {
     /// Sends a request to the current node.
     pub(crate) fn request(&mut self, words: &[&[u8]]) -> RequestResult {
         let Some(connection) = &mut self.connection else { return RequestResult::Nothing };
-        match connection.request(words, Instant::now() + TIMEOUT) {
+        match connection.request(words) {
             Ok(Reply::Error(text)) => meaning(text),
             Ok(reply) => RequestResult::Answer(reply),
             Err(error) => {

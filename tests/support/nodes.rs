@@ -1,19 +1,18 @@
 //! Starts, controls and stops node processes.
 
+#![allow(dead_code, reason = "each test program uses a part")]
+
 use std::collections::BTreeMap;
 use std::env;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::client::{Client, Reply};
-use super::control_group::ControlGroup;
-use super::network::Network;
-use super::relay::Relay;
 
 /// Time limit for anything that usually takes less than a second.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -88,12 +87,10 @@ impl Nodes {
         self
     }
 
-    /// The others reach this node over a connection with this number of bytes per second.
-    pub(super) fn with_relay(mut self, id: u16, bytes_per_second: u64) -> (Nodes, Relay) {
+    /// The others reach this node through a relay, which must listen at the socket `relay`.
+    pub(super) fn relayed(mut self, id: u16) -> Nodes {
         self.relayed = Some(id);
-        let (from, to) = (self.folder.join("relay"), self.folder.join(format!("p{id}")));
-        let relay = Relay::start(&from, to, bytes_per_second);
-        (self, relay)
+        self
     }
 
     /// Loads this faketime library, so that [`Nodes::set_clock`] can change wall clocks. Monotonic clocks are
@@ -123,18 +120,19 @@ impl Nodes {
         self
     }
 
-    /// Starts the nodes in a control group.
-    pub(super) fn in_group(mut self, group: &ControlGroup) -> Nodes {
-        self.prelude = Some(format!("echo $$ > {}", group.processes().display()));
+    /// Starts the nodes in the control group with this file `cgroup.procs`.
+    pub(super) fn in_group(mut self, processes: &Path) -> Nodes {
+        self.prelude = Some(format!("echo $$ > {}", processes.display()));
         // Folders for temporary files are often in memory. There, the group would own the data.
         let _ = fs::remove_dir_all(&self.folder);
         self.folder = new_folder(Path::new(env!("CARGO_TARGET_TMPDIR")), "group");
         self
     }
 
-    /// Connects the nodes over TCP in this network namespace. Clients still use Unix sockets.
-    pub(super) fn in_network(mut self, network: &Network) -> Nodes {
-        self.network = Some(network.option());
+    /// Connects the nodes over TCP in the network namespace that this option of `nsenter` selects. Clients
+    /// still use Unix sockets.
+    pub(super) fn in_network(mut self, option: String) -> Nodes {
+        self.network = Some(option);
         self.with_peer_addresses(|id| format!("tcp:127.0.0.{id}:16379"))
     }
 
@@ -284,7 +282,7 @@ impl Nodes {
             || fs::read_to_string(&out).is_ok_and(|out| out.contains(&format!("ready: node {id}")));
         let give_up = Instant::now() + TIMEOUT;
         while !is_ready() {
-            let ended = self.child(id).try_wait().expect("a child");
+            let ended = self.exit_status(id);
             assert!(ended.is_none() && Instant::now() < give_up, "node {id}: {ended:?}: {}", self.log(id));
             thread::sleep(Duration::from_millis(10));
         }
@@ -312,12 +310,16 @@ impl Nodes {
         child.wait().expect("a child");
     }
 
+    /// How a node has exited. `None` while it runs.
+    pub(super) fn exit_status(&mut self, id: u16) -> Option<ExitStatus> {
+        self.child(id).try_wait().expect("a child")
+    }
+
     /// Waits until a node exits. Returns its exit code and its log.
     pub(super) fn wait_for_exit(&mut self, id: u16) -> (Option<i32>, String) {
-        let child = self.child(id);
         let give_up = Instant::now() + TIMEOUT;
         let status = loop {
-            if let Some(status) = child.try_wait().expect("a child") {
+            if let Some(status) = self.exit_status(id) {
                 break status;
             }
             assert!(Instant::now() < give_up, "node {id} continues");

@@ -23,7 +23,7 @@ use quorate::raft::{Config, Instant, NodeId, ReadMode, Recovered, Replication, S
 use quorate::replica::Now;
 use quorate::storage::StorageError;
 use quorate::storage::disk::{SimDisk, Survival};
-use quorate::storage::wal::{Identity, OpenError, Options};
+use quorate::storage::wal::{Identity, LogSizes, OpenError};
 use quorate::store::{SupportedVersions, WallClock};
 use quorate::util::identity::{ClusterId, Incarnation};
 use replica::{Node, NodeSettings};
@@ -200,7 +200,7 @@ fn open(node: &mut Node, context: &str) -> Recovered {
 fn make(id: u16, voters: u16) -> NodeSettings {
     let identity = Identity { cluster: ClusterId(7), node: NodeId(id), incarnation: Incarnation(9) };
     let options =
-        Options { segment_bytes: 2_048, reserve_bytes: 160, batch_bytes: 512, index_interval_bytes: 200 };
+        LogSizes { segment_bytes: 2_048, reserve_bytes: 160, batch_bytes: 512, index_interval_bytes: 200 };
     NodeSettings {
         config: config(id, voters),
         identity,

@@ -16,7 +16,7 @@ use model::{
 use proptest::prelude::*;
 use quorate::raft::{Entry, HardState, Index, LogStart, NodeId, Payload, Position, Term};
 use quorate::storage::disk::{Directory, LockError, SimDisk, Survival};
-use quorate::storage::wal::{Identity, NextSegment, OpenError, Options, WriteError, Writer, create, open};
+use quorate::storage::wal::{Identity, LogSizes, NextSegment, OpenError, WriteError, Writer, create, open};
 use quorate::util::identity::{ClusterId, Incarnation};
 
 /// How a process ends.
@@ -510,7 +510,7 @@ fn foreign_newer_missing_and_existing_logs_are_distinguished() {
 
 #[test]
 fn a_full_disk_rejects_a_batch_before_writing_it() {
-    let options = Options { reserve_bytes: 200, ..TINY };
+    let options = LogSizes { reserve_bytes: 200, ..TINY };
     let disk = SimDisk::new();
     let mut writer = create(disk.clone(), IDENTITY, options).unwrap();
     let mut progress = Progress::at(Model::default());
@@ -539,7 +539,7 @@ fn a_full_disk_rejects_a_batch_before_writing_it() {
 }
 
 /// A log with two segments on a full disk. The next entry with 40 bytes fits into the reserved space only.
-fn log_on_full_disk(options: Options) -> (SimDisk, Writer<SimDisk>, Progress) {
+fn log_on_full_disk(options: LogSizes) -> (SimDisk, Writer<SimDisk>, Progress) {
     let disk = SimDisk::new();
     let mut writer = create(disk.clone(), IDENTITY, options).unwrap();
     let mut progress = Progress::at(Model::default());
@@ -557,7 +557,7 @@ fn next_entry(model: &Model) -> PlannedWrite {
 
 #[test]
 fn on_a_full_disk_old_segments_are_used_for_new_entries() {
-    let (_, mut writer, mut progress) = log_on_full_disk(Options { reserve_bytes: 200, ..TINY });
+    let (_, mut writer, mut progress) = log_on_full_disk(LogSizes { reserve_bytes: 200, ..TINY });
     let start = LogStart { after: progress.model().position(Index(5)), keeps_tail: true };
     assert!(progress.step(&mut writer, &Step::Compact(start)));
     assert!(progress.step(&mut writer, &Step::Batch(vec![next_entry(&progress.model())])));
@@ -565,7 +565,7 @@ fn on_a_full_disk_old_segments_are_used_for_new_entries() {
 
 #[test]
 fn a_log_start_frees_space_although_it_follows_entries() {
-    let options = Options { reserve_bytes: 200, ..TINY };
+    let options = LogSizes { reserve_bytes: 200, ..TINY };
     let (disk, mut writer, mut progress) = log_on_full_disk(options);
     let mut model = progress.model();
     let (entry, start) = (next_entry(&model), LogStart { after: model.position(Index(5)), keeps_tail: true });
@@ -695,7 +695,7 @@ fn a_directory_is_locked_by_one_process() {
         );
     }
     // The writer can be moved to another thread.
-    let (_, writer) = open(Directory::open(&path).unwrap(), IDENTITY, Options::default()).unwrap();
+    let (_, writer) = open(Directory::open(&path).unwrap(), IDENTITY, LogSizes::default()).unwrap();
     std::thread::spawn(move || drop(writer)).join().unwrap();
     std::fs::remove_dir_all(&path).unwrap();
 }
@@ -706,7 +706,7 @@ fn records_of_all_sizes_can_be_written_to_a_real_directory() {
     std::fs::create_dir(&path).unwrap();
     // Neither segments nor records end at block boundaries.
     let options =
-        Options { segment_bytes: (256 << 10) + 777, index_interval_bytes: 16 << 10, ..Options::default() };
+        LogSizes { segment_bytes: (256 << 10) + 777, index_interval_bytes: 16 << 10, ..LogSizes::default() };
     let mut progress = Progress::at(Model::default());
     let mut writer = create(Directory::open(&path).unwrap(), IDENTITY, options).unwrap();
     for (number, step) in large_script().iter().enumerate() {

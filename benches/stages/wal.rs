@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use quorate::raft::{Entry, HardState, Index, LogAppend, LogWrite, NodeId, Term, WriteSequence};
 use quorate::storage::disk::Directory;
-use quorate::storage::wal::{Identity, NextSegment, Options, Writer, create};
+use quorate::storage::wal::{Identity, LogSizes, NextSegment, Writer, create};
 use quorate::util::identity::{ClusterId, Incarnation};
 
 use crate::harness::{calls, compare};
@@ -66,7 +66,7 @@ impl Log {
     fn new(folder: &Path) -> Log {
         let disk = Directory::open(folder).expect("a folder that this test created");
         let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
-        let writer = create(disk, identity, Options::default()).expect("a new log");
+        let writer = create(disk, identity, LogSizes::default()).expect("a new log");
         Log { writer, waiting: Vec::new(), entries: samples::entries(1_000), sequence: 0, next: 1 }
     }
 

@@ -75,7 +75,7 @@ impl fmt::Display for ConnectionError {
 }
 
 #[derive(Debug)]
-enum State {
+enum ConnectionState {
     Closed {
         /// When to open the connection, in nanoseconds.
         retry_at: u64,
@@ -104,7 +104,7 @@ pub(super) enum Readiness {
 pub(super) struct Connection {
     address: Address,
     token: Token,
-    state: State,
+    state: ConnectionState,
     /// Failures since the last reply.
     failures: u32,
     pending: VecDeque<Pending>,
@@ -132,7 +132,7 @@ impl Connection {
         Connection {
             address,
             token,
-            state: State::Closed { retry_at: 0 },
+            state: ConnectionState::Closed { retry_at: 0 },
             failures: 0,
             pending: VecDeque::with_capacity(plan.pipeline),
             input: Vec::new(),
@@ -151,17 +151,17 @@ impl Connection {
     }
 
     pub(super) fn is_open(&self) -> bool {
-        matches!(self.state, State::Open { .. })
+        matches!(self.state, ConnectionState::Open { .. })
     }
 
     pub(super) fn is_abandoned(&self) -> bool {
-        matches!(self.state, State::Abandoned)
+        matches!(self.state, ConnectionState::Abandoned)
     }
 
     /// When to open the connection, in nanoseconds. `None` if it is not closed, or not opened again.
     pub(super) fn retry_at(&self) -> Option<u64> {
         match self.state {
-            State::Closed { retry_at } => Some(retry_at),
+            ConnectionState::Closed { retry_at } => Some(retry_at),
             _ => None,
         }
     }
@@ -182,7 +182,7 @@ impl Connection {
         stream.set_user_timeout().map_err(ConnectionError::Failed)?;
         let interests = Interest::READABLE | Interest::WRITABLE;
         registry.register(stream.source(), self.token, interests).map_err(ConnectionError::Failed)?;
-        self.state = State::Connecting(stream);
+        self.state = ConnectionState::Connecting(stream);
         self.output.extend_from_slice(&self.login.0);
         self.awaits_login = !self.login.0.is_empty();
         Ok(())
@@ -190,16 +190,16 @@ impl Connection {
 
     /// Closes the connection, schedules the next attempt, and returns the pending requests.
     pub(super) fn close(&mut self, now: u64, registry: &Registry) -> impl Iterator<Item = Pending> {
-        if let State::Connecting(stream) | State::Open { stream, .. } = &mut self.state {
+        if let ConnectionState::Connecting(stream) | ConnectionState::Open { stream, .. } = &mut self.state {
             // If this fails, closing the socket deregisters it.
             let _ = registry.deregister(stream.source());
         }
         let delay = (RETRY_DELAY_MIN << self.failures.min(10)).min(RETRY_DELAY_MAX);
         self.failures += 1;
         self.state = if self.failures > FAILURES_MAX {
-            State::Abandoned
+            ConnectionState::Abandoned
         } else {
-            State::Closed { retry_at: now + delay }
+            ConnectionState::Closed { retry_at: now + delay }
         };
         self.input.clear();
         self.output.clear();
@@ -216,15 +216,15 @@ impl Connection {
     ) -> Result<Readiness, ConnectionError> {
         self.is_read_closed |= event.is_read_closed();
         // This takes the stream out of the state. Every branch sets the state again.
-        match std::mem::replace(&mut self.state, State::Abandoned) {
-            State::Connecting(mut stream) if event.is_writable() || event.is_write_closed() => {
+        match std::mem::replace(&mut self.state, ConnectionState::Abandoned) {
+            ConnectionState::Connecting(mut stream) if event.is_writable() || event.is_write_closed() => {
                 let is_connected = stream.check().and_then(|()| stream.handshake());
                 if !matches!(is_connected, Ok(true)) {
-                    self.state = State::Connecting(stream);
+                    self.state = ConnectionState::Connecting(stream);
                     return is_connected.map(|_| Readiness::None).map_err(ConnectionError::Failed);
                 }
                 let registered = registry.reregister(stream.source(), self.token, Interest::READABLE);
-                self.state = State::Open { stream, wants_write: false };
+                self.state = ConnectionState::Open { stream, wants_write: false };
                 registered.map_err(ConnectionError::Failed)?;
                 return Ok(Readiness::Connected);
             }
@@ -249,7 +249,7 @@ impl Connection {
 
     /// Writes the output until the socket's buffer is full.
     pub(super) fn write(&mut self, registry: &Registry) -> Result<(), ConnectionError> {
-        let State::Open { stream, wants_write } = &mut self.state else { return Ok(()) };
+        let ConnectionState::Open { stream, wants_write } = &mut self.state else { return Ok(()) };
         let mut is_full = false;
         while self.written < self.output.len() && !is_full {
             match stream.write(&self.output[self.written..]) {
@@ -280,7 +280,7 @@ impl Connection {
         mut handle: impl FnMut(Pending, ReplyView<'_>, u64),
     ) -> Result<(), ConnectionError> {
         loop {
-            let State::Open { stream, .. } = &mut self.state else { return Ok(()) };
+            let ConnectionState::Open { stream, .. } = &mut self.state else { return Ok(()) };
             match stream.read(buffer) {
                 Ok(0) => return Err(ConnectionError::Closed),
                 Ok(count) => {

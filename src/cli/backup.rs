@@ -58,14 +58,14 @@ const RETRY_TIME_MAX: Span = Span::milliseconds(10_000);
 /// The codes of errors after which a request is repeated: nothing was done, and another attempt may succeed.
 const TEMPORARY_ERRORS: [&[u8]; 3] = [b"TRYAGAIN", b"CLUSTERDOWN", b"LOADING"];
 
-struct Options {
+struct BackupOptions {
     address: Address,
     access: AccessOptions,
     file: String,
 }
 
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let Options { address, access, file } = Options::parse(arguments)?;
+    let BackupOptions { address, access, file } = BackupOptions::parse(arguments)?;
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("backup", "a backup cannot be shown on a terminal"));
     }
@@ -93,8 +93,8 @@ pub(super) fn cannot_write(file: &str, error: &io::Error) -> Failure {
     Failure::io(format!("cannot write {file}: {error}"))
 }
 
-impl Options {
-    fn parse(arguments: &[String]) -> Result<Options, Failure> {
+impl BackupOptions {
+    fn parse(arguments: &[String]) -> Result<BackupOptions, Failure> {
         use lexopt::prelude::{Long, Value, ValueExt};
         let usage = |message: String| Failure::usage_of("backup", message);
         let wrong = |error: lexopt::Error| wrong_argument("backup", HELP, &error);
@@ -117,7 +117,7 @@ impl Options {
         let file = file.ok_or_else(|| usage("FILE is missing".to_owned()))?;
         let address =
             address.map_or_else(|| default_addresses().map(|all| all[0].clone()), |text| text.parse());
-        Ok(Options { address: address.map_err(usage)?, access, file })
+        Ok(BackupOptions { address: address.map_err(usage)?, access, file })
     }
 }
 

@@ -266,7 +266,7 @@ pub(super) fn format(
     // The data directory may be new. If it were missing after a power failure, the node could vote again.
     sync_directories_above(data).map_err(cannot_create)?;
     let disk = Directory::open(&data.join(LOG_DIRECTORY)).map_err(|error| lock_failure(&error))?;
-    drop(wal::create(disk, node.identity, wal::Options::default()).map_err(|error| wal_failure(&error))?);
+    drop(wal::create(disk, node.identity, wal::LogSizes::default()).map_err(|error| wal_failure(&error))?);
     // The identity marks the directory as formatted, so it is written last.
     files.write_identity(node).map_err(|error| file_failure(data, &error))
 }

@@ -52,7 +52,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The versions of Redis that can be chosen, and their versions of the format.
 const VERSIONS: [(&str, u16); 2] = [("7.0", 10), ("7.4", 12)];
 
-struct Options {
+struct ExportOptions {
     file: String,
     backup: Option<String>,
     address: Option<String>,
@@ -61,7 +61,7 @@ struct Options {
 }
 
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let Options { file, backup, address, access, version } = Options::parse(arguments)?;
+    let ExportOptions { file, backup, address, access, version } = ExportOptions::parse(arguments)?;
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("export", "an RDB file cannot be shown on a terminal"));
     }
@@ -138,8 +138,8 @@ fn convert(
     Ok(report)
 }
 
-impl Options {
-    fn parse(arguments: &[String]) -> Result<Options, Failure> {
+impl ExportOptions {
+    fn parse(arguments: &[String]) -> Result<ExportOptions, Failure> {
         use lexopt::prelude::{Long, Value, ValueExt};
         let usage = |message: &str| Failure::usage_of("export", message);
         let wrong = |error: lexopt::Error| wrong_argument("export", HELP, &error);
@@ -169,6 +169,6 @@ impl Options {
             return Err(usage("use either --backup or --connect"));
         }
         let file = file.ok_or_else(|| usage("FILE is missing"))?;
-        Ok(Options { file, backup, address, access, version })
+        Ok(ExportOptions { file, backup, address, access, version })
     }
 }

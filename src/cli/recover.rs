@@ -56,7 +56,7 @@ const NEW: &str = "new";
 /// The directory in [`RECOVERY`] for the old files of the node.
 const OLD: &str = "old";
 
-struct Options {
+struct RecoverOptions {
     data: PathBuf,
     id: NodeId,
     is_confirmed: bool,
@@ -64,7 +64,7 @@ struct Options {
 
 /// Prepares the new data, unless an interrupted recovery has already done so, and replaces the old files.
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let Options { data, id, is_confirmed } = Options::parse(arguments)?;
+    let RecoverOptions { data, id, is_confirmed } = RecoverOptions::parse(arguments)?;
     if !data.join(IDENTITY).exists() {
         let message = format!("{} is not the data directory of a node", data.display());
         return Err(Failure::usage_of("recover", message));
@@ -96,8 +96,8 @@ pub(super) fn is_interrupted(data: &Path) -> bool {
     data.join(RECOVERY).join(NEW).join(IDENTITY).exists()
 }
 
-impl Options {
-    fn parse(arguments: &[String]) -> Result<Options, Failure> {
+impl RecoverOptions {
+    fn parse(arguments: &[String]) -> Result<RecoverOptions, Failure> {
         use lexopt::prelude::{Long, ValueExt};
         let usage = |message: &str| Failure::usage_of("recover", message);
         let wrong = |error: lexopt::Error| wrong_argument("recover", HELP, &error);
@@ -112,7 +112,7 @@ impl Options {
             }
         }
         let data = data.ok_or_else(|| usage("the data directory is missing; use --data DIR"))?;
-        Ok(Options { data, id: NodeId(id), is_confirmed })
+        Ok(RecoverOptions { data, id: NodeId(id), is_confirmed })
     }
 }
 

@@ -49,7 +49,7 @@ Exit codes: 0 success, 1 an error reply, 64 invalid arguments, 74 connection fai
 ";
 
 #[derive(Debug)]
-struct Options {
+struct ReplOptions {
     addresses: Vec<Address>,
     access: AccessOptions,
     /// The database to select.
@@ -62,13 +62,13 @@ struct Options {
 }
 
 pub(super) fn run(arguments: Vec<OsString>) -> Result<ExitCode, Failure> {
-    let options = Options::parse(arguments)?;
+    let options = ReplOptions::parse(arguments)?;
     if options.is_help {
         return show(HELP);
     }
     let is_formatted = options.is_formatted.unwrap_or_else(stdout_is_terminal);
     let access = options.access.read(&options.addresses)?;
-    let Options { addresses, database, .. } = options;
+    let ReplOptions { addresses, database, .. } = options;
     let (client, transaction, has_failed) = (None, None, false);
     let mut repl = Repl { client, addresses, access, database, transaction, is_formatted, has_failed };
     repl.connect()?;
@@ -82,14 +82,14 @@ pub(super) fn run(arguments: Vec<OsString>) -> Result<ExitCode, Failure> {
     Ok(if repl.has_failed { ExitCode::from(EXIT_FAILED) } else { ExitCode::SUCCESS })
 }
 
-impl Options {
-    fn parse(arguments: Vec<OsString>) -> Result<Options, Failure> {
+impl ReplOptions {
+    fn parse(arguments: Vec<OsString>) -> Result<ReplOptions, Failure> {
         use lexopt::prelude::{Long, Short, Value, ValueExt};
         let usage = |message: String| Failure::usage_of("cli", message);
         let wrong = |error: lexopt::Error| wrong_argument("cli", HELP, &error);
         let (addresses, access) = (Vec::new(), AccessOptions::default());
         let (database, is_formatted, is_help, command) = (None, None, false, Vec::new());
-        let mut options = Options { addresses, access, database, is_formatted, is_help, command };
+        let mut options = ReplOptions { addresses, access, database, is_formatted, is_help, command };
         let mut parser = lexopt::Parser::from_args(arguments);
         while let Some(argument) = parser.next().map_err(wrong)? {
             match argument {
@@ -358,13 +358,13 @@ mod tests {
 
     #[test]
     fn options_end_where_the_command_begins() {
-        let parse = |line: &str| Options::parse(line.split(' ').map(OsString::from).collect());
+        let parse = |line: &str| ReplOptions::parse(line.split(' ').map(OsString::from).collect());
         let options = parse("--connect unix:/a --raw decrby --raw -5").unwrap();
         assert_eq!(options.addresses[0].to_string(), "unix:/a");
         assert_eq!(options.is_formatted, Some(false));
         assert_eq!(options.command, [&b"decrby"[..], b"--raw", b"-5"]);
         assert!(parse("--connect 7000 ping").is_err());
         assert!(parse("--nonsense").is_err());
-        assert_eq!(Options::parse(Vec::new()).unwrap().addresses[0].to_string(), "tcp:127.0.0.1:6379");
+        assert_eq!(ReplOptions::parse(Vec::new()).unwrap().addresses[0].to_string(), "tcp:127.0.0.1:6379");
     }
 }

@@ -33,14 +33,14 @@ Exit codes: 0 success, 1 some keys of Redis could not be restored, 64 invalid ar
 not empty, 65 the file is damaged, 74 input/output error
 ";
 
-struct Options {
+struct RestoreOptions {
     file: String,
     data: PathBuf,
     id: NodeId,
 }
 
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let Options { file, data, id } = Options::parse(arguments)?;
+    let RestoreOptions { file, data, id } = RestoreOptions::parse(arguments)?;
     let now = ClusterTime(Clock::start().present().wall.0);
     let skipped = match import::load(Path::new(&file), now)? {
         Some((store, report)) => {
@@ -100,8 +100,8 @@ fn create(
     created.inspect_err(|_| remove(data, existed))
 }
 
-impl Options {
-    fn parse(arguments: &[String]) -> Result<Options, Failure> {
+impl RestoreOptions {
+    fn parse(arguments: &[String]) -> Result<RestoreOptions, Failure> {
         use lexopt::prelude::{Long, Value, ValueExt};
         let usage = |message: &str| Failure::usage_of("restore", message);
         let wrong = |error: lexopt::Error| wrong_argument("restore", HELP, &error);
@@ -117,7 +117,7 @@ impl Options {
         }
         let file = file.ok_or_else(|| usage("FILE is missing"))?;
         let data = data.ok_or_else(|| usage("the data directory is missing; use --data DIR"))?;
-        Ok(Options { file, data, id: NodeId(id) })
+        Ok(RestoreOptions { file, data, id: NodeId(id) })
     }
 }
 

@@ -263,7 +263,7 @@ pub(super) fn open_storage(
         Directory::open(&path).map_err(|error| lock_failure(&error))
     };
     let (log, snapshots, options) =
-        (open(LOG_DIRECTORY)?, open(SNAPSHOT_DIRECTORY)?, wal::Options::default());
+        (open(LOG_DIRECTORY)?, open(SNAPSHOT_DIRECTORY)?, wal::LogSizes::default());
     let storage = Storage::open(log, snapshots, identity, options, versions).map_err(storage_failure)?;
     if let Some(cut) = &storage.findings.torn_tail {
         info!("removed an incomplete record from the end of the log: {}, byte {}", cut.file, cut.offset);

@@ -33,7 +33,7 @@ mod search;
 mod tests;
 
 pub use explain::{Section, Violation};
-pub use model::State;
+pub use model::ModelStore;
 pub use operation::{Action, Answer, Instant, Key, Operation, Outcome, Value};
 
 use groups::Group;

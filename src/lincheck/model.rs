@@ -7,16 +7,16 @@ use super::operation::{Action, Answer, Key, Value, text};
 
 /// The values of the existing keys, ordered by key.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Debug)]
-pub struct State(Vec<(Key, Value)>);
+pub struct ModelStore(Vec<(Key, Value)>);
 
-impl State {
+impl ModelStore {
     /// The value of a key.
     pub fn get(&self, key: &Key) -> Option<&Value> {
         self.find(key).ok().map(|index| &self.0[index].1)
     }
 
     /// Executes an action. Returns the reply, and the new state if it differs from this one.
-    pub fn step(&self, action: &Action) -> (Answer, Option<State>) {
+    pub fn step(&self, action: &Action) -> (Answer, Option<ModelStore>) {
         match action {
             Action::Get { key } => (self.get(key).map_or(Answer::Nil, |v| Answer::Bytes(v.clone())), None),
             Action::Set { key, value } => (Answer::Okay, self.with(key, value)),
@@ -43,7 +43,7 @@ impl State {
     }
 
     /// Executes `Action::Add`. A value that is not an integer, or an overflow, gives an error and no change.
-    fn add(&self, key: &Key, delta: i64) -> (Answer, Option<State>) {
+    fn add(&self, key: &Key, delta: i64) -> (Answer, Option<ModelStore>) {
         let number = match self.get(key) {
             None => Some(0),
             Some(value) => std::str::from_utf8(value).ok().and_then(|text| text.parse::<i64>().ok()),
@@ -57,7 +57,7 @@ impl State {
         }
     }
 
-    fn execute_all(&self, actions: &[Action]) -> (Answer, Option<State>) {
+    fn execute_all(&self, actions: &[Action]) -> (Answer, Option<ModelStore>) {
         let mut state = self.clone();
         let mut answers = Vec::with_capacity(actions.len());
         for action in actions {
@@ -69,7 +69,7 @@ impl State {
     }
 
     /// The state after a write; `None` if it changes nothing.
-    fn with(&self, key: &Key, value: &Value) -> Option<State> {
+    fn with(&self, key: &Key, value: &Value) -> Option<ModelStore> {
         if self.get(key) == Some(value) {
             return None;
         }
@@ -87,7 +87,7 @@ impl State {
     }
 }
 
-impl fmt::Display for State {
+impl fmt::Display for ModelStore {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
             return formatter.write_str("empty");

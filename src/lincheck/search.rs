@@ -18,7 +18,7 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
-use super::model::State;
+use super::model::ModelStore;
 use super::operation::{Action, Answer, Key, Operation, Outcome};
 
 pub(super) enum SearchResult {
@@ -35,7 +35,7 @@ pub(super) struct DeadEnd {
     /// The indices of the operations.
     pub(super) order: Vec<usize>,
     /// The state after them.
-    pub(super) state: State,
+    pub(super) state: ModelStore,
     /// The operations that cannot follow, with the replies that they would have had.
     pub(super) rejected: Vec<(usize, Answer)>,
 }
@@ -62,7 +62,7 @@ struct Configuration {
     done: NumberSet,
     /// The ordered operations with an unknown outcome.
     unknown: NumberSet,
-    state: State,
+    state: ModelStore,
     /// The last operation, if its outcome is unknown.
     last_unknown: Option<usize>,
 }
@@ -89,7 +89,7 @@ struct Choice {
     number: usize,
     is_unknown: bool,
     returned: u64,
-    state: State,
+    state: ModelStore,
 }
 
 struct Search<'a> {
@@ -114,7 +114,7 @@ pub(super) fn search(operations: &[Cow<'_, Operation>], steps_max: u64) -> Searc
     let start = Configuration {
         done: NumberSet::default(),
         unknown: NumberSet::default(),
-        state: State::default(),
+        state: ModelStore::default(),
         last_unknown: None,
     };
     if search.done.is_empty() {

@@ -39,13 +39,13 @@ struct HttpConnection {
     needs_input: bool,
     /// Whether a request was answered.
     was_used: bool,
-    state: State,
+    state: ExchangeState,
     /// When the connection is closed, unless a request is answered before.
     deadline: Instant,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
+enum ExchangeState {
     /// Requests are answered.
     Open,
     /// The last response is being sent.
@@ -81,7 +81,7 @@ impl HttpConnections {
             has_ended: false,
             needs_input: true,
             was_used: false,
-            state: State::Open,
+            state: ExchangeState::Open,
             deadline: now + TIMEOUT,
         };
         self.0.insert(id, connection);
@@ -124,7 +124,7 @@ impl HttpConnections {
     /// Appends received bytes to the input.
     pub(super) fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {
         let Some(connection) = self.0.get_mut(&id) else { return };
-        if connection.state == State::Open {
+        if connection.state == ExchangeState::Open {
             connection.buffers.receive(bytes);
             connection.needs_input = false;
         }
@@ -155,8 +155,8 @@ impl HttpConnections {
         }
         self.0.retain(|id, connection| {
             let is_sent = connection.buffers.unsent().is_empty();
-            if connection.state == State::Closing && is_sent {
-                connection.state = State::Discarding;
+            if connection.state == ExchangeState::Closing && is_sent {
+                connection.state = ExchangeState::Discarding;
                 connection.deadline = now + DISCARD_TIMEOUT;
                 actions.push(Action::EndOutput(*id));
             }
@@ -180,9 +180,9 @@ impl HttpConnection {
     /// How many bytes to read now.
     fn read_budget(&self) -> usize {
         let is_wanted = match self.state {
-            State::Open => self.needs_input && self.buffers.unsent().is_empty(),
-            State::Closing => false,
-            State::Discarding => true,
+            ExchangeState::Open => self.needs_input && self.buffers.unsent().is_empty(),
+            ExchangeState::Closing => false,
+            ExchangeState::Discarding => true,
         };
         if is_wanted && self.is_readable && !self.has_ended {
             // If the head of a request has not ended after `HEAD_BYTES_MAX`, the request is rejected, so
@@ -196,14 +196,14 @@ impl HttpConnection {
 
     /// Whether the input may contain a complete request that can be answered now.
     fn has_request(&self) -> bool {
-        self.state == State::Open && !self.needs_input && self.buffers.unsent().is_empty()
+        self.state == ExchangeState::Open && !self.needs_input && self.buffers.unsent().is_empty()
     }
 
     /// Whether the next turn has to answer a request, to read, or to close the connection.
     fn has_work(&self) -> bool {
         self.has_request()
             || self.read_budget() > 0
-            || self.state == State::Closing && self.buffers.unsent().is_empty()
+            || self.state == ExchangeState::Closing && self.buffers.unsent().is_empty()
             || self.is_finished()
     }
 
@@ -211,10 +211,10 @@ impl HttpConnection {
     fn is_finished(&self) -> bool {
         self.has_ended
             && match self.state {
-                State::Open => self.needs_input && self.buffers.unsent().is_empty(),
+                ExchangeState::Open => self.needs_input && self.buffers.unsent().is_empty(),
                 // The last response is still being sent.
-                State::Closing => false,
-                State::Discarding => true,
+                ExchangeState::Closing => false,
+                ExchangeState::Discarding => true,
             }
     }
 
@@ -246,7 +246,7 @@ impl HttpConnection {
         self.was_used = true;
         self.deadline = now + TIMEOUT;
         if !keeps_alive {
-            self.state = State::Closing;
+            self.state = ExchangeState::Closing;
         }
         true
     }
@@ -260,7 +260,7 @@ impl HttpConnection {
         // After a response, an idle connection is closed without an error, as clients expect.
         let is_waiting = !self.was_used || !self.buffers.input().is_empty();
         (self.deadline <= now).then(|| match self.state {
-            State::Open if self.buffers.unsent().is_empty() && is_waiting => {
+            ExchangeState::Open if self.buffers.unsent().is_empty() && is_waiting => {
                 let reason = format!("no complete request within {} s", TIMEOUT.0 / 1_000_000);
                 last_response(Status::RequestTimeout, &reason)
             }

@@ -34,11 +34,11 @@ pub struct SnapshotSchedule {
     /// The last entry of a snapshot that was cancelled because the disk is full. The next request for a
     /// backup clears it, and fails if that snapshot would have been sufficient.
     cancelled: Option<Index>,
-    state: State,
+    state: SnapshotState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
+enum SnapshotState {
     /// No snapshot is being taken.
     Idle,
     /// The worker is writing.
@@ -59,7 +59,7 @@ impl SnapshotSchedule {
             position: Position::default(),
             requested: None,
             cancelled: None,
-            state: State::Idle,
+            state: SnapshotState::Idle,
         }
     }
 
@@ -84,21 +84,21 @@ impl SnapshotSchedule {
     pub(super) fn next(&mut self, replica: &mut Replica) -> Option<SnapshotRequest> {
         let Status { applied, snapshot, .. } = replica.status();
         match self.state {
-            State::Writing => None,
-            State::Idle if !self.is_due(applied) => None,
+            SnapshotState::Writing => None,
+            SnapshotState::Idle if !self.is_due(applied) => None,
             // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
             // this is so until the replica knows which entries are committed. But if the last snapshot is
             // damaged, another one is `requested`.
-            State::Idle if applied <= snapshot && self.requested != Some(snapshot) => None,
-            State::Idle => {
+            SnapshotState::Idle if applied <= snapshot && self.requested != Some(snapshot) => None,
+            SnapshotState::Idle => {
                 self.log_bytes_at_start = self.log_bytes;
                 (self.requested, self.cancelled) = (None, None);
-                self.state = State::Writing;
+                self.state = SnapshotState::Writing;
                 self.position = replica.begin_snapshot();
                 Some(SnapshotRequest::Begin(self.position, replica.applied_membership().clone()))
             }
-            State::Ready => {
-                self.state = State::Writing;
+            SnapshotState::Ready => {
+                self.state = SnapshotState::Writing;
                 let block = replica.next_snapshot_block().map(SnapshotRequest::Block);
                 Some(block.unwrap_or_else(|| SnapshotRequest::Finish { pinned: replica.pinned_snapshots() }))
             }
@@ -121,8 +121,8 @@ impl SnapshotSchedule {
     ) -> Option<SnapshotRequest> {
         match report {
             SnapshotReport::Ready => {
-                if self.state == State::Writing {
-                    self.state = State::Ready;
+                if self.state == SnapshotState::Writing {
+                    self.state = SnapshotState::Ready;
                 }
             }
             SnapshotReport::Taken(id, keep_after) => {
@@ -164,7 +164,7 @@ impl SnapshotSchedule {
     fn complete(&mut self, position: Position, bytes: u64) {
         self.last_bytes = bytes;
         if position == self.position {
-            self.state = State::Idle;
+            self.state = SnapshotState::Idle;
         }
     }
 
@@ -173,7 +173,7 @@ impl SnapshotSchedule {
     fn cancel(&mut self, position: Position, replica: &mut Replica) {
         if position == self.position && self.is_in_progress() {
             replica.cancel_snapshot();
-            self.state = State::Idle;
+            self.state = SnapshotState::Idle;
         }
     }
 
@@ -189,7 +189,7 @@ impl SnapshotSchedule {
 
     /// Whether a snapshot is being taken.
     pub fn is_in_progress(&self) -> bool {
-        self.state != State::Idle
+        self.state != SnapshotState::Idle
     }
 }
 

@@ -19,7 +19,7 @@ use super::job_threads::JobThreads;
 use super::listeners::{Caller, Listeners};
 use super::log_handle::LogHandle;
 use super::report::Report;
-use super::service_manager::{self, State as ServiceState};
+use super::service_manager::{self, ServiceState};
 use super::spin::SpinPolicy;
 use crate::net::{Address, Socket, Stream};
 use crate::node::turn::{self, Step, Surroundings};
@@ -77,11 +77,11 @@ pub(super) struct EventLoop {
     pub(super) host_names: HostNames,
     /// Called once, when the node has a leader and accepts clients.
     pub(super) on_ready: Box<dyn Fn()>,
-    pub(super) state: State,
+    pub(super) state: LoopState,
 }
 
 /// The state of the event loop itself.
-pub(super) struct State {
+pub(super) struct LoopState {
     pub(super) connections: IdMap<ConnectionId, Connection>,
     pub(super) handshakes: Handshakes,
     /// Connections from which to read in this turn. The list is empty between turns, and kept to reuse its
@@ -132,9 +132,9 @@ impl Connection {
     }
 }
 
-impl Default for State {
-    fn default() -> State {
-        State {
+impl Default for LoopState {
+    fn default() -> LoopState {
+        LoopState {
             connections: IdMap::default(),
             handshakes: Handshakes::default(),
             reads: Vec::new(),
@@ -380,7 +380,7 @@ impl Surroundings for EventLoop {
     /// Reads from the connections that the node selects, each up to its budget in bytes, and passes the bytes
     /// to the node. Returns the time afterwards, because `now` may be much older than these bytes.
     fn read(&mut self, now: Now) -> Now {
-        let State { connections, reads, scratch, .. } = &mut self.state;
+        let LoopState { connections, reads, scratch, .. } = &mut self.state;
         let mut failures = Vec::new();
         self.node.reads(now, reads);
         for Read { connection: id, mut budget } in reads.drain(..) {

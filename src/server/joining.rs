@@ -13,7 +13,7 @@ use signal_hook::iterator::Signals;
 use super::certificates::{CHECK_INTERVAL, Certificates};
 use super::listeners::Listeners;
 use super::repeated::RepeatedWarnings;
-use super::service_manager::{State, notify};
+use super::service_manager::{ServiceState, notify};
 use crate::net::Socket;
 use crate::node::peers::handshake::{NotForUs, cluster_of_caller};
 use crate::raft::NodeId;
@@ -54,7 +54,7 @@ pub fn wait_for_cluster(
     for (place, listener) in listeners.peers.iter_mut().enumerate() {
         listener.register(poll.registry(), Token(place))?;
     }
-    notify(State::Joining);
+    notify(ServiceState::Joining);
     let found = wait(&mut poll, listeners, certificates, id, secret, signals)?;
     listeners.peers.iter_mut().try_for_each(|listener| listener.deregister(poll.registry()))?;
     Ok(found)

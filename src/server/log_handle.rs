@@ -211,7 +211,7 @@ mod tests {
     use crate::raft::{Entry, HardState, LogAppend, Payload, Term};
     use crate::runtime::{Mailbox, mailbox};
     use crate::storage::disk::SimDisk;
-    use crate::storage::wal::{Identity, Options, create};
+    use crate::storage::wal::{Identity, LogSizes, create};
     use crate::util::identity::{ClusterId, Incarnation};
 
     /// An idle log, and the mailbox of its thread.
@@ -221,7 +221,7 @@ mod tests {
 
     fn handle_on(disk: &SimDisk) -> (LogHandle<SimDisk>, Mailbox<LogRequest>) {
         let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
-        let writer = create(disk.clone(), identity, Options::default()).unwrap();
+        let writer = create(disk.clone(), identity, LogSizes::default()).unwrap();
         let mut worker = LogWorker::new(writer, 1 << 20);
         while worker.pause() < IDLE {
             worker.work(&mut |report| panic!("{report:?}")).unwrap();
@@ -345,7 +345,7 @@ mod tests {
     #[test]
     fn the_log_thread_retries_a_write_when_the_disk_is_full() {
         let disk = SimDisk::new();
-        disk.set_capacity(Some(2 * Options::default().segment_bytes + (64 << 10)));
+        disk.set_capacity(Some(2 * LogSizes::default().segment_bytes + (64 << 10)));
         let (mut handle, requests) = handle_on(&disk);
         let sizes = vec![(LARGE_BATCH, 1_000); 2_500];
         let mut full = None;

@@ -16,7 +16,7 @@ const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 
 /// The state that a node reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum State {
+pub(super) enum ServiceState {
     /// The node has an empty data directory and waits for `RAFT.ADD`.
     Joining,
     /// The node connects to the other nodes and waits for a leader.
@@ -27,22 +27,22 @@ pub(super) enum State {
     Stopping,
 }
 
-impl State {
+impl ServiceState {
     /// The assignments of sd_notify(3). A service has started even if there is no leader yet: otherwise
     /// `systemctl start` on the first machine would wait for the second machine.
     fn message(self) -> &'static str {
         match self {
-            State::Joining => "READY=1\nSTATUS=waiting to be added to a cluster with RAFT.ADD",
-            State::Started => "READY=1\nSTATUS=waiting for a leader",
+            ServiceState::Joining => "READY=1\nSTATUS=waiting to be added to a cluster with RAFT.ADD",
+            ServiceState::Started => "READY=1\nSTATUS=waiting for a leader",
             // The leader may be lost later, so this only says where to look.
-            State::Ready => "STATUS=started; 'quorate status' shows the cluster",
-            State::Stopping => "STOPPING=1",
+            ServiceState::Ready => "STATUS=started; 'quorate status' shows the cluster",
+            ServiceState::Stopping => "STOPPING=1",
         }
     }
 }
 
 /// Sends the state to the service manager, if there is one.
-pub(super) fn notify(state: State) {
+pub(super) fn notify(state: ServiceState) {
     if let Some(socket) = env::var_os(SOCKET_VARIABLE)
         && let Err(error) = send(&socket, state)
     {
@@ -50,7 +50,7 @@ pub(super) fn notify(state: State) {
     }
 }
 
-fn send(socket: &OsStr, state: State) -> io::Result<()> {
+fn send(socket: &OsStr, state: ServiceState) -> io::Result<()> {
     // An abstract address starts with a zero, which is written as @.
     let address = match socket.as_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name)?,
@@ -75,12 +75,12 @@ mod tests {
             ),
         ];
         for (socket, receiver) in receivers {
-            send(&socket, State::Stopping).unwrap();
+            send(&socket, ServiceState::Stopping).unwrap();
             let mut message = [0; 64];
             let length = receiver.unwrap().recv(&mut message).unwrap();
             assert_eq!(&message[..length], b"STOPPING=1");
         }
         std::fs::remove_file(&path).unwrap();
-        assert!(send(path.as_os_str(), State::Ready).is_err());
+        assert!(send(path.as_os_str(), ServiceState::Ready).is_err());
     }
 }

@@ -13,7 +13,7 @@ use signal_hook::iterator::Signals;
 
 use super::allocator::Pages;
 use super::certificates::Certificates;
-use super::event_loop::{EventLoop, State, WAKE};
+use super::event_loop::{EventLoop, LoopState, WAKE};
 use super::host_names::{self, HostNames};
 use super::job_threads::JobThreads;
 use super::listeners::{Listeners, clients_max};
@@ -156,8 +156,8 @@ pub fn run(setup: Setup) -> io::Result<()> {
         seed,
     };
     let node = Node::new(node, clock.present());
-    let (snapshots, state, host_names) = (to_snapshots, State::default(), HostNames::new(to_lookups));
-    service_manager::notify(service_manager::State::Started);
+    let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
+    service_manager::notify(service_manager::ServiceState::Started);
     EventLoop {
         poll,
         clock,

@@ -10,7 +10,7 @@ use crate::node::StorageRequests;
 use crate::raft::{Config, Index, Recovered};
 use crate::storage::disk::{SimDisk, Survival};
 use crate::storage::snapshot::Snapshots;
-use crate::storage::wal::{self, Identity, OpenError, Options, Writer};
+use crate::storage::wal::{self, Identity, LogSizes, OpenError, Writer};
 use crate::storage::workers::{
     IDLE, LogReport, LogRequest, LogWorker, SnapshotReport, SnapshotRequest, SnapshotWorker,
 };
@@ -26,7 +26,7 @@ pub struct NodeSettings {
     /// The cluster id, the node id and the incarnation.
     pub identity: Identity,
     /// Sizes of the log's files and batches.
-    pub options: Options,
+    pub options: LogSizes,
     /// The minimum growth of the log between two snapshots, in bytes.
     pub snapshot_bytes: u64,
     /// The size of a snapshot chunk in a message, in bytes.

@@ -7,7 +7,7 @@ use super::bug::Bug;
 use super::fault::Fault;
 use super::options::RunOptions;
 use crate::raft::{Config, NodeId, ReadMode, Replication, Span, Transport};
-use crate::storage::wal::Options;
+use crate::storage::wal::LogSizes;
 use crate::store::{ClusterVersion, EvictionPolicy, MemoryLimit, SupportedVersions, Value};
 use crate::util::identity::ClusterId;
 use crate::util::limits::{KEY_BYTES_MAX, MAILBOX_BATCHES_MAX};
@@ -79,7 +79,7 @@ pub(super) struct Settings {
     /// The configuration of the consensus core. Equal on all nodes except for the id.
     pub(super) config: Config,
     /// The sizes of the log's files and batches.
-    pub(super) options: Options,
+    pub(super) options: LogSizes,
     /// The minimum growth of the log between two snapshots.
     pub(super) snapshot_bytes: u64,
     /// The size of a snapshot chunk in a message.
@@ -653,8 +653,8 @@ fn random_drifts(prng: &mut Prng, nodes: u16) -> Vec<i64> {
     drifts
 }
 
-fn random_options(prng: &mut Prng) -> Options {
-    Options {
+fn random_options(prng: &mut Prng) -> LogSizes {
+    LogSizes {
         segment_bytes: prng.pick(&[1_024, 4_096, 65_536]),
         reserve_bytes: prng.pick(&[160, 400]),
         batch_bytes: prng.pick(&[200, 4_096]),

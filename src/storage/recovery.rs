@@ -25,7 +25,7 @@ use crate::raft::{
 };
 use crate::storage::disk::Disk;
 use crate::storage::snapshot::{SnapshotError, Snapshots};
-use crate::storage::wal::{self, Identity, OpenError, Options, ReadError, TornTail, WriteError, Writer};
+use crate::storage::wal::{self, Identity, LogSizes, OpenError, ReadError, TornTail, WriteError, Writer};
 use crate::store::{Restorer, Store, SupportedVersions, UnsupportedVersion};
 use crate::util::codec;
 
@@ -88,7 +88,7 @@ impl<D: Disk> Storage<D> {
         log: D,
         snapshots: D,
         identity: Identity,
-        options: Options,
+        options: LogSizes,
         versions: SupportedVersions,
     ) -> Result<Storage<D>, StorageError> {
         let (mut recovered_log, mut writer) = wal::open(log, identity, options).map_err(StorageError::Log)?;
@@ -348,13 +348,13 @@ mod tests {
         Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
 
     fn open(log: &SimDisk, versions: SupportedVersions) -> Result<Storage<SimDisk>, StorageError> {
-        Storage::open(log.clone(), SimDisk::new(), IDENTITY, Options::default(), versions)
+        Storage::open(log.clone(), SimDisk::new(), IDENTITY, LogSizes::default(), versions)
     }
 
     /// A log with these writes: the term, the commands, and the commit index of each.
     fn log_with(batches: impl Iterator<Item = (u64, Vec<Batch>, u64)>) -> SimDisk {
         let log = SimDisk::new();
-        let mut writer = wal::create(log.clone(), IDENTITY, Options::default()).unwrap();
+        let mut writer = wal::create(log.clone(), IDENTITY, LogSizes::default()).unwrap();
         let mut first = Index(1);
         for (sequence, (term, commands, commit)) in (1..).zip(batches) {
             let payload = |batch| Payload::Command(Update::encode(ClusterTime(1), None, batch));

@@ -8,7 +8,7 @@ use quorate::course::raft_config;
 use quorate::raft::{Config, Envelope, Instant, NodeId, ReadMode, Replication, Span};
 use quorate::replica::{Event, Now, Reply, ReplyTo, Request, RequestNumber, Response};
 use quorate::storage::StorageError;
-use quorate::storage::wal::{Identity, Options};
+use quorate::storage::wal::{Identity, LogSizes};
 use quorate::store::{RequestId, SupportedVersions, WallClock};
 use quorate::util::identity::{ClusterId, Incarnation};
 use quorate::util::limits::READ_REPLY_BYTES;
@@ -39,7 +39,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Creates and starts three nodes.
-    pub(crate) fn new(options: Options) -> Cluster {
+    pub(crate) fn new(options: LogSizes) -> Cluster {
         let nodes = (1..=3).map(|id| Node::new(node_settings(id, options))).collect();
         let mut cluster = Cluster {
             nodes,
@@ -182,11 +182,11 @@ pub(crate) fn ids() -> impl Iterator<Item = NodeId> {
 }
 
 /// Small segments.
-pub(crate) const TINY: Options =
-    Options { segment_bytes: 2_048, reserve_bytes: 160, batch_bytes: 512, index_interval_bytes: 200 };
+pub(crate) const TINY: LogSizes =
+    LogSizes { segment_bytes: 2_048, reserve_bytes: 160, batch_bytes: 512, index_interval_bytes: 200 };
 
 /// The settings of a node that takes frequent snapshots.
-pub(crate) fn node_settings(id: u16, options: Options) -> NodeSettings {
+pub(crate) fn node_settings(id: u16, options: LogSizes) -> NodeSettings {
     let voters: Vec<NodeId> = ids().collect();
     let config = Config {
         election_timeout: Span::milliseconds(1_000),

@@ -5,7 +5,7 @@ use quorate::commands::Batch;
 use quorate::raft::NodeId;
 use quorate::replica::Response;
 use quorate::storage::disk::Disk;
-use quorate::storage::wal::Options;
+use quorate::storage::wal::LogSizes;
 use quorate::store::{ClientId, RequestId, Token, Value};
 
 use super::cluster::{Cluster, TINY, ids};
@@ -20,7 +20,7 @@ pub(crate) struct History {
 
 impl History {
     /// A new cluster.
-    pub(crate) fn new(options: Options) -> History {
+    pub(crate) fn new(options: LogSizes) -> History {
         History { cluster: Cluster::new(options), acknowledged: 0 }
     }
 
@@ -35,7 +35,7 @@ impl History {
     }
 
     /// A cluster with a typical history.
-    pub(crate) fn full(options: Options) -> History {
+    pub(crate) fn full(options: LogSizes) -> History {
         let mut history = History::new(options);
         history.live();
         history

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use quorate::raft::{Entry, HardState, Index, Position};
 use quorate::storage::disk::{SimDisk, Survival};
-use quorate::storage::wal::{self, Identity, OpenError, Options, ReadError, RecoveredLog, Writer};
+use quorate::storage::wal::{self, Identity, LogSizes, OpenError, ReadError, RecoveredLog, Writer};
 
 use super::cluster::Cluster;
 use super::history::History;
@@ -24,21 +24,21 @@ const MEMORY_PER_BYTE: u64 = 16;
 const MEMORY_MORE: u64 = 64 << 10;
 
 /// Options with which a log fits into one segment.
-pub(crate) const ROOMY: Options =
-    Options { segment_bytes: 24 << 10, reserve_bytes: 160, batch_bytes: 512, index_interval_bytes: 200 };
+pub(crate) const ROOMY: LogSizes =
+    LogSizes { segment_bytes: 24 << 10, reserve_bytes: 160, batch_bytes: 512, index_interval_bytes: 200 };
 
 /// The content of a log.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct State {
+pub(crate) struct LogContent {
     pub(crate) hard_state: HardState,
     pub(crate) start: Position,
     pub(crate) entries: Vec<Entry>,
 }
 
-impl State {
-    fn of(recovered: &RecoveredLog, writer: &mut Writer<SimDisk>) -> State {
+impl LogContent {
+    fn of(recovered: &RecoveredLog, writer: &mut Writer<SimDisk>) -> LogContent {
         let RecoveredLog { hard_state, start, .. } = *recovered;
-        State { hard_state, start, entries: read_back(writer, start, usize::MAX) }
+        LogContent { hard_state, start, entries: read_back(writer, start, usize::MAX) }
     }
 }
 
@@ -46,12 +46,12 @@ impl State {
 pub(crate) fn open(
     identity: Identity,
     file: &[u8],
-) -> (SimDisk, Result<(State, Writer<SimDisk>), OpenError>) {
+) -> (SimDisk, Result<(LogContent, Writer<SimDisk>), OpenError>) {
     let disk = SimDisk::new();
     disk.tamper(SEGMENT, Some(file.to_vec()));
-    let options = Options { segment_bytes: 1_024, ..ROOMY };
+    let options = LogSizes { segment_bytes: 1_024, ..ROOMY };
     let opened = wal::open(disk.clone(), identity, options);
-    (disk, opened.map(|(recovered, mut writer)| (State::of(&recovered, &mut writer), writer)))
+    (disk, opened.map(|(recovered, mut writer)| (LogContent::of(&recovered, &mut writer), writer)))
 }
 
 /// Opens these bytes as the log of the node in their header.
@@ -71,7 +71,7 @@ pub(crate) fn check(input: &[u8]) -> Verdict {
             let (again, mut writer) =
                 wal::open(disk, identity, ROOMY).expect("a log that was opened once can be opened again");
             assert_eq!(again.torn_tail, None, "the log still ended with an incomplete record");
-            assert_eq!(State::of(&again, &mut writer), state, "opened, then lost");
+            assert_eq!(LogContent::of(&again, &mut writer), state, "opened, then lost");
         }
         Err(_) => assert_eq!(disk.content(SEGMENT).as_deref(), Some(input), "damaged files were changed"),
     }
@@ -79,7 +79,7 @@ pub(crate) fn check(input: &[u8]) -> Verdict {
 }
 
 /// The content of a log file, if it is valid.
-pub(crate) fn state_in(input: &[u8]) -> Option<State> {
+pub(crate) fn state_in(input: &[u8]) -> Option<LogContent> {
     let (_, opened) = open(identity_in(input), input);
     opened.ok().map(|(state, _)| state)
 }
@@ -200,7 +200,7 @@ fn unsealed(file: &[u8]) -> Vec<u8> {
 /// A log, and its content after each of its records.
 pub(crate) struct Log {
     pub(crate) file: Vec<u8>,
-    pub(crate) prefixes: Vec<State>,
+    pub(crate) prefixes: Vec<LogContent>,
 }
 
 /// Logs that nodes write, and the contents of their records.
@@ -228,7 +228,7 @@ pub(crate) fn corpus() -> Corpus {
     Corpus { logs: logs.collect(), bodies }
 }
 
-fn prefixes(file: &[u8]) -> Vec<State> {
+fn prefixes(file: &[u8]) -> Vec<LogContent> {
     let identity = identity_in(file);
     let state = |(_, end): &(usize, usize)| {
         let (_, opened) = open(identity, &file[..*end]);

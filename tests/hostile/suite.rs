@@ -209,7 +209,7 @@ fn commands_and_values() {
 fn log_files() {
     let log_files::Corpus { logs, bodies } = log_files::corpus();
     let valid = logs.iter().map(|log| log.file.clone()).collect();
-    let prefixes: Vec<log_files::State> = logs.into_iter().flat_map(|log| log.prefixes).collect();
+    let prefixes: Vec<log_files::LogContent> = logs.into_iter().flat_map(|log| log.prefixes).collect();
     let check = move |input: &[u8], attack| {
         if attack == Attack::Blind
             && let Some(state) = log_files::state_in(input)

@@ -11,7 +11,7 @@ use quorate::storage::{Storage, StorageError};
 use quorate::store::Store;
 
 use super::cluster::CLUSTER;
-use super::log_files::{self, State, read_back};
+use super::log_files::{self, LogContent, read_back};
 use super::replica::Node;
 
 /// A stopped node.
@@ -44,7 +44,7 @@ pub(crate) enum Which {
 /// The data of a node.
 #[derive(PartialEq, Debug)]
 struct Contents {
-    log: State,
+    log: LogContent,
     snapshot: Option<SnapshotId>,
     /// The store after all entries of the log were applied.
     digest: u64,
@@ -165,14 +165,14 @@ impl Contents {
         let Storage { recovered, store, mut writer, .. } = storage;
         let Recovered { hard_state, snapshot, applied, .. } = recovered;
         let (start, _) = writer.range();
-        let log = State { hard_state, start, entries: read_back(&mut writer, start, usize::MAX) };
+        let log = LogContent { hard_state, start, entries: read_back(&mut writer, start, usize::MAX) };
         let digest = carried_out(store, &log, applied);
         Contents { log, snapshot, digest }
     }
 }
 
 /// The digest of the store after applying the remaining entries.
-fn carried_out(mut store: Store, log: &State, applied: Index) -> u64 {
+fn carried_out(mut store: Store, log: &LogContent, applied: Index) -> u64 {
     let known = usize::try_from(applied.0 - log.start.index.0).expect("a small number");
     for entry in log.entries.iter().skip(known) {
         if let Payload::Command(bytes) = &entry.payload {

@@ -21,12 +21,12 @@ pub(crate) mod parts {
 
     #[derive(Debug)]
     struct Channel<T> {
-        state: Mutex<State<T>>,
+        state: Mutex<ChannelState<T>>,
         changed: Condvar,
     }
 
     #[derive(Debug)]
-    struct State<T> {
+    struct ChannelState<T> {
         messages: VecDeque<T>,
         capacity: usize,
         senders: usize,
@@ -34,11 +34,11 @@ pub(crate) mod parts {
     }
 
     impl<T> Channel<T> {
-        fn state(&self) -> MutexGuard<'_, State<T>> {
+        fn state(&self) -> MutexGuard<'_, ChannelState<T>> {
             self.state.lock().expect("no thread panics while it holds the lock")
         }
 
-        fn wait<'a>(&self, state: MutexGuard<'a, State<T>>) -> MutexGuard<'a, State<T>> {
+        fn wait<'a>(&self, state: MutexGuard<'a, ChannelState<T>>) -> MutexGuard<'a, ChannelState<T>> {
             self.changed.wait(state).expect("no thread panics while it holds the lock")
         }
     }
@@ -50,7 +50,7 @@ pub(crate) mod parts {
     pub(crate) struct Receiver<T>(Arc<Channel<T>>);
 
     pub(crate) fn bounded<T>(capacity: usize) -> (Sender<T>, Receiver<T>) {
-        let state = State { messages: VecDeque::new(), capacity, senders: 1, has_receiver: true };
+        let state = ChannelState { messages: VecDeque::new(), capacity, senders: 1, has_receiver: true };
         let channel = Arc::new(Channel { state: Mutex::new(state), changed: Condvar::new() });
         (Sender(Arc::clone(&channel)), Receiver(channel))
     }
@@ -64,7 +64,7 @@ pub(crate) mod parts {
 
     impl<T> Channel<T> {
         /// Records the end of a sender or receiver, unless the test has already failed.
-        fn leave(&self, how: impl FnOnce(&mut State<T>)) {
+        fn leave(&self, how: impl FnOnce(&mut ChannelState<T>)) {
             if !std::thread::panicking() {
                 how(&mut self.state());
                 self.changed.notify_all();

@@ -8,7 +8,7 @@ use quorate::raft::{
 };
 use quorate::storage::disk::{Disk, SimDisk};
 use quorate::storage::wal::{
-    Identity, NextSegment, OpenError, Options, ReadError, RecoveredLog, WriteError, Writer, create, open,
+    Identity, LogSizes, NextSegment, OpenError, ReadError, RecoveredLog, WriteError, Writer, create, open,
 };
 use quorate::util::identity::{ClusterId, Incarnation};
 
@@ -16,8 +16,8 @@ pub(crate) const IDENTITY: Identity =
     Identity { cluster: ClusterId(0xc1), node: NodeId(2), incarnation: Incarnation(0x1_1fe) };
 
 /// Segments for a few entries each, and almost no batching.
-pub(crate) const TINY: Options =
-    Options { segment_bytes: 700, reserve_bytes: 100, batch_bytes: 150, index_interval_bytes: 200 };
+pub(crate) const TINY: LogSizes =
+    LogSizes { segment_bytes: 700, reserve_bytes: 100, batch_bytes: 150, index_interval_bytes: 200 };
 
 /// The content of a log, as a vector of entries.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -253,7 +253,7 @@ fn campaign(envelope: &Envelope) -> u64 {
 }
 
 /// Creates a log and applies steps until one fails.
-pub(crate) fn run(disk: &SimDisk, options: Options, steps: &[Step]) -> Progress {
+pub(crate) fn run(disk: &SimDisk, options: LogSizes, steps: &[Step]) -> Progress {
     let mut progress = Progress::new();
     let Ok(mut writer) = create(disk.clone(), IDENTITY, options) else { return progress };
     progress.confirm(Model::default());
@@ -265,7 +265,7 @@ pub(crate) fn run(disk: &SimDisk, options: Options, steps: &[Step]) -> Progress 
     progress
 }
 
-pub(crate) fn reopen(disk: &SimDisk, options: Options) -> Result<(Model, Writer<SimDisk>), OpenError> {
+pub(crate) fn reopen(disk: &SimDisk, options: LogSizes) -> Result<(Model, Writer<SimDisk>), OpenError> {
     let (recovered, mut writer) = open(disk.clone(), IDENTITY, options)?;
     Ok((Model::of(&recovered, &mut writer)?, writer))
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use proptest::prelude::*;
 use quorate::raft::{Entry, Index, LogStart, Position, Term};
 use quorate::storage::disk::{Disk, SimDisk, Survival};
-use quorate::storage::wal::{Options, ReadError, WriteError, Writer, create, open};
+use quorate::storage::wal::{LogSizes, ReadError, WriteError, Writer, create, open};
 
 use super::model::{
     IDENTITY, Model, PlannedWrite, Progress, Step, TINY, reopen, retaining_script, run, script, voted,
@@ -24,7 +24,7 @@ struct Pair {
 }
 
 impl Pair {
-    fn new(options: Options) -> Pair {
+    fn new(options: LogSizes) -> Pair {
         let disk = SimDisk::new();
         let writer = create(disk.clone(), IDENTITY, options).unwrap();
         Pair { disk, writer, progress: Progress::at(Model::default()) }
@@ -44,7 +44,7 @@ impl Pair {
         self.batch(vec![PlannedWrite { hard_state: voted(term, 1).hard_state, ..wish }]);
     }
 
-    fn reopen(&mut self, options: Options) {
+    fn reopen(&mut self, options: LogSizes) {
         self.disk.cut_power(Survival::Nothing);
         let (found, writer) = reopen(&self.disk, options).unwrap();
         assert_eq!(found, self.progress.model());
@@ -105,7 +105,7 @@ fn replaced_entries_are_not_read() {
 
 #[test]
 fn writes_in_one_batch_can_replace_each_other() {
-    let mut pair = Pair::new(Options { batch_bytes: 10_000, index_interval_bytes: 10_000, ..TINY });
+    let mut pair = Pair::new(LogSizes { batch_bytes: 10_000, index_interval_bytes: 10_000, ..TINY });
     pair.append(1, &[10; 9]);
     let mut model = pair.progress.model();
     let mut wishes = vec![voted(9, 1)];
@@ -134,7 +134,7 @@ fn writes_in_one_batch_can_replace_each_other() {
 
 #[test]
 fn entries_before_a_received_snapshot_are_not_read() {
-    let mut pair = Pair::new(Options { index_interval_bytes: 10_000, segment_bytes: 4_000, ..TINY });
+    let mut pair = Pair::new(LogSizes { index_interval_bytes: 10_000, segment_bytes: 4_000, ..TINY });
     pair.append(1, &[20; 9]);
     // The snapshot ends within the log, which had other entries.
     let after = Position { index: Index(5), term: Term(1) };
@@ -349,7 +349,7 @@ fn check_dead(disk: &SimDisk, writer: &mut Writer<SimDisk>) {
 fn an_older_record_of_the_same_entries_is_not_read() {
     // The entries of the second leader replace those of the first one. Then a misdirected write restores the
     // old record, which is valid and has the right indexes, but the wrong predecessor.
-    let mut pair = Pair::new(Options { segment_bytes: 2_000, ..TINY });
+    let mut pair = Pair::new(LogSizes { segment_bytes: 2_000, ..TINY });
     pair.append(1, &[40]);
     pair.append(1, &[40, 50]);
     pair.cut(Index(2), 2, &[40, 50]);
@@ -466,7 +466,7 @@ impl Disk for Counting {
 
 /// Writes about two megabytes of entries of this size, with this number of entries per record.
 fn long_log(entry_bytes: usize, per_record: usize) -> (Counting, Writer<Counting>, u64) {
-    let options = Options { segment_bytes: 700 << 10, ..Options::default() };
+    let options = LogSizes { segment_bytes: 700 << 10, ..LogSizes::default() };
     let disk = Counting::default();
     let mut writer = create(disk.clone(), IDENTITY, options).unwrap();
     let mut progress = Progress::at(Model::default());
@@ -493,7 +493,7 @@ fn reading_the_whole_log_reads_each_byte_about_once() {
         let (disk, mut writer, next) = long_log(entry_bytes, per_record);
         for reopened in [false, true] {
             if reopened {
-                let options = Options { segment_bytes: 700 << 10, ..Options::default() };
+                let options = LogSizes { segment_bytes: 700 << 10, ..LogSizes::default() };
                 writer = open(disk.clone(), IDENTITY, options).unwrap().1;
             }
             let record = ((entry_bytes + 16) * per_record + 40) as u64;
@@ -555,9 +555,9 @@ fn moves() -> impl Strategy<Value = Move> {
     ]
 }
 
-fn tiny_options() -> impl Strategy<Value = Options> {
+fn tiny_options() -> impl Strategy<Value = LogSizes> {
     (400u64..2_000, 0u64..150, 1usize..600, 1u64..900).prop_map(
-        |(segment_bytes, reserve_bytes, batch_bytes, index_interval_bytes)| Options {
+        |(segment_bytes, reserve_bytes, batch_bytes, index_interval_bytes)| LogSizes {
             segment_bytes,
             reserve_bytes,
             batch_bytes,

@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use signal_hook::consts::SIGINT;
 
+use self::options::BenchOptions;
 pub(super) use self::options::HELP;
-use self::options::Options;
 use super::access::Access;
 use super::client::encode;
 use super::{EXIT_FAILED, Failure, show, show_progress};
 use crate::bench::{self, Judgement, Outcome, Progress, Secret, Stage};
 
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let mut options = Options::parse(arguments).map_err(|error| Failure::usage_of("bench", error))?;
+    let mut options = BenchOptions::parse(arguments).map_err(|error| Failure::usage_of("bench", error))?;
     let Access { tls, login } = options.access.read(&options.plan.addresses)?;
     options.plan.tls = tls;
     if let Some(login) = login {

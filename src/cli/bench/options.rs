@@ -76,7 +76,7 @@ const SECONDS_MAX: f64 = 86_400.0;
 const RATE_MAX: u64 = 100_000_000;
 
 #[derive(Clone, Debug)]
-pub(super) struct Options {
+pub(super) struct BenchOptions {
     pub(super) plan: Plan,
     pub(super) is_json: bool,
     pub(super) access: AccessOptions,
@@ -84,10 +84,10 @@ pub(super) struct Options {
     pub(super) interval: Option<Duration>,
 }
 
-impl Options {
-    pub(super) fn parse(arguments: &[String]) -> Result<Options, String> {
+impl BenchOptions {
+    pub(super) fn parse(arguments: &[String]) -> Result<BenchOptions, String> {
         let access = AccessOptions::default();
-        let mut options = Options { plan: default_plan(), is_json: false, access, interval: None };
+        let mut options = BenchOptions { plan: default_plan(), is_json: false, access, interval: None };
         let mut ends = Vec::new();
         let mut parser = Parser::from_args(arguments);
         while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
@@ -260,9 +260,9 @@ fn recorded_requests(plan: &Plan) -> Option<f64> {
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Options, String> {
+    fn parse(line: &str) -> Result<BenchOptions, String> {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        Options::parse(&words)
+        BenchOptions::parse(&words)
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use super::certificates;
-use super::options::Options;
+use super::options::DemoOptions;
 use crate::cli::ownership::create_private_directory;
 use crate::cli::{Failure, serve};
 use crate::net::Address;
@@ -53,7 +53,7 @@ pub(super) struct NodeLayout {
 
 impl Layout {
     /// Creates and locks the directory, and finds free ports.
-    pub(super) fn open(options: &Options) -> Result<Layout, Failure> {
+    pub(super) fn open(options: &DemoOptions) -> Result<Layout, Failure> {
         let shown = options.directory.display();
         let unusable = |error| Failure::io(format!("cannot use the directory {shown}: {error}"));
         fs::create_dir_all(&options.directory).map_err(unusable)?;

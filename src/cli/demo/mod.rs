@@ -17,8 +17,8 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use self::layout::{Layout, NodeLayout};
+use self::options::DemoOptions;
 pub(super) use self::options::HELP;
-use self::options::Options;
 use self::process::{Exit, NodeProcess};
 use super::access::Access;
 use super::{EXIT_FAILED, Failure, show, status};
@@ -44,7 +44,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a cluster until a signal arrives or all nodes have exited.
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let options = Options::parse(arguments).map_err(|error| Failure::usage_of("demo", error))?;
+    let options = DemoOptions::parse(arguments).map_err(|error| Failure::usage_of("demo", error))?;
     let signals = Signals::new([SIGINT, SIGTERM, SIGHUP]);
     let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     let layout = Layout::open(&options)?;

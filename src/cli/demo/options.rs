@@ -31,7 +31,7 @@ arguments, 74 input/output error
 ";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Options {
+pub(super) struct DemoOptions {
     /// The number of nodes. `None`: that of the existing cluster, else three.
     pub(super) nodes: Option<u16>,
     pub(super) directory: PathBuf,
@@ -47,10 +47,10 @@ pub(super) struct Options {
     pub(super) serve_options: Vec<String>,
 }
 
-impl Options {
-    pub(super) fn parse(arguments: &[String]) -> Result<Options, String> {
+impl DemoOptions {
+    pub(super) fn parse(arguments: &[String]) -> Result<DemoOptions, String> {
         let split = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
-        let mut options = Options {
+        let mut options = DemoOptions {
             nodes: None,
             directory: PathBuf::from("quorate-demo"),
             port: None,
@@ -95,8 +95,8 @@ impl Options {
 mod tests {
     use super::*;
 
-    fn parse(words: &[&str]) -> Result<Options, String> {
-        Options::parse(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>())
+    fn parse(words: &[&str]) -> Result<DemoOptions, String> {
+        DemoOptions::parse(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>())
     }
 
     #[test]

@@ -135,7 +135,7 @@ enum Source {
     LastChanges(Address),
 }
 
-struct Options {
+struct ImportOptions {
     source: Source,
     from_access: AccessOptions,
     to: Vec<Address>,
@@ -144,7 +144,8 @@ struct Options {
 }
 
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let Options { source, from_access, to, to_access, keeps_existing } = Options::parse(arguments)?;
+    let ImportOptions { source, from_access, to, to_access, keeps_existing } =
+        ImportOptions::parse(arguments)?;
     let access = to_access.read(&to)?;
     let (report, result) = match source {
         Source::File(path) => import_file(&super::path(&path), Target::new(to, access), keeps_existing)?,
@@ -212,8 +213,8 @@ fn extended(Failure { code, message }: Failure, text: &str) -> Failure {
     Failure { code, message: format!("{}{text}", message.trim_end_matches('.')) }
 }
 
-impl Options {
-    fn parse(arguments: &[String]) -> Result<Options, Failure> {
+impl ImportOptions {
+    fn parse(arguments: &[String]) -> Result<ImportOptions, Failure> {
         use lexopt::prelude::{Long, Value, ValueExt};
         let usage = |message: String| Failure::usage_of("import", message);
         let wrong = |error: lexopt::Error| wrong_argument("import", HELP, &error);
@@ -266,7 +267,7 @@ impl Options {
             (Some(_), _) => return Err(usage("use either FILE or --from ADDRESS".to_owned())),
         };
         let to = parse_addresses(&to).map_err(usage)?;
-        Ok(Options { source, from_access, to, to_access, keeps_existing })
+        Ok(ImportOptions { source, from_access, to, to_access, keeps_existing })
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) fn temporary_file() -> io::Result<File> {
 
 /// The state of the file.
 #[derive(Default)]
-struct State {
+struct SpoolState {
     written: u64,
     read: u64,
     /// Why nothing more will be written.
@@ -44,18 +44,18 @@ struct State {
 /// Changes that were received and not applied yet.
 pub(super) struct Spool {
     file: File,
-    state: Mutex<State>,
+    state: Mutex<SpoolState>,
     changed: Condvar,
 }
 
 impl Spool {
     /// An empty spool. `applied` is the offset at which it starts.
     pub(super) fn create(applied: u64) -> io::Result<Spool> {
-        let state = Mutex::new(State { applied, ..State::default() });
+        let state = Mutex::new(SpoolState { applied, ..SpoolState::default() });
         Ok(Spool { file: temporary_file()?, state, changed: Condvar::new() })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SpoolState> {
         // A panic ends the process, so the state is valid.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -85,7 +85,7 @@ impl Spool {
     ///
     /// The reason if no more will follow.
     pub(super) fn read(&self) -> Result<Vec<u8>, String> {
-        let is_idle = |state: &mut State| state.read == state.written && state.end.is_none();
+        let is_idle = |state: &mut SpoolState| state.read == state.written && state.end.is_none();
         let waited = self.changed.wait_timeout_while(self.state(), Duration::from_secs(1), is_idle);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         let count = (state.written - state.read).min(READ_BYTES_MAX);

@@ -17,7 +17,7 @@ use std::thread;
 use super::{EXIT_FAILED, EXIT_INTERNAL, EXIT_USAGE, Failure, asks_for_help, show, show_progress};
 use crate::runtime::Clock;
 use crate::sim::{RunResult, RunStatistics, TraceBuffer, run as run_seed};
-use options::{HELP, Options};
+use options::{HELP, SimOptions};
 use report::{Failed, hours};
 
 /// Default number of trace lines to print.
@@ -30,7 +30,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     if asks_for_help(arguments) {
         return show(HELP);
     }
-    let options = Options::parse(arguments).map_err(|error| Failure {
+    let options = SimOptions::parse(arguments).map_err(|error| Failure {
         code: EXIT_USAGE,
         message: format!("{error} (see 'quorate-sim --help')"),
     })?;
@@ -72,7 +72,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
 
 /// The failure of a run, if there is one: a violated invariant, or a different trace when the seed was run
 /// again.
-fn failure(options: &Options, seed: u64, outcome: RunResult, traces_differ: bool) -> Option<Failed> {
+fn failure(options: &SimOptions, seed: u64, outcome: RunResult, traces_differ: bool) -> Option<Failed> {
     let (id, sentence, detail) = match outcome.violation {
         Some(violation) => (violation.id, violation.sentence(), violation.detail),
         None if traces_differ => {
@@ -95,7 +95,7 @@ static TRACE: Mutex<Option<TraceBuffer>> = Mutex::new(None);
 
 /// Reports a failed assertion and ends the process. The first call runs the seed again; that run panics at
 /// the same point, and the second call prints its trace.
-fn report_panic(options: &Options, panic: &PanicHookInfo<'_>) {
+fn report_panic(options: &SimOptions, panic: &PanicHookInfo<'_>) {
     let seed = SEED.load(Ordering::Relaxed);
     if !IS_REPLAY.swap(true, Ordering::SeqCst) {
         let options = options.clone();
@@ -122,7 +122,7 @@ fn report_panic(options: &Options, panic: &PanicHookInfo<'_>) {
 }
 
 /// Runs a seed again and returns the end of its trace.
-fn trace_of(options: &Options, seed: u64) -> Vec<String> {
+fn trace_of(options: &SimOptions, seed: u64) -> Vec<String> {
     let buffer = TraceBuffer::new(options.lines.unwrap_or(LINES).max(1));
     if let Ok(mut trace) = TRACE.lock() {
         *trace = Some(buffer.clone());

@@ -44,7 +44,7 @@ Exit codes: 0 no violation, 1 a violation, 64 invalid arguments, 70 a failed ass
 ";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Options {
+pub(super) struct SimOptions {
     seed: Option<u64>,
     seeds: Option<u64>,
     /// The parameters of every run except the seed.
@@ -58,9 +58,9 @@ pub(super) struct Options {
     pub(super) attempts: Option<u64>,
 }
 
-impl Options {
-    pub(super) fn parse(arguments: &[String]) -> Result<Options, String> {
-        let mut options = Options::default();
+impl SimOptions {
+    pub(super) fn parse(arguments: &[String]) -> Result<SimOptions, String> {
+        let mut options = SimOptions::default();
         let run = &mut options.run;
         let mut parser = Parser::from_args(arguments);
         while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
@@ -251,15 +251,15 @@ mod tests {
 
     #[test]
     fn arguments_are_parsed() {
-        let options = Options::parse(&split("--seed 7 --nodes 5 --events 900 --faults crash,lose"))
+        let options = SimOptions::parse(&split("--seed 7 --nodes 5 --events 900 --faults crash,lose"))
             .expect("the arguments are valid");
         assert_eq!((options.seed, options.run.nodes, options.run.events), (Some(7), Some(5), Some(900)));
         assert_eq!(options.run.faults, Some(vec![Fault::Crash, Fault::Lose]));
-        let options = Options::parse(&split("--bug skip-log-start --injections 3,7-9"))
+        let options = SimOptions::parse(&split("--bug skip-log-start --injections 3,7-9"))
             .expect("the arguments are valid");
         assert_eq!(options.run.bug, Some(Bug::SkipLogStart));
         assert_eq!(options.run.injections, Some(vec![3, 7, 8, 9]));
-        let old = Options::parse(&split("--planted skip-mark --strikes 3 --faults split,crash"))
+        let old = SimOptions::parse(&split("--planted skip-mark --strikes 3 --faults split,crash"))
             .expect("the names of earlier releases are valid");
         assert_eq!((old.run.bug, old.run.injections), (Some(Bug::SkipLogStart), Some(vec![3])));
         assert_eq!(old.run.faults, Some(vec![Fault::Partition, Fault::Crash]));
@@ -268,7 +268,7 @@ mod tests {
         }
         for nonsense in ["--bug nothing", "--nodes 8", "--seed x", "seven", "--faults x", "--injections 9-3"]
         {
-            assert!(Options::parse(&split(nonsense)).is_err(), "{nonsense}");
+            assert!(SimOptions::parse(&split(nonsense)).is_err(), "{nonsense}");
         }
     }
 
@@ -279,7 +279,7 @@ mod tests {
             "--seed 7 --nodes 3 --clients 2 --operations 9 --events 800 --faults none --injections none",
             "--seed 1 --faults crash,lose --injections 0-3,5,7-8 --bug forget-vote --defused",
         ] {
-            let options = Options::parse(&split(text)).expect("the arguments are valid");
+            let options = SimOptions::parse(&split(text)).expect("the arguments are valid");
             let run = options.run(options.seed.expect("it is named"));
             assert_eq!(arguments(&run).join(" "), text);
         }

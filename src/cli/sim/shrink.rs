@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode, Stdio};
 
 use serde_json::Value;
 
-use super::options::{self, Options};
+use super::options::{self, SimOptions};
 use super::report;
 use crate::cli::{EXIT_FAILED, Failure, show, show_progress};
 use crate::sim::{Fault, RunFailure, RunOptions, RunSize, shrink};
@@ -15,7 +15,7 @@ use crate::sim::{Fault, RunFailure, RunOptions, RunSize, shrink};
 const ATTEMPTS: u64 = 600;
 
 /// Finds the first seed that fails, and then a smaller run with the same failure.
-pub(super) fn run(options: &Options) -> Result<ExitCode, Failure> {
+pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
     let (first, seeds) = options.seeds();
     let Some((seed, failure)) = attempt(&options.run(first), seeds)? else {
         return show(&format!("no violation in {seeds} seeds from {first}\n"));

@@ -63,7 +63,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 #[derive(Debug, Default)]
-struct Options {
+struct StatusOptions {
     addresses: Vec<Address>,
     access: AccessOptions,
     is_watch: bool,
@@ -84,7 +84,7 @@ struct Report {
 }
 
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let options = Options::parse(arguments)?;
+    let options = StatusOptions::parse(arguments)?;
     let access =
         options.access.read(options.ready.as_ref().map_or(&options.addresses[..], slice::from_ref))?;
     if let Some(address) = &options.ready {
@@ -106,12 +106,12 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     }
 }
 
-impl Options {
-    fn parse(arguments: &[String]) -> Result<Options, Failure> {
+impl StatusOptions {
+    fn parse(arguments: &[String]) -> Result<StatusOptions, Failure> {
         use lexopt::prelude::{Long, ValueExt};
         let usage = |message: String| Failure::usage_of("status", message);
         let wrong = |error: lexopt::Error| wrong_argument("status", HELP, &error);
-        let mut options = Options::default();
+        let mut options = StatusOptions::default();
         let mut parser = lexopt::Parser::from_args(arguments);
         while let Some(argument) = parser.next().map_err(wrong)? {
             match argument {
@@ -730,10 +730,10 @@ mod tests {
     #[test]
     fn addresses_can_be_separated_by_commas() {
         let words = ["--connect", "unix:/a, tcp:127.0.0.1:1", "--connect=/b", "--watch"].map(str::to_owned);
-        let options = Options::parse(&words).unwrap();
+        let options = StatusOptions::parse(&words).unwrap();
         assert_eq!(options.addresses.len(), 3);
         assert!(options.is_watch);
-        assert!(Options::parse(&["more".to_owned()]).is_err());
-        assert_eq!(Options::parse(&[]).unwrap().addresses.len(), 1);
+        assert!(StatusOptions::parse(&["more".to_owned()]).is_err());
+        assert_eq!(StatusOptions::parse(&[]).unwrap().addresses.len(), 1);
     }
 }

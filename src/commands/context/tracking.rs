@@ -93,7 +93,7 @@ struct ReadInProgress {
 /// A client with tracking.
 #[derive(Debug, Default)]
 struct TrackingClient {
-    options: Options,
+    options: TrackingOptions,
     /// Whether the client has sent CLIENT CACHING for the present command or transaction: `YES` in the mode
     /// [`Mode::OptIn`], `NO` in the mode [`Mode::OptOut`].
     is_caching_given: bool,
@@ -107,7 +107,7 @@ struct TrackingClient {
 
 /// The options of CLIENT TRACKING.
 #[derive(Clone, Debug, Default)]
-struct Options {
+struct TrackingOptions {
     /// The other connection that gets the messages (`REDIRECT`). `None`: the client gets them itself.
     redirect: Option<u64>,
     mode: Mode,
@@ -194,7 +194,7 @@ impl Tracking {
         words: &[&[u8]],
         is_connected: impl Fn(u64) -> bool,
     ) -> Result<bool, CommandError> {
-        let options = Options::parse(&words[3..], is_connected)?;
+        let options = TrackingOptions::parse(&words[3..], is_connected)?;
         match &*to_option(words[2]) {
             "on" => {
                 let old = self.clients.get(&client).map(|client| &client.options);
@@ -220,7 +220,7 @@ impl Tracking {
     }
 
     /// Replaces the options of a client, and registers it for its prefixes.
-    fn set_options(&mut self, client: u64, options: Options) {
+    fn set_options(&mut self, client: u64, options: TrackingOptions) {
         for prefix in &options.prefixes {
             if self.prefixes.entry(prefix.clone()).or_default().insert(client) {
                 self.prefix_bytes += prefix.len() + KEY_BYTES;
@@ -510,10 +510,10 @@ impl Default for Tracking {
     }
 }
 
-impl Options {
+impl TrackingOptions {
     /// Parses the options of CLIENT TRACKING. `is_connected`: whether there is a connection with this id.
-    fn parse(words: &[&[u8]], is_connected: impl Fn(u64) -> bool) -> Result<Options, CommandError> {
-        let (mut options, mut modes) = (Options::default(), Vec::new());
+    fn parse(words: &[&[u8]], is_connected: impl Fn(u64) -> bool) -> Result<TrackingOptions, CommandError> {
+        let (mut options, mut modes) = (TrackingOptions::default(), Vec::new());
         let mut rest = words.iter();
         while let Some(word) = rest.next() {
             match &*to_option(word) {
@@ -554,8 +554,8 @@ impl Options {
 
     /// Combines these options with the old ones of the client, if it has tracking already. New prefixes are
     /// added to the old ones. As in Redis, tracking must be switched off before some changes of the mode.
-    fn merged_with(mut self, old: Option<&Options>) -> Result<Options, CommandError> {
-        let is_broadcast = |options: &Options| options.mode == Mode::Broadcast;
+    fn merged_with(mut self, old: Option<&TrackingOptions>) -> Result<TrackingOptions, CommandError> {
+        let is_broadcast = |options: &TrackingOptions| options.mode == Mode::Broadcast;
         if old.is_some_and(|old| is_broadcast(old) != is_broadcast(&self)) {
             let text = "You can't switch BCAST mode on/off before disabling tracking for this client, and \
                         then re-enabling it with a different mode.";

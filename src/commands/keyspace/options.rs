@@ -25,7 +25,7 @@ pub(super) struct Permitted {
 }
 
 /// The parsed options of a command.
-pub(super) struct Options<'a> {
+pub(super) struct StringOptions<'a> {
     pub(super) condition: Condition<'a>,
     /// What happens to the expiry time; `None` without an option for it.
     pub(super) expiry: Option<Expiry>,
@@ -70,14 +70,14 @@ impl Permitted {
         Permitted { presence: false, comparison: false, get: false, keep_ttl: false, persist: false };
 }
 
-impl<'a> Options<'a> {
+impl<'a> StringOptions<'a> {
     /// Parses all arguments from `first` on.
     pub(super) fn parse(
         args: &Arguments<'a>,
         first: usize,
         permitted: Permitted,
         store: &Keyspace,
-    ) -> Result<Options<'a>, CommandError> {
+    ) -> Result<StringOptions<'a>, CommandError> {
         let (mut condition, mut expiry, mut get) = (None, None, false);
         let mut rest = args[first..].iter().copied();
         while let Some(word) = rest.next() {
@@ -98,7 +98,7 @@ impl<'a> Options<'a> {
         }
         let condition = condition.map_or(Ok(Condition::Always), |choice| to_condition(&choice))?;
         let expiry = expiry.map(|choice| to_expiry(args.command, &choice, store)).transpose()?;
-        Ok(Options { condition, expiry, get })
+        Ok(StringOptions { condition, expiry, get })
     }
 }
 

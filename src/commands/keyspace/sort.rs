@@ -21,12 +21,12 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
         Keys::One(usage::RO_ACCESS),
         "generic" "7.0.0" "O(N*log(N)+M) with N elements, M of them returned"
         "Sorts a list, a set or a sorted set. Faster than SORT, because it is not replicated."
-        => Run::Read(|store, args| Ok(Value::Array(sorted(store, args, &Options::parse(args)?)?)));
+        => Run::Read(|store, args| Ok(Value::Array(sorted(store, args, &SortOptions::parse(args)?)?)));
 };
 
 /// The options of SORT.
 #[derive(Default)]
-struct Options<'a> {
+struct SortOptions<'a> {
     is_descending: bool,
     /// Whether elements are compared as text.
     is_alphabetical: bool,
@@ -42,10 +42,10 @@ struct Options<'a> {
     destination: Option<&'a [u8]>,
 }
 
-impl<'a> Options<'a> {
+impl<'a> SortOptions<'a> {
     /// `[BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE destination]`
-    fn parse(args: &Arguments<'a>) -> Result<Options<'a>, CommandError> {
-        let (mut options, mut rest) = (Options::default(), args.from(1));
+    fn parse(args: &Arguments<'a>) -> Result<SortOptions<'a>, CommandError> {
+        let (mut options, mut rest) = (SortOptions::default(), args.from(1));
         while let [name, arguments @ ..] = rest {
             rest = arguments;
             match (&*to_option(name), arguments) {
@@ -83,7 +83,7 @@ pub(in crate::commands) fn pattern_of<'a>(command: &Command, arguments: &'a [&'a
     if !matches!(command.name, "sort" | "sort_ro") {
         return None;
     }
-    let options = Options::parse(&Arguments::new(command.name, arguments)).ok()?;
+    let options = SortOptions::parse(&Arguments::new(command.name, arguments)).ok()?;
     options.by.filter(|pattern| pattern.contains(&b'*')).or_else(|| options.get.first().copied())
 }
 
@@ -148,7 +148,11 @@ fn to_number(text: &[u8]) -> Result<f64, CommandError> {
 }
 
 /// The elements, or the values that GET selects, in the order that the options demand.
-fn sorted(store: &Keyspace, args: &Arguments<'_>, options: &Options<'_>) -> Result<Vec<Value>, CommandError> {
+fn sorted(
+    store: &Keyspace,
+    args: &Arguments<'_>,
+    options: &SortOptions<'_>,
+) -> Result<Vec<Value>, CommandError> {
     let mut elements = elements(store, args)?;
     let is_unordered = store.get(&args.key(0)?).is_some_and(|entry| matches!(entry.value(), Object::Set(_)));
     // `BY nosort`, or another pattern without `*`, keeps the present order. But the elements of a set have no
@@ -187,7 +191,7 @@ fn sorted(store: &Keyspace, args: &Arguments<'_>, options: &Options<'_>) -> Resu
 
 /// `SORT key [option ...]`
 fn sort(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let options = Options::parse(args)?;
+    let options = SortOptions::parse(args)?;
     let found = sorted(store, args, &options)?;
     let Some(destination) = options.destination else { return Ok(Value::Array(found)) };
     let (destination, mut list) = (to_key(destination)?, List::default());

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::collections::check_size;
 use super::decimal::Number;
 use super::expiry::{TimeBase, Unit, expiry_time};
-use super::options::{Comparison, Condition, Options, Permitted};
+use super::options::{Comparison, Condition, Permitted, StringOptions};
 use crate::commands::arguments::{Arguments, to_integer, to_option, to_pairs};
 use crate::commands::error::CommandError;
 use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -152,7 +152,7 @@ fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// Executes SET with at least one option.
 fn set_with_options(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let options = Options::parse(args, 2, SET_OPTIONS, store)?;
+    let options = StringOptions::parse(args, 2, SET_OPTIONS, store)?;
     let (key, value) = (args.key(0)?, args.value(1)?);
     let expiry = options.expiry.unwrap_or(Expiry::Never);
     let old = options.get.then(|| value_of(store, &key)).transpose()?;
@@ -168,14 +168,14 @@ fn set_with_options(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// Whether this SET has the option NX, but not GET. If its key exists, it changes nothing and returns nil.
 /// `execute::unchanged` can then reply without a log entry.
 pub(in crate::commands) fn needs_missing_key(store: &Keyspace, args: &Arguments<'_>) -> bool {
-    let options = Options::parse(args, 2, SET_OPTIONS, store);
+    let options = StringOptions::parse(args, 2, SET_OPTIONS, store);
     options.is_ok_and(|options| options.condition == Condition::IfAbsent && !options.get)
         && args.value(1).is_ok()
 }
 
 /// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`
 fn getex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let options = Options::parse(args, 1, Permitted { persist: true, ..Permitted::EXPIRY }, store)?;
+    let options = StringOptions::parse(args, 1, Permitted { persist: true, ..Permitted::EXPIRY }, store)?;
     let key = args.key(0)?;
     let value = value_of(store, &key)?;
     // PERSIST does not change a key without an expiry time, so that transactions that watch it do not fail.
@@ -275,7 +275,7 @@ fn msetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         return Err(CommandError::new("wrong number of key-value pairs"));
     }
     let permitted = Permitted { presence: true, keep_ttl: true, ..Permitted::EXPIRY };
-    let options = Options::parse(args, 1 + 2 * count, permitted, store)?;
+    let options = StringOptions::parse(args, 1 + 2 * count, permitted, store)?;
     let pairs = to_pairs(&args[1..=2 * count])?;
     let mut is_met = true;
     for (key, _) in &pairs {

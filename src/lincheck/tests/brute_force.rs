@@ -3,10 +3,10 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::lincheck::State;
+use crate::lincheck::ModelStore;
 
 /// Whether the remaining operations can be ordered. Unknown ones can be omitted.
-fn has_order(state: &State, remaining: &[&Operation]) -> bool {
+fn has_order(state: &ModelStore, remaining: &[&Operation]) -> bool {
     if remaining.iter().all(|operation| operation.outcome == Outcome::Unknown) {
         return true;
     }
@@ -24,7 +24,7 @@ fn has_order(state: &State, remaining: &[&Operation]) -> bool {
 fn by_brute_force(history: &[Operation]) -> bool {
     let operations: Vec<_> =
         history.iter().filter(|operation| operation.outcome != Outcome::Nothing).collect();
-    has_order(&State::default(), &operations)
+    has_order(&ModelStore::default(), &operations)
 }
 
 fn any_answer() -> impl Strategy<Value = Answer> {

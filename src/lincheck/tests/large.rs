@@ -1,7 +1,7 @@
 //! A long history like those of the load generator: 100,000 operations of 16 clients on 50 keys.
 
 use super::*;
-use crate::lincheck::State;
+use crate::lincheck::ModelStore;
 use crate::util::prng::Prng;
 
 const OPERATIONS: usize = 100_000;
@@ -13,7 +13,7 @@ const KEYS: usize = 50;
 /// kinds of operations.
 fn history(seed: u64) -> Vec<Operation> {
     let mut prng = Prng::new(seed);
-    let mut states = vec![State::default(); KEYS];
+    let mut states = vec![ModelStore::default(); KEYS];
     let mut history = Vec::with_capacity(OPERATIONS);
     let mut free_at = [0u64; CLIENTS];
     // The operations are generated in the order in which they take effect.

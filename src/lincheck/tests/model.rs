@@ -1,11 +1,11 @@
 //! The sequential store.
 
 use super::*;
-use crate::lincheck::State;
+use crate::lincheck::ModelStore;
 
 /// Executes the actions and returns the replies.
 fn answers(actions: &[Action]) -> Vec<Answer> {
-    let mut state = State::default();
+    let mut state = ModelStore::default();
     let mut answers = Vec::new();
     for action in actions {
         let (answer, new) = state.step(action);
@@ -51,6 +51,6 @@ fn several_actions_have_one_reply_each() {
     let both = Action::All(vec![set("a", "1"), add("b", 1), get("a")]);
     let expected = Answer::All(vec![Answer::Okay, Answer::Number(1), value("1")]);
     assert_eq!(answers(std::slice::from_ref(&both)), [expected]);
-    let (_, state) = State::default().step(&both);
+    let (_, state) = ModelStore::default().step(&both);
     assert_eq!(state.expect("it changed").to_string(), r#"a = "1", b = "1""#);
 }

@@ -74,7 +74,7 @@ pub(super) struct Connection {
     pub(super) was_told_to_continue: bool,
     /// The part of the present request's body that was decoded, if the body arrives in chunks.
     pub(super) partial_body: PartialBody,
-    pub(super) state: State,
+    pub(super) state: ConnectionState,
     /// The part of `EtcdConnections::held` that belongs to this connection, in bytes.
     accounted: usize,
 }
@@ -82,7 +82,7 @@ pub(super) struct Connection {
 /// What a connection is used for at the moment.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "there are few connections")]
-pub(super) enum State {
+pub(super) enum ConnectionState {
     /// This node waits for the next request.
     Open,
     /// A request is in progress, or the client gets changes.
@@ -107,7 +107,8 @@ impl EtcdConnections {
     ) {
         if self.connections.len() >= limit {
             // Make room by closing a connection whose last response was sent.
-            let done = self.connections.iter().find(|(_, other)| matches!(other.state, State::Discarding));
+            let done =
+                self.connections.iter().find(|(_, other)| matches!(other.state, ConnectionState::Discarding));
             let Some(done) = done.map(|(id, _)| *id) else {
                 let bytes = last_response(Status::Unavailable, "too many connections");
                 return actions.push(Action::Close(id, bytes));
@@ -125,7 +126,7 @@ impl EtcdConnections {
             needs_input: true,
             was_told_to_continue: false,
             partial_body: PartialBody::default(),
-            state: State::Open,
+            state: ConnectionState::Open,
             accounted: 0,
         };
         self.connections.insert(id, connection);
@@ -165,12 +166,12 @@ impl EtcdConnections {
 
     /// Ends the calls of a connection with this state. Returns the requests that the cluster still executes.
     /// Calls that wait for a lock go to `abandoned`, so that their keys are deleted.
-    pub(super) fn end_calls(&mut self, state: State) -> Vec<RequestNumber> {
+    pub(super) fn end_calls(&mut self, state: ConnectionState) -> Vec<RequestNumber> {
         let mut numbers = Vec::new();
         match state {
-            State::Calling(_, Call::InProgress(number, _)) => numbers.push(number),
-            State::Calling(_, call) => self.abandoned.push(call),
-            State::Http2(session) => {
+            ConnectionState::Calling(_, Call::InProgress(number, _)) => numbers.push(number),
+            ConnectionState::Calling(_, call) => self.abandoned.push(call),
+            ConnectionState::Http2(session) => {
                 for stream in session.calls.into_values() {
                     match stream.call {
                         Some(Call::InProgress(number, _)) => {
@@ -181,7 +182,7 @@ impl EtcdConnections {
                     }
                 }
             }
-            State::Open | State::Closing | State::Discarding => {}
+            ConnectionState::Open | ConnectionState::Closing | ConnectionState::Discarding => {}
         }
         // Only clients that wait for a lock have left something behind.
         self.abandoned.retain(|call| matches!(call, Call::Acquiring(..)));
@@ -205,7 +206,7 @@ impl EtcdConnections {
     /// Bytes were received.
     pub(in crate::node) fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        if matches!(connection.state, State::Open | State::Http2(_)) {
+        if matches!(connection.state, ConnectionState::Open | ConnectionState::Http2(_)) {
             connection.buffers.receive(bytes);
             connection.needs_input = false;
         }
@@ -220,8 +221,8 @@ impl EtcdConnections {
         if let Some(connection) = self.connections.get_mut(&id) {
             let Connection { buffers, partial_body, .. } = connection;
             let calls = match &connection.state {
-                State::Calling(_, call) => call.size(),
-                State::Http2(session) => session.size(),
+                ConnectionState::Calling(_, call) => call.size(),
+                ConnectionState::Http2(session) => session.size(),
                 _ => 0,
             };
             let bytes = buffers.input().len() + buffers.unsent().len() + partial_body.size() + calls;
@@ -240,8 +241,9 @@ impl EtcdConnections {
         for id in changed {
             let Some(connection) = self.connections.get_mut(&id) else { continue };
             connection.flush();
-            if matches!(connection.state, State::Closing) && connection.buffers.unsent().is_empty() {
-                connection.state = State::Discarding;
+            if matches!(connection.state, ConnectionState::Closing) && connection.buffers.unsent().is_empty()
+            {
+                connection.state = ConnectionState::Discarding;
                 actions.push(Action::EndOutput(id));
             }
             if connection.is_finished() {
@@ -271,8 +273,11 @@ impl EtcdConnections {
     pub(super) fn close_stalled(&mut self, bytes_max: usize, actions: &mut Vec<Action>) {
         let mut stalled = Vec::new();
         for (id, connection) in &mut self.connections {
-            let buffered =
-                if let State::Http2(session) = &connection.state { session.http2.buffered() } else { 0 };
+            let buffered = if let ConnectionState::Http2(session) = &connection.state {
+                session.http2.buffered()
+            } else {
+                0
+            };
             let has_output = connection.buffers.unsent().len() + buffered > bytes_max;
             if std::mem::replace(&mut connection.is_stalled, has_output) && has_output {
                 stalled.push(*id);
@@ -292,7 +297,7 @@ impl EtcdConnections {
     /// Tells the clients with HTTP/2 to use another node from now on.
     pub(in crate::node) fn shut_down(&mut self, unsent: &mut Vec<ConnectionId>) {
         for (id, connection) in &mut self.connections {
-            if let State::Http2(session) = &mut connection.state {
+            if let ConnectionState::Http2(session) = &mut connection.state {
                 session.http2.end_connection(connection.buffers.output());
                 unsent.push(*id);
             }
@@ -303,9 +308,9 @@ impl EtcdConnections {
     pub(in crate::node) fn is_flushed(&self) -> bool {
         self.connections.values().all(|connection| {
             let is_in_progress =
-                matches!(&connection.state, State::Calling(_, call) if call.is_in_progress());
+                matches!(&connection.state, ConnectionState::Calling(_, call) if call.is_in_progress());
             let has_written = match &connection.state {
-                State::Http2(session) => session.http2.is_flushed(),
+                ConnectionState::Http2(session) => session.http2.is_flushed(),
                 _ => true,
             };
             let is_sent = connection.buffers.unsent().is_empty();
@@ -320,25 +325,25 @@ impl Connection {
     pub(super) fn wants_input(&self) -> bool {
         let unsent = self.buffers.unsent().len();
         let is_needed = match &self.state {
-            State::Open => self.needs_input && unsent == 0,
-            State::Http2(_) => unsent < HTTP2_OUTPUT_BYTES_MAX,
-            State::Calling(_, call) => !call.is_in_progress(),
-            State::Closing => false,
-            State::Discarding => true,
+            ConnectionState::Open => self.needs_input && unsent == 0,
+            ConnectionState::Http2(_) => unsent < HTTP2_OUTPUT_BYTES_MAX,
+            ConnectionState::Calling(_, call) => !call.is_in_progress(),
+            ConnectionState::Closing => false,
+            ConnectionState::Discarding => true,
         };
         is_needed && self.is_readable && !self.has_ended
     }
 
     /// Whether the input may contain a complete request that can be answered now.
     pub(super) fn has_request(&self) -> bool {
-        matches!(self.state, State::Open) && !self.needs_input && self.buffers.unsent().is_empty()
+        matches!(self.state, ConnectionState::Open) && !self.needs_input && self.buffers.unsent().is_empty()
     }
 
     /// Whether a call must be continued in the next turn.
     fn has_work(&self) -> bool {
         match &self.state {
-            State::Calling(_, call) => call.has_work(),
-            State::Http2(session) => session.has_work(),
+            ConnectionState::Calling(_, call) => call.has_work(),
+            ConnectionState::Http2(session) => session.has_work(),
             _ => false,
         }
     }
@@ -346,7 +351,7 @@ impl Connection {
     /// Whether the next bytes of the client are the beginning of HTTP/2. `None`: there are too few to tell.
     pub(super) fn begins_http2(&self) -> Option<bool> {
         let input = self.buffers.input();
-        if !matches!(self.state, State::Open) || input.is_empty() {
+        if !matches!(self.state, ConnectionState::Open) || input.is_empty() {
             Some(false)
         } else if input.len() < PREFACE.len() && PREFACE.starts_with(input) {
             None
@@ -359,15 +364,15 @@ impl Connection {
     /// the calls whose response has ended.
     pub(super) fn for_each_watch(&mut self, mut work: impl FnMut(&mut Call, &mut Reply<'_>)) {
         match &mut self.state {
-            State::Calling(_, call) if call.is_in_progress() => {}
-            State::Calling(exchange, call) => {
+            ConnectionState::Calling(_, call) if call.is_in_progress() => {}
+            ConnectionState::Calling(exchange, call) => {
                 work(call, &mut Reply { exchange, wire: Wire::Http1(self.buffers.output()) });
                 if exchange.has_ended {
-                    self.state = State::after(*exchange, None);
+                    self.state = ConnectionState::after(*exchange, None);
                 }
             }
-            State::Http2(session) => session.for_each_watch(self.buffers.output(), work),
-            State::Open | State::Closing | State::Discarding => {}
+            ConnectionState::Http2(session) => session.for_each_watch(self.buffers.output(), work),
+            ConnectionState::Open | ConnectionState::Closing | ConnectionState::Discarding => {}
         }
     }
 
@@ -375,15 +380,15 @@ impl Connection {
     /// in `EtcdConnections::watching`.
     pub(super) fn is_watching(&self) -> bool {
         match &self.state {
-            State::Calling(_, call) => !call.is_in_progress(),
-            State::Http2(session) => session.is_watching(),
+            ConnectionState::Calling(_, call) => !call.is_in_progress(),
+            ConnectionState::Http2(session) => session.is_watching(),
             _ => false,
         }
     }
 
     /// With HTTP/2, adds responses to the output.
     fn flush(&mut self) {
-        if let State::Http2(session) = &mut self.state {
+        if let ConnectionState::Http2(session) = &mut self.state {
             let room = HTTP2_OUTPUT_BYTES.saturating_sub(self.buffers.unsent().len());
             session.http2.flush(self.buffers.output(), room);
             self.was_full |= self.buffers.unsent().len() >= HTTP2_OUTPUT_BYTES;
@@ -395,7 +400,7 @@ impl Connection {
     /// Called when all output was sent. Returns whether requests or responses may have waited for room in the
     /// output, so that the connection needs a turn. With HTTP/2, also frees empty buffers.
     fn awaited_room(&mut self) -> bool {
-        let State::Http2(session) = &self.state else { return true };
+        let ConnectionState::Http2(session) = &self.state else { return true };
         self.buffers.free_empty();
         std::mem::take(&mut self.was_full) || session.http2.buffered() > 0
     }
@@ -405,22 +410,22 @@ impl Connection {
     fn is_finished(&self) -> bool {
         let is_sent = self.buffers.unsent().is_empty();
         match &self.state {
-            State::Open => self.has_ended && self.needs_input && is_sent,
-            State::Calling(_, call) => self.has_ended && !call.is_in_progress(),
-            State::Closing => false,
-            State::Http2(_) | State::Discarding => self.has_ended,
+            ConnectionState::Open => self.has_ended && self.needs_input && is_sent,
+            ConnectionState::Calling(_, call) => self.has_ended && !call.is_in_progress(),
+            ConnectionState::Closing => false,
+            ConnectionState::Http2(_) | ConnectionState::Discarding => self.has_ended,
         }
     }
 }
 
-impl State {
+impl ConnectionState {
     /// The state of a connection with HTTP/1.1 after a request was handled. `call` is `Some` if the response
     /// is not complete yet.
-    pub(super) fn after(exchange: Exchange, call: Option<Call>) -> State {
+    pub(super) fn after(exchange: Exchange, call: Option<Call>) -> ConnectionState {
         match call {
-            Some(call) => State::Calling(exchange, call),
-            None if exchange.keeps_alive => State::Open,
-            None => State::Closing,
+            Some(call) => ConnectionState::Calling(exchange, call),
+            None if exchange.keeps_alive => ConnectionState::Open,
+            None => ConnectionState::Closing,
         }
     }
 }
@@ -494,7 +499,7 @@ mod tests {
             let mut exchange = Exchange { keeps_alive: false, ..Exchange::new(false, false) };
             let wire = Wire::Http1(connection.buffers.output());
             Reply { exchange: &mut exchange, wire }.respond(&Response::text(Status::BadRequest, "why"));
-            connection.state = State::after(exchange, None);
+            connection.state = ConnectionState::after(exchange, None);
             etcd.busy.insert(ONE);
             assert_eq!(end_turn(&mut etcd), [], "the response is not sent yet");
             let count = etcd.output(ONE).expect("it is open").len();
@@ -516,7 +521,7 @@ mod tests {
         let mut etcd = opened();
         for (bytes, has_work) in [(100, false), (HTTP2_OUTPUT_BYTES, true), (100, false)] {
             let connection = etcd.connections.get_mut(&ONE).expect("it is open");
-            connection.state = State::Http2(Box::new(Session::new(&mut Vec::new())));
+            connection.state = ConnectionState::Http2(Box::new(Session::new(&mut Vec::new())));
             connection.buffers.output().extend(std::iter::repeat_n(0, bytes));
             etcd.busy.insert(ONE);
             assert_eq!((end_turn(&mut etcd), etcd.has_work()), (vec![], false));

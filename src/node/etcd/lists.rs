@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::calls::{Call, Kind};
-use super::connections::{Connection, EtcdConnections, State};
+use super::connections::{Connection, ConnectionState, EtcdConnections};
 use crate::commands;
 use crate::commands::etcd::RangeRequest;
 use crate::http2::StreamId;
@@ -169,8 +169,8 @@ impl EtcdConnections {
     /// disconnected.
     fn call_mut(&mut self, (id, stream): Place) -> Option<&mut Call> {
         match (&mut self.connections.get_mut(&id)?.state, stream) {
-            (State::Calling(_, call), None) => Some(call),
-            (State::Http2(session), Some(stream)) => session.calls.get_mut(&stream)?.call.as_mut(),
+            (ConnectionState::Calling(_, call), None) => Some(call),
+            (ConnectionState::Http2(session), Some(stream)) => session.calls.get_mut(&stream)?.call.as_mut(),
             _ => None,
         }
     }
@@ -182,7 +182,8 @@ impl EtcdConnections {
             *call = new;
         }
         if let (id, Some(stream)) = place
-            && let Some(Connection { state: State::Http2(session), .. }) = self.connections.get_mut(&id)
+            && let Some(Connection { state: ConnectionState::Http2(session), .. }) =
+                self.connections.get_mut(&id)
         {
             session.calls.entry(stream).and_modify(|call| call.client = client);
             self.calls.insert(client, (id, stream));

@@ -69,7 +69,7 @@ use crate::store::etcd::EtcdKeys;
 use crate::util::limits::{ETCD_BUFFERS_BYTES_MAX, ETCD_REQUEST_BYTES_MAX};
 use calls::{Call, Exchange, Kind, Reply, Wire};
 pub(super) use connections::EtcdConnections;
-use connections::{Connection, State};
+use connections::{Connection, ConnectionState};
 use failure::Failure;
 pub(super) use lists::Lists;
 use message::{Encoding, Object};
@@ -99,14 +99,14 @@ impl Node {
                 }
                 Some(true) => {
                     let session = Session::new(connection.buffers.output());
-                    connection.state = State::Http2(Box::new(session));
+                    connection.state = ConnectionState::Http2(Box::new(session));
                 }
                 Some(false) => {}
             }
-            if matches!(connection.state, State::Http2(_)) {
+            if matches!(connection.state, ConnectionState::Http2(_)) {
                 if let Err(invalid) = self.serve_http2(now, id, connection, &mut etcd.calls) {
-                    let state = std::mem::replace(&mut connection.state, State::Closing);
-                    if let State::Http2(session) = &state {
+                    let state = std::mem::replace(&mut connection.state, ConnectionState::Closing);
+                    if let ConnectionState::Http2(session) = &state {
                         session.http2.fail(invalid, connection.buffers.output());
                     }
                     let in_progress = etcd.end_calls(state);
@@ -140,7 +140,7 @@ impl Node {
             if let Some(Call::Postponed(_)) = call {
                 self.etcd_lists.wait(now.monotonic, (id, None), 0);
             }
-            connection.state = State::after(exchange, call);
+            connection.state = ConnectionState::after(exchange, call);
         }
     }
 
@@ -192,13 +192,13 @@ impl Node {
         connection: &mut Connection,
         clients: &mut BTreeMap<ConnectionId, (ConnectionId, StreamId)>,
     ) -> Result<(), http2::Invalid> {
-        let State::Http2(session) = &mut connection.state else { return Ok(()) };
+        let ConnectionState::Http2(session) = &mut connection.state else { return Ok(()) };
         let ((input, output), mut events) = (connection.buffers.both(), Vec::new());
         let length = session.http2.receive(input, output, &mut events)?;
         connection.buffers.consume(length);
         connection.buffers.free_parsed();
         for event in events {
-            let State::Http2(session) = &mut connection.state else { break };
+            let ConnectionState::Http2(session) = &mut connection.state else { break };
             let stream = match event {
                 Event::Request(stream, fields) => {
                     session.calls.insert(stream, StreamCall::new(fields));
@@ -211,7 +211,7 @@ impl Node {
                 }
             };
             self.serve_stream(now, (id, stream), connection, clients);
-            let State::Http2(session) = &connection.state else { break };
+            let ConnectionState::Http2(session) = &connection.state else { break };
             if session.http2.buffered() > ETCD_BUFFERS_BYTES_MAX {
                 return Err(http2::Invalid(ErrorCode::EnhanceYourCalm, "too many responses are unread"));
             }
@@ -244,7 +244,7 @@ impl Node {
         connection: &mut Connection,
         clients: &mut BTreeMap<ConnectionId, (ConnectionId, StreamId)>,
     ) {
-        let State::Http2(session) = &mut connection.state else { return };
+        let ConnectionState::Http2(session) = &mut connection.state else { return };
         let output = connection.buffers.output();
         while let Some(message) = session.next_message(stream, output) {
             let client = self.connection_ids.next(ConnectionKind::Etcd);

@@ -1,7 +1,7 @@
 //! Answers the calls that the cluster has executed.
 
 use super::calls::{Call, Kind, Reply, Wire};
-use super::connections::{Connection, State};
+use super::connections::{Connection, ConnectionState};
 use super::failure::{Failure, UNAVAILABLE};
 use super::locks::{Next, Step};
 use super::message::{Encoding, Object};
@@ -55,12 +55,12 @@ impl Node {
 
     /// Answers the request in progress on a connection with HTTP/1.1.
     fn finish_request(&mut self, now: Now, id: ConnectionId, connection: &mut Connection, outcome: &Outcome) {
-        match std::mem::replace(&mut connection.state, State::Open) {
-            State::Calling(mut exchange, Call::InProgress(_, kind)) => {
+        match std::mem::replace(&mut connection.state, ConnectionState::Open) {
+            ConnectionState::Calling(mut exchange, Call::InProgress(_, kind)) => {
                 let wire = Wire::Http1(connection.buffers.output());
                 let mut reply = Reply { exchange: &mut exchange, wire };
                 let call = self.finish_call(now, id, kind, outcome, &mut reply);
-                connection.state = State::after(exchange, call);
+                connection.state = ConnectionState::after(exchange, call);
             }
             other => connection.state = other,
         }
@@ -76,7 +76,7 @@ impl Node {
         id: StreamId,
         outcome: &Outcome,
     ) -> bool {
-        let State::Http2(session) = &mut connection.state else { return false };
+        let ConnectionState::Http2(session) = &mut connection.state else { return false };
         let Some(stream) = session.calls.get_mut(&id) else { return false };
         if let Some(Call::InProgress(_, kind)) = stream.call.take() {
             let wire = Wire::Http2(&mut session.http2, id, connection.buffers.output());

@@ -59,7 +59,7 @@ pub use identities::{Hello, PeerIdentities, Process, Rejection};
 use incoming::Changes;
 pub(crate) use incoming::{Caller, Incoming};
 pub use message::PeerMessage;
-use outgoing::{Outgoing, Response, State, Timeouts};
+use outgoing::{Outgoing, OutgoingState, Response, Timeouts};
 
 /// Maximum number of unauthenticated connections, in addition to one for each other node.
 const PENDING_MAX: usize = 8;
@@ -368,7 +368,8 @@ impl Peers {
     /// that accept this node again after a rejection.
     pub(super) fn open_connections(&mut self, now: Instant, next_id: &mut impl FnMut() -> ConnectionId) {
         for (id, outgoing) in self.outgoing.iter_mut() {
-            if let State::Opening(connection, until) | State::Greeting(connection, until) = outgoing.state
+            if let OutgoingState::Opening(connection, until) | OutgoingState::Greeting(connection, until) =
+                outgoing.state
                 && until <= now
             {
                 // Only the first failure with this address and cause is reported.
@@ -380,7 +381,7 @@ impl Peers {
                 self.actions.push(Action::Close(connection, Vec::new()));
                 outgoing.close(now, &self.timeouts, &mut self.prng);
             }
-            if let State::Connected(_, until) = outgoing.state
+            if let OutgoingState::Connected(_, until) = outgoing.state
                 && until <= now
                 && !outgoing.is_connection_reported()
             {
@@ -390,7 +391,7 @@ impl Peers {
                 let address = outgoing.address.clone();
                 self.notices.push(Notice::Connected { to: id, address, attempts: 1 });
             }
-            if matches!(outgoing.state, State::Closed(at) if at <= now) {
+            if matches!(outgoing.state, OutgoingState::Closed(at) if at <= now) {
                 let connection = next_id();
                 // After a failed attempt, try the next address.
                 if outgoing.attempts > 0

@@ -53,7 +53,7 @@ pub(super) struct Outgoing {
     /// The log entry that added the other node to the cluster. It is another entry if the node was removed
     /// and added again.
     pub(super) added_by: Option<Index>,
-    pub(super) state: State,
+    pub(super) state: OutgoingState,
     /// The latest version that both nodes support, after the handshake.
     pub(super) version: ClusterVersion,
     pub(super) buffers: Buffers,
@@ -79,7 +79,7 @@ pub(super) struct Outgoing {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum State {
+pub(super) enum OutgoingState {
     /// Not connected. The next attempt begins at this time.
     Closed(Instant),
     /// Being opened. The attempt is given up at this time.
@@ -109,7 +109,7 @@ impl Outgoing {
         Outgoing {
             address,
             added_by,
-            state: State::Closed(Instant(0)),
+            state: OutgoingState::Closed(Instant(0)),
             version: ClusterVersion::default(),
             buffers: Buffers::default(),
             greeting: None,
@@ -127,15 +127,15 @@ impl Outgoing {
     /// The id of the connection, if it is open or being opened.
     pub(super) fn connection(&self) -> Option<ConnectionId> {
         match self.state {
-            State::Closed(_) => None,
-            State::Opening(connection, _)
-            | State::Greeting(connection, _)
-            | State::Connected(connection, _) => Some(connection),
+            OutgoingState::Closed(_) => None,
+            OutgoingState::Opening(connection, _)
+            | OutgoingState::Greeting(connection, _)
+            | OutgoingState::Connected(connection, _) => Some(connection),
         }
     }
 
     pub(super) fn is_connected(&self) -> bool {
-        matches!(self.state, State::Connected(..))
+        matches!(self.state, OutgoingState::Connected(..))
     }
 
     /// Whether this node is connected and has reported that. After a rejection, the next connection is not
@@ -153,15 +153,15 @@ impl Outgoing {
     }
 
     pub(super) fn has_sent_hello(&self) -> bool {
-        matches!(self.state, State::Greeting(..) | State::Connected(..))
+        matches!(self.state, OutgoingState::Greeting(..) | OutgoingState::Connected(..))
     }
 
     /// When the next attempt to connect begins, or the present one is given up or was successful.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.state {
-            State::Closed(at) => Some(at),
-            State::Opening(_, until) | State::Greeting(_, until) => Some(until),
-            State::Connected(_, until) => Some(until).filter(|_| !self.is_connection_reported()),
+            OutgoingState::Closed(at) => Some(at),
+            OutgoingState::Opening(_, until) | OutgoingState::Greeting(_, until) => Some(until),
+            OutgoingState::Connected(_, until) => Some(until).filter(|_| !self.is_connection_reported()),
         }
     }
 
@@ -172,15 +172,15 @@ impl Outgoing {
             self.reported.clear();
         }
         self.attempts += 1;
-        self.state = State::Opening(connection, now + timeouts.connect);
+        self.state = OutgoingState::Opening(connection, now + timeouts.connect);
     }
 
     /// The connection is open. Sends the first message.
     pub(super) fn opened(&mut self, now: Instant, key: &ClusterKey, greeting: Greeting, timeouts: &Timeouts) {
-        if let State::Opening(connection, _) = self.state {
+        if let OutgoingState::Opening(connection, _) = self.state {
             encode(&mut self.buffers, key.cluster, &PeerMessage::Hello(greeting.clone()));
             self.greeting = Some(greeting);
-            self.state = State::Greeting(connection, now + timeouts.connect);
+            self.state = OutgoingState::Greeting(connection, now + timeouts.connect);
             self.pause = timeouts.retry_min;
         }
     }
@@ -223,7 +223,7 @@ impl Outgoing {
     /// The connection is closed. The next attempt begins after a pause.
     pub(super) fn close(&mut self, now: Instant, timeouts: &Timeouts, prng: &mut Prng) {
         self.buffers = Buffers::default();
-        self.state = State::Closed(now + self.pause + Span(prng.below(self.pause.0)));
+        self.state = OutgoingState::Closed(now + self.pause + Span(prng.below(self.pause.0)));
         self.pause = self.pause.times(2).min(timeouts.retry_max);
     }
 
@@ -273,8 +273,8 @@ impl Outgoing {
             let Some(answer) = greeting.answer(key, challenge) else { return untrusted() };
             encode(&mut self.buffers, key.cluster, &answer);
             self.version = greeting.hello.versions.supported.latest.min(latest_of_other);
-            if let State::Greeting(connection, until) = self.state {
-                self.state = State::Connected(connection, until);
+            if let OutgoingState::Greeting(connection, until) = self.state {
+                self.state = OutgoingState::Connected(connection, until);
             }
         }
         if self.has_ended { Response::Closed } else { Response::Heartbeats(responses.heartbeats) }

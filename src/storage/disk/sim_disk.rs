@@ -47,7 +47,7 @@ pub enum DurabilityBug {
 /// A simulated disk. Clones share its state.
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<DiskState>>,
 }
 
 /// An open file on a simulated disk.
@@ -56,7 +56,7 @@ pub struct SimFile(usize);
 
 /// The files of a disk, and the failures to simulate.
 #[derive(Clone, Debug, Default)]
-struct State {
+struct DiskState {
     files: BTreeMap<SimFile, Content>,
     /// The last file number that was assigned.
     last_file: usize,
@@ -229,7 +229,7 @@ impl SimDisk {
         state.durable_names.insert(name.to_owned(), file);
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, DiskState> {
         self.state.lock().expect("no thread panics while it holds the lock")
     }
 }
@@ -260,7 +260,7 @@ fn stopped() -> io::Error {
     io::Error::other("the simulated process has crashed")
 }
 
-impl State {
+impl DiskState {
     /// Counts an operation, and determines whether it succeeds.
     fn start_operation(&mut self) -> io::Result<OperationResult> {
         if self.stopped {
@@ -352,7 +352,7 @@ impl State {
 
     /// Frees files that have no name and will not have one after a power failure.
     fn remove_unlinked(&mut self) {
-        let State { files, names, durable_names, .. } = self;
+        let DiskState { files, names, durable_names, .. } = self;
         let named: BTreeSet<SimFile> = names.values().chain(durable_names.values()).copied().collect();
         files.retain(|file, _| named.contains(file));
     }

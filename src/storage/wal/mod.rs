@@ -99,7 +99,7 @@ pub struct Identity {
 
 /// The sizes of segments, batches and reads. Tests use smaller ones than the default.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub struct LogSizes {
     /// The size of a segment. A larger record gets a larger segment of its own.
     pub segment_bytes: u64,
     /// Space at the end of a segment for terms, votes and log starts, in bytes. With it, a node can vote and
@@ -116,9 +116,9 @@ pub struct Options {
 /// log of 1 GB needs less than 1 MB. Verifying the records between two index entries takes about 10 µs.
 const INDEX_INTERVAL_BYTES: u64 = 64 << 10;
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
+impl Default for LogSizes {
+    fn default() -> LogSizes {
+        LogSizes {
             segment_bytes: WAL_SEGMENT_BYTES,
             reserve_bytes: WAL_RESERVE_BYTES,
             batch_bytes: WAL_BATCH_BYTES,
@@ -127,7 +127,7 @@ impl Default for Options {
     }
 }
 
-impl Options {
+impl LogSizes {
     /// Panics if a segment has no room for its header, its first record and `reserve_bytes`.
     fn assert_valid(&self) {
         let first_record_bytes = record::record_bytes(record::PREAMBLE_BYTES);

@@ -20,7 +20,7 @@ use super::segment::{Header, Link, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentN
 use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
 use super::terms::Terms;
 use super::writer::{ActiveSegment, LogState, OpenLog, SealedSegment, Segment, Writer};
-use super::{Identity, Options, RecoveredLog, TornTail};
+use super::{Identity, LogSizes, RecoveredLog, TornTail};
 use crate::raft::{HardState, Index, LogStart, Position};
 use crate::storage::disk::{Disk, DiskFailure, During, write_pieces, write_zeros};
 
@@ -33,7 +33,7 @@ use crate::storage::disk::{Disk, DiskFailure, During, write_pieces, write_zeros}
 pub fn open<D: Disk>(
     mut disk: D,
     identity: Identity,
-    options: Options,
+    options: LogSizes,
 ) -> Result<(RecoveredLog, Writer<D>), OpenError> {
     options.assert_valid();
     let names = disk.names().during("list", "the log's directory")?;
@@ -361,7 +361,7 @@ fn delete_recycled<D: Disk>(disk: &mut D, names: &[String]) -> Result<(), DiskFa
 /// next segment.
 fn repair<D: Disk>(
     disk: &mut D,
-    options: Options,
+    options: LogSizes,
     files: &SegmentFiles,
     scan: &ScanResult,
     newest: &[u8],
@@ -387,7 +387,7 @@ fn repair<D: Disk>(
 /// prepared file if there is one: its space is allocated, so this works on a full disk.
 fn copy_newest_segment<D: Disk>(
     disk: &mut D,
-    options: Options,
+    options: LogSizes,
     scan: &ScanResult,
     newest: &[u8],
     has_prepared: bool,

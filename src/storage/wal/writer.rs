@@ -21,7 +21,7 @@ use super::record::{
 use super::segment::{Header, Link, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentNumber, u32_at};
 use super::segment_pool::{NextSegment, PreparedFile, SegmentPool};
 use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
-use super::{Identity, Options};
+use super::{Identity, LogSizes};
 use crate::raft::{
     EntryRange, Envelope, HardState, Index, LogAppend, LogStart, LogWrite, Position, WriteAck,
 };
@@ -35,7 +35,7 @@ const KEPT_BYTES: usize = 256 << 10;
 pub struct Writer<D: Disk> {
     disk: D,
     identity: Identity,
-    options: Options,
+    options: LogSizes,
     /// Older segments that are still needed, oldest first.
     sealed: VecDeque<SealedSegment>,
     active: ActiveSegment<D::File>,
@@ -121,7 +121,7 @@ pub struct DurableBatch {
 ///
 /// [`OpenError::AlreadyExists`]; [`OpenError::Full`] or [`OpenError::Failed`], after which the call can be
 /// repeated.
-pub fn create<D: Disk>(mut disk: D, identity: Identity, options: Options) -> Result<Writer<D>, OpenError> {
+pub fn create<D: Disk>(mut disk: D, identity: Identity, options: LogSizes) -> Result<Writer<D>, OpenError> {
     options.assert_valid();
     let names = disk.names().during("list", "the log's directory")?;
     let mut record = RecordBuilder::default();
@@ -173,7 +173,7 @@ fn open_error(error: WriteError) -> OpenError {
 
 impl<D: Disk> Writer<D> {
     /// Creates a writer for a new or recovered log, which continues after the last record of `log`.
-    pub(super) fn resume(disk: D, identity: Identity, options: Options, log: OpenLog<D::File>) -> Writer<D> {
+    pub(super) fn resume(disk: D, identity: Identity, options: LogSizes, log: OpenLog<D::File>) -> Writer<D> {
         let OpenLog { sealed, active, state, sparse_index, written } = log;
         let reader = Reader::new(sparse_index, options.index_interval_bytes);
         Writer {
@@ -357,7 +357,7 @@ impl<D: Disk> Writer<D> {
     }
 
     /// How many bytes must remain in the segment after a batch of the first `count` waiting writes (see
-    /// [`Options::reserve_bytes`]).
+    /// [`LogSizes::reserve_bytes`]).
     fn bytes_to_reserve(&self, waiting: &[LogWrite], count: usize) -> u64 {
         let (batch, later) = waiting.split_at(count);
         let has_entries = batch.iter().any(|write| write.entries.is_some());
@@ -577,7 +577,7 @@ mod tests {
     #[test]
     fn only_a_log_without_content_is_replaced() {
         let disk = SimDisk::new();
-        let create = |incarnation| create(disk.clone(), identity(incarnation), Options::default());
+        let create = |incarnation| create(disk.clone(), identity(incarnation), LogSizes::default());
         create(1).unwrap();
         let mut writer = create(2).unwrap();
         let hard_state = Some(HardState { term: Term(1), vote: None });
@@ -585,6 +585,6 @@ mod tests {
         let write = LogWrite { sequence, hard_state, start: None, entries: None, then_send: Vec::new() };
         writer.write(&mut vec![write]).unwrap();
         assert!(matches!(create(3).map(drop), Err(OpenError::AlreadyExists { .. })));
-        assert!(super::super::open(disk, identity(2), Options::default()).is_ok());
+        assert!(super::super::open(disk, identity(2), LogSizes::default()).is_ok());
     }
 }

@@ -251,7 +251,7 @@ mod tests {
     use super::*;
     use crate::raft::{Entry, HardState, LogAppend, Payload, Term, WriteSequence};
     use crate::storage::disk::SimDisk;
-    use crate::storage::wal::{Identity, Options, create};
+    use crate::storage::wal::{Identity, LogSizes, create};
     use crate::util::identity::{ClusterId, Incarnation};
     use crate::util::limits::WAL_SEGMENT_BYTES;
 
@@ -274,9 +274,10 @@ mod tests {
     /// A log with one entry, whose disk has no space for a second segment.
     fn full() -> (SimDisk, LogWorker<SimDisk>) {
         let disk = SimDisk::new();
-        disk.set_capacity(Some(Options::default().segment_bytes + (64 << 10)));
+        disk.set_capacity(Some(LogSizes::default().segment_bytes + (64 << 10)));
         let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
-        let mut worker = LogWorker::new(create(disk.clone(), identity, Options::default()).unwrap(), 1 << 20);
+        let mut worker =
+            LogWorker::new(create(disk.clone(), identity, LogSizes::default()).unwrap(), 1 << 20);
         worker.add(entry(1));
         while worker.pause() < FULL_RETRY {
             worker.work(&mut |_| ()).unwrap();
@@ -288,7 +289,8 @@ mod tests {
     fn no_batch_waits_for_the_zeros_of_a_whole_segment() {
         let disk = SimDisk::new();
         let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
-        let mut worker = LogWorker::new(create(disk.clone(), identity, Options::default()).unwrap(), 1 << 20);
+        let mut worker =
+            LogWorker::new(create(disk.clone(), identity, LogSizes::default()).unwrap(), 1 << 20);
         // The worker is never idle, and the first batch uses a quarter of the segment.
         for index in 1..=70 {
             worker.add(entry_with(index, if index == 1 { 4 << 20 } else { 200_000 }));

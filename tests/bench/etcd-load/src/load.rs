@@ -9,7 +9,7 @@ use etcd_client::{Client, Error, KvClient};
 use hdrhistogram::Histogram;
 use tokio::task::JoinHandle;
 
-use crate::options::{Operation, Options};
+use crate::options::{Operation, LoadOptions};
 
 /// The longest latency that can be told, in microseconds: a minute.
 const LATENCY_MAX: u64 = 60_000_000;
@@ -76,7 +76,7 @@ impl SplitMix {
 }
 
 /// Runs the load; the first request that fails ends it.
-pub async fn run(options: &Options) -> Result<Outcome, String> {
+pub async fn run(options: &LoadOptions) -> Result<Outcome, String> {
     let connections = connect(options).await.map_err(|error| format!("cannot connect: {error}"))?;
     let (began, count) = (Instant::now(), options.keys);
     let keys = Arc::new(match options.operation {
@@ -100,7 +100,7 @@ pub async fn run(options: &Options) -> Result<Outcome, String> {
 }
 
 /// Connections spread evenly over the endpoints.
-async fn connect(options: &Options) -> Result<Vec<KvClient>, Error> {
+async fn connect(options: &LoadOptions) -> Result<Vec<KvClient>, Error> {
     let mut connections = Vec::with_capacity(options.connections);
     for number in 0..options.connections {
         let endpoint = &options.endpoints[number % options.endpoints.len()];

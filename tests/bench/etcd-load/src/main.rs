@@ -9,10 +9,10 @@ mod options;
 
 use std::process::ExitCode;
 
-use options::Options;
+use options::LoadOptions;
 
 fn main() -> ExitCode {
-    match Options::parse().and_then(|options| run(&options)) {
+    match LoadOptions::parse().and_then(|options| run(&options)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("etcd-load: {error}");
@@ -21,7 +21,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(options: &Options) -> Result<(), String> {
+fn run(options: &LoadOptions) -> Result<(), String> {
     let runtime = if options.threads == 1 {
         tokio::runtime::Builder::new_current_thread().enable_all().build()
     } else {

@@ -22,7 +22,7 @@ pub enum Operation {
 
 /// The command line.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct LoadOptions {
     /// What each request does.
     pub operation: Operation,
     /// Where etcd listens; connections are spread over them.
@@ -41,11 +41,11 @@ pub struct Options {
     pub threads: usize,
 }
 
-impl Options {
+impl LoadOptions {
     /// Reads the command line.
-    pub fn parse() -> Result<Options, String> {
+    pub fn parse() -> Result<LoadOptions, String> {
         let wrong = |error: lexopt::Error| format!("{error}\n{USAGE}");
-        let mut found = Options {
+        let mut found = LoadOptions {
             operation: Operation::Put,
             endpoints: Vec::new(),
             connections: 50,

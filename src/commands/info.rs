@@ -50,7 +50,7 @@ pub(super) fn info(call: &mut Call<'_, '_>) {
     let asks_for = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let asks_for_default = wanted.is_empty() || asks_for("default");
     let asks_for_all = asks_for("all") || asks_for("everything");
-    let process = (call.node.process)();
+    let process = (call.node.process.info)();
     call.client.has_read_info = true;
     let shown = SECTIONS
         .iter()
@@ -70,9 +70,9 @@ fn server(node: &NodeInfo, process: ProcessInfo) -> String {
         process.system,
         usize::BITS,
         process.id,
-        hexadecimal::encode(&node.run_id),
+        hexadecimal::encode(&node.process.run_id),
         node.port(),
-        node.microseconds,
+        node.clock.microseconds,
         process.uptime,
         process.uptime / 86_400,
         certificate(node, process),
@@ -84,7 +84,7 @@ fn certificate(node: &NodeInfo, process: ProcessInfo) -> String {
     if process.certificate_expires_at == 0 {
         return String::new();
     }
-    let remaining = process.certificate_expires_at.saturating_sub(node.time.0 / 1_000);
+    let remaining = process.certificate_expires_at.saturating_sub(node.clock.time.0 / 1_000);
     format!("tls_certificate_expires_in_seconds:{remaining}\r\n")
 }
 
@@ -93,7 +93,7 @@ fn clients(node: &NodeInfo, _: ProcessInfo) -> String {
     format!(
         "connected_clients:{}\r\nmaxclients:{}\r\ntracking_clients:{tracking_clients}\r\n\
          blocked_clients:{}\r\n",
-        node.clients, node.clients_max, node.blocked_clients,
+        node.clients.connected, node.clients.connected_max, node.clients.blocked,
     )
 }
 
@@ -104,12 +104,12 @@ fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
         "used_memory:{}\r\nused_memory_human:{}\r\nused_memory_rss:{resident}\r\n\
          used_memory_peak:{peak}\r\nused_memory_peak_human:{}\r\nmaxmemory:{}\r\nmaxmemory_human:{}\r\n\
          maxmemory_policy:{}\r\n",
-        node.memory,
-        human(node.memory as u64),
+        node.keyspace.memory,
+        human(node.keyspace.memory as u64),
         human(peak),
-        node.memory_limit.bytes,
-        human(node.memory_limit.bytes),
-        node.memory_limit.policy.name(),
+        node.keyspace.memory_limit.bytes,
+        human(node.keyspace.memory_limit.bytes),
+        node.keyspace.memory_limit.policy.name(),
     )
 }
 
@@ -126,20 +126,20 @@ fn persistence(node: &NodeInfo) -> String {
          aof_rewrite_in_progress:0\r\naof_last_write_status:{}\r\naof_current_size:{}\r\nlog_is_full:{}\r\n\
          snapshot_size:{}\r\n",
         node.status.applied.0.saturating_sub(node.status.snapshot.0),
-        u8::from(node.is_taking_snapshot),
-        node.last_save.0 / 1_000,
-        if node.has_failed_to_save { "err" } else { "ok" },
-        if node.is_disk_full { "err" } else { "ok" },
-        node.log_bytes,
-        u8::from(node.is_disk_full),
-        node.snapshot_bytes,
+        u8::from(node.persistence.is_taking_snapshot),
+        node.persistence.last_save.0 / 1_000,
+        if node.persistence.has_failed_to_save { "err" } else { "ok" },
+        if node.persistence.is_disk_full { "err" } else { "ok" },
+        node.persistence.log_bytes,
+        u8::from(node.persistence.is_disk_full),
+        node.persistence.snapshot_bytes,
     )
 }
 
 fn stats(node: &NodeInfo) -> String {
     let statistics = node.statistics.borrow();
     let channels = |kind| node.subscriptions.borrow().all(kind).len();
-    let (keys, (_, tracked_keys)) = (node.key_counts, node.tracking.borrow().counts());
+    let (keys, (_, tracked_keys)) = (node.keyspace.key_counts, node.tracking.borrow().counts());
     format!(
         "total_connections_received:{}\r\ntotal_commands_processed:{}\r\ninstantaneous_ops_per_sec:{}\r\n\
          total_net_input_bytes:{}\r\ntotal_net_output_bytes:{}\r\nrejected_connections:{}\r\n\
@@ -229,7 +229,7 @@ fn latency_stats(node: &NodeInfo) -> String {
 
 /// The databases that have keys. The average remaining lifetime of the keys (`avg_ttl`) is not measured.
 fn keyspace(node: &NodeInfo) -> String {
-    let databases = node.databases.iter().enumerate().filter(|(_, (keys, _))| *keys > 0);
+    let databases = node.keyspace.databases.iter().enumerate().filter(|(_, (keys, _))| *keys > 0);
     databases
         .map(|(number, (keys, expiring))| format!("db{number}:keys={keys},expires={expiring},avg_ttl=0\r\n"))
         .collect()
@@ -246,8 +246,8 @@ fn raft(node: &NodeInfo) -> String {
         node.status.last.index.0,
         node.status.commit.0,
         node.status.applied.0,
-        node.clock_ahead,
-        u8::from(node.is_clock_ignored),
+        node.clock.ahead,
+        u8::from(node.clock.is_ignored),
         node.cluster_id.0,
         node.version,
     );
@@ -255,7 +255,7 @@ fn raft(node: &NodeInfo) -> String {
     // The result of `write!` is ignored, because writing to a string cannot fail.
     let _ = write!(text, "leader_changes:{}\r\n", statistics.leader_changes);
     if let Some(change) = statistics.last_leader_changes.front() {
-        let seconds = node.time.0.saturating_sub(change.at.0) / 1_000;
+        let seconds = node.clock.time.0.saturating_sub(change.at.0) / 1_000;
         let _ = write!(
             text,
             "last_leader_change_term:{}\r\nlast_leader_change_seconds_ago:{seconds}\r\n\

@@ -156,14 +156,14 @@ fn swap(databases: &mut Databases, _: Database, args: &Arguments<'_>) -> Outcome
 
 /// `TIME`: the Unix time in seconds, and the microseconds of the present second
 fn time(call: &mut Call<'_, '_>) {
-    let microseconds = call.node.microseconds;
+    let microseconds = call.node.clock.microseconds;
     call.reply.array(2);
     call.reply.bulk((microseconds / 1_000_000).to_string().as_bytes());
     call.reply.bulk((microseconds % 1_000_000).to_string().as_bytes());
 }
 
 fn last_save(call: &mut Call<'_, '_>) {
-    call.reply.integer(i64::try_from(call.node.last_save.0 / 1_000).unwrap_or(i64::MAX));
+    call.reply.integer(i64::try_from(call.node.persistence.last_save.0 / 1_000).unwrap_or(i64::MAX));
 }
 
 fn lolwut(call: &mut Call<'_, '_>) {
@@ -228,7 +228,7 @@ fn role(call: &mut Call<'_, '_>) {
 }
 
 fn config_resetstat(call: &mut Call<'_, '_>) {
-    call.node.statistics.borrow_mut().reset(call.node.key_counts);
+    call.node.statistics.borrow_mut().reset(call.node.keyspace.key_counts);
     call.reply.ok();
 }
 

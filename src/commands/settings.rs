@@ -216,10 +216,10 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
         ("slave-read-only", "no"),
     ];
     let mut settings: Vec<_> = constant.map(|(name, value)| (name, value.to_owned())).to_vec();
-    settings.push(("maxmemory", node.memory_limit.bytes.to_string()));
-    settings.push(("maxmemory-policy", node.memory_limit.policy.name().to_owned()));
-    settings.push(("maxclients", node.clients_max.to_string()));
-    settings.push(("proto-max-bulk-len", node.value_bytes_max.to_string()));
+    settings.push(("maxmemory", node.keyspace.memory_limit.bytes.to_string()));
+    settings.push(("maxmemory-policy", node.keyspace.memory_limit.policy.name().to_owned()));
+    settings.push(("maxclients", node.clients.connected_max.to_string()));
+    settings.push(("proto-max-bulk-len", node.clients.value_bytes_max.to_string()));
     settings.push(("notify-keyspace-events", node.events.to_string()));
     settings.push(("port", node.port().to_string()));
     // A write needs a majority, which includes the leader.

@@ -36,7 +36,7 @@ impl Node {
             // Without a leader, this node possibly has not applied the log entry yet that sets the password.
             let is_early = awaits_password || self.group.replica.status().leader.is_none();
             let reply = if is_early { NO_LEADER_YET } else { PROTECTED };
-            self.statistics.borrow_mut().reject(Rejection::ProtectedMode);
+            self.clients.statistics.borrow_mut().reject(Rejection::ProtectedMode);
             self.actions.push(Action::Close(connection, reply.to_vec()));
         } else if !self.clients.accept(now, connection, address) {
             self.actions.push(Action::Close(connection, TOO_MANY_CLIENTS.to_vec()));
@@ -82,7 +82,7 @@ impl Node {
     /// A client of the etcd port has connected. `is_local` says whether the client is on this machine.
     pub fn accept_etcd(&mut self, is_local: bool) -> ConnectionId {
         let connection = self.connection_ids.next(ConnectionKind::Etcd);
-        self.etcd.accept(connection, is_local, self.etcd_connections_max, &mut self.actions);
+        self.etcd.accept(connection, is_local, self.clients.limit, &mut self.actions);
         connection
     }
 

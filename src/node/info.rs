@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::commands::{Link, NodeInfo};
+use crate::commands::{ClientsInfo, ClockInfo, KeyspaceInfo, Link, NodeInfo, PersistenceInfo};
 use crate::node::Node;
 use crate::node::clock_check::WallClocks;
 use crate::node::leader_history::FormerLeader;
@@ -16,7 +16,7 @@ impl Node {
     /// operator.
     pub(super) fn note_leader(&mut self, now: Now) {
         let status = self.group.replica.status();
-        let last = std::mem::replace(&mut self.last_status, status);
+        let last = std::mem::replace(&mut self.leaders.last_status, status);
         if (last.leader, last.term) == (status.leader, status.term) || self.is_removed {
             return;
         }
@@ -27,7 +27,7 @@ impl Node {
             is_connected: peers.is_connected(previous),
             is_disk_full: group.has_full_disk(previous),
         });
-        change.into_iter().for_each(|change| self.statistics.borrow_mut().leader_changed(change));
+        change.into_iter().for_each(|change| self.clients.statistics.borrow_mut().leader_changed(change));
         let Status { term, .. } = status;
         let cause = if term > last.term { LeaderLoss::Election(term) } else { LeaderLoss::Timeout };
         self.notices.extend(match (last.leader, status.leader) {
@@ -48,7 +48,7 @@ impl Node {
             *uncommitted = None;
         } else if let Some((index, since)) = *uncommitted {
             if index <= status.commit.0 {
-                self.statistics.borrow_mut().commits.record((now - since).0, 1);
+                self.clients.statistics.borrow_mut().commits.record((now - since).0, 1);
                 *uncommitted = None;
             }
         } else if status.last.index > status.commit {
@@ -80,37 +80,45 @@ impl Node {
             links: links.collect(),
             is_removed: self.is_removed,
             status: self.group.replica.status(),
-            clients: self.clients.len(),
-            clients_max: self.clients.limit,
-            blocked_clients: self.group.blocked.len()
-                + self.clients.paused.len()
-                + self.clients.delayed.len(),
-            value_bytes_max: self.clients.value_bytes_max(),
+            clients: ClientsInfo {
+                connected: self.clients.len(),
+                connected_max: self.clients.limit,
+                blocked: self.group.blocked.len() + self.clients.paused.len() + self.clients.delayed.len(),
+                value_bytes_max: self.clients.value_bytes_max(),
+            },
             now: now.monotonic,
-            time: clocks.time(),
-            microseconds: self.fine_clock.microseconds,
-            last_save: self.last_save,
-            has_failed_to_save: self.group.snapshots.has_failed(),
-            run_id: self.run_id,
+            clock: ClockInfo {
+                time: clocks.time(),
+                microseconds: self.fine_clock.microseconds,
+                ahead: clocks.ahead(),
+                is_ignored: clocks.is_ignored(),
+            },
+            process: self.process,
             modes: Rc::clone(&self.clients.modes),
-            clock_ahead: clocks.ahead(),
-            is_clock_ignored: clocks.is_ignored(),
-            is_disk_full: self.group.is_disk_full,
-            databases: self.group.replica.store().databases().stored().collect(),
-            memory: self.group.replica.store().databases().memory(),
-            memory_limit: self.group.replica.memory_limit(),
-            key_counts: self.statistics.borrow().key_counts(self.group.replica.store().databases()),
-            log_bytes: self.log_bytes,
-            snapshot_bytes: self.group.snapshots.last_bytes(),
-            is_taking_snapshot: self.group.snapshots.is_in_progress(),
-            statistics: Rc::clone(&self.statistics),
+            persistence: PersistenceInfo {
+                is_disk_full: self.group.is_disk_full,
+                log_bytes: self.log_bytes,
+                snapshot_bytes: self.group.snapshots.last_bytes(),
+                is_taking_snapshot: self.group.snapshots.is_in_progress(),
+                last_save: self.last_save,
+                has_failed_to_save: self.group.snapshots.has_failed(),
+            },
+            keyspace: KeyspaceInfo {
+                databases: self.group.replica.store().databases().stored().collect(),
+                memory: self.group.replica.store().databases().memory(),
+                memory_limit: self.group.replica.memory_limit(),
+                key_counts: self
+                    .clients
+                    .statistics
+                    .borrow()
+                    .key_counts(self.group.replica.store().databases()),
+            },
+            statistics: Rc::clone(&self.clients.statistics),
             subscriptions: Rc::clone(&self.clients.subscriptions),
             tracking: Rc::clone(&self.clients.tracking),
-            process: self.process,
             users: Arc::clone(self.group.replica.store().users()),
             awaits_password: self.awaits_password(),
             denials: Arc::clone(&self.denials),
-            random: self.random,
             version: self.group.replica.store().version(),
             events: self.group.replica.store().events(),
         }

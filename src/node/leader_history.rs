@@ -4,9 +4,13 @@ use crate::commands::LeaderChange;
 use crate::raft::{Envelope, Instant, Message, NodeId, Status, Term};
 use crate::store::WallClock;
 
-/// What this node remembers to explain the next change of the leader, and to measure commits.
+/// What this node remembers to notice and explain the next change of the leader, and to measure commits.
 #[derive(Debug, Default)]
 pub(super) struct LeaderHistory {
+    /// Term and leader after the last turn.
+    pub(super) last_status: Status,
+    /// Since when this node has known no leader; `None` if it knows one.
+    pub(super) leaderless_since: Option<Instant>,
     /// The last known leader.
     pub(super) previous: Option<NodeId>,
     /// The latest term whose election the previous leader has requested, to transfer its leadership.

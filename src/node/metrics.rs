@@ -12,7 +12,8 @@ use crate::util::histogram::Histogram;
 
 /// The response to a request for the metrics.
 pub(super) fn response(node: &NodeInfo) -> Response {
-    let (mut metrics, statistics, process) = (Metrics::default(), node.statistics.borrow(), (node.process)());
+    let (mut metrics, statistics, process) =
+        (Metrics::default(), node.statistics.borrow(), (node.process.info)());
     metrics.raft(node, &statistics);
     metrics.requests(&statistics);
     metrics.clients(node, &statistics);
@@ -81,7 +82,7 @@ impl Metrics {
         let voters = node.members.iter().filter(|member| !member.role.is_learner()).count();
         self.gauge("quorate_voters", voters, "Members with a vote.");
         let help = "Whether the clock of this machine differs from most others, and is ignored.";
-        self.gauge("quorate_clock_ignored", u8::from(node.is_clock_ignored), help);
+        self.gauge("quorate_clock_ignored", u8::from(node.clock.is_ignored), help);
         let help = "Whether this node can send to another member and, if it is the leader, gets replies.";
         self.begin("quorate_peer_connected", "gauge", help);
         for link in &node.links {
@@ -128,8 +129,8 @@ impl Metrics {
     }
 
     fn clients(&mut self, node: &NodeInfo, statistics: &Statistics) {
-        self.gauge("quorate_clients", node.clients, "Connected clients.");
-        self.gauge("quorate_clients_limit", node.clients_max, "The limit for connected clients.");
+        self.gauge("quorate_clients", node.clients.connected, "Connected clients.");
+        self.gauge("quorate_clients_limit", node.clients.connected_max, "The limit for connected clients.");
         let help = "Accepted client connections.";
         self.counter("quorate_client_connections_total", statistics.connections, help);
         let help = "Bytes received from clients.";
@@ -139,23 +140,31 @@ impl Metrics {
 
     fn storage(&mut self, node: &NodeInfo, process: ProcessInfo) {
         self.gauge("quorate_keys", node.keys(), "Keys in the store of this node.");
-        self.gauge("quorate_memory_used_bytes", node.memory, "Memory of the keys, which maxmemory limits.");
+        self.gauge(
+            "quorate_memory_used_bytes",
+            node.keyspace.memory,
+            "Memory of the keys, which maxmemory limits.",
+        );
         let help = "The limit for the memory of the keys (maxmemory); 0 without one.";
-        self.gauge("quorate_memory_limit_bytes", node.memory_limit.bytes, help);
+        self.gauge("quorate_memory_limit_bytes", node.keyspace.memory_limit.bytes, help);
         let help = "Keys that were evicted because the memory limit was exceeded.";
-        self.counter("quorate_evicted_keys_total", node.key_counts.evicted, help);
+        self.counter("quorate_evicted_keys_total", node.keyspace.key_counts.evicted, help);
         let help = "Keys that were deleted because they had expired.";
-        self.counter("quorate_expired_keys_total", node.key_counts.expired, help);
-        let KeyCounts { hits, misses, .. } = node.key_counts;
+        self.counter("quorate_expired_keys_total", node.keyspace.key_counts.expired, help);
+        let KeyCounts { hits, misses, .. } = node.keyspace.key_counts;
         self.counter("quorate_keyspace_hits_total", hits, "Keys that reads on this node have found.");
         self.counter("quorate_keyspace_misses_total", misses, "Keys that reads on this node have not found.");
-        self.gauge("quorate_log_size_bytes", node.log_bytes, "Size of the log on the disk.");
-        self.gauge("quorate_snapshot_size_bytes", node.snapshot_bytes, "Size of the last snapshot.");
+        self.gauge("quorate_log_size_bytes", node.persistence.log_bytes, "Size of the log on the disk.");
+        self.gauge(
+            "quorate_snapshot_size_bytes",
+            node.persistence.snapshot_bytes,
+            "Size of the last snapshot.",
+        );
         let (size, free) = process.disk;
         self.gauge("quorate_disk_size_bytes", size, "Size of the file system with the data directory.");
         self.gauge("quorate_disk_free_bytes", free, "Free space in the file system with the data directory.");
         let help = "Whether this node cannot store writes because its disk is full.";
-        self.gauge("quorate_disk_full", u8::from(node.is_disk_full), help);
+        self.gauge("quorate_disk_full", u8::from(node.persistence.is_disk_full), help);
         let (name, help) =
             ("quorate_fsync_duration_seconds", "Time to write a batch to the log and sync it.");
         self.begin(name, "histogram", help);

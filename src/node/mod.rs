@@ -52,17 +52,16 @@ mod report;
 mod session;
 #[cfg(test)]
 mod session_tests;
+mod shutdown;
 mod snapshot_schedule;
 mod subscribers;
 pub mod turn;
 pub(crate) mod up_to_date;
 
-use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::commands::{DenialLog, Member, ProcessInfo, SharedStatistics};
-use crate::node::blocking::End;
-use crate::node::buffers::{ConnectionIds, ConnectionKind};
+use crate::commands::{DenialLog, Member, Process, ProcessInfo};
+use crate::node::buffers::ConnectionIds;
 use crate::node::clients::Clients;
 use crate::node::clock_check::{ClockCheck, FineClock};
 use crate::node::etcd::EtcdConnections;
@@ -70,16 +69,14 @@ use crate::node::first_password::FirstPassword;
 use crate::node::http::HttpConnections;
 use crate::node::leader_history::LeaderHistory;
 use crate::node::long_replies::LongReplies;
-use crate::node::peers::{PeerMessage, PeerSettings, Peers};
-use crate::node::pending::Outcome;
+use crate::node::peers::{PeerSettings, Peers};
 use crate::node::report::Reports;
+use crate::node::shutdown::Shutdown;
 use crate::node::up_to_date::UpToDateCheck;
-use crate::raft::{Config, Instant, NodeId, Recovered, Span, Status};
+use crate::raft::{Config, Instant, NodeId, Recovered, Span};
 use crate::replica::{Now, Replica};
 use crate::storage::workers::{LogReport, SnapshotReport};
-use crate::store::{
-    MemoryLimit, NodeVersions, PasswordHash, Store, SupportedVersions, UnsupportedVersion, WallClock,
-};
+use crate::store::{MemoryLimit, NodeVersions, PasswordHash, Store, SupportedVersions, WallClock};
 pub(crate) use blocking::BlockedRequest;
 pub use buffers::{Buffers, ConnectionId, Received};
 pub(crate) use client::ClientBatch;
@@ -91,9 +88,6 @@ pub use notice::{LeaderLoss, Notice};
 pub use output::{Action, Read, StorageRequests};
 pub(crate) use pending::{NO_LEADER, REMOVED};
 pub use snapshot_schedule::SnapshotSchedule;
-
-/// How long a node that is shutting down waits for the end of requests and for its successor.
-const SHUTDOWN_TIMEOUT: Span = Span::milliseconds(3_000);
 
 /// Everything that a node needs to start.
 pub struct Setup {
@@ -136,10 +130,6 @@ pub struct Setup {
     pub seed: u64,
 }
 
-/// After this time without a leader, a node may have been removed from the cluster without learning it. So it
-/// disconnects its subscribers, and ends the waits of its blocked clients.
-const CUT_OFF_AFTER: Span = Span::milliseconds(30_000);
-
 /// A node, without sockets, threads, files and clocks.
 pub struct Node {
     id: NodeId,
@@ -150,8 +140,6 @@ pub struct Node {
     etcd_lists: etcd::Lists,
     /// The latest revision in a response to an etcd client. This node may not have applied it yet.
     etcd_reported: u64,
-    /// The largest number of connections to the etcd port.
-    etcd_connections_max: usize,
     /// The latest reports of the other nodes, for the dashboard.
     reports: Reports,
     /// Consensus, store and requests in progress.
@@ -163,8 +151,7 @@ pub struct Node {
     members: Arc<[Member]>,
     /// The same, with the addresses for clients that use TLS.
     members_for_tls: Arc<[Member]>,
-    process: fn() -> ProcessInfo,
-    random: fn(&mut [u8]),
+    process: Process,
     is_protected: bool,
     /// The password in the settings.
     first_password: Option<FirstPassword>,
@@ -183,10 +170,6 @@ pub struct Node {
     fine_clock: FineClock,
     /// When the last snapshot was completed, or this node was started.
     last_save: WallClock,
-    /// Identifies this process, for INFO.
-    run_id: [u8; 20],
-    /// Counters and latencies since the start of this node, for INFO and monitoring.
-    statistics: SharedStatistics,
     /// The size of the log on the disk, in bytes.
     log_bytes: u64,
     leaders: LeaderHistory,
@@ -194,18 +177,6 @@ pub struct Node {
     shutdown: Option<Shutdown>,
     /// Whether this node was removed from its cluster.
     is_removed: bool,
-    /// Since when this node has known no leader; `None` if it knows one.
-    leaderless_since: Option<Instant>,
-    /// Term and leader after the last turn.
-    last_status: Status,
-}
-
-/// The state of a node that is shutting down.
-#[derive(Clone, Copy, Debug)]
-struct Shutdown {
-    deadline: Instant,
-    /// The target of the leadership transfer, if this node was the leader.
-    successor: Option<NodeId>,
 }
 
 impl Node {
@@ -222,22 +193,19 @@ impl Node {
         (setup.random)(&mut run_id);
         let mut node = Node {
             id,
-            statistics: Rc::clone(&clients.statistics),
             clients,
             peers: Peers::new(peers, seed),
             http: HttpConnections::default(),
             etcd: EtcdConnections::default(),
             etcd_lists: etcd::Lists::default(),
             etcd_reported: 0,
-            etcd_connections_max: setup.clients_max,
             reports: Reports::default(),
             group: Group::new(id, replica, snapshots, setup.request_timeout, seed),
             storage: StorageRequests::default(),
             long_replies: LongReplies::default(),
             members: Arc::default(),
             members_for_tls: Arc::default(),
-            process: setup.process,
-            random: setup.random,
+            process: Process { run_id, info: setup.process, random: setup.random },
             is_protected: setup.is_protected,
             first_password: setup
                 .first_password
@@ -251,13 +219,10 @@ impl Node {
             clock_check: ClockCheck::default(),
             fine_clock: FineClock::default(),
             last_save: now.wall,
-            run_id,
             log_bytes: setup.log_bytes,
             leaders: LeaderHistory::default(),
             shutdown: None,
             is_removed: false,
-            leaderless_since: None,
-            last_status: Status::default(),
         };
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };
         node.configure(now.monotonic);
@@ -273,7 +238,7 @@ impl Node {
     pub fn log_report(&mut self, now: Now, report: LogReport) {
         if let LogReport::Written { duration, stored_bytes, .. } = report {
             self.log_bytes = stored_bytes;
-            self.statistics.borrow_mut().log_written(now.wall, duration);
+            self.clients.statistics.borrow_mut().log_written(now.wall, duration);
         }
         self.group.log_report(now, report);
     }
@@ -289,270 +254,6 @@ impl Node {
     /// The identities in [`StorageRequests::identities`] have been stored, or could not be.
     pub fn identities_stored(&mut self, result: &Result<(), String>) {
         self.peers.identities_stored(result);
-    }
-
-    /// The first part of a turn: handles the input from other nodes and from clients, and lets the consensus
-    /// core produce its log write and its messages.
-    fn process(&mut self, now: Now) {
-        self.activate_version(now);
-        self.peers.open_connections(now.monotonic, &mut || self.connection_ids.next(ConnectionKind::Peer));
-        // Clients that have disconnected while they waited in BLPOP are removed before the requests of this
-        // turn are handled: an LPUSH must not give its element to such a client.
-        self.group.unblock(now, &mut self.peers);
-        self.receive_from_peers(now);
-        if self.shutdown.is_none() {
-            self.group.transfer_leadership_if_disk_full(now, &mut self.notices);
-            self.receive_from_clients(now);
-            self.receive_from_etcd(now);
-        }
-        self.set_first_password(now);
-        self.check_up_to_date(now);
-        self.group.submit_queue(now, &mut self.peers);
-        self.group.continue_reads(now, &mut self.peers);
-        let has_caches = !self.clients.tracking.borrow().is_empty();
-        self.group.set_caches(has_caches, &mut self.peers);
-        // The store collects published messages and changed keys only while clients of this node need them.
-        let has_subscribers = !self.clients.subscriptions.borrow().is_empty();
-        self.group.replica.set_subscribers_and_caches(has_subscribers, has_caches);
-        self.group.flush(now, &mut self.storage);
-    }
-
-    /// Sends the messages of the consensus core before this node executes commands, so that the other nodes
-    /// can work at the same time. Returns whether messages were sent. If not, [`Node::deliver`] sends them
-    /// later.
-    fn send_messages(&mut self, now: Now) -> bool {
-        // Messages must wait in two cases: the members have changed, and `peers` does not know the new
-        // members yet; or new identities of other nodes are not stored yet.
-        let is_possible = !self.group.output.members_changed && self.peers.storing.is_empty();
-        let has_messages = is_possible && !self.group.output.peers.is_empty();
-        if has_messages {
-            self.group.send_messages(&mut self.peers);
-            self.peers.end_turn(now.monotonic, &mut self.unsent);
-        }
-        has_messages
-    }
-
-    /// The second part of a turn: executes the commands that were committed.
-    fn apply(&mut self, now: Now) {
-        self.group.apply(now, &mut self.storage);
-    }
-
-    /// Activates the latest cluster version that all members support. A member that is not connected is
-    /// assumed to support only the active version. In a new cluster, which has no version yet, such members
-    /// do not count: they have no data.
-    fn activate_version(&mut self, now: Now) {
-        let NodeVersions { supported, active } = self.peers.identities.versions;
-        if self.group.replica.version() >= supported.latest || !self.group.leads() {
-            return;
-        }
-        let latest = |member: &Member| match self.peers.supported(member.id) {
-            _ if member.id == self.id => supported.latest,
-            Some(supported) => supported.latest,
-            None => active.unwrap_or(supported.latest),
-        };
-        let common = self.members.iter().map(latest).min();
-        self.group.replica.activate(now, common.unwrap_or_default());
-    }
-
-    /// Checks that this node supports the version of its cluster. If not, it must stop at once: it cannot
-    /// execute the log.
-    ///
-    /// # Errors
-    ///
-    /// The text says which release the node needs.
-    fn check_version(&self) -> Result<(), UnsupportedVersion> {
-        let active = self.group.replica.store().version_of_data();
-        self.peers.identities.versions.supported.check("this node", active)
-    }
-
-    /// Asks the leader to set the password in `password-file`. Repeats this until the password is set, or is
-    /// ignored because the cluster already has users.
-    fn set_first_password(&mut self, now: Now) {
-        let Some(password) = &mut self.first_password else { return };
-        if self.group.replica.status().leader.is_some() {
-            let users = self.group.replica.store().users();
-            self.notices.extend(password.check_users(now.monotonic, users));
-        }
-        if let Some((client, batch)) = password.request(now.monotonic) {
-            self.group.request(now, client, batch, &mut self.peers);
-        }
-    }
-
-    /// The last part of a turn: produces replies, messages and all other output.
-    fn deliver(&mut self, now: Now) {
-        let active = self.group.replica.store().version_of_data();
-        let has_new_version = std::mem::replace(&mut self.peers.identities.versions.active, active) != active;
-        // The connections change before the messages of this turn are sent: new members need a connection,
-        // and nodes that do not support the new version must be disconnected.
-        if std::mem::take(&mut self.group.output.members_changed) || has_new_version {
-            self.configure(now.monotonic);
-        }
-        let is_cut_off = self.check_cut_off(now.monotonic);
-        self.group.deliver(now, &mut self.peers);
-        if is_cut_off {
-            self.group.blocked.give_up_all(&mut self.group.pending.outcomes);
-        }
-        // Before the first change of the users, the store denies nothing.
-        if self.group.replica.store().users().revision() > 0 {
-            self.note_denials(now);
-        }
-        for (client, index) in self.group.pending.read_at.drain(..) {
-            self.clients.tracking.borrow_mut().set_read_at(client.0 as u64, index);
-        }
-        let mut outcomes = std::mem::take(&mut self.group.pending.outcomes);
-        for (client, outcome) in outcomes.drain(..) {
-            // The first two ids do not belong to clients: this node itself has sent these requests.
-            if client == up_to_date::ASKING_CLIENT {
-                self.up_to_date.handle_answer(&outcome);
-            } else if client == follower_reads::READING_CLIENT {
-                self.group.reads.set_answer(outcome);
-            } else if client == first_password::RESETTING_CLIENT {
-                let password = self.first_password.as_mut();
-                self.notices.extend(password.and_then(|password| password.finish_reset(&outcome)));
-            } else if client.kind() == ConnectionKind::Etcd {
-                self.answer_etcd(now, client, &outcome);
-            } else {
-                self.reply_to_client(now, client, outcome);
-            }
-        }
-        self.group.pending.outcomes = outcomes;
-        self.deliver_encoded(now);
-        self.end_etcd_turn();
-        // With a gap, some changed keys and published messages are unknown: this node has installed a
-        // snapshot, or has restarted.
-        let has_gap = std::mem::take(&mut self.group.output.has_message_gap);
-        let has_stale_caches = std::mem::take(&mut self.group.has_stale_caches);
-        self.deliver_invalidations(has_gap || has_stale_caches);
-        self.deliver_messages(has_gap, is_cut_off);
-        self.deliver_changes(now.monotonic, is_cut_off);
-        self.measure_commit(now.monotonic);
-        self.note_leader(now);
-        self.notices.extend(self.clock_check.update(now.monotonic, self.wall_clocks(now)));
-        self.answer_http(now);
-        self.peers.end_turn(now.monotonic, &mut self.unsent);
-        self.clients.end_turn(&mut self.actions, &mut self.unsent);
-        // New identities of other nodes must be on disk before this turn's output is sent.
-        if !self.peers.storing.is_empty() {
-            self.storage.identities = Some(self.peers.identities.recorded().clone());
-        }
-    }
-
-    /// Whether this node has known no leader for so long that it may have been removed without learning it.
-    /// Its subscribers and watches would get nothing more, and its blocked clients no elements. Without a
-    /// leader, returns `true` once every [`CUT_OFF_AFTER`].
-    fn check_cut_off(&mut self, now: Instant) -> bool {
-        if self.group.replica.status().leader.is_some() {
-            self.leaderless_since = None;
-            return false;
-        }
-        let since = self.leaderless_since.get_or_insert(now);
-        let is_cut_off = *since + CUT_OFF_AFTER <= now;
-        if is_cut_off {
-            *since = now;
-        }
-        is_cut_off
-    }
-
-    /// Records the requests that were denied, for ACL LOG.
-    fn note_denials(&mut self, now: Now) {
-        let time = self.wall_clocks(now).time();
-        for (client, outcome) in &self.group.pending.outcomes {
-            if let Outcome::Done(replies) | Outcome::Partial(replies, _) = outcome
-                && let Some(client) = self.clients.get_mut(*client)
-            {
-                client.note_denials(replies, &self.denials, time);
-            }
-        }
-    }
-
-    /// Handles the messages of other nodes, and the changes of the connections to them.
-    fn receive_from_peers(&mut self, now: Now) {
-        let mut others = Vec::new();
-        // Most messages are for the replica and go there directly.
-        self.peers.turn(now.monotonic, &mut |from, message| match message {
-            PeerMessage::Raft(envelope, clocks) => {
-                self.leaders.receive(&envelope);
-                self.group.receive_raft(now, from, envelope, clocks);
-            }
-            message => others.push((from, message)),
-        });
-        // A large message may be the reply to a client's request, which must not time out while the message
-        // arrives.
-        for from in std::mem::take(&mut self.peers.sending_large) {
-            self.group.pending.extend_timeouts(now.monotonic, from);
-        }
-        for (from, message) in others {
-            match message {
-                PeerMessage::ReportRequest => self.send_report(now, from),
-                PeerMessage::Report(text) => self.receive_report(now, from, &text),
-                PeerMessage::ClientAddress(address) => {
-                    // `members` contains the address, so `configure` has to update it.
-                    self.group.output.members_changed |= self.peers.set_client_address(from, address);
-                }
-                PeerMessage::ClientAddresses(addresses) => {
-                    self.group.output.members_changed |= self.peers.set_client_addresses(from, addresses);
-                }
-                PeerMessage::EtcdUrl(url) => self.peers.set_etcd_url(from, url),
-                message => self.group.receive(now, from, message, &mut self.peers),
-            }
-        }
-        if std::mem::take(&mut self.peers.has_lost_data) {
-            self.group.replica.data_lost();
-        }
-        for peer in std::mem::take(&mut self.peers.lost) {
-            self.group.disconnected(now, peer);
-            if self.shutdown.is_some_and(|shutdown| shutdown.successor == Some(peer)) {
-                self.choose_successor(now);
-            }
-        }
-        for peer in std::mem::take(&mut self.peers.connected) {
-            self.group.connected(now, peer, &mut self.peers);
-        }
-    }
-
-    /// Handles the requests of clients, and closes connections: those that have kept a permit for too long,
-    /// and those that CLIENT KILL has selected.
-    fn receive_from_clients(&mut self, now: Now) {
-        while let Some(connection) = self.clients.find_expired_permit(now.monotonic) {
-            let address = self.clients.get_mut(connection).map(|client| client.state().address.clone());
-            self.notices.push(Notice::SlowClient { address: address.unwrap_or_default() });
-            self.forget_client(connection);
-            self.actions.push(Action::Close(connection, Vec::new()));
-        }
-        self.clients.resume(now.monotonic);
-        self.clients.remove_idle(now.monotonic);
-        if self.clients.has_work() {
-            self.fine_clock.update(now.monotonic, self.wall_clocks(now).time());
-            let info = self.info(now);
-            let tracking = Rc::clone(&self.clients.tracking);
-            self.clients.handle_requests(now, &info, &mut |client, batch| {
-                let has_cache = tracking.borrow().contains(client.0 as u64);
-                self.group.request_of_client(now, client, batch, has_cache, &mut self.peers)
-            });
-            self.deliver_monitored();
-            if self.clients.modes.wants_snapshot.take() {
-                self.request_snapshot(now);
-            }
-        }
-        self.notices.append(&mut self.clients.notices);
-        for (number, end) in std::mem::take(&mut self.clients.unblocked) {
-            self.group.blocked.end(number, end);
-        }
-        for connection in std::mem::take(&mut self.clients.killed) {
-            self.forget_client(connection);
-            self.actions.push(Action::Close(connection, Vec::new()));
-        }
-    }
-
-    /// Takes a snapshot for BGSAVE, unless the last one is up to date.
-    fn request_snapshot(&mut self, now: Now) {
-        let Status { applied, snapshot, .. } = self.group.replica.status();
-        if applied > snapshot {
-            // If the disk was full, the first request only clears this state.
-            let _ = self.group.snapshots.request(applied) || self.group.snapshots.request(applied);
-        } else {
-            self.last_save = now.wall;
-        }
     }
 
     /// Applies the latest membership and the known addresses to the connections and the group.
@@ -624,38 +325,5 @@ impl Node {
     /// last call. It decides whether the server spins before it sleeps.
     pub fn take_activity(&mut self) -> usize {
         std::mem::take(&mut self.group.activity) + self.group.pending.requests.len()
-    }
-
-    /// Begins to shut down: transfers the leadership and completes the requests in progress.
-    pub fn shut_down(&mut self, now: Now) {
-        if self.shutdown.is_none() {
-            self.group.blocked.end_all(End::Shutdown);
-            self.etcd.shut_down(&mut self.unsent);
-            self.shutdown = Some(Shutdown { deadline: now.monotonic + SHUTDOWN_TIMEOUT, successor: None });
-            self.choose_successor(now);
-        }
-    }
-
-    /// If this node leads, transfers the leadership before the node ends. If the successor ends, too, this is
-    /// called again.
-    fn choose_successor(&mut self, now: Now) {
-        let successor = self.group.replica.transfer_leadership(now);
-        self.notices.push(Notice::ShuttingDown { successor });
-        self.shutdown = self.shutdown.map(|shutdown| Shutdown { successor, ..shutdown });
-    }
-
-    /// Whether the shutdown is complete.
-    pub fn is_shut_down(&self, now: Now) -> bool {
-        let Some(Shutdown { deadline, successor }) = self.shutdown else { return false };
-        // Until a heartbeat of the successor arrives, the successor may still need this node's vote.
-        let leader = self.group.replica.status().leader;
-        let is_replaced = successor.is_none() || leader.is_some_and(|leader| leader != self.id);
-        let is_done = is_replaced
-            && self.group.is_idle()
-            && self.long_replies.is_empty()
-            && self.peers.is_flushed()
-            && self.clients.is_flushed()
-            && self.etcd.is_flushed();
-        is_done || deadline <= now.monotonic
     }
 }

@@ -139,7 +139,7 @@ impl From<&LeaderChange> for ChangeReport {
 impl Report {
     /// The report of this node.
     fn new(node: &NodeInfo) -> Report {
-        let (statistics, process) = (node.statistics.borrow(), (node.process)());
+        let (statistics, process) = (node.statistics.borrow(), (node.process.info)());
         let members = node.members.iter().map(|member| MemberReport {
             id: member.id.0,
             role: member.role().to_owned(),
@@ -155,17 +155,17 @@ impl Report {
             members: members.collect(),
             tolerated_failures: node.tolerated_failures(),
             lags: collect_tree(node.lags().map(|(id, lag)| (id.0, lag))),
-            time: node.time.0,
+            time: node.clock.time.0,
             uptime: process.uptime,
             started: process.id,
-            clients: node.clients,
+            clients: node.clients.connected,
             keys: node.keys(),
             memory: process.resident,
-            log_bytes: node.log_bytes,
-            snapshot_bytes: node.snapshot_bytes,
+            log_bytes: node.persistence.log_bytes,
+            snapshot_bytes: node.persistence.snapshot_bytes,
             disk_size: process.disk.0,
             disk_free: process.disk.1,
-            is_disk_full: node.is_disk_full,
+            is_disk_full: node.persistence.is_disk_full,
             commands: statistics.total_commands,
             commands_per_second: statistics.commands_per_second(node.now),
             reads: statistics.reads.counts().to_vec(),

@@ -364,7 +364,7 @@ impl Session {
         }
         login::check(&self.state, command, words, node).inspect_err(|CommandError(error)| {
             node.statistics.borrow_mut().reject(Rejection::of(error));
-            node.denials.record(error, self.state.user_name(), &self.state, node.time);
+            node.denials.record(error, self.state.user_name(), &self.state, node.clock.time);
         })
     }
 

@@ -31,16 +31,10 @@ impl TestClient {
         let (term, commit) = (Term(4), Index(9));
         let last = Position { term, index: commit };
         let status = Status { term, leader: leader.map(NodeId), last, commit, ..Status::default() };
-        let node = NodeInfo {
-            id: NodeId(2),
-            members: members.collect(),
-            status,
-            clients: 5,
-            clients_max: 100,
-            time: WallClock(1_000),
-            process: || ProcessInfo { resident: 1, ..ProcessInfo::default() },
-            ..NodeInfo::default()
-        };
+        let mut node = NodeInfo { id: NodeId(2), members: members.collect(), status, ..NodeInfo::default() };
+        (node.clients.connected, node.clients.connected_max) = (5, 100);
+        node.clock.time = WallClock(1_000);
+        node.process.info = || ProcessInfo { resident: 1, ..ProcessInfo::default() };
         TestClient { session: Session::new(7, ""), node, store: Store::default() }
     }
 

@@ -278,7 +278,7 @@ fn generate_password(call: &mut Call<'_, '_>) {
     };
     let digits = usize::try_from(bits).expect("it is in the range").div_ceil(4);
     let mut bytes = vec![0; digits.div_ceil(2)];
-    (call.node.random)(&mut bytes);
+    (call.node.process.random)(&mut bytes);
     call.reply.bulk(&hexadecimal::encode(&bytes).as_bytes()[..digits]);
 }
 

@@ -106,7 +106,7 @@ pub(in crate::commands) fn log(call: &mut Call<'_, '_>) {
     let entries = call.node.denials.entries();
     let count = entries.len().min(usize::try_from(count).unwrap_or(0));
     call.reply.array(count);
-    entries.iter().take(count).for_each(|entry| entry.write(call.node.time, call.reply));
+    entries.iter().take(count).for_each(|entry| entry.write(call.node.clock.time, call.reply));
 }
 
 impl Entry {

@@ -21,7 +21,9 @@ pub(super) mod tracking;
 pub use call::{AuthenticatedUser, Call, ClientState};
 pub use denials::DenialLog;
 pub use modes::{Modes, Pause, ReplyMode, SharedModes};
-pub use node_info::{Link, Member, NodeInfo, ProcessInfo};
+pub use node_info::{
+    ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, PersistenceInfo, Process, ProcessInfo,
+};
 pub use slow_log::SlowCommand;
 pub use statistics::{CommandCounts, KeyCounts, LeaderChange, Rejection, SharedStatistics, Statistics};
 pub use subscriptions::{Kind as SubscriptionKind, SharedSubscriptions, SubscriptionCounts, Subscriptions};

@@ -33,26 +33,68 @@ pub struct NodeInfo {
     pub is_removed: bool,
     /// The state of the consensus core.
     pub status: Status,
-    /// Connected clients.
-    pub clients: usize,
-    /// The limit for `clients`.
-    pub clients_max: usize,
-    /// Clients that wait in a command such as BLPOP.
-    pub blocked_clients: usize,
-    /// The longest value that clients may send, in bytes.
-    pub value_bytes_max: usize,
+    /// The client connections.
+    pub clients: ClientsInfo,
     /// The monotonic clock.
     pub now: Instant,
+    /// The wall clock.
+    pub clock: ClockInfo,
+    /// The log and the snapshots on the disk.
+    pub persistence: PersistenceInfo,
+    /// The number of keys and their memory.
+    pub keyspace: KeyspaceInfo,
+    /// The process in which the node runs.
+    pub process: Process,
+    /// What CLIENT PAUSE, MONITOR and CONFIG SET have set.
+    pub modes: SharedModes,
+    /// Counters and latencies of this node since its start.
+    pub statistics: SharedStatistics,
+    /// What the clients of this node have subscribed to.
+    pub subscriptions: SharedSubscriptions,
+    /// The keys that the clients of this node have cached, for CLIENT TRACKING.
+    pub tracking: SharedTracking,
+    /// The users, as of the last log entry that this node has applied.
+    pub users: Arc<Users>,
+    /// Whether this node rejects all commands because the first password in its settings is not replicated
+    /// yet.
+    pub awaits_password: bool,
+    /// The latest requests that were denied because of a missing permission or a wrong password, for ACL LOG.
+    pub denials: Arc<DenialLog>,
+    /// The active version of the cluster.
+    pub version: ClusterVersion,
+    /// The keyspace notifications that are published.
+    pub events: EventClasses,
+}
+
+/// The client connections.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientsInfo {
+    /// Connected clients.
+    pub connected: usize,
+    /// The limit for `connected`.
+    pub connected_max: usize,
+    /// Clients that wait in a command such as BLPOP.
+    pub blocked: usize,
+    /// The longest value that clients may send, in bytes.
+    pub value_bytes_max: usize,
+}
+
+/// The wall clock.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClockInfo {
     /// The wall-clock time: that of this machine, or, if its clock is wrong, that of the cluster.
     pub time: WallClock,
     /// The same time in microseconds.
     pub microseconds: u64,
     /// How many milliseconds the clock of this machine is ahead of the cluster's.
-    pub clock_ahead: i64,
-    /// Whether `clock_ahead` is so large that `time` is that of the cluster.
-    pub is_clock_ignored: bool,
-    /// Whether the disk of the log is full.
-    pub is_disk_full: bool,
+    pub ahead: i64,
+    /// Whether `ahead` is so large that `time` is that of the cluster.
+    pub is_ignored: bool,
+}
+
+/// The number of keys and their memory.
+#[derive(Clone, Debug, Default)]
+pub struct KeyspaceInfo {
     /// For each database up to the last one in use: the number of keys, and how many of them expire.
     pub databases: SmallVec<[(usize, usize); 1]>,
     /// The memory that all keys use, in bytes.
@@ -61,6 +103,13 @@ pub struct NodeInfo {
     pub memory_limit: MemoryLimit,
     /// How many keys were deleted and read since the start, or since the last CONFIG RESETSTAT.
     pub key_counts: KeyCounts,
+}
+
+/// The log and the snapshots on the disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PersistenceInfo {
+    /// Whether the disk of the log is full.
+    pub is_disk_full: bool,
     /// The size of the log on the disk, in bytes.
     pub log_bytes: u64,
     /// The size of the last snapshot, in bytes.
@@ -71,32 +120,18 @@ pub struct NodeInfo {
     pub last_save: WallClock,
     /// Whether the last snapshot was cancelled because the disk was full.
     pub has_failed_to_save: bool,
+}
+
+/// The process in which the node runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Process {
     /// Identifies this process.
     pub run_id: [u8; 20],
-    /// What CLIENT PAUSE, MONITOR and CONFIG SET have set.
-    pub modes: SharedModes,
-    /// Counters and latencies of this node since its start.
-    pub statistics: SharedStatistics,
-    /// What the clients of this node have subscribed to.
-    pub subscriptions: SharedSubscriptions,
-    /// The keys that the clients of this node have cached, for CLIENT TRACKING.
-    pub tracking: SharedTracking,
     /// Reads the id, memory usage and uptime of the process from the operating system. Called only for
     /// commands such as INFO.
-    pub process: fn() -> ProcessInfo,
-    /// The users, as of the last log entry that this node has applied.
-    pub users: Arc<Users>,
-    /// Whether this node rejects all commands because the first password in its settings is not replicated
-    /// yet.
-    pub awaits_password: bool,
-    /// The latest requests that were denied because of a missing permission or a wrong password, for ACL LOG.
-    pub denials: Arc<DenialLog>,
+    pub info: fn() -> ProcessInfo,
     /// Fills a buffer with cryptographically secure random bytes.
     pub random: fn(&mut [u8]),
-    /// The active version of the cluster.
-    pub version: ClusterVersion,
-    /// The keyspace notifications that are published.
-    pub events: EventClasses,
 }
 
 /// A node without a cluster, for tests.
@@ -111,35 +146,24 @@ impl Default for NodeInfo {
             links: SmallVec::new(),
             is_removed: false,
             status: Status::default(),
-            clients: 0,
-            clients_max: 1,
-            blocked_clients: 0,
-            value_bytes_max: VALUE_BYTES_MAX,
+            clients: ClientsInfo {
+                connected: 0,
+                connected_max: 1,
+                blocked: 0,
+                value_bytes_max: VALUE_BYTES_MAX,
+            },
             now: Instant(0),
-            time: WallClock(0),
-            microseconds: 0,
-            run_id: [0; 20],
-            last_save: WallClock(0),
-            has_failed_to_save: false,
+            clock: ClockInfo::default(),
+            process: Process { run_id: [0; 20], info: ProcessInfo::default, random: |bytes| bytes.fill(7) },
             modes: SharedModes::default(),
-            clock_ahead: 0,
-            is_clock_ignored: false,
-            is_disk_full: false,
-            databases: SmallVec::new(),
-            memory: 0,
-            memory_limit: MemoryLimit::default(),
-            key_counts: KeyCounts::default(),
-            log_bytes: 0,
-            snapshot_bytes: 0,
-            is_taking_snapshot: false,
+            persistence: PersistenceInfo::default(),
+            keyspace: KeyspaceInfo::default(),
             statistics: SharedStatistics::default(),
             subscriptions: SharedSubscriptions::default(),
             tracking: SharedTracking::default(),
-            process: ProcessInfo::default,
             users: Arc::default(),
             awaits_password: false,
             denials: Arc::default(),
-            random: |bytes| bytes.fill(7),
             version: ClusterVersion::default(),
             events: EventClasses::default(),
         }
@@ -203,7 +227,7 @@ pub struct ProcessInfo {
 impl NodeInfo {
     /// The number of keys in all databases.
     pub fn keys(&self) -> usize {
-        self.databases.iter().map(|(keys, _)| keys).sum()
+        self.keyspace.databases.iter().map(|(keys, _)| keys).sum()
     }
 
     /// The state for clients that use TLS: with the addresses that such clients need.
@@ -295,7 +319,7 @@ impl NodeInfo {
 
     fn has_full_disk(&self, id: NodeId) -> bool {
         if id == self.id {
-            return self.is_disk_full;
+            return self.persistence.is_disk_full;
         }
         self.links.iter().any(|link| link.to == id && link.has_full_disk)
     }
@@ -362,7 +386,10 @@ mod tests {
             members: (1..=voters).map(member).collect(),
             links: (2..=voters).map(link).collect(),
             status: Status { leader: Some(NodeId(1)), ..Status::default() },
-            is_disk_full: full_disks.contains(&1),
+            persistence: PersistenceInfo {
+                is_disk_full: full_disks.contains(&1),
+                ..PersistenceInfo::default()
+            },
             ..NodeInfo::default()
         };
         node.tolerated_failures()

@@ -136,14 +136,14 @@ fn memory_usage(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `MEMORY STATS`: the fields of Redis for which there is a real value
 fn memory_stats(call: &mut Call<'_, '_>) {
-    let (node, process) = (call.node, (call.node.process)());
+    let (node, process) = (call.node, (call.node.process.info)());
     let keys = node.keys() as u64;
     let fields = [
         ("peak.allocated", process.peak),
-        ("total.allocated", node.memory as u64),
+        ("total.allocated", node.keyspace.memory as u64),
         ("keys.count", keys),
-        ("keys.bytes-per-key", node.memory as u64 / keys.max(1)),
-        ("dataset.bytes", node.memory as u64),
+        ("keys.bytes-per-key", node.keyspace.memory as u64 / keys.max(1)),
+        ("dataset.bytes", node.keyspace.memory as u64),
         ("allocator.resident", process.resident),
     ];
     call.reply.map(fields.len());
@@ -154,10 +154,10 @@ fn memory_stats(call: &mut Call<'_, '_>) {
 }
 
 fn memory_doctor(call: &mut Call<'_, '_>) {
-    let (node, process) = (call.node, (call.node.process)());
+    let (node, process) = (call.node, (call.node.process.info)());
     let text = format!(
         "The keys use {} bytes, and the process uses {} bytes of memory.\n",
-        node.memory, process.resident
+        node.keyspace.memory, process.resident
     );
     call.reply.verbatim(*b"txt", text.as_bytes());
 }

@@ -65,7 +65,7 @@ impl Node {
         }
         let hash = commands::hash_password(password.as_bytes());
         let Some(user) = users.get(name).filter(|user| user.is_enabled && user.accepts(&hash)) else {
-            self.statistics.borrow_mut().reject(Rejection::WrongPassword);
+            self.clients.statistics.borrow_mut().reject(Rejection::WrongPassword);
             let text = "etcdserver: authentication failed, invalid user ID or password";
             return Err(Failure::new(INVALID_ARGUMENT, text));
         };

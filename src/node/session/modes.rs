@@ -114,7 +114,7 @@ fn show(words: &[&[u8]], client: &ClientState, node: &NodeInfo) {
         "hello" => words.iter().position(|word| word.eq_ignore_ascii_case(b"auth")).map(|at| at + 1),
         _ => None,
     };
-    let (seconds, micros) = (node.microseconds / 1_000_000, node.microseconds % 1_000_000);
+    let (seconds, micros) = (node.clock.microseconds / 1_000_000, node.clock.microseconds % 1_000_000);
     let address = match client.address.strip_suffix(":0") {
         Some(path) => format!("unix:{path}"),
         None => client.address.to_string(),

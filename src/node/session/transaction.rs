@@ -158,7 +158,7 @@ impl Session {
         if self.transaction.is_some() {
             return self.reply(output, |writer| writer.error("ERR MULTI calls can not be nested"));
         }
-        let (database, bytes_max) = (self.state.database, node.value_bytes_max + REQUEST_ROOM_BYTES);
+        let (database, bytes_max) = (self.state.database, node.clients.value_bytes_max + REQUEST_ROOM_BYTES);
         self.transaction = Some(Box::new(Transaction { database, bytes_max, ..Transaction::default() }));
         self.reply_ok(output);
     }

@@ -1,5 +1,8 @@
 //! The order of the steps in a turn of a node, for the server and the simulator.
 
+mod input;
+mod output;
+
 use std::collections::BTreeMap;
 
 use super::{Action, Job, Node, Notice};

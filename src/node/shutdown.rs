@@ -1,0 +1,52 @@
+//! Ends a node without a long pause for the cluster, and without lost replies.
+
+use crate::node::blocking::End;
+use crate::node::{Node, Notice};
+use crate::raft::{Instant, NodeId, Span};
+use crate::replica::Now;
+
+/// How long a node that is shutting down waits for the end of requests and for its successor.
+const SHUTDOWN_TIMEOUT: Span = Span::milliseconds(3_000);
+
+/// The state of a node that is shutting down.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shutdown {
+    pub(super) deadline: Instant,
+    /// The target of the leadership transfer, if this node was the leader.
+    pub(super) successor: Option<NodeId>,
+}
+
+impl Node {
+    /// Begins to shut down: transfers the leadership and completes the requests in progress.
+    pub fn shut_down(&mut self, now: Now) {
+        if self.shutdown.is_none() {
+            self.group.blocked.end_all(End::Shutdown);
+            self.etcd.shut_down(&mut self.unsent);
+            self.shutdown = Some(Shutdown { deadline: now.monotonic + SHUTDOWN_TIMEOUT, successor: None });
+            self.choose_successor(now);
+        }
+    }
+
+    /// If this node leads, transfers the leadership before the node ends. If the successor ends, too, this is
+    /// called again.
+    pub(super) fn choose_successor(&mut self, now: Now) {
+        let successor = self.group.replica.transfer_leadership(now);
+        self.notices.push(Notice::ShuttingDown { successor });
+        self.shutdown = self.shutdown.map(|shutdown| Shutdown { successor, ..shutdown });
+    }
+
+    /// Whether the shutdown is complete.
+    pub fn is_shut_down(&self, now: Now) -> bool {
+        let Some(Shutdown { deadline, successor }) = self.shutdown else { return false };
+        // Until a heartbeat of the successor arrives, the successor may still need this node's vote.
+        let leader = self.group.replica.status().leader;
+        let is_replaced = successor.is_none() || leader.is_some_and(|leader| leader != self.id);
+        let is_done = is_replaced
+            && self.group.is_idle()
+            && self.long_replies.is_empty()
+            && self.peers.is_flushed()
+            && self.clients.is_flushed()
+            && self.etcd.is_flushed();
+        is_done || deadline <= now.monotonic
+    }
+}

@@ -1,7 +1,7 @@
 //! Tests of one consensus core for each rule of the paper's Figure 2 and of `docs/raft.md`.
 //!
 //! Each test plays all peers and the disk of the node. Its name starts with the rule that it tests, and it
-//! fails if the rule is broken; `docs/testing.md` lists the injected bugs.
+//! fails if the rule is broken.
 
 #[path = "paper/batching.rs"]
 mod batching;

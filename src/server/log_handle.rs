@@ -3,7 +3,7 @@
 //! A disk blocks its caller, so the log has a thread of its own. But with many clients that send small
 //! requests, waking the log thread for every batch, and the node thread for every report, costs more than it
 //! gains. If the node thread writes a batch itself, the requests that arrive meanwhile form the next batch.
-//! docs/benchmarks.md has the measurements. So the node thread writes a batch itself, at the end of its turn,
+//! docs/profiling.md has the measurements. So the node thread writes a batch itself, at the end of its turn,
 //! if
 //!
 //! * recent batches had many entries. A few clients are served faster by two threads that check for each

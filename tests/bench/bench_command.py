@@ -73,7 +73,7 @@ def parser() -> Parser:
     made.add_argument("--gate", action="store_true",
                       help="fail if a result exceeds its limit (see docs/benchmarks.md)")
     made.add_argument("--write-docs", action="store_true",
-                      help="update the tables and the chart in docs/benchmarks.md")
+                      help="update the tables and the chart in the folder docs")
     return made
 
 

@@ -1,11 +1,14 @@
-"""Updates the generated parts of docs/benchmarks.md, which are between two HTML comments."""
+"""Updates the generated parts of the pages in docs, which are between two HTML comments."""
 
 import os
 
 from developer import build
 
-PAGE = os.path.join(build.REPOSITORY, "docs", "benchmarks.md")
-PICTURE = os.path.join(build.REPOSITORY, "docs", "benchmarks.svg")
+FOLDER = os.path.join(build.REPOSITORY, "docs")
+PICTURE = os.path.join(FOLDER, "benchmarks.svg")
+# The page of each part.
+PAGES = {"comparison": "benchmarks.md", "limits": "benchmarks.md", "small": "small-machines.md",
+         "scaling": "scaling.md", "pauses": "scaling.md"}
 
 
 class NoMarks(Exception):
@@ -18,13 +21,14 @@ def between_marks(page: str, name: str, text: str) -> str:
     before, found_first, rest = page.partition(first)
     _, found_last, after = rest.partition(last)
     if not found_first or not found_last:
-        raise NoMarks("%s does not contain %s and %s" % (PAGE, first, last))
+        raise NoMarks("the page does not contain %s and %s" % (first, last))
     return "%s%s\n%s\n%s%s" % (before, first, text, last, after)
 
 
 def put(name: str, text: str) -> None:
     """Updates the generated part with this name."""
-    with open(PAGE, encoding="utf-8") as source:
+    path = os.path.join(FOLDER, PAGES[name])
+    with open(path, encoding="utf-8") as source:
         page = source.read()
-    with open(PAGE, "w", encoding="utf-8") as target:
+    with open(path, "w", encoding="utf-8") as target:
         target.write(between_marks(page, name, text))

@@ -175,10 +175,9 @@ class Pages(unittest.TestCase):
             documents.between_marks(page, "y", "new")
 
     def test_the_documentation_contains_the_marks(self):
-        with open(documents.PAGE, encoding="utf-8") as source:
-            page = source.read()
-        for name in ("comparison", "limits", "small", "scaling"):
-            documents.between_marks(page, name, "")
+        for name, page in documents.PAGES.items():
+            with open(os.path.join(documents.FOLDER, page), encoding="utf-8") as source:
+                documents.between_marks(source.read(), name, "")
 
 
 class Options(unittest.TestCase):

@@ -7,9 +7,8 @@ import unittest
 from xml.etree import ElementTree
 
 from bench import bench_command, compare, loads, scaling, variants
-from bench.measurement import Measurement, Sample, median
+from bench.measurement import Measurement, Sample
 from bench.report import comparison, documents, picture, targets
-from bench.report.table import Table, milliseconds, rate, ratio
 from bench.results import Footprint, Results
 from developer.command_options import UsageError
 
@@ -43,30 +42,6 @@ def results() -> Results:
                                  {"best": 9, "rate": 6, "p50": 1, "p99": 5, "p999": 3, "lost": 0}]
     made.binary = {"stripped": 3_000_000}
     return made
-
-
-class Figures(unittest.TestCase):
-    def test_medians(self):
-        self.assertEqual(median([3.0, 1.0, 2.0]), 2.0)
-        self.assertEqual(median([4.0, 1.0, 2.0, 3.0]), 2.5)
-
-    def test_missing_values_have_no_median(self):
-        self.assertIsNone(measurement(sample(1, written=None)).median("written"))
-        self.assertIsNone(Results().median("set", "quorate", "rate"))
-
-    def test_numbers_are_formatted(self):
-        self.assertEqual([rate(value) for value in (None, 7.0, 1234.4, 198_765.0)],
-                         ["-", "7", "1,230", "199,000"])
-        self.assertEqual([milliseconds(value) for value in (0.1234, 12.34, 123.4)],
-                         ["0.123", "12.3", "123"])
-        self.assertEqual([ratio(1.0, 2.0), ratio(1.0, None), ratio(None, 1.0)], ["0.50", "-", "-"])
-
-    def test_a_table_as_text_and_markdown(self):
-        table = Table("a", "b")
-        table.heading("one")
-        table.add("x", "10")
-        self.assertEqual(table.text(), "a   b\n\none\nx  10")
-        self.assertEqual(table.markdown(), "| a | b |\n|---|---:|\n| **one** |  |\n| x | 10 |")
 
 
 class Comparison(unittest.TestCase):

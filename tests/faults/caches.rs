@@ -67,6 +67,21 @@ fn a_client_of_a_follower_is_told_at_once_that_its_value_is_outdated() {
 }
 
 #[test]
+fn the_caller_of_a_script_is_told_when_its_key_changes() {
+    let nodes = Nodes::new("caches-scripts", 3).with_long_timeouts().started();
+    let mut writer = nodes.client(nodes.leader());
+    for id in 1..=3 {
+        let (mut client, key) = (caching_client(&nodes, id), format!("k{id}"));
+        wait_until("scripts are active", || nodes.info(id, "cluster_version") != "3");
+        // On the first node, the call needs a log entry. Later ones are reads.
+        assert_eq!(client.run(&["EVAL", "return redis.call('get', KEYS[1])", "1", &key]), Reply::Nil);
+        assert_eq!(writer.run(&["SET", &key, "new"]), Reply::ok());
+        let keys = Reply::Array(vec![Reply::bulk(&key)]);
+        assert_eq!(client.read_reply().expect("a message"), invalidation(keys));
+    }
+}
+
+#[test]
 fn a_node_that_is_cut_off_tells_its_clients_to_empty_their_caches() {
     let mut nodes = Nodes::new("caches-cut-off", 3).started();
     let id = nodes.followers()[0];

@@ -368,7 +368,8 @@ impl Tracking {
     /// part.
     pub fn reply_written(&mut self, client: u64, is_complete: bool) {
         let Some(tracked) = self.clients.get_mut(&client) else { return };
-        let read_at = tracked.read_at.unwrap_or(Index(0));
+        // If this part has no index, because it has writes, the index of a later part must not count for it.
+        let read_at = *tracked.read_at.get_or_insert(Index(0));
         let is_changed = |reading: &ReadInProgress| reading.changed_at > read_at;
         let changed = tracked.reading.iter().filter(|(_, reading)| is_changed(reading));
         let keys: Vec<Key> = changed.map(|(key, _)| key.clone()).collect();
@@ -779,6 +780,17 @@ mod tests {
         change_at(&mut tracking, 6, &["a"]);
         tracking.set_read_at(1, Index(7));
         tracking.reply_written(1, true);
+        assert_eq!(sent_messages(&mut tracking), ["1:a"]);
+    }
+
+    #[test]
+    fn a_first_part_with_writes_can_be_older_than_any_change() {
+        let mut tracking = tracking(&["ON"]);
+        read(&mut tracking, 1, "a");
+        tracking.reply_written(1, false);
+        tracking.set_read_at(1, Index(7));
+        tracking.reply_written(1, true);
+        change_at(&mut tracking, 6, &["a"]);
         assert_eq!(sent_messages(&mut tracking), ["1:a"]);
     }
 

@@ -33,6 +33,7 @@ impl Cluster {
     /// Starts all nodes with empty disks and waits for a leader.
     pub(crate) fn start(settings: &Settings) -> Cluster {
         let nodes = Nodes::new("kills", short(settings.nodes))
+            .on_disk("kills")
             .with(&["--snapshot-bytes", &settings.snapshot_bytes.to_string()])
             .with(if settings.leases { &["--leases"] } else { &[] })
             .started();
@@ -109,8 +110,9 @@ impl Cluster {
 
     /// Returns an error if a node has exited by itself.
     pub(crate) fn inspect(&self, id: u64) -> Result<(), String> {
-        let status = self.nodes().exit_status(short(id));
-        status.map_or(Ok(()), |status| Err(format!("node {id} ended by itself: {status}")))
+        let mut nodes = self.nodes();
+        let Some(status) = nodes.exit_status(short(id)) else { return Ok(()) };
+        Err(format!("node {id} ended by itself: {status}\n{}", nodes.log(short(id))))
     }
 
     /// Sends a signal, such as STOP or CONT, unless the node has exited.

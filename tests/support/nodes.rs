@@ -123,9 +123,15 @@ impl Nodes {
     /// Starts the nodes in the control group with this file `cgroup.procs`.
     pub(super) fn in_group(mut self, processes: &Path) -> Nodes {
         self.prelude = Some(format!("echo $$ > {}", processes.display()));
-        // Folders for temporary files are often in memory. There, the group would own the data.
+        // In memory, the group would own the data.
+        self.on_disk("group")
+    }
+
+    /// Stores the data below `target`. The folder for temporary files is often in memory, and `run.py test`
+    /// deletes it even after a failure.
+    pub(super) fn on_disk(mut self, name: &str) -> Nodes {
         let _ = fs::remove_dir_all(&self.folder);
-        self.folder = new_folder(Path::new(env!("CARGO_TARGET_TMPDIR")), "group");
+        self.folder = new_folder(Path::new(env!("CARGO_TARGET_TMPDIR")), name);
         self
     }
 

@@ -274,12 +274,12 @@ impl Session {
     fn prepare_tracking(&self, previous: Option<&Command>, node: &NodeInfo, batch: &mut ClientBatch) {
         let mut tracking = node.tracking.borrow_mut();
         // CLIENT CACHING applies only to the next command or transaction. After `CLIENT CACHING YES` and
-        // `GET a`, it ends before `GET b`.
+        // `GET a`, it ends before `GET b`. Subcommands of CLIENT do not count as the next command.
         if self.transaction.is_none() && previous.is_none_or(|it| !it.name.starts_with("client|")) {
             tracking.end_caching(self.state.id);
         }
         // With the option NOLOOP, a client is not told of its own changes. So the log entry has to identify
-        // the client that has made them.
+        // the client that has made them. Entries before version 4 cannot, so the client is told then.
         if batch.request.batch.is_empty()
             && node.version >= ClusterVersion::V4
             && let Some(origin) = tracking.origin(self.state.id)

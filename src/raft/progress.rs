@@ -392,8 +392,9 @@ impl Progress {
         }
     }
 
-    /// If the hint of a rejection is before the entries that the leader has in memory, the leader guesses
-    /// that the logs match this many entries before the hint. About doubles with each rejection.
+    /// If the hint of a rejection is before the entries that the leader has in memory, it cannot compare
+    /// their terms. So it guesses that the logs match this many entries before the hint. About doubles with
+    /// each rejection, up to a limit that keeps the shift from overflowing.
     pub(super) fn probe_step(&self) -> u64 {
         (1 << self.rejections.min(32)) - 1
     }

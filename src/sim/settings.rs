@@ -511,11 +511,13 @@ impl Settings {
     fn tune_for_turns(&mut self, bug: Option<Bug>) {
         match bug {
             Some(Bug::LoseRefusedWrite | Bug::SendBeforeRefusedWrite) => {
+                // With a queue of one and slow syncs, the log worker often has no room for a write.
                 self.log_requests_max = 1;
                 (self.disk.sync, self.disk.stalls) = (Span(30_000), 20);
                 self.injected_faults = vec![Fault::Crash, Fault::CrashAll, Fault::TransferLeadership];
             }
             Some(Bug::LoseEntriesFromDisk) => {
+                // Without entries in memory and with few snapshots, followers catch up from the disk.
                 (self.config.cached_log_bytes_max, self.snapshot_bytes) = (0, 1 << 20);
                 self.injected_faults = vec![Fault::Isolate, Fault::Partition];
             }

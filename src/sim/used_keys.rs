@@ -62,9 +62,10 @@ impl World {
         }
         let process = self.machines[leader.at].process.as_ref().expect("it leads");
         let store = process.replica().store();
+        // The store rounds both times down to whole units, which can add one.
         let idle_max = store.clock().0.saturating_sub(leader.clock.0) / IDLE_UNIT + 1;
         let arguments = read.arguments();
-        // A missing key, or a missing permission, is no use.
+        // A read of a missing key, or without permission, does not count as an access.
         let is_use = |value: &Value| !matches!(value, Value::Nil | Value::Error(_));
         let found = arguments.iter().zip(values).filter(|(_, value)| is_use(value));
         for (key, _) in found {

@@ -174,7 +174,10 @@ impl Store {
         let changes = self.databases.take_changes();
         if self.keeps_outdated {
             for (_, change) in &changes {
-                let key = if let Change::Key(key, _) = change { Some(key.clone()) } else { None };
+                let key = match change {
+                    Change::Key(key, _) => Some(key.clone()),
+                    Change::AllKeys => None,
+                };
                 self.outdated.push(OutdatedKey { key, origin });
             }
         }

@@ -85,7 +85,7 @@ impl ClientState {
             protocol: Protocol::default(),
             database: Database::default(),
             user: None,
-            subscriptions: [0; 3],
+            subscriptions: SubscriptionCounts::default(),
             is_tracking: false,
             is_tls: false,
             has_read_databases: false,

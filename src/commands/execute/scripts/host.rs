@@ -229,7 +229,8 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         }
     }
 
-    /// The time of the log entry, as TIME returns it.
+    /// The reply to TIME: cluster time, converted to Unix time. In a log entry it is the entry's timestamp,
+    /// equal on all nodes; in a read it is the present time. All databases have the same clock.
     fn time(&self) -> Value {
         let keys = self.access.store().databases().get(Database::default());
         let milliseconds = keys.wall_offset().wall(keys.now()).0;

@@ -81,6 +81,11 @@ impl Buffers {
         self.input.extend_from_slice(bytes);
     }
 
+    /// Makes room for this many more bytes of input, and for a few short arguments after them.
+    pub fn reserve_input(&mut self, bytes: usize) {
+        self.input.reserve(bytes + KEPT_BYTES);
+    }
+
     /// Input that is not parsed yet.
     #[inline]
     pub fn input(&self) -> &[u8] {

@@ -211,6 +211,10 @@ impl Client {
 
     /// Appends received bytes to the input.
     pub(super) fn receive(&mut self, bytes: &[u8], received: Received) {
+        // A buffer that grows in steps is copied in each of them, while all other clients wait.
+        if self.permit == Permit::Assigned && self.missing_bytes() > bytes.len() {
+            self.buffers.reserve_input(self.missing_bytes());
+        }
         self.buffers.receive(bytes);
         self.needs_input = false;
         self.is_readable = received == Received::More;

@@ -30,6 +30,19 @@ use crate::util::limits::{
 /// have sent the whole request, so this is the length of a long value.
 const DISCARDED_BYTES_MAX: usize = 16 << 20;
 
+/// The input of a batch with at least this size is freed before the batch is executed.
+const LARGE_INPUT_BYTES: usize = 4 << 20;
+
+/// The first counted command of the batch in progress, for the slow log.
+#[derive(Debug)]
+enum FirstCommand {
+    Unknown,
+    /// It starts at this position in the input.
+    At(usize),
+    /// Its shortened words, because the input was freed.
+    Copied(Vec<Vec<u8>>),
+}
+
 /// The limits for requests of authenticated clients, with values of up to `value_bytes_max` bytes.
 pub(super) fn bounds(value_bytes_max: usize) -> Bounds {
     // A key may be longer than the longest value.
@@ -57,9 +70,7 @@ pub(super) struct Client {
     last_active: Instant,
     /// When the batch in progress began, and whether it writes.
     began: Option<(Instant, bool)>,
-    /// Where the first counted command of the batch in progress starts in the input, for the slow log; `None`
-    /// if that is unknown.
-    batch_start: Option<usize>,
+    first_command: FirstCommand,
     /// Whether the socket may have more to read.
     is_readable: bool,
     /// Whether the end of the input was read: the client sends nothing more.
@@ -181,7 +192,7 @@ impl Client {
             connected_at: now,
             last_active: now,
             began: None,
-            batch_start: None,
+            first_command: FirstCommand::Unknown,
             is_readable: false,
             has_ended: false,
             is_closed: false,
@@ -385,7 +396,7 @@ impl Client {
 
     /// The command in progress waits for an element. The wait does not count as its latency.
     pub(super) fn block(&mut self) {
-        (self.is_blocked, self.began, self.batch_start) = (true, None, None);
+        (self.is_blocked, self.began, self.first_command) = (true, None, FirstCommand::Unknown);
         self.reserved = 0;
     }
 
@@ -455,7 +466,7 @@ impl Client {
         let bounds = &Bounds { authenticated: self.session.is_authenticated(node), ..*bounds };
         let (mut batch, mut needs_input) = (ClientBatch::default(), false);
         // The slow log reads the command from the input, which does not contain a deferred request any more.
-        self.batch_start = None;
+        self.first_command = FirstCommand::Unknown;
         // This request had to wait for the previous batch.
         if let Some(request) = self.deferred.take() {
             let handled = self.session.receive(request.view(), node, &mut batch, self.buffers.output());
@@ -468,11 +479,10 @@ impl Client {
         // Encoded commands are a little shorter than the requests, so this is enough memory for them.
         batch.request.batch.reserve(self.buffers.input().len().min(self.share.turn_bytes));
         while self.takes_requests() && !self.has_handled_enough(&batch) {
-            // The slow log shows the input from `batch_start` on. It must not show unknown commands, because
-            // they may contain a password, as in `ACL SETUSR bob >secret`. They are not counted, so
-            // `batch_start` moves on until the first known command.
+            // The slow log must not show unknown commands, because they may contain a password, as in
+            // `ACL SETUSR bob >secret`. They are not counted, so this moves on until the first known command.
             if self.session.counts.first().is_none() {
-                self.batch_start = Some(self.buffers.position());
+                self.first_command = FirstCommand::At(self.buffers.position());
             }
             let used = self.handle_next(node, bounds, &mut batch);
             if self.has_sent_http {
@@ -488,6 +498,11 @@ impl Client {
             }
         }
         self.needs_input = needs_input;
+        if batch.bytes() >= LARGE_INPUT_BYTES {
+            // The log entry can then use this memory. Fresh memory takes several times as long as a copy.
+            self.first_command = FirstCommand::Copied(self.first_words(bounds));
+            self.buffers.free_parsed();
+        }
         if batch.is_empty() {
             // No command needs the store, so no queued reply has to wait for a value from it.
             self.session.write_all(Vec::new(), self.buffers.output());
@@ -567,10 +582,15 @@ impl Client {
         statistics.record(now.monotonic, &mut self.session.counts, latency);
     }
 
-    /// The entry of the slow log for the batch that has just ended. The input still contains its commands,
-    /// because nothing is read before all parts of a batch were executed. Only a large input is freed after
-    /// the first part; then the entry has no arguments.
-    fn describe_batch(&self, now: Now, duration: Span, bounds: &Bounds) -> SlowCommand {
+    /// The first command of the batch in progress, as the slow log shows it. Only its name if it has a
+    /// password, or if the input does not contain it any more: nothing is read before all parts of a batch
+    /// were executed, but a long input is freed after the first part.
+    fn first_words(&self, bounds: &Bounds) -> Vec<Vec<u8>> {
+        let start = match &self.first_command {
+            FirstCommand::Copied(words) => return words.clone(),
+            FirstCommand::At(start) => Some(*start),
+            FirstCommand::Unknown => None,
+        };
         let first = self.session.counts.first();
         let mut words: Vec<Vec<u8>> =
             first.iter().flat_map(|command| command.name.split('|')).map(Into::into).collect();
@@ -578,7 +598,7 @@ impl Client {
         let has_password =
             |command: &Command| command.flags.has(Flags::NO_AUTH) || command.name.starts_with("acl|");
         let is_secret = first.is_none_or(has_password);
-        let input = self.batch_start.filter(|_| !is_secret && self.bytes_to_discard.is_none());
+        let input = start.filter(|_| !is_secret && self.bytes_to_discard.is_none());
         let input = input.map(|start| self.buffers.parsed_since(start)).unwrap_or_default();
         let mut parser = RequestParser::new();
         if let Ok(Step { request: Some(request), .. }) = parser.parse(input, bounds) {
@@ -586,9 +606,15 @@ impl Client {
             let inner: Vec<&[u8]> = request.iter().skip(2).collect();
             let is_once = first.is_some_and(|command| command.name == "once");
             if !is_once || !commands::find(&inner).is_ok_and(has_password) {
-                words = request.iter().map(<[u8]>::to_vec).collect();
+                words = SlowCommand::shorten(request.iter());
             }
         }
+        words
+    }
+
+    /// The entry of the slow log for the batch that has just ended.
+    fn describe_batch(&self, now: Now, duration: Span, bounds: &Bounds) -> SlowCommand {
+        let mut words = self.first_words(bounds);
         let other_commands = self.session.counts.total().saturating_sub(1);
         if other_commands > 0 {
             words.push(format!("... ({other_commands} more commands)").into_bytes());

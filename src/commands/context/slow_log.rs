@@ -31,12 +31,28 @@ pub struct SlowCommand {
     pub at: WallClock,
     /// The time from the request to the reply.
     pub duration: Span,
-    /// The words of the first command.
+    /// The words of the first command; see [`SlowCommand::shorten`].
     pub words: Vec<Vec<u8>>,
     /// The address of the client.
     pub address: String,
     /// The name that the client has chosen.
     pub name: Vec<u8>,
+}
+
+impl SlowCommand {
+    /// Copies as much of a command as the slow log shows: long arguments are cut off, and arguments beyond the
+    /// maximum number are omitted.
+    pub fn shorten<'a>(words: impl ExactSizeIterator<Item = &'a [u8]>) -> Vec<Vec<u8>> {
+        let cut = |word: &[u8]| match word.len().saturating_sub(WORD_BYTES_MAX) {
+            0 => word.to_vec(),
+            more => [&word[..WORD_BYTES_MAX], format!("... ({more} more bytes)").as_bytes()].concat(),
+        };
+        // If there are too many, the last word is the text that replaces the omitted ones.
+        let kept = if words.len() > WORDS_MAX { WORDS_MAX - 1 } else { words.len() };
+        let omitted = words.len() - kept;
+        let note = (omitted > 0).then(|| format!("... ({omitted} more arguments)").into_bytes());
+        words.take(kept).map(cut).chain(note).collect()
+    }
 }
 
 impl Default for SlowLog {
@@ -51,19 +67,8 @@ impl SlowLog {
         u64::try_from(self.slower_than).is_ok_and(|limit| duration.0 >= limit)
     }
 
-    /// Adds an entry. Long arguments are cut off, and arguments beyond the maximum number are omitted.
-    pub fn add(&mut self, mut command: SlowCommand) {
-        if command.words.len() > WORDS_MAX {
-            // The last word is the text that replaces the omitted arguments.
-            let omitted = command.words.split_off(WORDS_MAX - 1).len();
-            command.words.push(format!("... ({omitted} more arguments)").into_bytes());
-        }
-        for word in command.words.iter_mut().filter(|word| word.len() > WORD_BYTES_MAX) {
-            let more = word.len() - WORD_BYTES_MAX;
-            word.truncate(WORD_BYTES_MAX);
-            word.extend_from_slice(format!("... ({more} more bytes)").as_bytes());
-            word.shrink_to_fit();
-        }
+    /// Adds an entry.
+    pub fn add(&mut self, command: SlowCommand) {
         self.next_id += 1;
         self.entries.push_front(command);
         self.entries.truncate(self.length_max);

@@ -295,6 +295,28 @@ fn the_slow_log_shows_the_first_known_command_of_a_batch_that_is_executed_in_par
 }
 
 #[test]
+fn the_slow_log_shows_the_start_of_a_large_command_whose_input_was_freed() {
+    let mut clients = Clients::new(10, 8 << 20, 1 << 20, 0);
+    clients.accept(Instant(0), CLIENT, "");
+    clients.mark_readable(CLIENT);
+    clients.reads(Instant(0), &mut Vec::new());
+    let (value, others) = ("x".repeat(5 << 20), "$1\r\ny\r\n".repeat(40));
+    let input = format!("*43\r\n$5\r\nRPUSH\r\n$1\r\nl\r\n${}\r\n{value}\r\n{others}", value.len());
+    clients.receive(CLIENT, input.as_bytes(), Received::All);
+    assert_eq!(batches(&mut clients).len(), 1);
+    assert!(clients.get_mut(CLIENT).expect("it is connected").buffers.parsed_since(0).is_empty());
+    let later = Now { monotonic: Instant(0) + Span::milliseconds(100), ..NOW };
+    clients.reply(later, CLIENT, Outcome::Done(vec![Value::Integer(41)]));
+    let statistics = clients.statistics.borrow();
+    let slow: Vec<_> = statistics.slow_log.entries().map(|entry| entry.words.join(&b' ')).collect();
+    let (start, more, others) = (&value[..128], value.len() - 128, "y ".repeat(28));
+    assert_eq!(
+        slow,
+        [format!("RPUSH l {start}... ({more} more bytes) {others}... (12 more arguments)").as_bytes()]
+    );
+}
+
+#[test]
 fn idle_clients_are_disconnected_after_the_timeout() {
     let mut clients = client(b"", Received::All);
     clients.accept(Instant(0), ConnectionId(2), "");

@@ -15,7 +15,7 @@ use super::replica_wait::ReplicaWait;
 use super::session::{Handled, Session};
 use crate::commands::{
     self, AuthenticatedUser, ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand,
-    Statistics,
+    Statistics, Words,
 };
 use crate::raft::{Instant, Span};
 use crate::replica::{AdminRequest, Now, Request, RequestNumber};
@@ -223,7 +223,7 @@ impl Client {
     /// Appends received bytes to the input.
     pub(super) fn receive(&mut self, bytes: &[u8], received: Received) {
         // A buffer that grows in steps is copied in each of them, while all other clients wait.
-        if self.permit == Permit::Assigned && self.missing_bytes() > bytes.len() {
+        if self.awaits_long_argument() {
             self.buffers.reserve_input(self.missing_bytes());
         }
         self.buffers.receive(bytes);
@@ -312,6 +312,11 @@ impl Client {
     /// If a request was received in part: how many bytes of its current argument are missing.
     fn missing_bytes(&self) -> usize {
         self.parser.lacking(self.buffers.input().len())
+    }
+
+    /// Whether a part of an argument has arrived, and the input buffer keeps room for the rest.
+    pub(super) fn awaits_long_argument(&self) -> bool {
+        self.permit == Permit::Assigned && self.missing_bytes() > 0
     }
 
     /// Whether the next request or reply is too large for the share of this connection.
@@ -595,17 +600,21 @@ impl Client {
         let mut words: Vec<Vec<u8>> =
             first.iter().flat_map(|command| command.name.split('|')).map(Into::into).collect();
         // Passwords are arguments of these commands.
-        let has_password =
-            |command: &Command| command.flags.has(Flags::NO_AUTH) || command.name.starts_with("acl|");
+        let has_password = |command: &Command| {
+            command.flags.has(Flags::NO_AUTH)
+                || command.name.starts_with("acl|")
+                || command.name == "config|set"
+        };
         let is_secret = first.is_none_or(has_password);
         let input = start.filter(|_| !is_secret && self.bytes_to_discard.is_none());
         let input = input.map(|start| self.buffers.parsed_since(start)).unwrap_or_default();
         let mut parser = RequestParser::new();
         if let Ok(Step { request: Some(request), .. }) = parser.parse(input, bounds) {
-            // `ONCE token command ...` contains another command, which may have a password.
-            let inner: Vec<&[u8]> = request.iter().skip(2).collect();
+            // `ONCE token command ...` contains another command, which may have a password or be unknown.
+            let is_inner_secret =
+                || commands::find(&Words::new(request.iter().skip(2))).ok().is_none_or(has_password);
             let is_once = first.is_some_and(|command| command.name == "once");
-            if !is_once || !commands::find(&inner).is_ok_and(has_password) {
+            if !(is_once && is_inner_secret()) {
                 words = SlowCommand::shorten(request.iter());
             }
         }

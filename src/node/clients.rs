@@ -460,7 +460,7 @@ impl Clients {
             client.permit = Permit::None;
             self.memory.release_permit(connection);
         }
-        if client.in_progress.is_none() {
+        if client.in_progress.is_none() && !client.awaits_long_argument() {
             client.buffers.free_parsed();
         }
         let held = client.held_bytes();

@@ -40,8 +40,8 @@ pub struct SlowCommand {
 }
 
 impl SlowCommand {
-    /// Copies as much of a command as the slow log shows: long arguments are cut off, and arguments beyond the
-    /// maximum number are omitted.
+    /// Copies as much of a command as the slow log shows: long arguments are cut off, and arguments beyond
+    /// the maximum number are omitted.
     pub fn shorten<'a>(words: impl ExactSizeIterator<Item = &'a [u8]>) -> Vec<Vec<u8>> {
         let cut = |word: &[u8]| match word.len().saturating_sub(WORD_BYTES_MAX) {
             0 => word.to_vec(),

@@ -317,6 +317,38 @@ fn the_slow_log_shows_the_start_of_a_large_command_whose_input_was_freed() {
 }
 
 #[test]
+fn a_long_argument_is_not_copied_while_it_arrives() {
+    let mut clients = Clients::new(10, 32 << 20, 1 << 20, 0);
+    clients.accept(Instant(0), CLIENT, "");
+    let head = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n", 32 << 20);
+    let mut addresses = Vec::new();
+    for piece in std::iter::once(head.into_bytes()).chain(std::iter::repeat_n(vec![b'x'; 64 << 10], 160)) {
+        clients.mark_readable(CLIENT);
+        clients.reads(Instant(0), &mut Vec::new());
+        clients.receive(CLIENT, &piece, Received::All);
+        assert!(batches(&mut clients).is_empty());
+        end_turn(&mut clients);
+        addresses.push(clients.get_mut(CLIENT).expect("it is connected").buffers.input().as_ptr());
+    }
+    addresses.dedup();
+    assert_eq!(addresses.len(), 2, "the buffer moves once, when the length is known");
+}
+
+#[test]
+fn the_slow_log_hides_passwords_in_rejected_commands() {
+    for command in ["ONCE t ACL SETUSR bob >secret", "ONCE AUTH secret", "CONFIG SET requirepass secret"] {
+        let mut clients = client(format!("{command}\r\nGET a\r\n").as_bytes(), Received::All);
+        assert_eq!(batches(&mut clients).len(), 1);
+        let later = Now { monotonic: Instant(0) + Span::milliseconds(100), ..NOW };
+        clients.reply(later, CLIENT, Outcome::Done(vec![Value::Nil]));
+        let statistics = clients.statistics.borrow();
+        let entry = statistics.slow_log.entries().next().expect("the batch was slow");
+        let text = String::from_utf8(entry.words.join(&b' ')).expect("a text");
+        assert!(!text.contains("secret"), "{text}");
+    }
+}
+
+#[test]
 fn idle_clients_are_disconnected_after_the_timeout() {
     let mut clients = client(b"", Received::All);
     clients.accept(Instant(0), ConnectionId(2), "");

@@ -20,8 +20,8 @@ pub struct Invocation<'a> {
     /// Maximum size of the reply, in bytes. All replies to a log entry or a transaction have a common limit,
     /// so this is smaller if there are earlier replies.
     pub(super) reply_bytes_max: usize,
-    /// Whether the memory limit was exceeded when the leader appended the command. It is only set from a
-    /// script on: the leader itself rejects the other commands that may need more memory.
+    /// Whether the memory limit was exceeded when the leader appended the command. Only set for scripts and
+    /// the commands after them: the leader itself rejects other commands that may need more memory.
     pub(crate) is_memory_full: bool,
     /// Whether a script executes the command.
     pub(super) is_in_script: bool,

@@ -69,9 +69,9 @@ pub use cluster_settings::{cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};
 pub use context::{
     AuthenticatedUser, Call, ClientState, ClientsInfo, ClockInfo, CommandCounts, DenialLog, Invalidation,
-    KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeInfo, Pause, PersistenceInfo, Process,
-    ProcessInfo, Rejection, ReplyMode, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking,
-    SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions, Tracking,
+    KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeInfo, NodeProcess, Pause,
+    PersistenceInfo, ProcessInfo, Rejection, ReplyMode, SharedModes, SharedStatistics, SharedSubscriptions,
+    SharedTracking, SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions, Tracking,
 };
 pub use error::CommandError;
 pub use execute::{

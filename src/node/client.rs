@@ -222,7 +222,7 @@ impl Client {
 
     /// Appends received bytes to the input.
     pub(super) fn receive(&mut self, bytes: &[u8], received: Received) {
-        // A buffer that grows in steps is copied in each of them, while all other clients wait.
+        // Reserve all the space at once: each reallocation would copy the buffer while other clients wait.
         if self.awaits_long_argument() {
             self.buffers.reserve_input(self.missing_bytes());
         }
@@ -504,7 +504,7 @@ impl Client {
         }
         self.needs_input = needs_input;
         if batch.bytes() >= LARGE_INPUT_BYTES {
-            // The log entry can then use this memory. Fresh memory takes several times as long as a copy.
+            // The log entry can then reuse this memory, which is much faster than getting new pages.
             self.first_command = FirstCommand::Copied(self.first_words(bounds));
             self.buffers.free_parsed();
         }

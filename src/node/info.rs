@@ -71,6 +71,7 @@ impl Node {
             has_full_disk: self.group.has_full_disk(to),
             matched: self.group.replica.matched(to),
         });
+        let databases = self.group.replica.store().databases();
         NodeInfo {
             id: self.id,
             cluster: Arc::clone(&self.peers.cluster_name),
@@ -104,14 +105,10 @@ impl Node {
                 has_failed_to_save: self.group.snapshots.has_failed(),
             },
             keyspace: KeyspaceInfo {
-                databases: self.group.replica.store().databases().stored().collect(),
-                memory: self.group.replica.store().databases().memory(),
+                databases: databases.stored().collect(),
+                memory: databases.memory(),
                 memory_limit: self.group.replica.memory_limit(),
-                key_counts: self
-                    .clients
-                    .statistics
-                    .borrow()
-                    .key_counts(self.group.replica.store().databases()),
+                key_counts: self.clients.statistics.borrow().key_counts(databases),
             },
             statistics: Rc::clone(&self.clients.statistics),
             subscriptions: Rc::clone(&self.clients.subscriptions),

@@ -60,7 +60,7 @@ pub(crate) mod up_to_date;
 
 use std::sync::Arc;
 
-use crate::commands::{DenialLog, Member, Process, ProcessInfo};
+use crate::commands::{DenialLog, Member, NodeProcess, ProcessInfo};
 use crate::node::buffers::ConnectionIds;
 use crate::node::clients::Clients;
 use crate::node::clock_check::{ClockCheck, FineClock};
@@ -151,7 +151,7 @@ pub struct Node {
     members: Arc<[Member]>,
     /// The same, with the addresses for clients that use TLS.
     members_for_tls: Arc<[Member]>,
-    process: Process,
+    process: NodeProcess,
     is_protected: bool,
     /// The password in the settings.
     first_password: Option<FirstPassword>,
@@ -205,7 +205,7 @@ impl Node {
             long_replies: LongReplies::default(),
             members: Arc::default(),
             members_for_tls: Arc::default(),
-            process: Process { run_id, info: setup.process, random: setup.random },
+            process: NodeProcess { run_id, info: setup.process, random: setup.random },
             is_protected: setup.is_protected,
             first_password: setup
                 .first_password

@@ -138,8 +138,8 @@ fn allows(info: &NodeInfo, user: Option<&Authenticated>, words: &[&[u8]]) -> Res
     commands::check_local(Access { users: &info.users, user }, commands::find(words)?, words)
 }
 
-/// The user with these credentials of the scheme `Basic`, if the password is right. Nobody is accepted until
-/// the first password is replicated, because `default` would accept any.
+/// Checks credentials of HTTP Basic authentication, and returns their user. All credentials are rejected
+/// until the first password is replicated, because the user `default` would accept any password.
 fn find_user(credentials: &str, info: &NodeInfo) -> Option<Authenticated> {
     let (scheme, encoded) = credentials.split_once(' ')?;
     let decoded =

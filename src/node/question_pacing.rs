@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_with_few_clients_or_after_a_burst() {
+    fn reads_are_not_delayed_with_few_clients_or_after_a_burst() {
         for periods in [&[15; 9][..], &[1, 1, 50, 50, 50], &[50, 50, 50, 50, 3], &[50, 50, 50, 50, 0]] {
             assert_eq!(after(periods).question_at(NOW, 1), Some(NOW), "{periods:?}");
         }

@@ -22,7 +22,7 @@ pub use call::{AuthenticatedUser, Call, ClientState};
 pub use denials::DenialLog;
 pub use modes::{Modes, Pause, ReplyMode, SharedModes};
 pub use node_info::{
-    ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, PersistenceInfo, Process, ProcessInfo,
+    ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, NodeProcess, PersistenceInfo, ProcessInfo,
 };
 pub use slow_log::SlowCommand;
 pub use statistics::{CommandCounts, KeyCounts, LeaderChange, Rejection, SharedStatistics, Statistics};

@@ -44,7 +44,7 @@ pub struct NodeInfo {
     /// The number of keys and their memory.
     pub keyspace: KeyspaceInfo,
     /// The process in which the node runs.
-    pub process: Process,
+    pub process: NodeProcess,
     /// What CLIENT PAUSE, MONITOR and CONFIG SET have set.
     pub modes: SharedModes,
     /// Counters and latencies of this node since its start.
@@ -124,7 +124,7 @@ pub struct PersistenceInfo {
 
 /// The process in which the node runs.
 #[derive(Clone, Copy, Debug)]
-pub struct Process {
+pub struct NodeProcess {
     /// Identifies this process.
     pub run_id: [u8; 20],
     /// Reads the id, memory usage and uptime of the process from the operating system. Called only for
@@ -154,7 +154,11 @@ impl Default for NodeInfo {
             },
             now: Instant(0),
             clock: ClockInfo::default(),
-            process: Process { run_id: [0; 20], info: ProcessInfo::default, random: |bytes| bytes.fill(7) },
+            process: NodeProcess {
+                run_id: [0; 20],
+                info: ProcessInfo::default,
+                random: |bytes| bytes.fill(7),
+            },
             modes: SharedModes::default(),
             persistence: PersistenceInfo::default(),
             keyspace: KeyspaceInfo::default(),

@@ -784,7 +784,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_part_with_writes_can_be_older_than_any_change() {
+    fn a_change_between_a_part_with_writes_and_a_part_with_reads_is_reported() {
         let mut tracking = tracking(&["ON"]);
         read(&mut tracking, 1, "a");
         tracking.reply_written(1, false);

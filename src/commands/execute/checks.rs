@@ -1,7 +1,7 @@
 //! Whether a command may run.
 //!
 //! This is decided at the position of the command in the log, and only from the store and the [`Invocation`].
-//! So all nodes decide alike, also for the commands of a script, which nobody knows in advance.
+//! So every node gets the same result, even for the commands of a script, which are only known when it runs.
 
 use crate::commands::acl;
 use crate::commands::error::CommandError;

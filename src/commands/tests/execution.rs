@@ -43,7 +43,7 @@ fn version_permission_and_memory_are_checked_in_this_order() {
 }
 
 #[test]
-fn an_expired_key_is_replaced_and_everybody_who_depends_on_it_is_told() {
+fn a_write_to_an_expired_key_notifies_subscribers_blocked_clients_and_caches() {
     let mut shell = shell(ClusterVersion::V5);
     shell.apply(&Batch::one(&["_config", "notify-keyspace-events", "KA"]));
     shell.apply(&blocking(BlockedId { node: 1, request: 1 }, &Batch::one(&["blpop", "a", "0"])));

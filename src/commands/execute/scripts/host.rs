@@ -283,8 +283,8 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
     }
 }
 
-/// Finds a command of the active cluster version. A later one must be unknown before anything else is said
-/// about it, such as that its number of arguments is wrong: a node of an earlier release could not say that.
+/// Finds a command of the active cluster version. The version is checked before the number of arguments, so
+/// that a newer command gets the same error as on a node of an earlier release.
 fn find_active(store: &Store, words: &[&[u8]]) -> Result<&'static Command, CommandError> {
     let command = find_any_arity(words).map_err(|_| unknown_in_script())?;
     check_version(store, command).map(|()| command)

@@ -322,6 +322,19 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_keeps_a_thousandth_of_its_cache_for_entries_that_nobody_needs() {
+        let config =
+            Config { cached_log_bytes_max: 1 << 20, ..Config::for_tests(NodeId(1), vec![NodeId(1)]) };
+        let mut raft = Raft::new(config, Recovered::default(), Instant(0), 1);
+        read_damaged(&mut raft, 0..5_000);
+        for _ in 0..20 {
+            raft.propose(Payload::Command(vec![0; 400].into()));
+        }
+        read_damaged(&mut raft, 5_000..10_000);
+        assert_eq!(raft.log.last().index.0 - raft.log.start().index.0, 2);
+    }
+
+    #[test]
     fn entries_that_a_snapshot_removes_are_not_acknowledged() {
         let (id, leader, now) = (NodeId(1), NodeId(2), Instant(0));
         let mut raft = Raft::new(Config::for_tests(id, vec![id, leader]), Recovered::default(), now, 1);

@@ -443,12 +443,18 @@ impl Raft {
     /// Removes entries up to `applied` from memory. Few are useful unless a follower still needs them, and
     /// memory that is reused soon is still in the processor's cache.
     fn discard_cached_entries(&mut self, applied: Index) {
-        /// Entries that no follower needs may use 1/32 of the cache. A new leader sends them to followers
-        /// that are slightly behind.
-        const UNNEEDED_DIVISOR: usize = 32;
-        let followers = if let Role::Leader(leader) = &self.role { &leader.followers[..] } else { &[] };
+        /// On a follower, applied entries may use 1/32 of the cache. If it becomes the leader, it sends them
+        /// to followers that are slightly behind.
+        const FOLLOWER_DIVISOR: usize = 32;
+        /// A leader has hardly any use for entries that all followers have. But a course replica has no log
+        /// on disk: a part of its unlimited cache is still enough for all entries.
+        const LEADER_DIVISOR: usize = 1024;
+        let (followers, divisor) = match &self.role {
+            Role::Leader(leader) => (&leader.followers[..], LEADER_DIVISOR),
+            _ => (&[][..], FOLLOWER_DIVISOR),
+        };
         let not_needed = followers.iter().map(|follower| follower.matched).fold(applied, Index::min);
-        self.log.compact(not_needed, self.config.cached_log_bytes_max / UNNEEDED_DIVISOR);
+        self.log.compact(not_needed, self.config.cached_log_bytes_max / divisor);
         self.log.compact(applied, self.config.cached_log_bytes_max);
     }
 

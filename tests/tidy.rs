@@ -123,7 +123,7 @@ const BANS: &[Ban] = &[
     Ban {
         within: "",
         except: "bench/timer.rs, storage/disk/direct.rs, cli/demo/process.rs, server/process_info.rs, \
-                 server/allocator.rs",
+                 server/allocator.rs, runtime/events.rs",
         words: "rustix",
         why: "only these files need system calls that the standard library lacks",
     },

@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::mem;
+use std::os::fd::{AsFd, BorrowedFd};
 
 use mio::event::Event;
 use mio::{Registry, Token};
@@ -175,6 +176,12 @@ impl Socket {
     /// The error of the operating system.
     pub fn end_output(&mut self) -> io::Result<()> {
         self.stream.end_output()
+    }
+}
+
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.stream.as_fd()
     }
 }
 

@@ -138,6 +138,11 @@ impl Node {
         }
     }
 
+    /// The connections on which other nodes send their messages, after they have been accepted.
+    pub fn peer_inputs(&self) -> impl Iterator<Item = ConnectionId> {
+        self.peers.incoming.accepted()
+    }
+
     /// Bytes were read from a connection.
     pub fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
         match connection.kind() {

@@ -15,7 +15,7 @@ use std::thread;
 use log::error;
 
 pub use clock::{Clock, arbitrary_seed, timestamp, utc};
-pub use events::await_events;
+pub use events::{await_events, await_readable};
 pub use mailbox::{Gone, Mailbox, MailboxSender, Undelivered, mailbox};
 pub use placement::Placement;
 

@@ -105,6 +105,12 @@ impl Pages {
         }
     }
 
+    /// When [`Pages::adapt`] must be called next, even if the node is idle. Without followers, an idle node
+    /// has no other turns, and would keep what it has freed last.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (!self.is_store_large).then_some(self.next_collection)
+    }
+
     /// Chooses the size of new pages for a store with this much data, in bytes.
     fn choose_size(&mut self, data_bytes: usize) {
         let is_large = data_bytes > HUGE_PAGES_FROM_BYTES;
@@ -136,4 +142,21 @@ fn has_huge_pages() -> bool {
 #[cfg(not(target_os = "linux"))]
 fn allow_huge_pages(_: bool) -> bool {
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_asks_for_a_turn_after_its_store_has_become_small() {
+        let mut pages = Pages { may_be_huge: false, is_store_large: true, next_collection: Instant(0) };
+        pages.adapt(Instant(1), HUGE_PAGES_FROM_BYTES + 1);
+        assert_eq!(pages.deadline(), None);
+        pages.adapt(Instant(2), 0);
+        let deadline = Instant(2) + OWN_INTERVAL;
+        assert_eq!(pages.deadline(), Some(deadline));
+        pages.adapt(deadline, 0);
+        assert_eq!(pages.deadline(), Some(deadline + OWN_INTERVAL), "a past deadline would be a busy loop");
+    }
 }

@@ -1,10 +1,12 @@
 //! The event loop: connects a node with its sockets, its clock, and the threads for its disks.
 //!
 //! One iteration of the loop accepts connections, takes the reports of the other threads, runs a turn of the
-//! node (see [`turn`]), writes the log if that is this thread's task, and waits.
+//! node (see [`turn`]), writes the log if that is this thread's task, and waits. After such a write, a
+//! leader first waits for its followers alone (see [`CommitWait`]).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
+use std::os::fd::AsFd;
 use std::thread;
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use mio::event::Event;
 use mio::{Events, Poll, Registry, Token};
 
 use super::allocator::Pages;
+use super::commit_wait::CommitWait;
 use super::handshakes::Handshakes;
 use super::host_names::HostNames;
 use super::job_threads::JobThreads;
@@ -26,7 +29,7 @@ use crate::node::turn::{self, Step, Surroundings};
 use crate::node::{Action, ConnectionId, Job, Node, Notice, Read, Received};
 use crate::raft::{Instant, NodeId, Span};
 use crate::replica::Now;
-use crate::runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events};
+use crate::runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events, await_readable};
 use crate::storage::disk::Directory;
 use crate::storage::node_files::{MemberIdentity, NodeFiles};
 use crate::storage::workers::{LogReport, LogRequest, SnapshotRequest};
@@ -99,6 +102,7 @@ pub(super) struct LoopState {
     /// Whether `on_ready` was called.
     is_ready: bool,
     spin: SpinPolicy,
+    commit_wait: CommitWait,
     /// The buffer for every read from a socket.
     scratch: Vec<u8>,
 }
@@ -144,6 +148,7 @@ impl Default for LoopState {
             has_log_reports: false,
             is_ready: false,
             spin: SpinPolicy::default(),
+            commit_wait: CommitWait::default(),
             scratch: vec![0; SCRATCH_BYTES],
         }
     }
@@ -165,6 +170,9 @@ impl EventLoop {
                 self.handle(now, event);
             }
             self.turn(now)?;
+            if self.state.has_log_reports {
+                self.await_commit()?;
+            }
             if self.node.is_shut_down(now) {
                 return Ok(());
             }
@@ -185,6 +193,24 @@ impl EventLoop {
         let now = self.clock.present();
         reports.into_iter().for_each(|report| self.take_log_report(now, report));
         Ok(())
+    }
+
+    /// After this thread has written the log of a leader: until the write is committed or that takes too
+    /// long, only the messages of other nodes begin a turn. See [`CommitWait`].
+    fn await_commit(&mut self) -> io::Result<()> {
+        let Some(usual_write) = self.log.average_write_if_busy() else { return Ok(()) };
+        let Some(last) = self.node.group.awaited_from_followers() else { return Ok(()) };
+        self.state.commit_wait.begin(self.clock.now(), last, usual_write);
+        loop {
+            let commit = self.node.group.replica.status().commit;
+            let Some(end) = self.state.commit_wait.update(self.clock.now(), commit) else { return Ok(()) };
+            let socket = |id| Some((id, self.state.connections.get(&id)?.socket.as_fd()));
+            let readable = await_readable(self.node.peer_inputs().filter_map(socket), self.clock.until(end))?;
+            if !readable.is_empty() {
+                readable.into_iter().for_each(|id| self.node.mark_readable(id));
+                self.turn(self.clock.present())?;
+            }
+        }
     }
 
     /// Waits until there is something to do.
@@ -214,10 +240,15 @@ impl EventLoop {
         let retry = if has_unsent_requests { RETRY } else { IDLE };
         let log_pause = self.log.pause().unwrap_or(IDLE);
         let latest = now + retry.min(log_pause);
-        [self.node.deadline(now), self.state.accept_pause_end, self.state.handshakes.deadline(now)]
-            .into_iter()
-            .flatten()
-            .fold(latest, Instant::min)
+        [
+            self.node.deadline(now),
+            self.state.accept_pause_end,
+            self.state.handshakes.deadline(now),
+            self.pages.deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .fold(latest, Instant::min)
     }
 
     /// Handles an event of a listener or of a connection.

@@ -128,6 +128,12 @@ impl<D: Disk> LogHandle<D> {
             && self.worker.try_lock().is_some_and(|worker| worker.pause() == IDLE)
     }
 
+    /// How long a write takes. `None` with few clients or a slow disk: then a leader should not wait for a
+    /// commit.
+    pub(super) fn average_write_if_busy(&self) -> Option<Span> {
+        (self.large_batch_memory > 0 && self.average_write <= SLOW_WRITE).then_some(self.average_write)
+    }
+
     /// Requests to read entries from the log for a follower.
     ///
     /// # Errors
@@ -283,6 +289,17 @@ mod tests {
             assert_eq!(writes_itself(&mut handle, &[size]), [false]);
             assert!(matches!(requests.drain().next(), Some(LogRequest::Write(_))));
         }
+    }
+
+    #[test]
+    fn a_leader_only_waits_for_a_commit_with_many_clients_and_a_fast_disk() {
+        let (mut handle, _requests) = handle();
+        assert_eq!(handle.average_write_if_busy(), None);
+        writes_itself(&mut handle, &[(LARGE_BATCH, 100)]);
+        handle.average_write = SLOW_WRITE;
+        assert_eq!(handle.average_write_if_busy(), Some(SLOW_WRITE));
+        handle.average_write = SLOW_WRITE + Span(1);
+        assert_eq!(handle.average_write_if_busy(), None);
     }
 
     #[test]

@@ -13,6 +13,7 @@
 
 pub mod allocator;
 mod certificates;
+mod commit_wait;
 mod event_loop;
 mod handshakes;
 mod host_names;

@@ -165,6 +165,11 @@ impl Incoming {
         self.callers.get_mut(connection).map(|caller| caller.is_readable = true).is_some()
     }
 
+    /// The connections of the callers that were accepted.
+    pub(crate) fn accepted(&self) -> impl Iterator<Item = ConnectionId> {
+        self.callers.iter().filter(|(_, caller)| caller.stream.is_accepted()).map(|(id, _)| id)
+    }
+
     /// Adds the connections from which to read.
     pub(super) fn reads(&self, reads: &mut Vec<Read>) {
         let readable = self.callers.iter().filter(|(_, caller)| caller.wants_input());

@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_keeps_a_thousandth_of_its_cache_for_entries_that_nobody_needs() {
+    fn a_leader_caches_few_entries_that_are_fully_replicated() {
         let config =
             Config { cached_log_bytes_max: 1 << 20, ..Config::for_tests(NodeId(1), vec![NodeId(1)]) };
         let mut raft = Raft::new(config, Recovered::default(), Instant(0), 1);

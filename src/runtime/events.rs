@@ -9,8 +9,8 @@ use rustix::event::{PollFd, PollFlags};
 use rustix::io::Errno;
 use smallvec::SmallVec;
 
-/// Room for the connections with the other nodes of the largest usual cluster.
-const FEW: usize = 6;
+/// This many sockets need no allocation: the followers in a cluster of seven nodes.
+const INLINE_SOCKETS: usize = 6;
 
 /// Waits for events for at most `timeout`. A signal can end the wait earlier.
 pub fn await_events(poll: &mut Poll, events: &mut Events, timeout: Duration) -> io::Result<()> {
@@ -26,8 +26,8 @@ pub fn await_events(poll: &mut Poll, events: &mut Events, timeout: Duration) -> 
 pub fn await_readable<'a, Name>(
     sockets: impl Iterator<Item = (Name, BorrowedFd<'a>)>,
     timeout: Duration,
-) -> io::Result<SmallVec<[Name; FEW]>> {
-    let (mut names, mut polled): (SmallVec<[Name; FEW]>, SmallVec<[PollFd<'_>; FEW]>) =
+) -> io::Result<SmallVec<[Name; INLINE_SOCKETS]>> {
+    let (mut names, mut polled): (SmallVec<[Name; INLINE_SOCKETS]>, SmallVec<[PollFd<'_>; INLINE_SOCKETS]>) =
         sockets.map(|(name, socket)| (name, PollFd::from_borrowed_fd(socket, PollFlags::IN))).unzip();
     match rustix::event::poll(&mut polled, Some(&timeout.try_into().map_err(io::Error::other)?)) {
         Ok(_) | Err(Errno::INTR) => {}

@@ -34,12 +34,12 @@ pub(super) struct CommitWait {
 
 impl CommitWait {
     /// The leader has written the entries up to `last` on its node thread, and they are not committed yet.
-    /// `usual_write`: how long its writes take.
-    pub(super) fn begin(&mut self, now: Instant, last: Index, usual_write: Span) {
+    /// `average_write`: how long its writes take.
+    pub(super) fn begin(&mut self, now: Instant, last: Index, average_write: Span) {
         if self.paused_writes > 0 {
             self.paused_writes -= 1;
         } else {
-            self.awaited = Some((last, now + usual_write.divided(2)));
+            self.awaited = Some((last, now + average_write.divided(2)));
         }
     }
 

@@ -198,9 +198,9 @@ impl EventLoop {
     /// After this thread has written the log of a leader: until the write is committed or that takes too
     /// long, only the messages of other nodes begin a turn. See [`CommitWait`].
     fn await_commit(&mut self) -> io::Result<()> {
-        let Some(usual_write) = self.log.average_write_if_busy() else { return Ok(()) };
+        let Some(average_write) = self.log.average_write_if_busy() else { return Ok(()) };
         let Some(last) = self.node.group.awaited_from_followers() else { return Ok(()) };
-        self.state.commit_wait.begin(self.clock.now(), last, usual_write);
+        self.state.commit_wait.begin(self.clock.now(), last, average_write);
         loop {
             let commit = self.node.group.replica.status().commit;
             let Some(end) = self.state.commit_wait.update(self.clock.now(), commit) else { return Ok(()) };

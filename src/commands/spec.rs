@@ -217,6 +217,8 @@ impl Flags {
     pub const VERSION_4: Flags = Flags(1 << 20);
     /// Needs cluster version 5. Not reported to clients.
     pub const VERSION_5: Flags = Flags(1 << 21);
+    /// Needs cluster version 6. Not reported to clients.
+    pub const VERSION_6: Flags = Flags(1 << 23);
     /// Runs on a background thread if it processes many elements; see `execute::large` for the conditions.
     /// Not reported to clients.
     pub const LARGE: Flags = Flags(1 << 22);
@@ -563,7 +565,9 @@ impl Command {
     /// The cluster version that it needs.
     #[inline]
     pub(super) fn version(&self) -> ClusterVersion {
-        if self.flags.has(Flags::VERSION_5) {
+        if self.flags.has(Flags::VERSION_6) {
+            ClusterVersion::V6
+        } else if self.flags.has(Flags::VERSION_5) {
             ClusterVersion::V5
         } else if self.flags.has(Flags::VERSION_4) {
             ClusterVersion::V4

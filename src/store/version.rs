@@ -14,9 +14,9 @@
 //!
 //! # How to gate a feature
 //!
-//! Use the first version that no release has; at present, [`ClusterVersion::V5`].
+//! Use the first version that no release has; at present, [`ClusterVersion::V6`].
 //!
-//! * **A command** gets the flag of the version in its row, such as `VERSION_5`. This is all: the leader
+//! * **A command** gets the flag of the version in its row, such as `VERSION_6`. This is all: the leader
 //!   rejects requests with the command until the version is active, and other nodes do not forward them to a
 //!   leader that does not know the command. So neither the log nor a message contains it before. For
 //!   scripts, it is an unknown command until then.
@@ -57,8 +57,10 @@ impl ClusterVersion {
     pub const V3: ClusterVersion = ClusterVersion(3);
     /// Release 0.2.0.
     pub const V4: ClusterVersion = ClusterVersion(4);
-    /// The release after 0.2.0.
+    /// Build 06f8c339, the first with scripts and streams.
     pub const V5: ClusterVersion = ClusterVersion(5);
+    /// The builds after 06f8c339.
+    pub const V6: ClusterVersion = ClusterVersion(6);
 
     /// The maximum length of a value, in bytes. APPEND checks it when a log entry is executed, so it must be
     /// equal on all nodes.
@@ -101,7 +103,7 @@ pub struct SupportedVersions {
 /// The versions that this build supports.
 impl Default for SupportedVersions {
     fn default() -> SupportedVersions {
-        SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V5 }
+        SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V6 }
     }
 }
 

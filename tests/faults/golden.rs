@@ -35,7 +35,7 @@ fn a_cluster_written_by_release_0_2_0_opens_with_all_its_data() {
         assert_eq!(client.run(&["ONCE", "token-1", "INCR", "visits"]), Reply::Integer(1));
         assert_eq!(client.run(&["AUTH", "reader", "secret"]), Reply::ok());
         assert!(client.run(&["SET", "greeting", "x"]).is_error("NOPERM"));
-        assert_eq!(nodes.info(id, "cluster_version"), "5");
+        assert_eq!(nodes.info(id, "cluster_version"), "6");
     }
 }
 

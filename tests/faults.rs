@@ -51,6 +51,7 @@ mod faults {
     mod random_values;
     mod recovery;
     mod redis_files;
+    mod scripts;
     mod signals;
     mod small_memory;
     mod subscribers;

@@ -15,7 +15,7 @@ use super::password::Login;
 use crate::net::{Address, TlsConnector};
 use crate::resp::{Protocol, ReplyWriter};
 use crate::store::DEFAULT_USER;
-use crate::util::limits::REPLY_DEPTH_MAX;
+use crate::util::limits::LIST_DEPTH_MAX;
 
 /// The address of a node with default settings.
 pub(super) const ADDRESS_DEFAULT: &str = "tcp:127.0.0.1:6379";
@@ -251,7 +251,7 @@ fn read_nested(stream: &mut impl BufRead, depth: usize) -> io::Result<Reply> {
             Ok(length) if length <= BULK_BYTES_MAX => read_bulk(stream, length),
             Ok(_) => Err(invalid("a bulk string that is too long")),
         },
-        b'*' if depth > REPLY_DEPTH_MAX => Err(invalid("arrays that are nested too deeply")),
+        b'*' if depth > LIST_DEPTH_MAX => Err(invalid("arrays that are nested too deeply")),
         b'*' => match number(rest)? {
             ..0 => Ok(Reply::Nil),
             // This reserves no memory for `count` elements: a faulty server may announce too many.

@@ -3,6 +3,7 @@
 //! Everything has a position in a list, so the interpreter needs neither pointers nor reference counts. The
 //! libraries and the compiled scripts are **permanent**. What a script creates is removed when it ends, so
 //! every call starts with the same memory. If a script creates much, garbage is collected while it runs.
+//! Scripts cannot change permanent tables, with one exception in cluster version 5 (`Heap::writable`).
 //!
 //! The size of the memory is computed from the lengths of strings and tables, not measured, so a script
 //! reaches its limit at the same instruction on every node.
@@ -47,7 +48,17 @@ pub struct Heap {
     pub(super) work: usize,
     /// Empty arrays of the last script, whose memory the next one uses for KEYS and ARGV.
     spare_arrays: Vec<Vec<Value>>,
+    /// The only permanent table that scripts can change, if there is one.
+    pub(super) writable: Option<TableId>,
+    /// For tests; see [`Heap::collect_eagerly`].
+    is_eager: bool,
+    /// In that mode: the value of `bytes` at the last check for garbage.
+    checked_bytes: usize,
 }
+
+/// A table with the fields that it had when it was saved.
+#[derive(Debug)]
+pub struct SavedTable(TableId, Table);
 
 /// Garbage is collected for the first time when a script has created objects of this size, in bytes.
 const FIRST_COLLECTION_BYTES: usize = 4 << 20;
@@ -56,11 +67,14 @@ const FIRST_COLLECTION_BYTES: usize = 4 << 20;
 /// values that are in use.
 const MORE_BYTES_MAX: usize = 16 << 20;
 
+/// With more memory than this, in bytes, a collection after every allocation would take too long.
+const EAGER_BYTES_MAX: usize = 128 << 10;
+
 /// The size that is counted for a coroutine.
 const COROUTINE_BYTES: usize = 16 * OBJECT_BYTES;
 
 /// The size that is counted for a value in the stack of a coroutine that does not run.
-const STACK_VALUE_BYTES: usize = size_of::<Value>();
+const STACK_VALUE_BYTES: usize = 16;
 
 impl Heap {
     /// The bytes of a string.
@@ -146,6 +160,11 @@ impl Heap {
         self.bytes = (self.bytes + table.bytes()).saturating_sub(before);
     }
 
+    /// The size of a table without the objects that it refers to, in bytes.
+    pub fn table_bytes(&self, table: TableId) -> usize {
+        self.tables.get(table.0).bytes()
+    }
+
     /// The length of a table (`#`).
     pub fn length(&self, table: TableId) -> usize {
         self.tables.get(table.0).length(&self.strings)
@@ -176,8 +195,39 @@ impl Heap {
         self.collect_at = FIRST_COLLECTION_BYTES;
     }
 
+    /// A copy of the permanent table that scripts can change, if there is one.
+    pub fn save_writable(&self) -> Option<SavedTable> {
+        self.writable.map(|id| SavedTable(id, self.tables.get(id.0).clone()))
+    }
+
+    /// Undoes the changes of a table since it was saved.
+    pub fn restore(&mut self, SavedTable(id, table): SavedTable) {
+        *self.tables.get_mut(id.0) = table;
+    }
+
+    /// Whether a value is an object that is removed when the script ends.
+    fn is_temporary(&self, value: Value) -> bool {
+        match value {
+            Value::String(id) => self.strings.is_temporary(id),
+            Value::Table(id) => self.tables.is_temporary(id.0),
+            Value::Function(id) => self.functions.is_temporary(id.0),
+            Value::Coroutine(_) | Value::Shared(_) => true,
+            Value::Nil | Value::Null | Value::Boolean(_) | Value::Number(_) => false,
+        }
+    }
+
+    /// Whether a value is a function that was not removed as garbage.
+    pub fn is_function(&self, value: Value) -> bool {
+        matches!(value, Value::Function(id) if !matches!(self.functions.get(id.0), Function::Removed))
+    }
+
     /// Removes everything that is not permanent.
     pub(super) fn clear(&mut self) {
+        if let Some(id) = self.writable {
+            let mut table = std::mem::take(self.tables.get_mut(id.0));
+            table.remove_references(|value| self.is_temporary(value));
+            *self.tables.get_mut(id.0) = table;
+        }
         self.strings.clear();
         let wanted = 2 - self.spare_arrays.len();
         for table in self.tables.temporary_mut().iter_mut().take(wanted) {
@@ -191,27 +241,42 @@ impl Heap {
         self.collect_at = FIRST_COLLECTION_BYTES;
         // What the last script has left must not count for the next one.
         self.work = 0;
+        self.checked_bytes = 0;
     }
 
-    /// Whether it is time to collect garbage.
+    /// For tests: from now on, garbage is also removed at the first opportunity after every allocation. These
+    /// collections count no steps, and the positions of the removed objects are not used again. So a script
+    /// has exactly the same result, unless the collector misses an object that is still in use.
+    pub fn collect_eagerly(&mut self) {
+        self.is_eager = true;
+    }
+
+    /// Whether it is time to call [`Heap::collect`].
     #[inline]
     pub(super) fn needs_collection(&self) -> bool {
         self.bytes >= self.collect_at
+            || self.is_eager && self.bytes != self.checked_bytes && self.bytes < EAGER_BYTES_MAX
     }
 
-    /// Removes all objects that cannot be reached from these values. Returns how many objects were visited.
-    pub(super) fn collect(&mut self, roots: Vec<Value>) -> usize {
+    /// Removes all objects that cannot be reached from `roots`, from `kept`, or from a permanent table.
+    /// Returns how many objects were visited from `roots`, or `None` if this collection is only for a test.
+    pub(super) fn collect(&mut self, roots: Vec<Value>, kept: Value) -> Option<usize> {
         self.strings.begin_marking();
         self.tables.begin_marking();
         self.functions.begin_marking();
         self.cells.begin_marking();
         self.coroutines.begin_marking();
-        let (mut pending, mut visited) = (roots, 0);
-        // Permanent tables refer only to permanent objects, except for the global variables KEYS and ARGV,
-        // which are among the roots.
-        while let Some(value) = pending.pop() {
-            visited += 1;
-            self.mark(value, &mut pending);
+        let visited = self.mark_all(roots);
+        // The other permanent tables refer only to permanent objects, except for the global variables KEYS
+        // and ARGV, which are among the roots.
+        let mut others = vec![kept];
+        if let Some(table) = self.writable.map(|id| self.tables.get(id.0)) {
+            others.extend(table.values().chain(table.metatable.map(Value::Table)));
+        }
+        self.mark_all(others);
+        if self.bytes < self.collect_at {
+            self.erase_garbage();
+            return None;
         }
         self.forget_removed_keys();
         self.bytes = self.strings.sweep()
@@ -220,7 +285,33 @@ impl Heap {
             + self.cells.sweep(|_| OBJECT_BYTES)
             + self.coroutines.sweep(|it| COROUTINE_BYTES + STACK_VALUE_BYTES * it.stack.len());
         self.collect_at = self.bytes + self.bytes.clamp(FIRST_COLLECTION_BYTES, MORE_BYTES_MAX);
+        Some(visited)
+    }
+
+    /// Marks everything that can be reached from these values. Returns how many objects were visited.
+    fn mark_all(&mut self, mut pending: Vec<Value>) -> usize {
+        let mut visited = 0;
+        while let Some(value) = pending.pop() {
+            visited += 1;
+            self.mark(value, &mut pending);
+        }
         visited
+    }
+
+    /// For [`Heap::collect_eagerly`]: empties the objects that are not marked. Strings stay if a table or the
+    /// compiler could find them again, because that changes the order of fields or the size of the memory.
+    fn erase_garbage(&mut self) {
+        for key in self.tables.items.iter().flat_map(Table::removed_keys) {
+            if let Value::String(id) = key {
+                self.strings.mark(id);
+            }
+        }
+        self.strings.erase_garbage();
+        self.tables.erase_garbage();
+        self.functions.erase_garbage();
+        self.cells.erase_garbage();
+        self.coroutines.erase_garbage();
+        self.checked_bytes = self.bytes;
     }
 
     /// A table keeps a key whose value was set to `nil`, so that `next` can continue after it. Such keys are

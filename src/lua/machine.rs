@@ -25,6 +25,9 @@ const STACK_VALUES_MAX: usize = 1 << 20;
 /// One step is enough to copy this many arguments or results.
 pub(super) const VALUES_PER_STEP: usize = 8;
 
+/// One step is enough to copy this many bytes.
+const BYTES_PER_STEP: usize = 32;
+
 /// The number of steps for each object that is visited when garbage is collected.
 const VISIT_STEPS: usize = 3;
 
@@ -63,6 +66,10 @@ pub struct Machine {
     pub(super) memory_bytes_max: usize,
     /// The state of `math.random`.
     pub(super) random: u64,
+    /// A value that the host needs later; see [`Machine::keep`].
+    kept: Value,
+    /// Whether scripts get the results and the step counts of cluster version 5.
+    pub(super) is_version_5: bool,
 }
 
 /// What a script may use. The values must be equal on all nodes.
@@ -148,6 +155,8 @@ impl Machine {
             steps: usize::MAX,
             memory_bytes_max: usize::MAX,
             random: 0,
+            kept: Value::Nil,
+            is_version_5: false,
         }
     }
 
@@ -159,6 +168,22 @@ impl Machine {
     /// Ends the set-up: the present objects exist as long as the interpreter.
     pub fn finish_setup(&mut self) {
         self.heap.make_permanent();
+    }
+
+    /// From now on, scripts get the results and the step counts of cluster version 5, in which they can
+    /// change the metatable of the global variables. Such a change remains for later scripts, unless it refers
+    /// to an object that the script has created.
+    pub fn use_version_5(&mut self) {
+        self.is_version_5 = true;
+        self.heap.writable = self.heap.tables.get(self.globals.0).metatable;
+        if let Some(metatable) = self.heap.writable {
+            self.heap.tables.get_mut(metatable.0).is_readonly = false;
+        }
+    }
+
+    /// Whether [`Machine::use_version_5`] was called.
+    pub fn is_version_5(&self) -> bool {
+        self.is_version_5
     }
 
     /// The string for a name, such as that of a field.
@@ -186,14 +211,9 @@ impl Machine {
         (table.metatable, table.is_readonly) = (metatable, true);
     }
 
-    /// Makes the tables of all libraries read-only.
+    /// Makes all present tables read-only, so that no script can leave anything in them for the next one.
     pub fn protect_libraries(&mut self) {
-        for (_, value) in self.fields(self.globals) {
-            if let Value::Table(library) = value {
-                self.protect(library, None);
-            }
-        }
-        self.protect(self.string_metatable, None);
+        self.heap.tables.items.iter_mut().for_each(|table| table.is_readonly = true);
     }
 
     /// The keys and values of a table, in its order.
@@ -235,6 +255,18 @@ impl Machine {
         (self.steps, self.memory_bytes_max) = (limits.steps, limits.memory_bytes);
         self.nested_calls = 0;
         self.random = seed;
+        self.kept = Value::Nil;
+    }
+
+    /// Replaces the state of `math.random`, and returns the previous one. Each use changes the state.
+    pub fn replace_seed(&mut self, seed: u64) -> u64 {
+        std::mem::replace(&mut self.random, seed)
+    }
+
+    /// Keeps the garbage collector from removing one value until the next script begins. The host must call
+    /// this if it stores a value of a running script.
+    pub fn keep(&mut self, value: Value) {
+        self.kept = value;
     }
 
     /// How many more steps the present script may take.
@@ -329,6 +361,18 @@ impl Machine {
         }
     }
 
+    /// Counts the work of copying or comparing a string, or of visiting all fields of a table, where cluster
+    /// version 5 counts none. If that exceeds the limit, the next instruction fails.
+    pub fn charge_size(&mut self, value: Value) {
+        let bytes = match value {
+            _ if self.is_version_5 => 0,
+            Value::String(id) => self.heap.bytes_of(id).len(),
+            Value::Table(id) => self.heap.table_bytes(id),
+            _ => 0,
+        };
+        self.steps = self.steps.saturating_sub(bytes / BYTES_PER_STEP);
+    }
+
     /// Checks that the script may use this much more memory, in bytes. Copying the bytes counts as work.
     ///
     /// # Errors
@@ -338,7 +382,7 @@ impl Machine {
         if self.heap.bytes().saturating_add(bytes) > self.memory_bytes_max {
             return Err(Error::Limit(LimitError::Memory));
         }
-        self.charge(bytes / 32)
+        self.charge(bytes / BYTES_PER_STEP)
     }
 
     /// Collects garbage if there is much, and checks the memory limit. The interpreter calls this between
@@ -356,7 +400,7 @@ impl Machine {
         roots.extend(self.coroutines.iter().copied().map(Value::Coroutine));
         // The other global variables are permanent.
         roots.extend([Name::Keys, Name::Argv].map(|name| self.heap.get(self.globals, name.into())));
-        let visited = self.heap.collect(roots);
+        let Some(visited) = self.heap.collect(roots, self.kept) else { return Ok(()) };
         if self.heap.bytes() > self.memory_bytes_max {
             return Err(Error::Limit(LimitError::Memory));
         }
@@ -532,6 +576,9 @@ impl Machine {
             (None, Error::Thrown(thrown)) => thrown.value,
             (None, other) => return Err(other),
         };
+        if let Value::String(_) = value {
+            self.charge_size(value);
+        }
         self.charge(ERROR_STEPS)?;
         Ok(value)
     }

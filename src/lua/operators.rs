@@ -62,8 +62,10 @@ impl Machine {
     /// The string that a value stands for: numbers are converted. If that exceeds the limit for steps, the
     /// next instruction fails.
     pub fn to_bytes(&mut self, value: Value) -> Option<Vec<u8>> {
-        if let Value::Number(number) = value {
-            self.steps = self.steps.saturating_sub(conversion_steps(number));
+        match value {
+            Value::Number(number) => self.steps = self.steps.saturating_sub(conversion_steps(number)),
+            Value::String(_) => self.charge_size(value),
+            _ => {}
         }
         self.to_bytes_uncounted(value)
     }
@@ -244,6 +246,11 @@ impl Machine {
         self.charge(left.min(right) / COMPARED_BYTES_PER_STEP)
     }
 
+    /// Like `charge_comparison`, for comparisons that cluster version 5 does not count.
+    pub(super) fn charge_raw_comparison(&mut self, left: Value, right: Value) -> Result<(), Error> {
+        if self.is_version_5 { Ok(()) } else { self.charge_comparison(left, right) }
+    }
+
     /// `left == right`
     #[inline]
     pub(super) fn is_equal(&mut self, host: &mut dyn Host, left: Value, right: Value) -> Result<bool, Error> {
@@ -321,7 +328,7 @@ impl Machine {
             Value::String(id) => self.heap.strings.bytes(*id).len(),
             _ => NUMBER_BYTES_MAX,
         });
-        let length = length.sum();
+        let length = length.fold(0, usize::saturating_add);
         self.check_room(length)?;
         let steps =
             |value: &Value| if let Value::Number(number) = value { conversion_steps(*number) } else { 0 };

@@ -45,6 +45,11 @@ impl<T: Default> Slots<T> {
         &mut self.items[self.permanent..]
     }
 
+    /// Whether [`Slots::clear`] removes this object.
+    pub(super) fn is_temporary(&self, at: u32) -> bool {
+        at as usize >= self.permanent
+    }
+
     /// The present objects become permanent.
     pub(super) fn make_permanent(&mut self) {
         self.permanent = self.items.len();
@@ -69,12 +74,18 @@ impl<T: Default> Slots<T> {
 
     /// Whether `sweep` will remove this object. Only valid after all reachable objects were marked.
     pub(super) fn is_garbage(&self, at: u32) -> bool {
-        at as usize >= self.permanent && !self.is_marked[at as usize]
+        self.is_temporary(at) && !self.is_marked[at as usize]
     }
 
     pub(super) fn begin_marking(&mut self) {
         self.is_marked.clear();
         self.is_marked.resize(self.items.len(), false);
+    }
+
+    /// Empties the objects that are not marked, but does not use their positions again.
+    pub(super) fn erase_garbage(&mut self) {
+        let temporary = self.items.iter_mut().zip(&self.is_marked).skip(self.permanent);
+        temporary.filter(|(_, is_marked)| !**is_marked).for_each(|(item, _)| *item = T::default());
     }
 
     /// Removes the objects that are not marked. Returns the size of the others.

@@ -143,7 +143,6 @@ impl Strings {
 
     /// Prepares for [`Strings::mark`].
     pub(super) fn begin_marking(&mut self) {
-        self.temporary.clear();
         self.slots.begin_marking();
     }
 
@@ -156,8 +155,21 @@ impl Strings {
         self.slots.is_garbage(id.0)
     }
 
+    pub(super) fn is_temporary(&self, id: StringId) -> bool {
+        self.slots.is_temporary(id.0)
+    }
+
+    /// Empties the strings that are not marked, except for names.
+    pub(super) fn erase_garbage(&mut self) {
+        for id in self.temporary.values() {
+            self.slots.mark(id.0);
+        }
+        self.slots.erase_garbage();
+    }
+
     /// Removes the strings that are not marked. Returns the size of the others.
     pub(super) fn sweep(&mut self) -> usize {
+        self.temporary.clear();
         self.slots.sweep(|string| OBJECT_BYTES + string.bytes.len())
     }
 

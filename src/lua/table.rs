@@ -106,6 +106,21 @@ impl Table {
         self.array.iter().copied().chain(used.flat_map(|node| [node.key, node.value]))
     }
 
+    /// The keys of the fields that were removed. They stay in their nodes until these are used again.
+    pub(super) fn removed_keys(&self) -> impl Iterator<Item = Value> {
+        self.nodes.iter().filter(|node| node.value.is_nil()).map(|node| node.key)
+    }
+
+    /// Removes the fields and the metatable that refer to certain objects.
+    pub(super) fn remove_references(&mut self, is_removed: impl Fn(Value) -> bool) {
+        self.metatable.take_if(|metatable| is_removed(Value::Table(*metatable)));
+        self.array.iter_mut().filter(|value| is_removed(**value)).for_each(|value| *value = Value::Nil);
+        for node in self.nodes.iter_mut().filter(|node| is_removed(node.key) || is_removed(node.value)) {
+            node.value = Value::Nil;
+        }
+        self.forget_removed_keys(is_removed);
+    }
+
     /// Forgets the keys of removed fields if they are garbage, too. Their nodes remain in use.
     pub(super) fn forget_removed_keys(&mut self, is_garbage: impl Fn(Value) -> bool) {
         for node in self.nodes.iter_mut().filter(|node| node.value.is_nil()) {

@@ -8,7 +8,7 @@
 use std::fmt;
 
 use super::number::parse_i64;
-use crate::util::limits::{REPLY_DEPTH_MAX, RESP_LINE_BYTES_MAX};
+use crate::util::limits::{LIST_DEPTH_MAX, RESP_LINE_BYTES_MAX};
 
 /// A view of a reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -143,7 +143,7 @@ fn array(
     depth: usize,
 ) -> Result<Option<(ReplyView<'_>, usize)>, ReplyError> {
     let Some(count) = count else { return Ok(Some((ReplyView::Null, end))) };
-    if depth >= REPLY_DEPTH_MAX {
+    if depth >= LIST_DEPTH_MAX {
         return Err(ReplyError::Depth);
     }
     for _ in 0..count {
@@ -223,7 +223,7 @@ mod tests {
         for bytes in ["HTTP", "\r\n", "$x\r\n", "$-2\r\n", ":1.5\r\n", "$1\r\nabc", "*-7\r\n", "+a\rb"] {
             assert!(ReplyView::parse(bytes.as_bytes()).is_err(), "{bytes:?}");
         }
-        let deep = "*1\r\n".repeat(REPLY_DEPTH_MAX + 1);
+        let deep = "*1\r\n".repeat(LIST_DEPTH_MAX + 1);
         assert_eq!(ReplyView::parse(deep.as_bytes()), Err(ReplyError::Depth));
         let endless = vec![b'+'; RESP_LINE_BYTES_MAX + 1];
         assert_eq!(ReplyView::parse(&endless), Err(ReplyError::End));

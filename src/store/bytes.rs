@@ -42,9 +42,10 @@ const INLINE_BYTES_MAX: usize = 38;
 /// The size of the chunks that are hashed for the digest.
 const CHUNK_BYTES: usize = 4 << 10;
 
-const _: () = assert!(size_of::<Bytes>() == 40, "tag, length and the bytes fill five words");
-
 impl Bytes {
+    /// The size that counts for this value without its allocation: tag, length and the bytes fill five words.
+    pub const OWN_BYTES: usize = crate::util::portable::counted_size::<Bytes>(40);
+
     /// The size of the data outside of this value, in bytes; 0 if it is stored inline. Unused capacity does
     /// not count, because it can differ between nodes, and all nodes must calculate the same memory usage.
     #[inline]

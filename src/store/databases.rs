@@ -12,8 +12,6 @@
 //! * If the etcd API is in use, one log entry deletes all keys of its database that have expired, and all
 //!   keys of ended leases. If there are many, other commands wait.
 
-use std::sync::LazyLock;
-
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::changes::Change;
@@ -21,7 +19,7 @@ use super::deleted::DeletedKeys;
 use super::entry::{Entry, Revision};
 use super::etcd::Part;
 use super::key::Key;
-use super::keyspace::{Count, Expiry, Keyspace};
+use super::keyspace::{Count, Keyspace};
 use super::settings::Settings;
 use super::types::{ClusterTime, Database, WallOffset};
 use super::version::ClusterVersion;
@@ -32,6 +30,9 @@ use crate::util::limits::EXPIRED_FIELDS_PER_COMMAND_MAX;
 pub struct Databases {
     /// The databases by number, up to the last one that was ever written to. There is always a first one.
     spaces: Vec<Keyspace>,
+    /// What commands read in the other databases. A node that was restored from a snapshot lacks the empty
+    /// databases of the others, so no command may notice a difference between the two.
+    unused: Box<Keyspace>,
     /// The changes of all databases since the last call of [`Databases::take_changes`], in order.
     changes: Vec<(Database, Change)>,
     /// Whether changes are recorded.
@@ -46,18 +47,11 @@ pub struct Databases {
     misses: Count,
 }
 
-/// The contents of a database that was never written to.
-static EMPTY: LazyLock<Keyspace> = LazyLock::new(|| {
-    let mut empty = Keyspace::default();
-    // Databases other than 0, which always exists, can only be used from this version on.
-    empty.set_version(ClusterVersion::V4);
-    empty
-});
-
 impl Default for Databases {
     fn default() -> Databases {
         Databases {
             spaces: vec![Keyspace::default()],
+            unused: unused_keyspace(ClusterVersion::default()),
             changes: Vec::new(),
             records_changes: false,
             settings: Settings::default(),
@@ -79,7 +73,7 @@ impl Databases {
     /// The keys of a database.
     #[inline]
     pub fn get(&self, database: Database) -> &Keyspace {
-        self.spaces.get(index_of(database)).unwrap_or_else(|| &EMPTY)
+        self.spaces.get(index_of(database)).unwrap_or(&self.unused)
     }
 
     /// Calls `change` with the keys of a database. Then copies their new revision to the other databases, and
@@ -158,29 +152,25 @@ impl Databases {
     /// Ends the recording that `record_old_entries` has begun, and keeps the changes.
     pub fn forget_old_entries(&mut self) {
         self.spaces.iter_mut().for_each(Keyspace::forget_old_entries);
+        self.spaces.iter_mut().for_each(Keyspace::end_command);
     }
 
     /// Gives all keys that have changed since the call of [`Databases::record_old_entries`] their old values
     /// and expiry times, and ends the recording. Returns `false` if all keys of a database were deleted or
     /// replaced meanwhile: then nothing is restored.
     ///
-    /// This is a change of these keys, too: they get a new revision.
+    /// For WATCH, this is a change of these keys, too: they get a new revision. Clients of the etcd API notice
+    /// nothing, from cluster version 6 on.
     pub fn undo(&mut self) -> bool {
-        let is_complete = self.spaces.iter().all(|space| space.old_entries.is_complete());
-        let old: Vec<Vec<_>> =
-            self.spaces.iter_mut().map(|space| space.old_entries.end().collect()).collect();
-        if !is_complete {
+        if !self.spaces.iter().all(|space| space.old_entries.is_complete()) {
+            self.forget_old_entries();
             return false;
         }
+        let old: Vec<Vec<_>> =
+            self.spaces.iter_mut().map(|space| space.old_entries.end().collect()).collect();
         for (database, old) in Database::all().zip(old) {
             for (key, entry) in old {
-                self.change(database, |space| match entry {
-                    Some(entry) => {
-                        let expiry = entry.expires_at().map_or(Expiry::Never, Expiry::At);
-                        space.put(key, entry.into_value(), expiry);
-                    }
-                    None => drop(space.take(&key)),
-                });
+                self.change(database, |space| space.put_back(key, entry));
             }
         }
         true
@@ -278,6 +268,7 @@ impl Databases {
     pub(super) fn set_version(&mut self, version: ClusterVersion) {
         self.version = version;
         self.spaces.iter_mut().for_each(|space| space.set_version(version));
+        self.unused = unused_keyspace(version);
     }
 
     /// The settings of the cluster.
@@ -409,6 +400,14 @@ impl Databases {
     pub(super) fn finish_restore(&mut self) {
         self.spaces.iter_mut().for_each(Keyspace::finish_restore);
     }
+}
+
+/// The contents of a database that was never written to.
+fn unused_keyspace(version: ClusterVersion) -> Box<Keyspace> {
+    let mut unused = Box::<Keyspace>::default();
+    // Log entries of version 5 keep the results of build 06f8c339, in which this database has version 4.
+    unused.set_version(if version >= ClusterVersion::V6 { version } else { ClusterVersion::V4 });
+    unused
 }
 
 /// The position of a database in [`Databases::spaces`].

@@ -10,6 +10,7 @@ use super::bytes::Bytes;
 use super::key::Key;
 use super::object::{Collection, Object, WrongType};
 use super::types::ClusterTime;
+use crate::util::portable::counted_size;
 
 /// The number of a change. A key has the revision of its last change. WATCH remembers this revision, and EXEC
 /// compares it.
@@ -48,7 +49,9 @@ const TABLE_BYTES: usize = 32;
 /// The average memory that the index of expiry times needs for a key that expires, besides the key itself.
 const INDEX_BYTES: usize = 24;
 
-const _: () = assert!(size_of::<Entry>() == 48, "six machine words");
+// The sizes of these types without their allocations.
+const ENTRY_BYTES: usize = counted_size::<Entry>(48);
+const EXPIRING_BYTES: usize = counted_size::<Expiring>(48);
 
 impl Entry {
     /// An entry for this key. The key is not stored: it is only needed for the digest of a string.
@@ -144,8 +147,8 @@ impl Entry {
     pub fn memory(&self, key: &Key) -> usize {
         // The index of expiry times has a copy of the key.
         let expiring =
-            if self.expires_at().is_some() { size_of::<Expiring>() + INDEX_BYTES + key.memory() } else { 0 };
-        key.memory() + size_of::<Entry>() + TABLE_BYTES + expiring + self.value().heap_bytes()
+            if self.expires_at().is_some() { EXPIRING_BYTES + INDEX_BYTES + key.memory() } else { 0 };
+        key.memory() + ENTRY_BYTES + TABLE_BYTES + expiring + self.value().heap_bytes()
     }
 
     /// The expiry time, if the key expires.

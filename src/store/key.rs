@@ -21,6 +21,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::util::inline::inline;
+use crate::util::portable::counted_size;
 
 /// Keys up to this size are stored inline.
 const INLINE_BYTES_MAX: usize = 18;
@@ -36,7 +37,8 @@ enum Form {
     Heap { hash: u32, bytes: Box<[u8]> },
 }
 
-const _: () = assert!(size_of::<Key>() == 24, "hash, tag, length and a short key share three words");
+/// The size of a key without its allocation: hash, tag, length and a short key share three words.
+const KEY_BYTES: usize = counted_size::<Key>(24);
 
 impl Key {
     /// Copies the bytes and computes the hash.
@@ -67,7 +69,7 @@ impl Key {
     #[inline]
     pub fn memory(&self) -> usize {
         let heap = if let Form::Heap { bytes, .. } = &self.0 { bytes.len() } else { 0 };
-        size_of::<Key>() + heap
+        KEY_BYTES + heap
     }
 
     /// The hash, which determines the order of keys.

@@ -389,6 +389,7 @@ impl Keyspace {
     }
 
     /// Must be called after each command: for the etcd API, all changes of a command are one revision.
+    /// From cluster version 6 on, a whole script counts as one command, because it may still be undone.
     #[inline]
     pub(super) fn end_command(&mut self) {
         if self.etcd.is_some() {
@@ -399,6 +400,9 @@ impl Keyspace {
     /// The part of [`Keyspace::end_command`] that is only needed if the etcd API is in use. It is not
     /// inlined.
     fn end_etcd_command(&mut self) {
+        if self.old_entries.is_recording() && self.version >= ClusterVersion::V6 {
+            return;
+        }
         self.record_etcd_changes(None);
         let (clock, version) = (self.clock, self.version());
         if let Some(etcd) = &mut self.etcd {
@@ -507,6 +511,20 @@ impl Keyspace {
             *found = entry;
             None
         });
+    }
+
+    /// Gives a key the entry that it had before a script that is undone. `None`: the key did not exist.
+    pub(super) fn put_back(&mut self, key: Key, old: Option<Entry>) {
+        match old {
+            Some(entry) => {
+                let expiry = entry.expires_at().map_or(Expiry::Never, Expiry::At);
+                self.put(key, entry.into_value(), expiry);
+            }
+            None => drop(self.take(&key)),
+        }
+        if let Some(etcd) = self.etcd.as_mut().filter(|_| self.version >= ClusterVersion::V6) {
+            etcd.forget_noted();
+        }
     }
 
     /// Changes a collection in place. A key that does not exist counts as an empty collection, and an empty

@@ -203,6 +203,8 @@ impl Store {
         }
         let is_undone = self.databases.undo();
         if is_undone {
+            // Restoring the keys must not cause keyspace notifications.
+            self.take_changes(None);
             self.messages.truncate(messages);
             self.blocked.truncate_ready(ready);
         }

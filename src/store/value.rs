@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bytes::Bytes;
 use super::object::Score;
+use crate::util::portable::counted_size;
 
 /// The reply of a command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -39,9 +40,10 @@ pub enum Value {
     Encoded(Vec<u8>),
 }
 
-const _: () = assert!(size_of::<Value>() <= 40, "lists of replies should stay small in memory");
-
 impl Value {
+    /// The size that counts for a reply without its content, in bytes.
+    pub const OWN_BYTES: usize = counted_size::<Value>(40);
+
     /// 1 for `true`, 0 for `false`.
     pub fn flag(yes: bool) -> Value {
         Value::Integer(i64::from(yes))
@@ -70,7 +72,7 @@ impl Value {
         }
     }
 
-    /// Approximate size in memory, in bytes.
+    /// Approximate size in memory, in bytes. It is equal on all processors.
     #[inline]
     pub fn size(&self) -> usize {
         let content_bytes = match self {
@@ -84,7 +86,7 @@ impl Value {
             | Value::Pairs(values)
             | Value::PairedMap(values) => size_of_all(values),
         };
-        size_of::<Value>() + content_bytes
+        Value::OWN_BYTES + content_bytes
     }
 }
 

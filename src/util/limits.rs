@@ -152,6 +152,9 @@ pub const LONG_REPLY_VALUES: usize = 64 << 10;
 /// Maximum number of threads that encode replies.
 pub const ENCODING_JOBS_MAX: usize = CLIENT_PERMITS_MAX;
 
+/// An error that a script throws is cut off after this many bytes.
+pub const SCRIPT_ERROR_BYTES_MAX: usize = 1 << 20;
+
 /// Maximum size of the values that a script creates, in bytes.
 pub const SCRIPT_MEMORY_BYTES_MAX: usize = 128 << 20;
 
@@ -358,7 +361,7 @@ pub const RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX: usize = 12 << 10;
 /// command with more arguments, it frees the rest.
 pub const RESP_SPANS_KEPT_MAX: usize = 128;
 
-/// Maximum depth of nested lists in replies between nodes.
+/// Maximum depth of nested lists in the reply of a command.
 pub const REPLY_DEPTH_MAX: usize = 32;
 
 /// Size of a segment of the log, in bytes. It is filled with zeros in advance, which makes syncs faster.
@@ -396,6 +399,10 @@ pub const SNAPSHOT_BLOCK_BYTES: usize = 256 << 10;
 /// the largest element is a stored reply.
 pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 96 << 20;
 
+/// Maximum size of the replies to a log entry that a node can store in a snapshot and send to another node, in
+/// bytes. Only scripts in cluster version 5 can have longer ones.
+pub const STORABLE_REPLY_BYTES_MAX: usize = SNAPSHOT_BLOCK_BYTES_MAX - SNAPSHOT_BLOCK_BYTES - (64 << 10);
+
 /// Maximum size of the membership in a snapshot, in bytes.
 pub const SNAPSHOT_MEMBERSHIP_BYTES_MAX: usize = 64 << 10;
 
@@ -412,9 +419,9 @@ pub const SNAPSHOTS_KEPT: usize = 2;
 /// in memory.
 pub const DECODE_BYTES_MAX: usize = FRAME_BYTES_MAX;
 
-/// Maximum depth of nested lists in a decoded value. The replies of SCAN in a transaction have a depth of
-/// four.
-pub const LIST_DEPTH_MAX: usize = REPLY_DEPTH_MAX;
+/// Maximum depth of nested lists in a decoded value. The deepest reply can be in the list of a transaction,
+/// and that in the list of replies to a batch.
+pub const LIST_DEPTH_MAX: usize = REPLY_DEPTH_MAX + 2;
 
 /// Additional size of a log entry besides the key and the value: timestamp, ids, token, options, lengths.
 const COMMAND_HEAD_BYTES_MAX: usize = TOKEN_BYTES_MAX + 96;
@@ -491,8 +498,8 @@ const _: () = assert!(
     "the largest message fits into 8 KiB, with base64 and envelope"
 );
 const _: () = assert!(
-    SNAPSHOT_BLOCK_BYTES + REPLY_BYTES_MAX + KEYS_PER_COMMAND_MAX * ERROR_BYTES + (64 << 10)
-        <= SNAPSHOT_BLOCK_BYTES_MAX,
+    REPLY_BYTES_BEFORE_TRANSACTION + REPLY_BYTES_MAX + KEYS_PER_COMMAND_MAX * ERROR_BYTES
+        <= STORABLE_REPLY_BYTES_MAX,
     "the largest stored reply, with errors for commands that exceeded the limit, fits into a block"
 );
 const _: () = assert!(
@@ -532,6 +539,7 @@ const _: () = assert!(
     FOLLOWER_INFLIGHT_BYTES_MAX + COMMAND_BYTES_MAX + (2 << 20) < PEER_OUTPUT_BYTES_MAX,
     "a connection does not drop the entries that a leader sends to a follower"
 );
+const _: () = assert!(STORABLE_REPLY_BYTES_MAX < FRAME_BYTES_MAX, "a stored reply fits into a frame");
 const _: () = assert!(SNAPSHOTS_KEPT > 0, "the newest snapshot is never deleted");
 const _: () = assert!(WAL_RESERVE_BYTES < WAL_SEGMENT_BYTES / 2, "most of a segment is for log entries");
 const _: () = assert!(

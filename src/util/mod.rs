@@ -9,6 +9,7 @@ pub mod identity;
 pub mod inline;
 pub mod limits;
 pub mod lower_limits;
+pub mod portable;
 pub mod prng;
 pub mod protobuf;
 pub mod shared_bytes;

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use super::client::Reply;
-use super::nodes::Nodes;
+use super::nodes::{Nodes, wait_until};
 
-/// Unpacks the data directories of a three-node cluster: `n1`, `n2` and `n3` become `d1`, `d2` and `d3`.
+/// Unpacks the data directories of a cluster: `n1` becomes `d1`, and so on.
 fn unpack(archive: &str, nodes: &Nodes) {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/data").join(archive);
     let status = Command::new("tar").arg("xzf").arg(archive).arg("-C").arg(&nodes.folder).status();
@@ -106,4 +106,34 @@ fn a_cluster_written_by_build_b60ec73_opens_with_all_its_data() {
     (1..=3).for_each(|id| nodes.start(id, &[]));
     nodes.await_ready(2);
     assert_eq!(nodes.client(2).run(&["DBSIZE"]), Reply::Integer(525));
+}
+
+/// Build 06f8c339 has exited because of a script in each of these directories, and does so at every start.
+#[test]
+fn data_with_scripts_that_end_build_06f8c339_opens_with_all_acknowledged_writes() {
+    for name in ["changed-globals", "collected-function", "long-status"] {
+        let mut nodes = Nodes::new(name, 1).with(&["--snapshot-bytes", "64k"]);
+        unpack(&format!("06f8c339-{name}.tar.gz"), &nodes);
+        nodes.restart(1);
+        wait_until("the new version is active", || nodes.info(1, "cluster_version") == "6");
+        let mut client = nodes.client(1);
+        wait_until("the node has a snapshot", || {
+            assert_eq!(client.run(&["SET", "filler", &"x".repeat(100_000)]), Reply::ok());
+            !nodes.files(1, "snapshots", ".snapshot").is_empty()
+        });
+        nodes.kill(1);
+        nodes.restart(1);
+        let mut client = nodes.client(1);
+        let values = ["yes", "2", "yes"].map(Reply::bulk).to_vec();
+        assert_eq!(client.run(&["MGET", "before", "runs", "after"]), Reply::Array(values), "{name}");
+        assert!(client.run(&["EVAL", "return nothing", "0"]).is_error("ERR user_script:1: Script attempted"));
+        match name {
+            "collected-function" => assert_eq!(client.run(&["FCALL", "f", "0"]), Reply::Integer(42)),
+            "long-status" => {
+                let reply = client.run(&["ONCE", "token", "EVAL", "return 1", "0"]);
+                assert!(reply.is_error("ERR the script was executed"), "{reply:?}");
+            }
+            _ => {}
+        }
+    }
 }

@@ -10,8 +10,8 @@ use quorate::resp::{Bounds, RequestParser};
 use quorate::store::{Restorer, Value};
 use quorate::util::codec;
 use quorate::util::limits::{
-    FRAME_BYTES_MAX, KEYS_PER_COMMAND_MAX, LIST_DEPTH_MAX, READ_REPLY_BYTES, REPLY_DEPTH_MAX,
-    RESP_ARGUMENTS_MAX, RESP_REQUEST_BYTES_MAX, SNAPSHOT_BLOCK_BYTES_MAX,
+    FRAME_BYTES_MAX, KEYS_PER_COMMAND_MAX, LIST_DEPTH_MAX, READ_REPLY_BYTES, RESP_ARGUMENTS_MAX,
+    RESP_REQUEST_BYTES_MAX, SNAPSHOT_BLOCK_BYTES_MAX,
 };
 
 use super::peer;
@@ -149,8 +149,8 @@ fn the_memory_for_the_largest_snapshot_block_is_limited() {
 
 #[test]
 fn deeply_nested_values_in_a_snapshot_block_are_rejected() {
-    for depth in [0, 1, REPLY_DEPTH_MAX, REPLY_DEPTH_MAX + 1, DEEP] {
+    for depth in [0, 1, LIST_DEPTH_MAX, LIST_DEPTH_MAX + 1, DEEP] {
         let values = [[6, 1, 0, 0, 0].repeat(depth), vec![1]].concat();
-        assert_eq!(begun().add_block(&answer_block(1, &values)).is_ok(), depth <= REPLY_DEPTH_MAX, "{depth}");
+        assert_eq!(begun().add_block(&answer_block(1, &values)).is_ok(), depth <= LIST_DEPTH_MAX, "{depth}");
     }
 }

@@ -136,7 +136,7 @@ fn time_to_live(
     let (mut room, mut keys) = (Room::default(), Vec::new());
     if wants_keys {
         for key in etcd(space).keys_of(id) {
-            room.take(key.len() + size_of::<Bytes>())?;
+            room.take(key.len() + Bytes::OWN_BYTES)?;
             keys.push(key.clone());
         }
     }

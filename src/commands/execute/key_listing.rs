@@ -45,7 +45,7 @@ enum Phase {
 
 /// The size of a key in a reply, in bytes.
 fn reply_bytes(key: &Key) -> usize {
-    size_of::<Value>() + key.as_bytes().len()
+    Value::OWN_BYTES + key.as_bytes().len()
 }
 
 impl KeyListing {

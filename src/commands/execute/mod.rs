@@ -29,6 +29,7 @@ use super::spec::{Flags, Outcome, Run};
 use crate::store::{ClusterVersion, Database, Key, Store, Value};
 use crate::util::limits::{
     KEY_BYTES_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX, SCRIPT_STEPS_PER_ENTRY,
+    STORABLE_REPLY_BYTES_MAX,
 };
 pub(super) use checks::check;
 pub use key_listing::KeyListing;
@@ -58,17 +59,30 @@ pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Co
     }
     // Build b60ec73, which wrote the converted entries, executed all their commands, even if the replies were
     // too large.
-    let (replies, rest) = if update.is_converted {
+    let (mut replies, rest) = if update.is_converted {
         (execute_all(store, update.commands), Commands::default())
     } else {
         execute_some(store, update.commands)
     };
+    if store.version() == ClusterVersion::V5 {
+        replace_unstorable(&mut replies);
+    }
     if let Some(id) = &update.once
         && (store.version() < ClusterVersion::V5 || !have_invalid_arguments(store, update.commands, &replies))
     {
         store.record(id.clone(), &replies);
     }
     (replies, rest)
+}
+
+/// Replaces the last reply by an error if the replies fit neither into a snapshot nor into a message. Cluster
+/// version 5 does not limit the errors and statuses of scripts, but executes no command after a long reply.
+fn replace_unstorable(replies: &mut [Value]) {
+    if replies.iter().map(Value::size).sum::<usize>() > STORABLE_REPLY_BYTES_MAX
+        && let Some(last) = replies.last_mut()
+    {
+        *last = CommandError::new("the script was executed, but its reply exceeds the maximum size").into();
+    }
 }
 
 /// Whether all commands have failed because of their arguments. Then the client can correct its request, and
@@ -95,7 +109,7 @@ fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value
     let version = store.version();
     let (mut replies, mut room) = (Vec::new(), version.reply_bytes_max());
     // The maximum size of a reply with one value.
-    let value_reply_max = version.value_bytes_max() + size_of::<Value>();
+    let value_reply_max = version.value_bytes_max() + Value::OWN_BYTES;
     // The commands that have no reply yet, including the present one.
     let mut rest = commands;
     let steps_before = store.interpreter().steps();
@@ -199,7 +213,7 @@ pub fn prefetch<'a>(store: &Store, batches: impl Iterator<Item = Commands<'a>>) 
 }
 
 /// Upper limit for the size of a reply without its elements, in bytes: the name of their key, and arrays.
-const REPLY_HEAD_BYTES: usize = KEY_BYTES_MAX + 8 * size_of::<Value>();
+const REPLY_HEAD_BYTES: usize = KEY_BYTES_MAX + 8 * Value::OWN_BYTES;
 
 /// After this many replies that are too long, a transaction executes no further reads: each can take long.
 const LONG_REPLIES_MAX: usize = 8;

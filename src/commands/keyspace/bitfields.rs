@@ -7,6 +7,7 @@ use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::resp::number::parse_i64;
 use crate::store::{Bytes, Key, Keyspace, Value};
 use crate::util::limits::VALUE_BYTES_MAX;
+use crate::util::portable::to_usize;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
     "bitfield" -2 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::One(usage::RW_VARIABLE),
@@ -63,10 +64,10 @@ impl Field {
             b'u' => 63,
             _ => return Err(invalid_type()),
         };
-        let bits = parse_i64(bits).and_then(|bits| usize::try_from(bits).ok());
+        let bits = parse_i64(bits).and_then(to_usize);
         let bits = bits.filter(|bits| (1..=bits_max).contains(bits)).ok_or_else(invalid_type)?;
         let (factor, number) = offset.strip_prefix(b"#").map_or((1, offset), |number| (bits, number));
-        let offset = parse_i64(number).and_then(|offset| usize::try_from(offset).ok()?.checked_mul(factor));
+        let offset = parse_i64(number).and_then(|offset| to_usize(offset)?.checked_mul(factor));
         let offset = offset.filter(|offset| *offset < 8 * VALUE_BYTES_MAX - bits);
         let offset =
             offset.ok_or_else(|| CommandError::new("bit offset is not an integer or out of range"))?;

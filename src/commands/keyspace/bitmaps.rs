@@ -6,6 +6,7 @@ use crate::commands::error::CommandError;
 use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::store::{Expiry, Keyspace, Value};
 use crate::util::limits::VALUE_BYTES_MAX;
+use crate::util::portable::to_usize;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
     "setbit" 4 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::One(usage::RW_ACCESS_UPDATE),
@@ -34,7 +35,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
 /// bit, and the position of the bit in that byte, counted from the lowest bit.
 fn byte_and_bit(args: &Arguments<'_>) -> Result<(usize, u8), CommandError> {
     let invalid = || CommandError::new("bit offset is not an integer or out of range");
-    let offset = args.integer(1).ok().and_then(|offset| usize::try_from(offset).ok()).ok_or_else(invalid)?;
+    let offset = args.integer(1).ok().and_then(to_usize).ok_or_else(invalid)?;
     let bit = 7 - u8::try_from(offset % 8).expect("below eight");
     if offset / 8 < VALUE_BYTES_MAX { Ok((offset / 8, bit)) } else { Err(invalid()) }
 }

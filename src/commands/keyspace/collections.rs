@@ -9,6 +9,7 @@ use crate::commands::spec::Outcome;
 use crate::resp::number::matches;
 use crate::store::{ClusterVersion, Collection, Key, Keyspace, Value};
 use crate::util::limits::{REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
+use crate::util::portable::to_usize;
 use crate::util::prng::Prng;
 
 /// HSCAN, SSCAN and ZSCAN return a collection with up to this many elements in one call, whatever COUNT is.
@@ -42,7 +43,7 @@ pub(super) fn reply_within(
 /// Checks that a reply with this number of elements is not too long even without their contents. Must be
 /// called before all elements of a collection are visited, because there can be many millions.
 pub(super) fn check_count(elements: usize, bytes_max: usize) -> Result<(), CommandError> {
-    if elements > bytes_max / size_of::<Value>() { Err(CommandError::reply_too_long()) } else { Ok(()) }
+    if elements > bytes_max / Value::OWN_BYTES { Err(CommandError::reply_too_long()) } else { Ok(()) }
 }
 
 /// Checks the size of a reply before a command removes or replaces what it returns.
@@ -196,8 +197,7 @@ pub(super) fn numbered_keys<'a>(
     args: &Arguments<'a>,
     index: usize,
 ) -> Result<(Vec<Key>, &'a [&'a [u8]]), CommandError> {
-    let count =
-        args.integer(index).ok().and_then(|count| usize::try_from(count).ok()).filter(|count| *count > 0);
+    let count = args.integer(index).ok().and_then(to_usize).filter(|count| *count > 0);
     let count = count.ok_or_else(|| CommandError::new("numkeys should be greater than 0"))?;
     let rest = args.from(index + 1);
     let (keys, rest) = rest.split_at_checked(count).ok_or_else(CommandError::syntax)?;
@@ -206,6 +206,6 @@ pub(super) fn numbered_keys<'a>(
 
 /// The number of elements that a command asks for, which must not be negative.
 pub(super) fn to_count(word: &[u8]) -> Result<usize, CommandError> {
-    let count = to_integer(word).ok().and_then(|count| usize::try_from(count).ok());
+    let count = to_integer(word).ok().and_then(to_usize);
     count.ok_or_else(|| CommandError::new("value is out of range, must be positive"))
 }

@@ -9,6 +9,7 @@ use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::store::{
     ClusterTime, Collection, Entry, ExpiringHash, Expiry, Hash, Key, Keyspace, Object, Value,
 };
+use crate::util::portable::to_usize;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
     "hexpire" -6 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
@@ -65,7 +66,7 @@ fn to_fields<'a>(arguments: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], CommandErr
         let text = "Mandatory argument FIELDS is missing or not at the right position";
         return Err(CommandError::new(text));
     }
-    let count = to_integer(count).ok().and_then(|count| usize::try_from(count).ok());
+    let count = to_integer(count).ok().and_then(to_usize);
     let count = count.filter(|count| *count > 0);
     let count = count.ok_or_else(|| CommandError::new("Parameter `numFields` should be greater than 0"))?;
     if count != fields.len() {

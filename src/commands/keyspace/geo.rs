@@ -13,6 +13,7 @@ use crate::commands::arguments::{Arguments, to_integer, to_option};
 use crate::commands::error::CommandError;
 use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::store::{Keyspace, Score, SortedSet, Value};
+use crate::util::portable::to_usize;
 
 /// The internal command for GEORADIUS and GEORADIUSBYMEMBER that store their result.
 pub(in crate::commands) const GEORADIUS_STORE: &[u8] = b"_georadiusstore";
@@ -261,7 +262,7 @@ impl<'a> Query<'a> {
             ("asc", _) => self.is_ascending = Some(true),
             ("desc", _) => self.is_ascending = Some(false),
             ("count", [count, rest @ ..]) => {
-                let count = usize::try_from(to_integer(count)?).ok().filter(|count| *count > 0);
+                let count = to_usize(to_integer(count)?).filter(|count| *count > 0);
                 self.count = Some(count.ok_or_else(|| CommandError::new("COUNT must be > 0"))?);
                 return Ok(rest);
             }

@@ -5,6 +5,7 @@ use crate::commands::arguments::{Arguments, to_integer, to_option};
 use crate::commands::error::CommandError;
 use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::store::{Key, Keyspace, List, Removed, Value};
+use crate::util::portable::to_usize;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
     "lpush" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
@@ -226,7 +227,7 @@ pub(super) fn to_pop_count(options: &[&[u8]]) -> Result<usize, CommandError> {
     match options {
         [] => Ok(1),
         [option, count] if to_option(option) == "count" => {
-            let count = to_integer(count).ok().and_then(|count| usize::try_from(count).ok());
+            let count = to_integer(count).ok().and_then(to_usize);
             count
                 .filter(|count| *count > 0)
                 .ok_or_else(|| CommandError::new("count should be greater than 0"))
@@ -305,7 +306,7 @@ fn positions_of(list: &List, value: &[u8], length: usize, from_end: bool, count:
 fn find(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (mut rank, mut count, mut length_max) = (1, None, 0);
     let not_negative = |name: &str, word| {
-        let number = to_integer(word).ok().and_then(|number| usize::try_from(number).ok());
+        let number = to_integer(word).ok().and_then(to_usize);
         number.ok_or_else(|| CommandError::new(&format!("{name} can't be negative")))
     };
     for option in args[2..].chunks(2) {

@@ -11,6 +11,7 @@ use crate::store::{
     WallClock,
 };
 use crate::util::limits::RESTORED_BYTES_MAX;
+use crate::util::portable::counted_size;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
     "dump" 2 [READONLY LARGE VERSION_5] [KEYSPACE] Keys::One(usage::RO_ACCESS),
@@ -203,7 +204,8 @@ impl<'a> ObjectBuilder<'a> {
             Part::Stream(_) => 0,
             Part::Group(group) => {
                 let consumer = |consumer: &rdb::Consumer| {
-                    consumer.name.len() + consumer.pending.len() * size_of::<rdb::PendingEntry>()
+                    consumer.name.len()
+                        + consumer.pending.len() * const { counted_size::<rdb::PendingEntry>(32) }
                 };
                 group.name.len() + group.consumers.iter().map(consumer).sum::<usize>()
             }

@@ -7,6 +7,7 @@ use super::sorted_sets::to_score;
 use crate::commands::arguments::{Arguments, to_integer, to_option};
 use crate::commands::error::CommandError;
 use crate::store::{ClusterVersion, Score, SortedSet};
+use crate::util::portable::to_usize;
 
 /// Up to this number of members with different scores, a range of names is found as in Redis, which visits
 /// all of them. In larger sorted sets, the result of Redis is random.
@@ -143,7 +144,7 @@ impl<'a> Query<'a> {
             Bounds::Names(min, max) => set.positions_by_name(min.bound(), max.bound()),
         };
         let Some((offset, count)) = self.limit else { return found };
-        let Ok(offset) = usize::try_from(offset) else { return 0..0 };
+        let Some(offset) = to_usize(offset) else { return 0..0 };
         let offset = offset.min(found.len());
         let count = usize::try_from(count).unwrap_or(usize::MAX).min(found.len() - offset);
         if self.is_reversed {

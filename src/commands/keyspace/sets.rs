@@ -13,6 +13,7 @@ use crate::commands::arguments::{Arguments, to_integer, to_option};
 use crate::commands::error::CommandError;
 use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::store::{ClusterVersion, Collection, Expiry, Key, Keyspace, Map, Set, Value};
+use crate::util::portable::to_usize;
 use crate::util::prng::Prng;
 use crate::util::tree::collect_tree;
 
@@ -245,7 +246,7 @@ fn reply_with(how: Combination, store: &Keyspace, keys: &[Key]) -> Outcome {
 /// `SINTERCARD numkeys key ... [LIMIT limit]`
 fn intersection_count(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let count = args.integer(0).unwrap_or(0);
-    if usize::try_from(count).is_ok_and(|count| count >= args.len()) {
+    if to_usize(count).is_some_and(|count| count >= args.len()) {
         return Err(CommandError::new("Number of keys can't be greater than number of args"));
     }
     let (keys, options) = numbered_keys(args, 0)?;
@@ -259,7 +260,7 @@ fn intersection_count(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// Parses the limit of SINTERCARD and ZINTERCARD. 0 means no limit.
 pub(super) fn to_limit(word: &[u8]) -> Result<usize, CommandError> {
-    let limit = to_integer(word).ok().and_then(|limit| usize::try_from(limit).ok());
+    let limit = to_integer(word).ok().and_then(to_usize);
     let limit = limit.ok_or_else(|| CommandError::new("LIMIT can't be negative"))?;
     Ok(if limit == 0 { usize::MAX } else { limit })
 }

@@ -11,6 +11,7 @@ use crate::commands::error::CommandError;
 use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::store::{Collection, Entry, Expiry, Hash, Keyspace, List, Object, Value, WrongType};
 use crate::util::limits::REPLY_BYTES_MAX;
+use crate::util::portable::to_usize;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
     "sort" -2 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SET SORTEDSET LIST DANGEROUS] Keys::Sorted,
@@ -53,8 +54,8 @@ impl<'a> SortOptions<'a> {
                 ("desc", _) => options.is_descending = true,
                 ("alpha", _) => options.is_alphabetical = true,
                 ("limit", [offset, count, more @ ..]) => {
-                    options.offset = usize::try_from(to_integer(offset)?).unwrap_or(0);
-                    options.count = usize::try_from(to_integer(count)?).ok();
+                    options.offset = to_usize(to_integer(offset)?).unwrap_or(0);
+                    options.count = to_usize(to_integer(count)?);
                     rest = more;
                 }
                 ("by", [pattern, more @ ..]) => {

@@ -12,6 +12,7 @@ use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::resp::number::{IntegerText, parse_i64, write_i64};
 use crate::store::{Bytes, ClusterVersion, Expiry, Key, Keyspace, Value};
 use crate::util::limits::{LCS_BYTES_MAX, LCS_PAIRS_MAX_V3, REPLY_BYTES_MAX};
+use crate::util::portable::to_usize;
 
 pub(in crate::commands) const COMMANDS: &[Command] = commands! {
     "get" 2 [READONLY FAST] [STRING] Keys::One(usage::RO_ACCESS),
@@ -268,7 +269,7 @@ fn msetnx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `MSETEX count key value ... [NX | XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
 fn msetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let count = args.integer(0).ok().and_then(|count| usize::try_from(count).ok());
+    let count = args.integer(0).ok().and_then(to_usize);
     let count = count.filter(|count| *count > 0 && *count <= usize::MAX / 2);
     let count = count.ok_or_else(|| CommandError::new("invalid numkeys value"))?;
     if args.len() - 1 < 2 * count {
@@ -389,7 +390,7 @@ fn lcs(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
             "withmatchlen" => with_lengths = true,
             "minmatchlen" => {
                 let length = to_integer(options.next().ok_or_else(CommandError::syntax)?)?;
-                length_min = usize::try_from(length).unwrap_or(0);
+                length_min = to_usize(length).unwrap_or(0);
             }
             _ => return Err(CommandError::syntax()),
         }
@@ -404,7 +405,7 @@ fn lcs(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (one, other) = (one?, other?);
     // All nodes must apply the same limit to LCS in a transaction, also nodes of the previous release.
     let is_too_long = if store.version() >= ClusterVersion::V4 {
-        one.len() * other.len().div_ceil(WORD_BITS) * size_of::<u64>() > LCS_BYTES_MAX
+        one.len().saturating_mul(other.len().div_ceil(WORD_BITS) * WORD_BITS / 8) > LCS_BYTES_MAX
     } else {
         (one.len() + 1) * (other.len() + 1) > LCS_PAIRS_MAX_V3
     };

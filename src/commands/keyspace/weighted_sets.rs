@@ -8,6 +8,7 @@ use super::sorted_sets::to_new_score;
 use crate::commands::arguments::{Arguments, to_keys, to_option};
 use crate::commands::error::CommandError;
 use crate::store::{Entry, Key, Keyspace, Object, Score, Set, SortedSet, WrongType};
+use crate::util::portable::to_usize;
 
 /// How several sorted sets are combined to one: ZINTER, ZUNION or ZDIFF.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,7 +114,7 @@ pub(super) fn combine(
     args: &Arguments<'_>,
     first: usize,
 ) -> Result<Combined, CommandError> {
-    let count = usize::try_from(args.integer(first)?).ok().filter(|count| *count > 0).ok_or_else(|| {
+    let count = to_usize(args.integer(first)?).filter(|count| *count > 0).ok_or_else(|| {
         CommandError::new(&format!("at least 1 input key is needed for '{}' command", args.command))
     })?;
     let (keys, options) = args.from(first + 1).split_at_checked(count).ok_or_else(CommandError::syntax)?;

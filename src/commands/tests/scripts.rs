@@ -5,19 +5,19 @@ use super::*;
 use crate::store::{BlockedId, BlockingEvent, UserId};
 
 impl Shell {
-    fn with_scripts() -> Shell {
+    pub(super) fn with_scripts() -> Shell {
         let mut shell = Shell::new();
-        shell.store.activate(ClusterVersion::V5);
+        shell.store.activate(crate::store::SupportedVersions::default().latest);
         shell
     }
 
     /// Executes a command whose words may contain spaces, through the log.
-    fn log(&mut self, words: &[&str]) -> String {
+    pub(super) fn log(&mut self, words: &[&str]) -> String {
         format_reply(&self.apply(&of_words(words)))
     }
 }
 
-fn of_words(words: &[&str]) -> Batch {
+pub(super) fn of_words(words: &[&str]) -> Batch {
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
     let command = find(&words).expect("a valid command");
     let mut batch = Batch::default();

@@ -38,11 +38,13 @@ pub(super) fn add(machine: &mut Machine) {
             ("xpcall", protected_call_with_handler),
             ("rawequal", |machine, _, arguments| {
                 let [one, other] = [machine.any_argument(arguments, 0)?, machine.any_argument(arguments, 1)?];
+                machine.charge_raw_comparison(one, other)?;
                 machine.return_one(Value::Boolean(machine.heap.strings.is_same(one, other)))
             }),
             ("rawget", |machine, _, arguments| {
                 let table = machine.table_argument(arguments, 0)?;
                 let key = machine.any_argument(arguments, 1)?;
+                machine.charge_raw_comparison(key, key)?;
                 machine.return_one(machine.heap.get(table, key))
             }),
             ("rawset", |machine, _, arguments| {
@@ -158,7 +160,9 @@ fn pairs(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resul
 
 fn next(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
     let table = machine.table_argument(arguments, 0)?;
-    match next_field(machine, table, machine.argument(arguments, 1))? {
+    let key = machine.argument(arguments, 1);
+    machine.charge_raw_comparison(key, key)?;
+    match next_field(machine, table, key)? {
         Some((key, value)) => {
             machine.stack.extend([key, value]);
             Ok(2)
@@ -207,6 +211,7 @@ fn chunk_name(machine: &mut Machine, arguments: Arguments, text: &[u8]) -> Resul
         Value::Nil => text,
         _ => {
             name = machine.text_argument(arguments, 1)?;
+            machine.charge_size(machine.argument(arguments, 1));
             &name
         }
     };

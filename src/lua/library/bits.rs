@@ -30,7 +30,9 @@ pub(super) fn add(machine: &mut Machine) {
 fn bits_argument(machine: &Machine, arguments: Arguments, index: usize) -> Result<u32, Error> {
     // After this addition, the integer is in the lower bits of the number in memory.
     const ALIGNMENT: f64 = 6_755_399_441_055_744.0;
-    let [low, _] = halves(machine.number_argument(arguments, index)? + ALIGNMENT);
+    let number = machine.number_argument(arguments, index)?;
+    // Processors differ in which bits of a NaN they pass on.
+    let [low, _] = halves(if number.is_nan() && !machine.is_version_5 { 0.0 } else { number + ALIGNMENT });
     Ok(low)
 }
 

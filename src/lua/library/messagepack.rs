@@ -7,6 +7,7 @@ use crate::lua::error::Error;
 use crate::lua::machine::{Arguments, Host, Machine};
 use crate::lua::table::{to_index, to_number};
 use crate::lua::value::{TableId, Value};
+use crate::util::portable::to_usize;
 
 /// The steps for each encoded or decoded value.
 const VALUE_STEPS: usize = 10;
@@ -196,7 +197,7 @@ fn unpack_values(
     let text = machine.text_argument(arguments, 0)?;
     #[expect(clippy::cast_possible_truncation, reason = "Redis shows 32 bits")]
     let shown = offset as i32;
-    let (Ok(limit), Ok(start)) = (usize::try_from(limit), usize::try_from(offset)) else {
+    let (Some(limit), Some(start)) = (to_usize(limit), to_usize(offset)) else {
         let length = text.len();
         return Err(Error::Text(format!(
             "Invalid request to unpack with offset of {shown} and limit of {length}."

@@ -8,7 +8,6 @@ use super::{C_STACK_MAX, until_zero};
 use crate::lua::error::Error;
 use crate::lua::machine::{Arguments, Host, Machine};
 use crate::lua::number::to_unsigned;
-use crate::lua::table::to_number;
 use crate::lua::value::Value;
 
 /// The maximum size of an integer, in bytes.
@@ -81,12 +80,13 @@ impl<'a> Format<'a> {
     }
 
     /// The number of bytes before a value, so that it is aligned.
-    fn padding(&self, at: usize, item: &Item) -> usize {
+    fn padding(&self, at: u64, item: &Item) -> usize {
         if item.size == 0 || item.option == b'c' {
             return 0;
         }
         let size = item.size.min(self.alignment);
-        size.wrapping_sub(at & (size - 1)) & (size - 1)
+        let offset = usize::try_from(at & (size as u64 - 1)).expect("it is below the size");
+        size.wrapping_sub(offset) & (size - 1)
     }
 
     /// Applies an option that stands for no value.
@@ -124,7 +124,7 @@ fn pack(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result
     machine.charge(text.len())?;
     let (mut format, mut output, mut index) = (Format::new(&text), Output::default(), 1);
     while let Some(item) = format.next()? {
-        let padding = format.padding(output.len(), &item);
+        let padding = format.padding(output.len() as u64, &item);
         output.add(machine, &[0; INTEGER_BYTES_MAX][..padding])?;
         match item.option {
             b'b' | b'B' | b'h' | b'H' | b'l' | b'L' | b'T' | b'i' | b'I' => {
@@ -199,14 +199,13 @@ fn unpack(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resu
     machine.charge(text.len())?;
     // A negative position is one after the end, as in Redis.
     let position = machine.optional_integer(arguments, 2, 1)?.cast_unsigned();
-    let position = usize::try_from(position).unwrap_or(usize::MAX);
     let Some(mut at) = position.checked_sub(1) else {
         return Err(Error::Argument(3, "offset must be 1 or greater".into()));
     };
     let first = machine.stack.len();
     let mut format = Format::new(&text);
     while let Some(item) = format.next()? {
-        at = at.wrapping_add(format.padding(at, &item));
+        at = at.wrapping_add(format.padding(at, &item) as u64);
         let mut bytes = data_at(&data, at, item.size)?;
         let count = machine.stack.len() - first;
         if arguments.len() + count + 2 > C_STACK_MAX {
@@ -230,7 +229,7 @@ fn unpack(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resu
                 machine.push(text);
             }
             b's' => {
-                let rest = &data[at..];
+                let rest = data_from(&data, at).unwrap_or_default();
                 let end = rest.iter().position(|byte| *byte == 0);
                 let end = end.ok_or_else(|| Error::new("unfinished string in data"))?;
                 bytes = &rest[..end];
@@ -240,16 +239,20 @@ fn unpack(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resu
             }
             option => format.apply(option)?,
         }
-        at += bytes.len();
+        at += bytes.len() as u64;
     }
     #[expect(clippy::cast_precision_loss, reason = "as in Redis")]
-    let next = (at as u64).wrapping_add(1).cast_signed() as f64;
+    let next = at.wrapping_add(1).cast_signed() as f64;
     machine.push(Value::Number(next));
     Ok(machine.stack.len() - first)
 }
 
-fn data_at(data: &[u8], at: usize, size: usize) -> Result<&[u8], Error> {
-    let bytes = data.get(at..).and_then(|rest| rest.get(..size));
+fn data_from(data: &[u8], at: u64) -> Option<&[u8]> {
+    data.get(usize::try_from(at).ok()?..)
+}
+
+fn data_at(data: &[u8], at: u64, size: usize) -> Result<&[u8], Error> {
+    let bytes = data_from(data, at).and_then(|rest| rest.get(..size));
     bytes.ok_or_else(|| Error::Argument(2, "data string too short".into()))
 }
 
@@ -281,9 +284,9 @@ fn float(format: &Format, bytes: &[u8]) -> f64 {
 fn size(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
     let text = machine.text_argument(arguments, 0)?;
     machine.charge(text.len())?;
-    let (mut format, mut size) = (Format::new(&text), 0);
+    let (mut format, mut size) = (Format::new(&text), 0_u64);
     while let Some(item) = format.next()? {
-        size += format.padding(size, &item);
+        size += format.padding(size, &item) as u64;
         match item.option {
             b's' => return Err(Error::Argument(1, "option 's' has no fixed size".into())),
             b'c' if item.size == 0 => {
@@ -293,7 +296,8 @@ fn size(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result
             option if !option.is_ascii_alphanumeric() => format.apply(option)?,
             _ => {}
         }
-        size += item.size;
+        size += item.size as u64;
     }
-    machine.return_one(to_number(size))
+    #[expect(clippy::cast_precision_loss, reason = "as in Redis")]
+    machine.return_one(Value::Number(size as f64))
 }

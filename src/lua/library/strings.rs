@@ -10,6 +10,7 @@ use crate::lua::heap::Function;
 use crate::lua::machine::{Arguments, Host, Machine};
 use crate::lua::table::{to_index, to_number};
 use crate::lua::value::Value;
+use crate::util::portable::to_usize;
 
 /// The number of bytes that are compared or copied in one step.
 const BYTES_PER_STEP: usize = 16;
@@ -77,7 +78,7 @@ fn positions(first: i64, last: i64, length: usize) -> Range<usize> {
     let absolute = |position: i64| {
         let end = i64::try_from(length).unwrap_or(i64::MAX);
         let position = if position < 0 { position.saturating_add(end + 1) } else { position };
-        usize::try_from(position).unwrap_or(0)
+        to_usize(position).unwrap_or(0)
     };
     let (start, end) = (absolute(first).max(1) - 1, absolute(last).min(length));
     start..end.max(start)

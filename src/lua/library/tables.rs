@@ -4,6 +4,7 @@ use super::base::next_field;
 use crate::lua::error::Error;
 use crate::lua::machine::{Arguments, Host, Machine};
 use crate::lua::value::{TableId, Value};
+use crate::util::portable::to_usize;
 
 /// The number of steps for which a visited field counts.
 const FIELD_STEPS: usize = 8;
@@ -48,7 +49,7 @@ fn set(machine: &mut Machine, table: TableId, index: i32, value: Value) -> Resul
 
 /// Counts the steps for shifting the elements between two positions, as `insert` and `remove` do.
 fn charge_range(machine: &mut Machine, first: i32, last: i32) -> Result<(), Error> {
-    machine.charge(usize::try_from(2 * (i64::from(last) - i64::from(first))).unwrap_or(0))
+    machine.charge(to_usize(2 * (i64::from(last) - i64::from(first))).unwrap_or(0))
 }
 
 /// `table.concat(table [, separator [, first [, last]]])`

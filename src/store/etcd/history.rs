@@ -15,6 +15,7 @@ use super::KeyValue;
 use crate::store::bytes::Bytes;
 use crate::store::types::ClusterTime;
 use crate::util::limits::{ETCD_HISTORY_BYTES_MAX, ETCD_HISTORY_CHANGES_MAX, ETCD_RECENT_HISTORY_BYTES_MAX};
+use crate::util::portable::counted_size;
 
 /// What a command has done to a key. A transaction can change a key several times; each time is a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -44,6 +45,9 @@ pub struct History {
     /// deleted yet.
     compacted: u64,
 }
+
+/// The size of a change without its allocations.
+const CHANGE_BYTES: usize = counted_size::<Change>(288);
 
 /// Changes are recent for this time, in milliseconds.
 const RECENT_MILLISECONDS: u64 = 15 * 60 * 1_000;
@@ -144,7 +148,7 @@ impl Change {
     pub fn size(&self) -> usize {
         let key_values = self.new.iter().chain(&self.old);
         let content_bytes = key_values.map(|key_value| key_value.key.len() + key_value.value.len());
-        size_of::<Change>() + self.key.len() + content_bytes.sum::<usize>()
+        CHANGE_BYTES + self.key.len() + content_bytes.sum::<usize>()
     }
 
     /// What this change contributes to the digest of the history, which is a sum.

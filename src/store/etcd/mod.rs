@@ -241,6 +241,12 @@ impl EtcdKeys {
         });
     }
 
+    /// Forgets the calls of [`EtcdKeys::note`], because the changes are undone. So the keys keep their
+    /// revisions and leases.
+    pub(super) fn forget_noted(&mut self) {
+        self.noted.clear();
+    }
+
     /// Adds the changes of all keys that were passed to [`EtcdKeys::note`] to the history, in the order of
     /// the keys. `value` returns the present string of a key. If these keys still exist, they belong to
     /// `lease` from now on.

@@ -237,7 +237,7 @@ impl Map {
     pub(super) fn bytes(&self) -> usize {
         match &self.elements {
             Storage::Small(packed) => packed.len(),
-            Storage::Large(tree) => size_of::<Tree>() + tree.bytes(),
+            Storage::Large(tree) => super::tree::TREE_BYTES + tree.bytes(),
         }
     }
 

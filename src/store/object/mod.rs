@@ -26,6 +26,7 @@ use std::borrow::Cow;
 use std::ops::{Deref, DerefMut};
 
 use super::bytes::Bytes;
+use crate::util::portable::counted_size;
 
 pub use expiring_hash::ExpiringHash;
 pub use list::List;
@@ -56,10 +57,10 @@ pub enum Object {
     Stream(Box<Stream>),
 }
 
-// These sizes are part of the memory of a key. Scripts count that as steps, so all nodes must agree on them.
-#[cfg(target_pointer_width = "64")]
-const _: () =
-    assert!(size_of::<SortedSet>() == 48 && size_of::<Stream>() == 112 && size_of::<ExpiringHash>() == 72);
+// The sizes of the boxed collections without their elements.
+const EXPIRING_HASH_BYTES: usize = counted_size::<ExpiringHash>(72);
+const SORTED_SET_BYTES: usize = counted_size::<SortedSet>(48);
+const STREAM_BYTES: usize = counted_size::<Stream>(112);
 
 const _: () =
     assert!(size_of::<Object>() == size_of::<Bytes>(), "small objects need no space besides the entry");
@@ -273,11 +274,11 @@ impl Object {
             Object::List(list) => list.tree().bytes(),
             Object::Hash(map) => map.bytes(),
             Object::ExpiringHash(hash) => {
-                size_of::<ExpiringHash>() + hash.fields.bytes() + hash.expirations.bytes()
+                EXPIRING_HASH_BYTES + hash.fields.bytes() + hash.expirations.bytes()
             }
             Object::Set(map) => map.bytes(),
-            Object::SortedSet(set) => size_of::<SortedSet>() + set.bytes(),
-            Object::Stream(stream) => size_of::<Stream>() + stream.bytes(),
+            Object::SortedSet(set) => SORTED_SET_BYTES + set.bytes(),
+            Object::Stream(stream) => STREAM_BYTES + stream.bytes(),
         }
     }
 

@@ -65,7 +65,8 @@ struct Child {
     node: Node,
 }
 
-const _: () = assert!(size_of::<Tree>() == 24, "the tree of a small object is part of its entry");
+/// The size of a tree without its nodes. The tree of a small object is part of its entry.
+pub(super) const TREE_BYTES: usize = crate::util::portable::counted_size::<Tree>(24);
 
 /// Where an element is, or where a new one can be inserted. Every change of the tree invalidates it.
 #[derive(Clone, Copy, Debug)]

@@ -15,7 +15,7 @@ use crate::store::value::Value;
 use crate::store::version::ClusterVersion;
 use crate::util::bounded;
 use crate::util::codec::{self, DecodeError};
-use crate::util::limits::REPLY_DEPTH_MAX;
+use crate::util::limits::LIST_DEPTH_MAX;
 
 // The first byte of a block: what the block contains.
 const KIND_HEADER: u8 = 1;
@@ -462,7 +462,7 @@ impl<'a> Reader<'a> {
         let (token_bytes, values) = (self.length()?, self.length()?);
         let token = Token(self.text(token_bytes)?);
         bounded::begin_value();
-        let values = self.values(values, REPLY_DEPTH_MAX)?;
+        let values = self.values(values, LIST_DEPTH_MAX)?;
         Ok(DecodedReply { sequence, client, token, values })
     }
 
@@ -477,7 +477,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a value. Limits the memory and the depth of nested values, because the input is not trusted.
     fn value(&mut self, depth_max: usize) -> Result<Value, DecodeError> {
-        if !bounded::claim(size_of::<Value>()) {
+        if !bounded::claim(Value::OWN_BYTES) {
             return Err(DecodeError);
         }
         match self.array::<1>()? {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use smallvec::SmallVec;
 
+use super::registry::{Registered, Registry};
 use super::values::{error_table, to_script, with_field};
 use super::{hash_of, work};
 use crate::commands::arguments::{Words, to_database};
@@ -118,14 +119,6 @@ pub(super) fn add_redis(machine: &mut Machine) {
     machine.set_field(globals, "server", lua::Value::Table(redis));
 }
 
-/// A function that a library registers.
-pub(super) struct Registered {
-    pub name: Box<str>,
-    pub callback: lua::Value,
-    pub description: Option<Vec<u8>>,
-    pub flags: u8,
-}
-
 /// What a script can use.
 pub(super) struct ScriptHost<'a, 'b> {
     access: &'a mut Access<'b>,
@@ -142,7 +135,9 @@ pub(super) struct ScriptHost<'a, 'b> {
     /// Whether the script has executed a command that writes, or would have.
     pub(super) attempted_write: bool,
     /// The functions of the library that is being loaded. `None` unless a library is loaded.
-    pub(super) registered: Option<Vec<Registered>>,
+    pub(super) registry: Option<Registry>,
+    /// Whether the script has called `redis.acl_check_cmd`.
+    pub(super) has_checked_permission: bool,
 }
 
 impl<'a, 'b> ScriptHost<'a, 'b> {
@@ -162,7 +157,8 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             may_grow: !script.is_memory_full || flags.is_some_and(|flags| flags & ALLOW_OOM != 0),
             work: 0,
             attempted_write: false,
-            registered: None,
+            registry: None,
+            has_checked_permission: false,
         }
     }
 
@@ -196,7 +192,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             let text = format!("{name} command is not allowed with BLOCK option from scripts");
             return Err(CommandError::new(&text));
         }
-        if words.iter().map(|word| word.len()).sum::<usize>() > COMMAND_BYTES_MAX {
+        if words.iter().map(|word| word.len()).fold(0, usize::saturating_add) > COMMAND_BYTES_MAX {
             return Err(CommandError::new("command exceeds maximum allowed size"));
         }
         let mut invocation = Invocation::in_script(self.script, command, self.database, arguments);
@@ -327,7 +323,7 @@ impl Host for ScriptHost<'_, '_> {
             HostFunction::ProtectedCall => Some("pcall"),
             _ => None,
         };
-        if let Some(name) = missing.filter(|_| self.registered.is_some()) {
+        if let Some(name) = missing.filter(|_| self.registry.is_some()) {
             // In Redis, these functions are missing while a library is loaded.
             return Err(Error::Text(format!(
                 "Script attempted to access nonexistent global variable '{name}'"
@@ -396,6 +392,9 @@ impl ScriptHost<'_, '_> {
             HostFunction::Accept => lua::Value::Boolean(true),
             HostFunction::Ignore => return Ok(0),
             HostFunction::AclCheck => {
+                self.has_checked_permission = true;
+                (0..arguments.len())
+                    .for_each(|index| machine.charge_size(machine.argument(arguments, index)));
                 machine.charge(work::of_check(arguments.len()))?;
                 lua::Value::Boolean(self.check_permission(machine, arguments)?)
             }
@@ -413,15 +412,10 @@ impl ScriptHost<'_, '_> {
 
     /// `redis.register_function(...)`, while a library is executed.
     fn register_function(&mut self, machine: &mut Machine, arguments: Arguments) -> Result<usize, Error> {
-        let registered = super::libraries::register(machine, arguments)?;
-        let Some(functions) = &mut self.registered else {
-            // In Redis, this function is missing otherwise.
-            return Err(Error::Operand { operand: 0, attempt: "call", found: "nil" });
-        };
-        if functions.iter().any(|other| other.name == registered.name) {
-            return Err(Error::new("Function already exists in the library"));
-        }
-        functions.push(registered);
+        let registered = Registered::parse(machine, arguments)?;
+        // In Redis, this function is missing otherwise.
+        let missing = Error::Operand { operand: 0, attempt: "call", found: "nil" };
+        self.registry.as_mut().ok_or(missing)?.add(machine, registered)?;
         Ok(0)
     }
 }

@@ -4,8 +4,9 @@
 //! of a library have their initial values in each call. In Redis they keep their values until the server
 //! restarts, and can differ between replicas.
 
-use super::host::{Access, Registered, ScriptHost};
+use super::host::{Access, ScriptHost};
 use super::machine::{Call, FunctionCall, LIMITS};
+use super::registry::Registry;
 use super::{check_text, hash_of, machine};
 use crate::commands::arguments::{Arguments, to_option};
 use crate::commands::batch::Batch;
@@ -13,12 +14,15 @@ use crate::commands::error::CommandError;
 use crate::commands::invocation::Invocation;
 use crate::commands::scripts::shebang;
 use crate::commands::spec::Outcome;
-use crate::lua::{self, Error, Failure, Machine, Script};
+use crate::lua::{self, Failure, Limits, Machine, Script, Thrown};
 use crate::rdb::{OPCODE_FUNCTION, encoding};
 use crate::store::scripts::{CompiledScripts, KnownScript, Library, LibraryFunction, ScriptHash};
 use crate::store::{Store, Value};
 use crate::util::limits::SCRIPT_BYTES_MAX;
 use crate::util::text::without_byte_order_mark;
+
+/// The state of `math.random` while a library is executed.
+const LOADING_SEED: u64 = 0;
 
 /// The function with this name.
 pub(super) fn find(store: &Store, name: &[u8]) -> Result<FunctionCall, CommandError> {
@@ -62,84 +66,22 @@ pub(super) fn call(
     function: &FunctionCall,
     call: &Call<'_>,
 ) -> Result<lua::Value, Failure> {
-    host.registered = Some(Vec::new());
+    host.registry = Some(Registry::for_call(&function.name));
+    // A library that was stored in cluster version 5 may use random numbers. With the same ones as then, it
+    // registers the same functions.
+    let seed = (!machine.is_version_5()).then(|| machine.replace_seed(LOADING_SEED));
     machine.run(host, library)?;
-    let registered = host.registered.take().unwrap_or_default();
-    let found = registered.iter().find(|registered| registered.name == function.name);
-    let callback = found.map_or(lua::Value::Nil, |registered| registered.callback);
+    if let Some(seed) = seed {
+        machine.replace_seed(seed);
+    }
+    let callback = host.registry.take().unwrap_or_default().callback;
+    if !callback.is_nil() && !machine.heap.is_function(callback) {
+        // Only in version 5, whose garbage collector does not know the registered functions.
+        let value = machine.heap.string(b"this library needs cluster version 6; upgrade all nodes");
+        return Err(Failure::Thrown(Thrown { value, line: 0 }));
+    }
     let arguments = [call.keys, call.values].map(|words| machine.heap.list_of_strings(words));
     machine.call_first(host, callback, &arguments)
-}
-
-/// The arguments of `redis.register_function`: a name and a function, or a table with these and more.
-pub(super) fn register(machine: &mut Machine, arguments: lua::Arguments) -> Result<Registered, Error> {
-    let first = machine.argument(arguments, 0);
-    let (mut name, mut callback, mut description, mut flags) = (None, None, None, 0);
-    match (first, arguments.len()) {
-        (lua::Value::Table(table), 1) => {
-            for (key, value) in machine.fields(table) {
-                let key = machine.to_bytes(key).unwrap_or_default();
-                match (&key[..], value) {
-                    (b"function_name", lua::Value::String(_)) => name = machine.to_bytes(value),
-                    (b"function_name", _) => {
-                        return Err(Error::new(
-                            "function_name argument given to redis.register_function must be a string",
-                        ));
-                    }
-                    (b"description", lua::Value::String(_)) => description = machine.to_bytes(value),
-                    (b"description", _) => {
-                        return Err(Error::new(
-                            "description argument given to redis.register_function must be a string",
-                        ));
-                    }
-                    (b"callback", lua::Value::Function(_)) => callback = Some(value),
-                    (b"callback", _) => {
-                        return Err(Error::new(
-                            "callback argument given to redis.register_function must be a function",
-                        ));
-                    }
-                    (b"flags", lua::Value::Table(names)) => {
-                        for (_, name) in machine.fields(names) {
-                            let name = machine.to_bytes(name).unwrap_or_default();
-                            let flag = std::str::from_utf8(&name).ok().and_then(shebang::flag);
-                            flags |= flag.ok_or_else(|| Error::new("unknown flag given"))?;
-                        }
-                    }
-                    (b"flags", _) => {
-                        let text = "flags argument to redis.register_function must be a table representing \
-                                    function flags";
-                        return Err(Error::new(text));
-                    }
-                    _ => return Err(Error::new("unknown argument given to redis.register_function")),
-                }
-            }
-            if name.is_none() {
-                return Err(Error::new("redis.register_function must get a function name argument"));
-            }
-            if callback.is_none() {
-                return Err(Error::new("redis.register_function must get a callback argument"));
-            }
-        }
-        (lua::Value::String(_) | lua::Value::Number(_), 2) => {
-            name = machine.to_bytes(first);
-            let lua::Value::Function(_) = machine.argument(arguments, 1) else {
-                return Err(Error::new("second argument to redis.register_function must be a function"));
-            };
-            callback = Some(machine.argument(arguments, 1));
-        }
-        (_, 2) => return Err(Error::new("first argument to redis.register_function must be a string")),
-        (_, 1) => {
-            let text = "calling redis.register_function with a single argument is only applicable to Lua \
-                        table (representing named arguments).";
-            return Err(Error::new(text));
-        }
-        _ => return Err(Error::new("wrong number of arguments to redis.register_function")),
-    }
-    let name = String::from_utf8_lossy(&name.unwrap_or_default()).into_owned();
-    if !shebang::is_name(&name) {
-        return Err(Error::new(shebang::INVALID_NAME));
-    }
-    Ok(Registered { name: name.into(), callback: callback.unwrap_or_default(), description, flags })
 }
 
 /// `FUNCTION LOAD [REPLACE] code`
@@ -192,8 +134,12 @@ pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     if policy == "flush" {
         store.scripts_mut().clear_functions();
     }
+    let steps_before = store.interpreter().steps();
     let result = (|| {
         while !reader.is_empty() {
+            if store.interpreter().steps() - steps_before > LIMITS.steps as u64 {
+                return Err(too_slow());
+            }
             let is_function = reader.byte().is_ok_and(|opcode| opcode == OPCODE_FUNCTION);
             let code = reader.string(SCRIPT_BYTES_MAX).ok().flatten().filter(|_| is_function);
             let code = code.ok_or_else(|| CommandError::new("given type is not a function"))?;
@@ -208,34 +154,55 @@ pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
 }
 
 /// Executes the text of a library, to learn its functions.
-fn read_library(store: &mut Store, code: &[u8]) -> Result<Library, CommandError> {
+fn read_library(store: &Store, code: &[u8]) -> Result<Library, CommandError> {
     let hash = hash_of(code);
     let mut compiled = machine::take(store);
-    let result = compile_text(&mut compiled, hash, code).and_then(|script| {
-        let batch = Batch::one(&[&b"fcall"[..], b"", b"0"]);
-        let invocation: Invocation<'_> = batch.commands().next().expect("the batch has a command");
-        let mut access = Access::Read(store);
-        let mut host = ScriptHost::new(&mut access, &invocation, true, None);
-        host.registered = Some(Vec::new());
-        compiled.machine.begin(LIMITS, 0);
-        machine::set_arguments(&mut compiled.machine, [lua::Value::Nil; 2]);
-        let outcome = compiled.machine.run(&mut host, &script);
-        let registered = host.registered.take().unwrap_or_default();
-        match outcome {
-            Ok(_) if registered.is_empty() => Err(CommandError::new("No functions registered")),
-            Ok(_) => Ok(registered),
-            Err(Failure::Limit(_)) => Err(CommandError::new("FUNCTION LOAD timeout")),
-            Err(Failure::Thrown(thrown)) => {
-                let text = machine::error_text(&compiled.machine, thrown.value);
-                Err(CommandError::new(&format!("Error registering functions: {text}")))
-            }
-        }
-    });
+    let functions = compile_text(&mut compiled, hash, code)
+        .and_then(|script| registered_functions(store, &mut compiled.machine, &script));
     store.interpreter().put(compiled);
-    let functions = result?.into_iter().map(|Registered { name, description, flags, .. }| LibraryFunction {
-        name,
-        description: description.map(Into::into),
-        flags,
-    });
-    Ok(Library { hash, code: (*code).into(), functions: functions.collect() })
+    Ok(Library { hash, code: (*code).into(), functions: functions? })
+}
+
+/// The part of `read_library` between taking the interpreter and putting it back.
+fn registered_functions(
+    store: &Store,
+    machine: &mut Machine,
+    library: &Script,
+) -> Result<Vec<LibraryFunction>, CommandError> {
+    let batch = Batch::one(&[&b"fcall"[..], b"", b"0"]);
+    let invocation: Invocation<'_> = batch.commands().next().expect("the batch has a command");
+    let mut access = Access::Read(store);
+    let mut host = ScriptHost::new(&mut access, &invocation, true, None);
+    host.registry = Some(Registry::default());
+    let is_version_5 = machine.is_version_5();
+    let steps = if is_version_5 { LIMITS.steps } else { store.interpreter().steps_left() };
+    machine.begin(Limits { steps, ..LIMITS }, LOADING_SEED);
+    machine::set_arguments(machine, [lua::Value::Nil; 2]);
+    let outcome = machine.run(&mut host, library);
+    let refusal = |text: &str| CommandError::new(&format!("Error registering functions: {text}"));
+    if !is_version_5 {
+        store.interpreter().count_steps(steps - machine.steps());
+        // Each call executes the library again, and must find the same functions. Redis has these errors, too.
+        let has_used_random = machine.replace_seed(LOADING_SEED) != LOADING_SEED;
+        let forbidden =
+            [(has_used_random, "math", "math.random"), (host.has_checked_permission, "acl_check_cmd", "it")];
+        if let Some((_, name, function)) = forbidden.into_iter().find(|(is_used, ..)| *is_used) {
+            return Err(refusal(&format!(
+                "ERR Script attempted to access nonexistent global variable '{name}': a library can use \
+                 {function} only inside its functions"
+            )));
+        }
+    }
+    let functions = host.registry.take().unwrap_or_default().functions;
+    match outcome {
+        Ok(_) if functions.is_empty() => Err(CommandError::new("No functions registered")),
+        Ok(_) => Ok(functions),
+        Err(Failure::Limit(_)) => Err(too_slow()),
+        Err(Failure::Thrown(thrown)) => Err(refusal(&machine::error_text(machine, thrown.value))),
+    }
+}
+
+/// The error of Redis for a library that takes too long to load.
+fn too_slow() -> CommandError {
+    CommandError::new("FUNCTION LOAD timeout")
 }

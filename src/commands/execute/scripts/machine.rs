@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use super::host::{Access, HostFunction, ScriptHost};
-use super::{check_text, values};
+use super::{check_text, reply, values};
 use crate::commands::error::CommandError;
 use crate::commands::invocation::Invocation;
 use crate::commands::scripts::missing_script;
 use crate::commands::scripts::shebang::{self, ALLOW_OOM, NO_WRITES};
 use crate::lua::{self, Failure, LimitError, Limits, Machine, Name, Thrown};
 use crate::store::scripts::{CompiledScripts, KnownScript, ScriptHash};
-use crate::store::{Database, Store, Value};
+use crate::store::{ClusterVersion, Database, Store, Value};
 use crate::util::hexadecimal;
-use crate::util::limits::{SCRIPT_MEMORY_BYTES_MAX, SCRIPT_STEPS_MAX};
+use crate::util::limits::{SCRIPT_ERROR_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPT_STEPS_MAX};
 
 /// When the texts of all compiled scripts have this size, in bytes, they are removed from the interpreter,
 /// and compiled again when they are needed.
@@ -62,16 +62,19 @@ impl From<CommandError> for ScriptError {
 }
 
 /// A new interpreter with the functions for scripts.
-fn new_machine() -> Machine {
+fn new_machine(is_version_5: bool) -> Machine {
     let mut machine = Machine::with_libraries();
     let globals = machine.globals();
     super::host::add_redis(&mut machine);
     set_arguments(&mut machine, [lua::Value::Nil; 2]);
     let metatable = machine.heap.table(0, 1);
     machine.add_host_functions(metatable, &[("__index", HostFunction::MissingGlobal as u16)]);
-    machine.protect_libraries();
     machine.protect(globals, Some(metatable));
+    machine.protect_libraries();
     machine.finish_setup();
+    if is_version_5 {
+        machine.use_version_5();
+    }
     machine
 }
 
@@ -85,12 +88,16 @@ pub(super) fn set_arguments(machine: &mut Machine, values: [lua::Value; 2]) {
 }
 
 /// Takes the interpreter out of the store, so that a script can use the store. The caller must put it back.
-/// Creates a new one if there is none, or if its compiled scripts exceed `COMPILED_BYTES_MAX`.
+/// Creates a new one if there is none for the active cluster version, or if its compiled scripts exceed
+/// `COMPILED_BYTES_MAX`.
 pub(super) fn take(store: &Store) -> Box<CompiledScripts> {
-    let taken = store.interpreter().take().filter(|compiled| compiled.bytes <= COMPILED_BYTES_MAX);
+    let is_version_5 = store.version() < ClusterVersion::V6;
+    let taken = store.interpreter().take().filter(|compiled| {
+        compiled.bytes <= COMPILED_BYTES_MAX && compiled.machine.is_version_5() == is_version_5
+    });
     taken.unwrap_or_else(|| {
         Box::new(CompiledScripts {
-            machine: new_machine(),
+            machine: new_machine(is_version_5),
             scripts: BTreeMap::new(),
             libraries: BTreeMap::new(),
             bytes: 0,
@@ -164,6 +171,8 @@ fn run_with(
     let seed = access.store().databases().get(Database::default()).random().next_u64();
     let limits = Limits { steps: access.store().interpreter().steps_left(), ..LIMITS };
     machine.begin(limits, seed);
+    // A read runs on one node only, so it must leave nothing in the interpreter.
+    let saved = if let Access::Read(_) = access { machine.heap.save_writable() } else { None };
     let mut host = ScriptHost::new(access, invocation, is_readonly, flags);
     let result = match &call.source {
         Source::Script { .. } => {
@@ -179,10 +188,14 @@ fn run_with(
     };
     known.has_written |= host.attempted_write;
     access.store().interpreter().count_steps(limits.steps - machine.steps());
-    match result {
-        Ok(value) => values::to_reply(machine, value, invocation.reply_bytes_max),
+    let outcome = match result {
+        Ok(value) => reply::of_result(machine, value, invocation.reply_bytes_max),
         Err(failure) => Err(explain(machine, failure, &call.source)),
+    };
+    if let Some(saved) = saved {
+        machine.heap.restore(saved);
     }
+    outcome
 }
 
 /// Checks whether a script with these flags may run now. `None`: the script has no shebang line,
@@ -223,13 +236,15 @@ fn explain(machine: &Machine, failure: Failure, source: &Source<'_>) -> ScriptEr
     CommandError(format!("{text} script: {shown}, on {place}:{line}.").into()).into()
 }
 
-/// The text of an error that a script has not caught.
+/// The text of an error that a script has not caught. It is cut off after `SCRIPT_ERROR_BYTES_MAX`.
 pub(super) fn error_text(machine: &Machine, value: lua::Value) -> String {
+    let bytes_max = if machine.is_version_5() { usize::MAX } else { SCRIPT_ERROR_BYTES_MAX };
+    let to_line = |text: Vec<u8>| values::to_line(&text[..text.len().min(bytes_max)]);
     match value {
         lua::Value::Table(table) => {
             let text = machine.heap.get(table, Name::Err.into());
-            machine.to_bytes_uncounted(text).map_or("ERR unknown error".into(), |text| values::to_line(&text))
+            machine.to_bytes_uncounted(text).map_or("ERR unknown error".into(), to_line)
         }
-        value => format!("ERR {}", values::to_line(&machine.describe_plain(value))),
+        value => format!("ERR {}", to_line(machine.describe_plain(value))),
     }
 }

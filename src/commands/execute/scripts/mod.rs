@@ -12,17 +12,25 @@
 //! If a script exceeds a limit, or its reply is too long, all its changes are undone. After any other error,
 //! as in Redis, the commands before it have taken effect.
 //!
+//! Log entries of cluster version 5 keep the results and step counts that build 06f8c339 gives them, even
+//! where these are wrong, because that build may execute the same entries. They differ only where it would
+//! crash. `commands/tests/step_counts` has examples for each version.
+//!
 //! | module | contents |
 //! |---|---|
 //! | `machine` | compiles and runs scripts |
 //! | `host` | the functions of the table `redis` |
-//! | `values` | converts replies and values of scripts |
+//! | `values` | converts the replies of commands for a script |
+//! | `reply` | converts the result of a script for its client |
 //! | `work` | how many steps a command counts |
 //! | `libraries` | loads libraries of functions, and calls their functions |
+//! | `registry` | the functions that a library registers |
 
 mod host;
 mod libraries;
 mod machine;
+mod registry;
+mod reply;
 mod values;
 mod work;
 
@@ -37,6 +45,7 @@ use crate::store::scripts::ScriptHash;
 use crate::store::{Store, Value};
 use crate::util::hexadecimal;
 use crate::util::limits::SCRIPT_BYTES_MAX;
+use crate::util::portable::to_usize;
 use host::Access;
 use machine::{Call, Source};
 
@@ -56,11 +65,9 @@ fn split_arguments<'a>(args: &Arguments<'a>) -> Result<(ScriptWords<'a>, ScriptW
         if is_function { CommandError::new("Bad number of keys provided") } else { error }
     })?;
     let rest = args.from(2);
-    if usize::try_from(count).is_ok_and(|count| count > rest.len()) {
-        return Err(CommandError::new("Number of keys can't be greater than number of args"));
-    }
-    let count = usize::try_from(count).map_err(|_| CommandError::new("Number of keys can't be negative"))?;
-    Ok(rest.split_at(count))
+    let count = to_usize(count).ok_or_else(|| CommandError::new("Number of keys can't be negative"))?;
+    let too_many = || CommandError::new("Number of keys can't be greater than number of args");
+    rest.split_at_checked(count).ok_or_else(too_many)
 }
 
 /// Finds what a command executes.

@@ -1,14 +1,15 @@
 //! How much work a command of a script is. One step is about ten nanoseconds, like an instruction of the
 //! script.
 //!
-//! All nodes must count the same, so the result follows from the command and from the keys, not from a clock.
+//! All nodes must count the same, so the result follows from the command and from the keys, not from a clock
+//! or the processor (see [`portable`](crate::util::portable)).
 
 use crate::commands::invocation::Invocation;
 use crate::commands::keyspace::work;
 use crate::commands::spec::Flags;
 use crate::resp::number::parse_i64;
 use crate::store::{Entry, Key, Object, Store};
-use crate::util::limits::SCAN_VISITED_MAX;
+use crate::util::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX};
 
 /// The steps of a command that touches few elements.
 const COMMAND: usize = 100;
@@ -36,7 +37,8 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
     let content = || {
         let keys_of_command = invocation.command.keys_among(&arguments).unwrap_or_default();
         let entries = keys_of_command.iter().filter_map(|(key, _)| keys.get(&Key::new(key)));
-        entries.map(size).sum::<usize>()
+        // A command can name a key many times. With this bound, the products below fit into 32 bits.
+        entries.map(size).fold(0, usize::saturating_add).min(SCRIPT_STEPS_MAX)
     };
     let visited = match invocation.command.name {
         "keys" => ELEMENT * keys.stored().0,
@@ -47,7 +49,7 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
         "geoadd" => POSITION * arguments.len(),
         "sort" | "sort_ro" => 4 * ELEMENT * content(),
         // Each pair of bytes takes a bit of a table.
-        "lcs" => content().pow(2) / 256,
+        "lcs" => usize::try_from((content() as u64).pow(2) / 256).unwrap_or(usize::MAX),
         // The copy of a collection shares its memory at first, so later commands do the work.
         "copy" => ELEMENT * content(),
         // These free the memory of the elements.

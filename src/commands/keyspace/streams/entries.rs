@@ -8,6 +8,7 @@ use crate::commands::keyspace::collections::reply;
 use crate::commands::spec::Outcome;
 use crate::store::stream::{Excess, Stream, StreamEntry, StreamId};
 use crate::store::{Key, Keyspace, Value};
+use crate::util::portable::to_usize;
 
 /// `MAXLEN ~` and `MINID ~` remove at most this number of entries, unless `LIMIT` says otherwise.
 const TRIMMED_MAX: usize = 10_000;
@@ -96,7 +97,7 @@ impl TrimOptions {
 
 /// Parses a number that must not be negative.
 fn to_size(word: &[u8], error: &str) -> Result<usize, CommandError> {
-    usize::try_from(to_integer(word)?).map_err(|_| CommandError::new(error))
+    to_usize(to_integer(word)?).ok_or_else(|| CommandError::new(error))
 }
 
 impl Trim {
@@ -224,7 +225,7 @@ pub(super) fn to_range(
     for option in args[3..].chunks(2) {
         match option {
             [name, number] if to_option(name) == "count" => {
-                count = usize::try_from(to_integer(number)?).unwrap_or(0);
+                count = to_usize(to_integer(number)?).unwrap_or(0);
             }
             _ => return Err(CommandError::syntax()),
         }

@@ -12,6 +12,7 @@ use crate::commands::keyspace::collections::{reply, reply_within};
 use crate::commands::spec::Outcome;
 use crate::store::stream::{GroupEditor, Pending, Stream, StreamId};
 use crate::store::{Keyspace, Value, WallClock};
+use crate::util::portable::to_usize;
 
 /// The number of entries that XAUTOCLAIM claims without `COUNT`.
 const CLAIMED_DEFAULT: usize = 100;
@@ -150,7 +151,7 @@ pub(super) fn pending(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let range = match range {
         [] => None,
         [start, end, count, consumer @ ..] if consumer.len() <= 1 => {
-            let count = usize::try_from(to_integer(count)?).unwrap_or(0);
+            let count = to_usize(to_integer(count)?).unwrap_or(0);
             Some((to_start(start)?, to_end(end)?, count, consumer.first().copied()))
         }
         _ => return Err(CommandError::syntax()),
@@ -352,7 +353,7 @@ pub(super) fn claim_next(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome 
         match &*to_option(option) {
             "count" if options.len() > 0 => {
                 let number = to_integer(options.next().expect("there is another word")).ok();
-                let number = number.and_then(|number| usize::try_from(number).ok());
+                let number = number.and_then(to_usize);
                 count = number
                     .filter(|number| (1..=usize::MAX >> 5).contains(number))
                     .ok_or_else(|| CommandError::new("COUNT must be > 0"))?;

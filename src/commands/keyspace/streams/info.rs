@@ -11,6 +11,7 @@ use crate::commands::spec::Outcome;
 use crate::store::stream::{Group, Stream, StreamId};
 use crate::store::{Keyspace, Value};
 use crate::util::limits::REPLY_BYTES_MAX;
+use crate::util::portable::to_usize;
 
 /// `XINFO STREAM key FULL` returns this number of entries of each list without `COUNT`.
 const FULL_COUNT: usize = 10;
@@ -35,7 +36,7 @@ pub(super) fn stream(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         [] => None,
         [full] if to_option(full) == "full" => Some(FULL_COUNT),
         [full, option, count] if to_option(full) == "full" && to_option(option) == "count" => {
-            let count = usize::try_from(to_integer(count)?).unwrap_or(FULL_COUNT);
+            let count = to_usize(to_integer(count)?).unwrap_or(FULL_COUNT);
             Some(if count == 0 { usize::MAX } else { count })
         }
         _ => {

@@ -13,6 +13,7 @@ use crate::commands::spec::Outcome;
 use crate::raft::Span;
 use crate::store::stream::{GroupEditor, Stream, StreamId};
 use crate::store::{Key, Keyspace, Value};
+use crate::util::portable::to_usize;
 
 /// A client that has waited without `COUNT` gets at most this number of entries.
 const SERVED_MAX: usize = 1_000;
@@ -66,7 +67,7 @@ impl<'a> StreamRead<'a> {
                     rest
                 }
                 ("count", [number, rest @ ..]) => {
-                    count = usize::try_from(to_integer(number)?).ok().filter(|count| *count > 0);
+                    count = to_usize(to_integer(number)?).filter(|count| *count > 0);
                     rest
                 }
                 ("streams", [_, ..]) => break rest,

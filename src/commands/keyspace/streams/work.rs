@@ -6,6 +6,7 @@ use crate::commands::arguments::{Arguments, to_integer};
 use crate::commands::error::CommandError;
 use crate::store::stream::{Stream, StreamId};
 use crate::store::{Key, Keyspace};
+use crate::util::portable::to_usize;
 
 /// If a command asks for at most this many entries, they are not counted.
 const UNCOUNTED_MAX: usize = 1_000;
@@ -23,7 +24,7 @@ pub(in crate::commands::keyspace) fn returned_entries(
         });
         Ok((key, found))
     };
-    let number = |word: &[u8]| to_integer(word).map(|number| usize::try_from(number).unwrap_or(0));
+    let number = |word: &[u8]| to_integer(word).map(|number| to_usize(number).unwrap_or(0));
     let wanted = match (args.command, &args[..]) {
         ("xread", _) => {
             let read = StreamRead::parse(args)?;

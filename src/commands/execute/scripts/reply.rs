@@ -1,0 +1,138 @@
+//! Converts the result of a script to a reply.
+//!
+//! A table can contain the same table or string many times, so a small result can stand for an almost endless
+//! reply. Therefore every part is counted as it is converted.
+
+use super::machine::ScriptError;
+use super::values::to_line;
+use crate::commands::error::CommandError;
+use crate::lua::{self, Machine, Name, TableId, format_general, to_integer};
+use crate::store::{Score, Value};
+use crate::util::limits::{FRAME_BYTES_MAX, REPLY_DEPTH_MAX, SCRIPT_MEMORY_BYTES_MAX};
+
+/// The reply for the result of a script. Fails if it would exceed `bytes_max` or is nested too deeply. Then
+/// the changes of the script are undone.
+pub(super) fn of_result(
+    machine: &Machine,
+    value: lua::Value,
+    bytes_max: usize,
+) -> Result<Value, ScriptError> {
+    let mut converter = Converter { machine, room: bytes_max, uncounted_bytes: 0, searched_bytes: 0 };
+    match converter.convert(value, REPLY_DEPTH_MAX) {
+        // This error says that nothing was done, so the node may execute the script again. That must also be
+        // true if the script returns the error itself, for example from `redis.pcall`.
+        Ok(reply) if !machine.is_version_5() && super::super::is_too_long(&reply) => {
+            Err(CommandError::reply_too_long())
+        }
+        outcome => outcome,
+    }
+    .map_err(|error| ScriptError { error, undoes: true })
+}
+
+/// Maximum size of all tables of maps and sets in a reply, in bytes. It can be much more than the size of
+/// their elements, because a table does not shrink when fields are removed.
+const SEARCHED_BYTES_MAX: usize = 4 * SCRIPT_MEMORY_BYTES_MAX;
+
+struct Converter<'a> {
+    machine: &'a Machine,
+    /// How many more bytes the reply may have.
+    room: usize,
+    /// In cluster version 5, the size of the errors, statuses and other typed values, which take no `room`.
+    uncounted_bytes: usize,
+    /// The size of the tables of maps and sets so far.
+    searched_bytes: usize,
+}
+
+impl Converter<'_> {
+    /// `depth`: how many more levels of tables are allowed.
+    fn convert(&mut self, value: lua::Value, depth: usize) -> Result<Value, CommandError> {
+        let reply = match value {
+            lua::Value::String(id) => Value::bytes(self.machine.heap.bytes_of(id)),
+            lua::Value::Number(number) => Value::Integer(to_integer(number)),
+            lua::Value::Boolean(true) => Value::Integer(1),
+            lua::Value::Table(table) => match self.typed_value(table) {
+                Some(reply) if self.machine.is_version_5() => {
+                    self.uncounted_bytes += reply.size();
+                    return Ok(reply);
+                }
+                Some(reply) => reply,
+                None => return self.collection(table, depth),
+            },
+            _ => Value::Nil,
+        };
+        self.take_room(reply.size())?;
+        Ok(reply)
+    }
+
+    fn take_room(&mut self, bytes: usize) -> Result<(), CommandError> {
+        self.room = self.room.checked_sub(bytes).ok_or_else(CommandError::reply_too_long)?;
+        Ok(())
+    }
+
+    /// The reply for a table such as `{ok = 'text'}`, whose field selects the type, as in Redis.
+    fn typed_value(&self, table: TableId) -> Option<Value> {
+        let heap = &self.machine.heap;
+        let text = |table, name: Name| match heap.get(table, name.into()) {
+            lua::Value::String(id) => Some(heap.bytes_of(id)),
+            _ => None,
+        };
+        if let Some(error) = text(table, Name::Err) {
+            return Some(Value::Error(to_line(error).into()));
+        }
+        if let Some(status) = text(table, Name::Ok) {
+            return Some(if status == b"OK" { Value::Okay } else { Value::Text(to_line(status).into()) });
+        }
+        if let lua::Value::Number(number) = heap.get(table, Name::Double.into()) {
+            let as_text = || Value::bytes(format_general(number, 17, false).as_bytes());
+            return Some(Score::new(number).map_or_else(as_text, Value::Double));
+        }
+        if let Some(number) = text(table, Name::BigNumber) {
+            return Some(Value::bytes(number));
+        }
+        let lua::Value::Table(parts) = heap.get(table, Name::VerbatimString.into()) else { return None };
+        text(parts, Name::Format).and(text(parts, Name::String)).map(Value::bytes)
+    }
+
+    /// The reply for a table with the field `map` or `set`. Any other table is an array, which ends before
+    /// its first `nil`.
+    fn collection(&mut self, table: TableId, depth: usize) -> Result<Value, CommandError> {
+        let too_deep = || CommandError::new("the reply of the script has too many levels");
+        let depth = depth.checked_sub(1).ok_or_else(too_deep)?;
+        self.take_room(Value::OWN_BYTES)?;
+        let heap = &self.machine.heap;
+        if let lua::Value::Table(map) = heap.get(table, Name::Map.into()) {
+            let fields = self.fields(map)?.into_iter().flat_map(<[lua::Value; 2]>::from);
+            return self.convert_all(fields, depth).map(Value::Map);
+        }
+        if let lua::Value::Table(set) = heap.get(table, Name::Set.into()) {
+            let members = self.fields(set)?.into_iter().map(|(member, _)| member);
+            return self.convert_all(members, depth).map(Value::Set);
+        }
+        let elements = (1..).map(|index| heap.get(table, lua::Value::Number(f64::from(index))));
+        self.convert_all(elements.take_while(|element| !element.is_nil()), depth).map(Value::Array)
+    }
+
+    fn fields(&mut self, table: TableId) -> Result<Vec<(lua::Value, lua::Value)>, CommandError> {
+        self.searched_bytes = self.searched_bytes.saturating_add(self.machine.heap.table_bytes(table));
+        if self.searched_bytes > SEARCHED_BYTES_MAX && !self.machine.is_version_5() {
+            return Err(CommandError::reply_too_long());
+        }
+        Ok(self.machine.fields(table))
+    }
+
+    fn convert_all(
+        &mut self,
+        values: impl Iterator<Item = lua::Value>,
+        depth: usize,
+    ) -> Result<Vec<Value>, CommandError> {
+        let mut replies = Vec::new();
+        for value in values {
+            // No node can store or forward such a reply, so `apply_some` replaces it by an error.
+            if self.uncounted_bytes > FRAME_BYTES_MAX {
+                break;
+            }
+            replies.push(self.convert(value, depth)?);
+        }
+        Ok(replies)
+    }
+}

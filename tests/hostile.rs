@@ -38,6 +38,7 @@ mod hostile {
     #[path = "../support/replica.rs"]
     mod replica;
     mod rot;
+    mod scripts;
     mod seeds;
     mod snapshot_files;
     mod suite;

@@ -21,6 +21,7 @@ mod hostile {
     pub(crate) mod rdb_files;
     #[path = "../support/replica.rs"]
     mod replica;
+    pub(crate) mod scripts;
     pub(crate) mod snapshot_files;
     mod verdict;
 
@@ -37,7 +38,7 @@ mod hostile {
     }
 }
 
-use hostile::{answers, client, commands, course, http2, log_files, peer, rdb_files, snapshot_files};
+use hostile::{answers, client, commands, course, http2, log_files, peer, rdb_files, scripts, snapshot_files};
 
 /// Streams on the peer port.
 pub fn peer_streams(bytes: &[u8]) {
@@ -113,4 +114,14 @@ pub fn rdb_files(bytes: &[u8]) {
 /// The records of an RDB file without a checksum.
 pub fn rdb_records(bytes: &[u8]) {
     rdb_files::check(&rdb_files::sealed(bytes));
+}
+
+/// The compiler of Lua.
+pub fn lua_compiler(bytes: &[u8]) {
+    scripts::check_compiler(bytes);
+}
+
+/// The interpreter of Lua, with scripts and libraries.
+pub fn lua_scripts(bytes: &[u8]) {
+    scripts::check(bytes);
 }

@@ -15,9 +15,10 @@ use super::collections;
 use super::events::Event;
 use super::history::RequestOutcome;
 use super::oracle::{Checked, fail, is_denial_text};
+use super::random_scripts;
 use super::requests::{EXPIRING, is_cut};
 use super::scripts;
-use super::settings::{AfterPipeline, ClientSettings, OLDER_RELEASE, up_to};
+use super::settings::{AfterPipeline, ClientSettings, up_to};
 use super::streams;
 use super::subscriber::CHANNEL;
 use super::trace_text;
@@ -28,7 +29,7 @@ use crate::commands::{self, Batch};
 use crate::raft::Span;
 use crate::resp::number::parse_i64;
 use crate::resp::{Protocol, ReplyWriter};
-use crate::store::Value;
+use crate::store::{SupportedVersions, Value};
 use crate::util::limits::VALUE_BYTES_MAX_V3;
 
 /// A client and its connection.
@@ -345,13 +346,19 @@ impl World {
     /// random choice is another kind of request.
     fn random_script(&mut self, number: u64) -> Option<(Batch, RequestKind)> {
         let clients = &self.settings.clients;
-        // Until all nodes are upgraded, the cluster rejects scripts.
-        let is_upgraded = self.settings.versions == OLDER_RELEASE;
+        // The upgrade allows scripts, or changes their rules.
+        let is_upgraded = self.settings.versions != SupportedVersions::default();
         let share = if is_upgraded { clients.scripts.max(100) } else { clients.scripts };
         if share == 0 || !self.prng.chance(share) {
             return None;
         }
         self.sometimes.scripts += 1;
+        if let Some(seed) = clients.random_scripts.filter(|_| self.prng.chance(300)) {
+            self.sometimes.random_scripts += 1;
+            let request = random_scripts::random_request(&mut self.prng, seed, number);
+            let kind = if request.is_read_only() { RequestKind::Read } else { RequestKind::Once };
+            return Some((request, kind));
+        }
         if self.prng.chance(clients.reads) {
             let read = scripts::random_read(&mut self.prng, number, clients.keys);
             let kind = if read.is_read_only() { RequestKind::Read } else { RequestKind::Write };

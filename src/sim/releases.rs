@@ -1,24 +1,28 @@
 //! Clusters whose nodes have different releases: upgrades, and returns to the previous release.
 //!
-//! Both releases consist of the present code, but the older one does not support the latest cluster version,
-//! and so no scripts. All nodes start with the older release. An administrator changes the release of single
-//! nodes at random times. If a node then reports that it does not support the version of its cluster, the
-//! administrator upgrades it.
+//! Both releases consist of the present code, but the older one does not support the latest cluster version.
+//! In half of the runs, it lacks version 5, too, and so has no scripts. All nodes start with the older release.
+//! An administrator changes the release of single nodes at random times. If a node then reports that it does
+//! not support the version of its cluster, the administrator upgrades it.
 
 use super::events::Event;
 use super::oracle::Checked;
-use super::settings::OLDER_RELEASE;
 use super::world::World;
 use crate::node::Notice;
 use crate::raft::Span;
 use crate::store::SupportedVersions;
 
 impl World {
+    /// Whether a node runs the release with which the cluster has started, and that is an older one.
+    pub(super) fn has_older_release(&self, at: usize) -> bool {
+        self.machines[at].data.settings.versions != SupportedVersions::default()
+    }
+
     /// Stops a node and starts it with the other release.
     pub(super) fn change_release(&mut self, at: usize) -> Checked {
-        if self.machines[at].data.settings.versions != OLDER_RELEASE {
+        if !self.has_older_release(at) {
             self.sometimes.rollbacks += 1;
-            self.machines[at].data.settings.versions = OLDER_RELEASE;
+            self.machines[at].data.settings.versions = self.settings.versions;
             return self.kill(at, None);
         }
         self.upgrade(at)
@@ -44,8 +48,7 @@ impl World {
     /// Upgrades a node that cannot connect to the others because of its release.
     pub(super) fn upgrade_if_rejected(&mut self, at: usize, notice: &Notice) {
         let (Notice::RejectedBy { reason, .. } | Notice::Rejected { reason, .. }) = notice else { return };
-        let is_old = self.machines[at].data.settings.versions == OLDER_RELEASE;
-        if is_old && reason.contains(&format!("node {at} supports only version")) {
+        if self.has_older_release(at) && reason.contains(&format!("node {at} supports only version")) {
             self.enqueue(Span(0), Event::Upgrade(at));
         }
     }

@@ -11,7 +11,7 @@ use ring::digest;
 use super::requests::EXPIRING;
 use crate::commands::{self, Batch, Invocation, Update};
 use crate::store::scripts::ScriptHash;
-use crate::store::{ClusterVersion, Store, Value};
+use crate::store::{Store, SupportedVersions, Value};
 use crate::util::hexadecimal;
 use crate::util::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX};
 use crate::util::prng::Prng;
@@ -165,7 +165,7 @@ fn with_almost_all_steps(text: &str) -> String {
     };
     let steps = |calls: usize, visited: usize| {
         let (mut store, word) = (Store::default(), "x".repeat(LIMITING_LENGTH));
-        store.activate(ClusterVersion::V5);
+        store.activate(SupportedVersions::default().latest);
         let call = Batch::one(&["eval", &with_scans(calls, visited), "0", "v0", "c0", "l0", "f0", &word]);
         commands::apply(&mut store, &Update { commands: call.commands(), ..Update::default() });
         usize::try_from(store.interpreter().steps()).expect("the limit is lower")
@@ -338,5 +338,6 @@ impl<'a> ScriptCall<'a> {
 /// Whether an error is the result of a script, and not of the cluster. A client passes such an error to the
 /// oracle like any other reply, and does not retry.
 pub(super) fn is_result(error: &str) -> bool {
-    error.contains(" script: ") || error.starts_with("NOSCRIPT") || error == "ERR Function not found"
+    let starts = ["NOSCRIPT", "ERR Function not found", "ERR Error registering functions"];
+    error.contains(" script: ") || starts.iter().any(|start| error.starts_with(start))
 }

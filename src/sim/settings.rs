@@ -22,9 +22,11 @@ pub(super) const CLUSTER: ClusterId = ClusterId(0x51ed);
 /// The cluster secret, by which nodes recognize each other.
 pub(super) const SECRET: &[u8] = b"secret";
 
-/// The cluster versions that the older release supports: release 0.2.0.
-pub(super) const OLDER_RELEASE: SupportedVersions =
-    SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V4 };
+/// The cluster versions that the older releases support: 0.2.0, and build 06f8c339.
+const OLDER_RELEASES: [SupportedVersions; 2] = [
+    SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V4 },
+    SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V5 },
+];
 
 /// How many of 1,000 messages, syncs or recoveries a fault affects if `--faults` selects it but the seed does
 /// not. Only for faults that are active throughout the run.
@@ -51,7 +53,7 @@ const REPLIES_SEED: u64 = 0x4E9;
 
 /// What commands leave free of the limit for replies in a transaction, in bytes: room for the name of a key,
 /// and for the lists around the elements.
-const REPLY_ROOM_BYTES: usize = KEY_BYTES_MAX + 8 * size_of::<Value>();
+const REPLY_ROOM_BYTES: usize = KEY_BYTES_MAX + 8 * Value::OWN_BYTES;
 
 /// Together with the seed of a run, this decides whether clients write large values.
 const LARGE_VALUES_SEED: u64 = 0x1A6;
@@ -173,6 +175,8 @@ pub(super) struct ClientSettings {
     pub(super) has_streams: bool,
     /// How many of 1,000 requests are about scripts.
     pub(super) scripts: u64,
+    /// The seed for random scripts, if clients also send those.
+    pub(super) random_scripts: Option<u64>,
     /// Whether there is also a client that caches values.
     pub(super) has_cache: bool,
     /// Whether the clients also use commands that wait for an element, such as `BLPOP`.
@@ -260,9 +264,20 @@ impl Settings {
         }
         settings.choose_founders(prng);
         if settings.injected_faults.contains(&Fault::ChangeRelease) {
-            settings.versions = OLDER_RELEASE;
+            settings.versions = OLDER_RELEASES[usize::from(options.bug.is_none() && options.seed % 2 == 1)];
         }
+        settings.choose_random_scripts(options);
         settings
+    }
+
+    /// Lets clients send random scripts if the oracle needs to know nothing about their commands, and if no
+    /// node executes them by the rules of cluster version 5.
+    fn choose_random_scripts(&mut self, options: &RunOptions) {
+        let is_unrestricted = !self.clients.has_users && self.memory_limit.bytes == 0;
+        let is_possible = is_unrestricted && self.versions == SupportedVersions::default();
+        if is_possible && self.clients.scripts > 0 && options.bug.is_none() {
+            self.clients.random_scripts = Some(options.seed);
+        }
     }
 
     /// Chooses which features the clients use. Each choice has its own random number generator. So a new
@@ -690,6 +705,7 @@ fn random_clients(prng: &mut Prng) -> ClientSettings {
         has_collections: false,
         has_streams: false,
         scripts: 0,
+        random_scripts: None,
         has_cache: false,
         has_blocking: false,
         has_large_values: false,

@@ -109,6 +109,7 @@ counters! {
     blocked_timeouts = "blocking commands that ended with a timeout",
     streams = "requests about streams",
     scripts = "requests about scripts",
+    random_scripts = "requests with random scripts or libraries",
     scripts_stopped = "scripts stopped at a limit",
     scripts_missing = "scripts called by their hash that were not stored",
     permissions_denied = "requests rejected because of a missing permission",

@@ -10,7 +10,7 @@ use crate::sim::data_directory::{Workers, with_whole_log};
 use crate::sim::events::Event;
 use crate::sim::machine::Process;
 use crate::sim::oracle::{Checked, fail};
-use crate::sim::settings::{CLUSTER, ELECTION_TIMEOUT, OLDER_RELEASE, SECRET, up_to};
+use crate::sim::settings::{CLUSTER, ELECTION_TIMEOUT, SECRET, up_to};
 use crate::sim::wires::address_of;
 use crate::sim::world::World;
 use crate::storage::disk::{DurabilityBug, SimDisk, Survival};
@@ -52,7 +52,7 @@ impl World {
                 let survival = loses_power.then(|| Survival::Random(self.prng.next_u64()));
                 return self.kill(at, survival);
             }
-            Err(StorageError::Version(_)) if self.machines[at].data.settings.versions == OLDER_RELEASE => {
+            Err(StorageError::Version(_)) if self.has_older_release(at) => {
                 self.sometimes.releases_refused += 1;
                 return self.upgrade(at);
             }

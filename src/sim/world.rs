@@ -22,7 +22,7 @@ use crate::sim::history::History;
 use crate::sim::machine::Machine;
 use crate::sim::options::RunOptions;
 use crate::sim::oracle::{Checked, Oracle, fail};
-use crate::sim::settings::{CLUSTER, ELECTION_TIMEOUT, OLDER_RELEASE, Settings, up_to};
+use crate::sim::settings::{CLUSTER, ELECTION_TIMEOUT, Settings, up_to};
 use crate::sim::sometimes::Sometimes;
 use crate::sim::subscriber::Subscriber;
 use crate::sim::trace::{RunSize, Trace};
@@ -215,7 +215,7 @@ impl World {
             Event::EndSlowdown(at) => self.machines[at].is_slow = false,
             Event::FreeDiskSpace(at) => self.free_disk_space(at),
             Event::Start(at) => return self.start(at),
-            Event::Upgrade(at) if self.machines[at].data.settings.versions == OLDER_RELEASE => {
+            Event::Upgrade(at) if self.has_older_release(at) => {
                 return self.upgrade(at);
             }
             Event::CreateRequests(_)

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::{answers, client, commands, course, http2, log_files, peer, rdb_files, snapshot_files};
+use super::{answers, client, commands, course, http2, log_files, peer, rdb_files, scripts, snapshot_files};
 
 #[test]
 #[ignore = "is no test: writes files below fuzz/corpus; see the head of the file"]
@@ -31,6 +31,8 @@ fn write_seeds() {
         ("snapshot_blocks", snapshots.bodies),
         ("rdb_files", rdb.files),
         ("rdb_records", rdb.records),
+        ("lua_compiler", scripts::corpus()),
+        ("lua_scripts", scripts::corpus()),
     ];
     for (target, seeds) in targets {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::mutator::Mutator;
 use super::verdict::Verdict;
-use super::{answers, client, commands, course, http2, log_files, peer, rdb_files, snapshot_files};
+use super::{answers, client, commands, course, http2, log_files, peer, rdb_files, scripts, snapshot_files};
 
 /// Number of malformed inputs for each port in an ordinary run.
 const FRAMES: u64 = 100_000;
@@ -244,4 +244,24 @@ fn rdb_files() {
     let rdb_files::Corpus { files, records } = rdb_files::corpus();
     let (bodies, check) = (Some((records, rdb_files::sealed as Seal)), plain(rdb_files::check));
     Target { name: "rdb_files", share: 5, valid: files, bodies, check }.run_inputs();
+}
+
+#[test]
+fn lua_compiler() {
+    let check = plain(scripts::check_compiler);
+    Target { name: "lua_compiler", share: 25, valid: scripts::corpus(), bodies: None, check }.run_inputs();
+}
+
+#[test]
+fn random_scripts_have_the_same_results_on_all_nodes() {
+    let count = number("HOSTILE_FRAMES").unwrap_or(FRAMES) / 250;
+    let succeeded: u64 = (0..count).map(|seed| scripts::check(&scripts::random_input(seed)).decoded).sum();
+    // Each input has four commands.
+    assert!(succeeded > 3 * count, "only {succeeded} commands of {count} inputs have succeeded");
+}
+
+#[test]
+fn the_scripts_of_other_tests_have_the_same_results_on_all_nodes() {
+    let succeeded: u64 = scripts::examples().iter().map(|script| scripts::check(script).decoded).sum();
+    assert!(succeeded > 300, "only {succeeded} scripts have succeeded");
 }

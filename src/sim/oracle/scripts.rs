@@ -13,7 +13,7 @@ use super::violation::{Checked, fail};
 use crate::commands::{self, Batch, Commands, Invocation};
 use crate::sim::bug::Bug;
 use crate::sim::requests::{OUT_OF_MEMORY, is_cut};
-use crate::sim::scripts::{Behaviour, LIBRARY_NAME, SCRIPTS, Script, ScriptCall};
+use crate::sim::scripts::{Behaviour, LIBRARY, LIBRARY_NAME, SCRIPTS, Script, ScriptCall};
 use crate::store::{DEFAULT_USER, Store, UserId, Value};
 
 /// The reply to a call of a function without the flag `allow-oom`: none of the simulated ones has it.
@@ -67,7 +67,9 @@ impl ReferenceModel {
             }
             "script|flush" => (stored(hashes, Value::Nil), Value::Okay),
             "function|flush" => (stored(functions, Value::Nil), Value::Okay),
-            "function|load" => (stored(functions, Value::Okay), Value::bytes(LIBRARY_NAME.as_bytes())),
+            "function|load" if arguments[1] == LIBRARY.as_bytes() => {
+                (stored(functions, Value::Okay), Value::bytes(LIBRARY_NAME.as_bytes()))
+            }
             _ => return self.call_effect(state, invocation, actual),
         };
         Some(Effect { changes, reply })

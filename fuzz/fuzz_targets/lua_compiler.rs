@@ -1,0 +1,5 @@
+//! The compiler of Lua.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quorate_fuzz::lua_compiler(bytes));

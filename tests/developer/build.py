@@ -86,6 +86,6 @@ def build_quickly_if_needed() -> int:
     """Builds `quorate` alone, with less optimization, if it is outdated."""
     if not is_outdated([QUICK_BINARY]):
         return 0
-    print("building quorate with little optimization. The first time, this takes about a minute "
+    print("building quorate with little optimization. The first time, this takes 2 to 3 minutes "
           "on two cores.\n'./run.py build' creates the optimized program.", file=sys.stderr)
     return _run_cargo(["--profile", "quick", "--bin", "quorate"], [QUICK_BINARY])

@@ -1,4 +1,4 @@
-"""The Debian package on three bare machines, with the commands of the README."""
+"""The Debian package on three bare machines, with the commands of docs/installation.md."""
 
 import glob
 import os
@@ -41,9 +41,9 @@ def check_unit() -> None:
 
 
 def readme_commands(node: int) -> str:
-    with open(os.path.join(build.REPOSITORY, "README.md"), encoding="utf-8") as readme:
+    with open(os.path.join(build.REPOSITORY, "docs/installation.md"), encoding="utf-8") as readme:
         commands = COMMANDS.search(readme.read()).group(1)
-    expect_true("the README sets the id", "\nid = 1\n" in commands)
+    expect_true("installation.md sets the id", "\nid = 1\n" in commands)
     return commands.replace("\nid = 1\n", "\nid = %d\n" % node)
 
 

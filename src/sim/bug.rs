@@ -223,6 +223,9 @@ named! {
     CountEarlierSteps = "count-earlier-steps",
     /// On one node, the limit for the steps of scripts is a little lower.
     LowerStepLimitOnOneNode = "lower-step-limit-on-one-node",
+    /// Scripts run by the rules of cluster version 5: they can leave changes in the interpreter, and find out
+    /// which empty databases exist.
+    ScriptsOfVersion5 = "scripts-of-version-5",
     /// If the keys of a table were chosen for that, the search for its length does not end.
     SearchLengthForever = "search-length-forever",
     /// If the memory is full, a script cannot store what it has taken from a list.

@@ -353,7 +353,7 @@ impl World {
             return None;
         }
         self.sometimes.scripts += 1;
-        if let Some(seed) = clients.random_scripts.filter(|_| self.prng.chance(300)) {
+        if let Some(seed) = clients.random_scripts.filter(|_| self.prng.chance(700)) {
             self.sometimes.random_scripts += 1;
             let request = random_scripts::random_request(&mut self.prng, seed, number);
             let kind = if request.is_read_only() { RequestKind::Read } else { RequestKind::Once };

@@ -40,6 +40,9 @@ const COLLECTIONS_SEED: u64 = 0xC01;
 
 /// Together with the seed of a run, this decides whether clients call scripts.
 const SCRIPTS_SEED: u64 = 0x5C7;
+
+/// Together with the seed of a run, this decides whether clients send random scripts.
+const RANDOM_SCRIPTS_SEED: u64 = 0x5C8;
 const STREAMS_SEED: u64 = 0x57E;
 
 /// Together with the seed of a run, this decides whether a client caches values.
@@ -270,13 +273,18 @@ impl Settings {
         settings
     }
 
-    /// Lets clients send random scripts if the oracle needs to know nothing about their commands, and if no
-    /// node executes them by the rules of cluster version 5.
+    /// In some runs, lets clients send random scripts. The oracle does not know their commands, so they must
+    /// need no permissions and no memory limit. And all nodes must run this release.
     fn choose_random_scripts(&mut self, options: &RunOptions) {
         let is_unrestricted = !self.clients.has_users && self.memory_limit.bytes == 0;
         let is_possible = is_unrestricted && self.versions == SupportedVersions::default();
-        if is_possible && self.clients.scripts > 0 && options.bug.is_none() {
-            self.clients.random_scripts = Some(options.seed);
+        let is_chosen = is_possible && Prng::new(options.seed ^ RANDOM_SCRIPTS_SEED).chance(150);
+        if !options.bug.map_or(is_chosen, |bug| bug == Bug::ScriptsOfVersion5) {
+            return;
+        }
+        (self.clients.scripts, self.clients.random_scripts) = (500, Some(options.seed));
+        if options.bug.is_some() && !options.is_bug_disabled {
+            self.versions.latest = ClusterVersion::V5;
         }
     }
 
@@ -449,7 +457,7 @@ impl Settings {
                 (self.network.delayed, self.network.delay) = (200, Span(20_000));
                 disk.sync = Span(500);
             }
-            Some(Bug::KeepOldStore | Bug::OmitScriptsFromSnapshots) => {
+            Some(Bug::KeepOldStore | Bug::OmitScriptsFromSnapshots | Bug::ScriptsOfVersion5) => {
                 (self.injected_faults, self.heal_weight) = (vec![Fault::Crash, Fault::Isolate], 1);
                 (self.snapshot_bytes, self.config.cached_log_bytes_max) = (600, 0);
                 (clients.reads, clients.gap) = (100, Span(5_000));

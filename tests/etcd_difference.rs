@@ -46,9 +46,9 @@ impl Server {
         // In memory, because etcd syncs several times for each write.
         let memory = PathBuf::from("/dev/shm");
         let parent = if memory.is_dir() { memory } else { env::temp_dir() };
-        let folder = parent.join(format!("{name}-difference-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder for the data");
         let port = free_port();
+        let folder = parent.join(format!("{name}-difference-{}-{port}", std::process::id()));
+        fs::create_dir_all(&folder).expect("a folder for the data");
         let mut command = command(&folder, port);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()?;
         let server = Server { child, folder, port };
@@ -58,6 +58,16 @@ impl Server {
             std::thread::sleep(Duration::from_millis(20));
         }
         Some(server)
+    }
+
+    /// Starts etcd and our node. `None`: etcd is not installed, so the test is skipped.
+    fn both() -> Option<[Server; 2]> {
+        let Some(etcd) = Server::etcd() else {
+            assert!(env::var_os("CI").is_none(), "CI needs etcd (apt-get install etcd-server)");
+            eprintln!("skipped: etcd is not installed (apt-get install etcd-server)");
+            return None;
+        };
+        Some([etcd, Server::ours()])
     }
 
     fn etcd() -> Option<Server> {
@@ -146,6 +156,83 @@ fn compare_created_watches(ports: [u16; 2]) {
             answer
         });
         assert_eq!(etcd, ours, "etcd and ours, {request}");
+    }
+}
+
+/// Sends a request to both servers, and compares the responses. Returns that of etcd.
+fn compare_call(connections: &mut [Connection; 2], path: &str, request: &Value) -> Value {
+    let [etcd, ours] = connections.each_mut().map(|connection| {
+        let (status, mut response) = connection.call(path, request);
+        normalize(&mut response);
+        (status, response)
+    });
+    assert_eq!(etcd, ours, "etcd and ours, {path} {request}");
+    etcd.1
+}
+
+/// Compares the responses to requests with `number` in each field that has a sign.
+fn compare_signed_fields(connections: &mut [Connection; 2], number: i64) {
+    let mut compare = |path, request| compare_call(connections, path, &request);
+    let targets = [("VERSION", "version"), ("CREATE", "create_revision"), ("MOD", "mod_revision")];
+    for (target, field) in targets.into_iter().chain([("LEASE", "lease")]) {
+        for result in ["EQUAL", "GREATER", "LESS", "NOT_EQUAL"] {
+            for key in ["a", "b", "c", "missing"] {
+                let comparison =
+                    json!({"key": encode(key), "target": target, "result": result, field: number});
+                compare("/v3/kv/txn", json!({"compare": [comparison]}));
+            }
+        }
+    }
+    let filters = ["min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision"];
+    for field in filters.into_iter().chain(["limit", "revision"]) {
+        let mut range = json!({"key": "AA==", "range_end": "AA==", "sort_target": "MOD", "limit": 1});
+        range[field] = number.into();
+        compare("/v3/kv/range", range.clone());
+        let operations = json!([{"request_range": range}, {"request_put": {"key": encode("z")}}]);
+        compare("/v3/kv/txn", json!({"success": operations}));
+        compare("/v3/kv/txn", json!({"failure": operations}));
+    }
+    let leader = json!({"name": encode("e"), "key": encode("e/1"), "rev": number});
+    compare("/v3/election/proclaim", json!({"leader": leader, "value": encode("x")}));
+    compare("/v3/election/resign", json!({"leader": leader}));
+    compare("/v3/cluster/member/remove", json!({"ID": number.cast_unsigned().max(1_000).to_string()}));
+    compare("/v3/lease/grant", json!({"ID": 77, "TTL": number}));
+    compare("/v3/lease/revoke", json!({"ID": 77}));
+    if number != 0 {
+        compare("/v3/lease/grant", json!({"ID": number, "TTL": 1_000}));
+        compare("/v3/lock/lock", json!({"name": encode("l"), "lease": number}));
+        compare("/v3/lease/timetolive", json!({"ID": number, "keys": true}));
+        compare("/v3/lease/keepalive", json!({"ID": number}));
+        compare("/v3/lease/revoke", json!({"ID": number}));
+    }
+    if !(0..100).contains(&number) {
+        compare("/v3/kv/compaction", json!({"revision": number}));
+    }
+}
+
+#[test]
+fn negative_and_extreme_numbers_get_the_responses_of_etcd() {
+    let Some(servers) = Server::both() else { return };
+    let ports = servers.each_ref().map(|server| server.port);
+    let mut connections = ports.map(|port| Connection::open(port, false));
+    // The order of the last changes differs from that of the keys.
+    for (key, lease) in [("c", 0), ("b", -5), ("a", 5)] {
+        if lease != 0 {
+            compare_call(&mut connections, "/v3/lease/grant", &json!({"ID": lease, "TTL": 1_000}));
+        }
+        compare_call(&mut connections, "/v3/kv/put", &json!({"key": encode(key), "lease": lease}));
+    }
+    for compaction in [3, 4] {
+        for number in [i64::MIN, -6, -2, -1, 0, 1, i64::MAX - 1, i64::MAX] {
+            compare_signed_fields(&mut connections, number);
+        }
+        for start in [i64::MIN, -2, -1] {
+            let request = json!({"create_request": {"key": encode("a"), "start_revision": start}});
+            let found =
+                ports.map(|port| events(&mut Connection::open(port, false).stream("/v3/watch", &request), 4));
+            compare_events(&found, &request.to_string());
+        }
+        compare_call(&mut connections, "/v3/kv/compaction", &json!({"revision": compaction}));
     }
 }
 
@@ -421,13 +508,8 @@ fn number(variable: &str, default: u64) -> u64 {
 
 #[test]
 fn random_requests_get_the_responses_of_etcd() {
-    let Some(etcd) = Server::etcd() else {
-        assert!(env::var_os("CI").is_none(), "CI needs etcd (apt-get install etcd-server)");
-        eprintln!("skipped: etcd is not installed (apt-get install etcd-server)");
-        return;
-    };
-    let ours = Server::ours();
-    let ports = [etcd.port, ours.port];
+    let Some(servers) = Server::both() else { return };
+    let ports = servers.each_ref().map(|server| server.port);
     compare_methods(ports);
     compare_created_watches(ports);
     let mut connections = ports.map(|port| Connection::open(port, false));

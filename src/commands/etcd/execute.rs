@@ -7,12 +7,14 @@
 //! 2. These operations are checked.
 //! 3. They are executed. This cannot fail, so a transaction that fails changes nothing.
 
+use std::borrow::Cow;
+
 use super::range::{self, Changes, Room};
 use super::requests::{
     DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operation, PutRequest, RangeRequest, Txn,
 };
 use crate::store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion, Lease, LeaseId, Leases, Renewals};
-use crate::store::{Bytes, Expiry, Key, Keyspace, Object};
+use crate::store::{Bytes, ClusterVersion, Expiry, Key, Keyspace, Object};
 use crate::util::limits::ETCD_LEASES_MAX;
 
 /// The shortest and the longest duration of a lease, in seconds, as in etcd. If a request asks for less, the
@@ -158,7 +160,9 @@ fn compact(space: &mut Keyspace, revision: u64) -> Result<EtcdResponse, EtcdErro
 
 /// An operation that will be executed, after all comparisons were made.
 enum Step<'a> {
-    Range(&'a RangeRequest),
+    Range(Cow<'a, RangeRequest>),
+    /// An operation that makes the transaction fail.
+    Invalid(EtcdError),
     Put(&'a PutRequest),
     Delete(&'a DeleteRequest),
     /// A transaction: whether its comparisons are true, and the operations that will therefore be executed.
@@ -180,7 +184,7 @@ impl<'a> Step<'a> {
     /// Makes the comparisons, which determine the operations that will be executed.
     fn plan(space: &Keyspace, operation: &'a Operation) -> Step<'a> {
         match operation {
-            Operation::Range(request) => Step::Range(request),
+            Operation::Range(request) => Step::plan_range(space, request),
             Operation::Put(request) => Step::Put(request),
             Operation::Delete(request) => Step::Delete(request),
             Operation::Txn(txn) => {
@@ -191,12 +195,26 @@ impl<'a> Step<'a> {
         }
     }
 
+    /// Plans a read. As in etcd, a negative revision counts as compacted. The exception is -1 before the first
+    /// compaction, which stands for the present revision.
+    fn plan_range(space: &Keyspace, request: &'a RangeRequest) -> Step<'a> {
+        let revision = request.revision.cast_signed();
+        if revision >= 0 || space.version() < ClusterVersion::V6 {
+            Step::Range(Cow::Borrowed(request))
+        } else if revision == -1 && etcd(space).history().compacted() == 0 {
+            Step::Range(Cow::Owned(RangeRequest { revision: 0, ..request.clone() }))
+        } else {
+            Step::Invalid(EtcdError::Compacted)
+        }
+    }
+
     /// Checks whether the step can be executed, and whether there is room for its response. `changes`
     /// contains the changes of the earlier steps, which are not executed yet. This function adds those of
     /// this step.
     fn check(&self, space: &Keyspace, changes: &mut Changes<'a>, room: &mut Room) -> Result<(), EtcdError> {
         match self {
             Step::Range(request) => room.reserve(space, etcd(space), request, changes)?,
+            Step::Invalid(error) => return Err(*error),
             Step::Delete(request) => {
                 if request.prev_kv {
                     room.reserve_all(space, etcd(space), &request.range, changes)?;
@@ -223,6 +241,7 @@ impl<'a> Step<'a> {
     fn execute(&self, space: &mut Keyspace) -> Result<EtcdResponse, EtcdError> {
         match self {
             Step::Range(request) => range::read(space, etcd(space), request, &mut Room::unlimited()),
+            Step::Invalid(error) => Err(*error),
             Step::Put(request) => Ok(put(space, request)),
             Step::Delete(request) => Ok(delete(space, request)),
             Step::Txn(is_true, steps) => {
@@ -245,9 +264,11 @@ fn is_true(space: &Keyspace, txn: &Txn) -> bool {
         let mut keys = etcd(space).range(&comparison.range).peekable();
         // As in etcd, a range without keys is compared like a key that does not exist.
         if keys.peek().is_none() {
-            return comparison.is_true(KeyVersion::default(), None);
+            return comparison.is_true(KeyVersion::default(), None, space.version());
         }
-        keys.all(|(key, version)| comparison.is_true(version, Some(range::value(space, key))))
+        keys.all(|(key, version)| {
+            comparison.is_true(version, Some(range::value(space, key)), space.version())
+        })
     })
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::store::Bytes;
 use crate::store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion, LeaseId, RangeEnd};
+use crate::store::{Bytes, ClusterVersion};
 
 /// A request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -47,7 +47,8 @@ pub struct RangeRequest {
     pub range: KeyRange,
     /// The maximum number of keys; 0: all.
     pub limit: u64,
-    /// Return the keys as they were at this revision; 0: the present ones.
+    /// Return the keys as they were at this revision; 0: the present ones. In a transaction, it can be a
+    /// negative number in two's complement, which etcd compares with the compacted revision.
     pub revision: u64,
     /// The order of the result, if it is not that of the keys. `true`: descending.
     pub order: Option<bool>,
@@ -291,12 +292,32 @@ impl Operation {
 }
 
 impl Comparison {
+    /// Compares the version or a revision of the keys with a number, which can be negative. `operand` selects
+    /// the part of the keys.
+    pub fn with_number(
+        range: KeyRange,
+        allowed: [bool; 3],
+        operand: fn(u64) -> Operand,
+        number: i64,
+    ) -> Comparison {
+        let [_, _, allows_greater] = allowed;
+        match u64::try_from(number) {
+            Ok(number) => Comparison { range, allowed, operand: operand(number) },
+            // Versions and revisions are greater than any negative number, so the result is the same for all
+            // keys.
+            Err(_) => Comparison { range, allowed: [allows_greater; 3], operand: operand(0) },
+        }
+    }
+
     /// Whether the comparison is true for a key. A key that does not exist has the default version.
-    pub(super) fn is_true(&self, version: KeyVersion, value: Option<&[u8]>) -> bool {
+    pub(super) fn is_true(&self, version: KeyVersion, value: Option<&[u8]>, cluster: ClusterVersion) -> bool {
+        let id = |lease: Option<LeaseId>| lease.map_or(0, |lease| lease.0);
         let ordering = match &self.operand {
             Operand::Version(number) => version.version.cmp(number),
             Operand::Create(revision) => version.create_revision.cmp(revision),
             Operand::Mod(revision) => version.mod_revision.cmp(revision),
+            Operand::Lease(lease) if cluster >= ClusterVersion::V6 => id(version.lease).cmp(&id(*lease)),
+            // In earlier versions, no lease is less than a lease with a negative id.
             Operand::Lease(lease) => version.lease.cmp(lease),
             // As in etcd, every comparison with the value of a missing key is false.
             Operand::Value(operand) => match value {

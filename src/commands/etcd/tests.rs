@@ -3,7 +3,7 @@
 use super::*;
 use crate::commands::{Batch, Update, apply, read as execute_read};
 use crate::store::etcd::{Change, LeaseId, LoggedRenewals, RangeEnd, Renewals};
-use crate::store::{Bytes, ClusterTime, Restorer, Store};
+use crate::store::{Bytes, ClusterTime, ClusterVersion, Restorer, Store};
 use crate::util::limits::ETCD_HISTORY_CHANGES_MAX;
 use crate::util::prng::Prng;
 
@@ -351,4 +351,29 @@ fn a_request_whose_response_is_too_large_changes_nothing() {
     let request = txn(vec![put("a", 1), delete("a0", "a3", true), read("a", 3), read("b", 3)]);
     assert!(cluster.request(&request).is_ok());
     assert_eq!(cluster.keys().len(), before.len() - 2);
+}
+
+#[test]
+fn no_lease_is_greater_than_a_negative_one_from_version_6_on() {
+    for (version, is_greater) in [(ClusterVersion::V5, false), (ClusterVersion::V6, true)] {
+        let mut cluster = Cluster::default();
+        cluster.store.activate(version);
+        let (range, operand) = (KeyRange::single("a".into()), Operand::Lease(Some(LeaseId(-1))));
+        let compare = vec![Comparison { range, allowed: [false, false, true], operand }];
+        let response = cluster.request(&EtcdRequest::Keys(Operation::Txn(Txn { compare, ..Txn::default() })));
+        assert_eq!(response, Ok(EtcdResponse::Txn(is_greater, Vec::new())), "{version}");
+    }
+}
+
+#[test]
+fn a_negative_revision_in_a_transaction_is_compacted_from_version_6_on() {
+    let errors =
+        [(ClusterVersion::V5, EtcdError::FutureRevision), (ClusterVersion::V6, EtcdError::Compacted)];
+    for (version, error) in errors {
+        let mut cluster = Cluster::default();
+        cluster.store.activate(version);
+        let read = RangeRequest { revision: (-2_i64).cast_unsigned(), ..range("a", RangeEnd::Single) };
+        let txn = Txn { success: vec![Operation::Range(read)], ..Txn::default() };
+        assert_eq!(cluster.request(&EtcdRequest::Keys(Operation::Txn(txn))), Err(error), "{version}");
+    }
 }

@@ -31,6 +31,16 @@ pub(super) fn number(value: &Value) -> Result<i64, Failure> {
     number.ok_or_else(|| wrong_type(value, "int64"))
 }
 
+/// A 64-bit number without a sign, which may also be a string.
+pub(super) fn unsigned(value: &Value) -> Result<u64, Failure> {
+    let number = match value {
+        Value::Number(number) => number.as_u64(),
+        Value::String(text) => text.parse().ok(),
+        _ => None,
+    };
+    number.ok_or_else(|| wrong_type(value, "uint64"))
+}
+
 /// Binary data, which is in base64.
 pub(super) fn bytes(value: &Value) -> Result<Bytes, Failure> {
     let Value::String(text) = value else { return Err(wrong_type(value, "[]uint8")) };

@@ -86,9 +86,8 @@ fn read(range: KeyRange, limit: u64) -> Operation {
 
 /// A comparison that is true if the key was created at this revision. Revision 0 means that the key does not
 /// exist.
-fn was_created(key: &Bytes, revision: u64) -> Comparison {
-    let range = KeyRange::single(key.clone());
-    Comparison { range, allowed: [false, true, false], operand: Operand::Create(revision) }
+fn was_created(key: &Bytes, revision: i64) -> Comparison {
+    Comparison::with_number(KeyRange::single(key.clone()), [false, true, false], Operand::Create, revision)
 }
 
 /// Translates a request to one of the two services. `None`: the path belongs to another service.
@@ -140,7 +139,7 @@ fn change(fields: Fields<'_>, is_put: bool) -> Result<Operation, Failure> {
     let leader = fields.message(("leader", 1))?;
     let leader = leader.ok_or_else(|| Failure::new(UNKNOWN, "\"leader\" field must be provided"))?;
     let (key, lease) = (leader.bytes(("key", 2))?, lease(leader, ("lease", 4))?);
-    let compare = vec![was_created(&key, leader.unsigned(("rev", 3))?)];
+    let compare = vec![was_created(&key, leader.number(("rev", 3))?)];
     let operation = if is_put {
         let value = Some(fields.bytes(("value", 2))?);
         Operation::Put(PutRequest { key, value, lease, keeps_lease: false, prev_kv: false })
@@ -210,7 +209,8 @@ impl Acquisition {
     /// Creates the client's key, unless it exists from an earlier attempt.
     fn create(mut self, lease: LeaseId) -> (Operation, Step) {
         self.lease = Some(lease);
-        let suffix = format!("/{:x}", lease.0);
+        // Go writes negative hexadecimal numbers with a sign, and its clients must find the same key.
+        let suffix = format!("/{}{:x}", if lease.0 < 0 { "-" } else { "" }, lease.0.unsigned_abs());
         self.key = [&self.name, suffix.as_bytes()].concat().into();
         let put = |lease, keeps_lease| {
             let (key, value) = (self.key.clone(), Some(self.value.clone()));
@@ -270,7 +270,7 @@ impl Acquisition {
     pub(super) fn give_up(&self) -> EtcdRequest {
         let range = KeyRange::single(self.key.clone());
         let success = vec![Operation::Delete(DeleteRequest { range, prev_kv: false })];
-        let compare = vec![was_created(&self.key, self.revision)];
+        let compare = vec![was_created(&self.key, self.revision.cast_signed())];
         EtcdRequest::Keys(Operation::Txn(Txn { compare, success, failure: Vec::new() }))
     }
 }

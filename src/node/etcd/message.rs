@@ -93,9 +93,17 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// A number that should not be negative. If it is, it counts as 0.
-    pub(super) fn unsigned(self, field: Field) -> Result<u64, Failure> {
+    /// A 64-bit number for which etcd treats all negative values like 0.
+    pub(super) fn at_least_zero(self, field: Field) -> Result<u64, Failure> {
         self.number(field).map(|number| u64::try_from(number).unwrap_or(0))
+    }
+
+    /// A 64-bit number whose type has no sign.
+    pub(super) fn unsigned(self, field: Field) -> Result<u64, Failure> {
+        match self {
+            Fields::Json(fields) => json::get(fields, field.0).map_or(Ok(0), json::unsigned),
+            Fields::Protobuf(_) => self.number(field).map(i64::cast_unsigned),
+        }
     }
 
     pub(super) fn flag(self, field: Field) -> Result<bool, Failure> {

@@ -17,7 +17,7 @@ pub(super) fn request(path: &str, fields: Fields<'_>) -> Option<Result<EtcdReque
         "/kv/put" => put(fields).map(Operation::Put).map(EtcdRequest::Keys),
         "/kv/deleterange" => delete(fields).map(Operation::Delete).map(EtcdRequest::Keys),
         "/kv/txn" => txn(fields).map(Operation::Txn).map(EtcdRequest::Keys),
-        "/kv/compaction" => fields.unsigned(("revision", 1)).map(EtcdRequest::Compact),
+        "/kv/compaction" => fields.at_least_zero(("revision", 1)).map(EtcdRequest::Compact),
         "/lease/grant" => grant(fields),
         "/lease/keepalive" => existing_lease(fields).map(EtcdRequest::KeepAlive),
         "/lease/revoke" | "/kv/lease/revoke" => existing_lease(fields).map(EtcdRequest::Revoke),
@@ -37,7 +37,7 @@ pub(super) fn lease(fields: Fields<'_>, field: Field) -> Result<Option<LeaseId>,
 }
 
 fn grant(fields: Fields<'_>) -> Result<EtcdRequest, Failure> {
-    Ok(EtcdRequest::Grant(lease(fields, ("ID", 2))?, fields.unsigned(("TTL", 1))?))
+    Ok(EtcdRequest::Grant(lease(fields, ("ID", 2))?, fields.at_least_zero(("TTL", 1))?))
 }
 
 fn time_to_live(fields: Fields<'_>) -> Result<EtcdRequest, Failure> {
@@ -67,8 +67,8 @@ fn range(fields: Fields<'_>) -> Result<RangeRequest, Failure> {
     let targets = ["KEY", "VERSION", "CREATE", "MOD", "VALUE"];
     Ok(RangeRequest {
         range: key_range(fields, 1, 2)?,
-        limit: fields.unsigned(("limit", 3))?,
-        revision: fields.unsigned(("revision", 4))?,
+        limit: fields.at_least_zero(("limit", 3))?,
+        revision: fields.at_least_zero(("revision", 4))?,
         order: match fields.choice(("sort_order", 5), &["NONE", "ASCEND", "DESCEND"])? {
             0 => None,
             // `true` stands for descending.
@@ -77,15 +77,18 @@ fn range(fields: Fields<'_>) -> Result<RangeRequest, Failure> {
         sort_target: TARGETS[fields.choice(("sort_target", 6), &targets)?],
         keys_only: fields.flag(("keys_only", 8))?,
         count_only: fields.flag(("count_only", 9))?,
-        mod_revisions: (
-            fields.unsigned(("min_mod_revision", 10))?,
-            fields.unsigned(("max_mod_revision", 11))?,
-        ),
-        create_revisions: (
-            fields.unsigned(("min_create_revision", 12))?,
-            fields.unsigned(("max_create_revision", 13))?,
-        ),
+        mod_revisions: revision_filter(fields, ("min_mod_revision", 10), ("max_mod_revision", 11))?,
+        create_revisions: revision_filter(fields, ("min_create_revision", 12), ("max_create_revision", 13))?,
     })
+}
+
+/// The lowest and the highest revision that a key in the result may have; 0: any.
+fn revision_filter(fields: Fields<'_>, lowest: Field, highest: Field) -> Result<(u64, u64), Failure> {
+    // Every key passes a negative minimum, as it passes 1. But unlike 0, both make the limit apply after
+    // sorting.
+    let lowest = u64::try_from(fields.number(lowest)?).unwrap_or(1);
+    // No key passes a negative maximum.
+    Ok(u64::try_from(fields.number(highest)?).map_or((u64::MAX, 0), |highest| (lowest, highest)))
 }
 
 /// Whether the node that gets the request may answer it from its own state.
@@ -127,7 +130,8 @@ fn txn(fields: Fields<'_>) -> Result<Txn, Failure> {
 /// An operation of a transaction: a message with one field, which says which operation it is.
 fn operation(fields: Fields<'_>) -> Result<Operation, Failure> {
     Ok(if let Some(inner) = fields.message(("request_range", 1))? {
-        Operation::Range(range(inner)?)
+        let revision = inner.number(("revision", 4))?.cast_unsigned();
+        Operation::Range(RangeRequest { revision, ..range(inner)? })
     } else if let Some(inner) = fields.message(("request_put", 2))? {
         Operation::Put(put(inner)?)
     } else if let Some(inner) = fields.message(("request_delete_range", 3))? {
@@ -146,15 +150,15 @@ fn comparison(fields: Fields<'_>) -> Result<Comparison, Failure> {
     const ALLOWED: [[bool; 3]; 4] =
         [[false, true, false], [false, false, true], [true, false, false], [true, false, true]];
     let targets = ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"];
-    let operand = match fields.choice(("target", 2), &targets)? {
-        0 => Operand::Version(fields.unsigned(("version", 4))?),
-        1 => Operand::Create(fields.unsigned(("create_revision", 5))?),
-        2 => Operand::Mod(fields.unsigned(("mod_revision", 6))?),
-        3 => Operand::Value(fields.bytes(("value", 7))?),
-        _ => Operand::Lease(lease(fields, ("lease", 8))?),
-    };
     let allowed = ALLOWED[fields.choice(("result", 1), &["EQUAL", "GREATER", "LESS", "NOT_EQUAL"])?];
-    Ok(Comparison { range: key_range(fields, 3, 64)?, allowed, operand })
+    let range = key_range(fields, 3, 64)?;
+    Ok(match fields.choice(("target", 2), &targets)? {
+        0 => Comparison::with_number(range, allowed, Operand::Version, fields.number(("version", 4))?),
+        1 => Comparison::with_number(range, allowed, Operand::Create, fields.number(("create_revision", 5))?),
+        2 => Comparison::with_number(range, allowed, Operand::Mod, fields.number(("mod_revision", 6))?),
+        3 => Comparison { range, allowed, operand: Operand::Value(fields.bytes(("value", 7))?) },
+        _ => Comparison { range, allowed, operand: Operand::Lease(lease(fields, ("lease", 8))?) },
+    })
 }
 
 /// The range of a watch, in which a missing key means the first one.

@@ -29,6 +29,9 @@ struct Watch {
     range: KeyRange,
     /// The first revision whose changes were not sent yet.
     next: u64,
+    /// If the watch cannot continue although the history may contain `next`: the revision that its client is
+    /// told as the compacted one.
+    refused_before: Option<i64>,
     wants_puts: bool,
     wants_deletes: bool,
     /// Whether events contain the previous value of the key.
@@ -135,11 +138,13 @@ impl Watches {
         let form = self.form;
         let answer =
             |revision, id| form.object().message(("header", 1), header(revision)).signed(("watch_id", 2), id);
-        let compacted = etcd.history().compacted();
-        let ended = self.watches.extract_if(.., |_, watch| watch.next < compacted);
-        let ended = ended.map(|(id, _)| answer(0, id).flag(("canceled", 4), true));
         let before = messages.len();
-        messages.extend(ended.map(|message| message.number(("compact_revision", 5), compacted)));
+        self.watches.retain(|id, watch| {
+            let Some(revision) = watch.compact_revision(etcd) else { return true };
+            messages
+                .push(answer(0, *id).flag(("canceled", 4), true).signed(("compact_revision", 5), revision));
+            false
+        });
         if messages.len() > before && form == Encoding::Json {
             return true;
         }
@@ -202,18 +207,24 @@ impl Watch {
     /// `revision`.
     fn new(fields: Fields<'_>, revision: u64) -> Result<Watch, Failure> {
         let filters = fields.choices(("filters", 5), &["NOPUT", "NODELETE"])?;
+        let start = fields.number(("start_revision", 3))?;
         Ok(Watch {
             range: watched_range(fields)?,
-            next: match fields.unsigned(("start_revision", 3))? {
-                0 => revision + 1,
-                start => start,
-            },
+            next: if start == 0 { revision + 1 } else { u64::try_from(start).unwrap_or(0) },
+            // Before the first compaction, the history of etcd begins at revision -1.
+            refused_before: (start < -1).then_some(-1),
             wants_puts: !filters.contains(&0),
             wants_deletes: !filters.contains(&1),
             wants_old: fields.flag(("prev_kv", 6))?,
             accepts_fragments: fields.flag(("fragment", 8))?,
             notified: fields.flag(("progress_notify", 4))?.then_some(0),
         })
+    }
+
+    /// If the watch has to end because it would miss changes: the first revision that can be watched.
+    fn compact_revision(&self, etcd: &EtcdKeys) -> Option<i64> {
+        let compacted = etcd.history().compacted();
+        if self.next < compacted { Some(compacted.cast_signed()) } else { self.refused_before }
     }
 
     /// Returns the next events, and the revision up to which they are complete. Adds their size to `bytes`.

@@ -50,6 +50,8 @@ pub struct Group {
     pub output: Output,
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
     has_flushed: bool,
+    /// Whether a request was submitted since the replica's last turn began, so that it needs another turn.
+    has_new_requests: bool,
     /// The clock reading of this turn. Every message to another replica contains it.
     clocks: ClockReading,
     /// Whether the log's disk is full.
@@ -58,8 +60,8 @@ pub struct Group {
     must_report_disk: bool,
     /// The other nodes whose disks are full.
     full_peers: BTreeSet<NodeId>,
-    /// Whether clients of this node cache values (CLIENT TRACKING), or wait until this node has executed
-    /// their writes.
+    /// Whether clients of this node cache values (CLIENT TRACKING), wait for changes at the etcd port, or wait
+    /// until this node has executed their writes.
     has_caches: bool,
     /// The other nodes whose clients cache values. While there are any, this node sends new commit indexes at
     /// once if it leads.
@@ -103,6 +105,7 @@ impl Group {
             backups: Backups::default(),
             output: Output::default(),
             has_flushed: false,
+            has_new_requests: false,
             clocks: ClockReading::default(),
             is_disk_full: false,
             must_report_disk: false,
@@ -340,6 +343,7 @@ impl Group {
     /// Sends a request to the leader, or queues it until there is one. Only requests to copy a snapshot (see
     /// [`backup`]) are handled by this node itself.
     pub(super) fn submit(&mut self, now: Now, number: RequestNumber, batch: ClientBatch, peers: &mut Peers) {
+        self.has_new_requests = true;
         if self.replica.is_removed() {
             return self.pending.fail(number, REMOVED);
         }
@@ -457,6 +461,7 @@ impl Group {
     pub fn flush(&mut self, now: Now, storage: &mut StorageRequests) {
         self.has_flushed = storage.write.is_none();
         if self.has_flushed {
+            self.has_new_requests = false;
             self.replica.flush(now, &mut self.output);
             storage.write = self.output.write.take();
             self.activity += storage.write.as_ref().map_or(0, LogWrite::entry_count);
@@ -630,7 +635,8 @@ impl Group {
     /// The time at which the group needs a turn if no event occurs before. While the log worker has not
     /// accepted the last write, the deadline of the replica does not count, because its turns are skipped.
     pub fn deadline(&self, now: Instant, storage: &StorageRequests) -> Option<Instant> {
-        let replica = storage.write.is_none().then(|| self.replica.deadline());
+        let replica = if self.has_new_requests { now } else { self.replica.deadline() };
+        let replica = storage.write.is_none().then_some(replica);
         replica
             .into_iter()
             .chain(self.pending.deadline(now))

@@ -47,7 +47,8 @@ pub(in crate::node) struct EtcdConnections {
 /// The revisions that decide whether clients with watches have to be sent something.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Revisions {
-    /// The revision of the keys of the etcd API. After a change, the changes are sent.
+    /// The revision of the keys of the etcd API; 0 before its first command. After a change, the changes are
+    /// sent.
     pub(super) store: u64,
     /// The revision of the users. After a change, the permissions of all watches are checked.
     pub(super) users: u64,
@@ -206,7 +207,13 @@ impl EtcdConnections {
     /// Bytes were received.
     pub(in crate::node) fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        if matches!(connection.state, ConnectionState::Open | ConnectionState::Http2(_)) {
+        let is_needed = match &connection.state {
+            ConnectionState::Open | ConnectionState::Http2(_) => true,
+            // Further requests can follow that for a lock or a snapshot.
+            ConnectionState::Calling(_, call) => !matches!(call, Call::Watching(..) | Call::Observing(..)),
+            ConnectionState::Closing | ConnectionState::Discarding => false,
+        };
+        if is_needed {
             connection.buffers.receive(bytes);
             connection.needs_input = false;
         }
@@ -292,6 +299,11 @@ impl EtcdConnections {
     /// Whether there is work for a connection now, even if no event occurs.
     pub(in crate::node) fn has_work(&self) -> bool {
         !self.busy.is_empty() || !self.abandoned.is_empty()
+    }
+
+    /// Whether a client waits for changes, so that this node needs every commit index at once.
+    pub(in crate::node) fn awaits_changes(&self) -> bool {
+        !self.watching.is_empty()
     }
 
     /// Tells the clients with HTTP/2 to use another node from now on.

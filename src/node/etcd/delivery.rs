@@ -11,7 +11,7 @@ use crate::commands::{self, Access, AuthenticatedUser};
 use crate::node::Node;
 use crate::node::pending::{NO_LEADER, REMOVED};
 use crate::raft::{Instant, Span};
-use crate::store::etcd::{KeyRange, KeyValue};
+use crate::store::etcd::{EtcdKeys, KeyRange, KeyValue};
 use crate::store::{Database, Key};
 
 /// How often clients are told the latest revision that want to know it although there are no changes for
@@ -75,7 +75,7 @@ impl Node {
             return;
         }
         let users = self.group.replica.store().users().revision();
-        let delivered = Revisions { store: self.etcd_revision(), users };
+        let delivered = Revisions { store: self.etcd_keys().map_or(0, EtcdKeys::revision), users };
         // The changes no longer arrive at this node.
         let must_end_all = self.is_removed || is_cut_off;
         if self.etcd.delivered == delivered && !must_end_all && !must_notify {
@@ -205,7 +205,8 @@ impl Node {
         let value = |key: &[u8]| space.string(&Key::new(key)).ok().flatten().unwrap_or_default();
         while reply.has_room() {
             match snapshot.advance(reply.form(), value)? {
-                Progress::Visiting => break,
+                Progress::Visiting if snapshot.is_visiting() => break,
+                Progress::Visiting => {}
                 Progress::Message(message) => reply.message(message),
                 Progress::Complete => {
                     reply.end();

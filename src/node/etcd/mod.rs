@@ -315,7 +315,7 @@ impl Node {
             Ok(Answer::Observe(observation, user)) => {
                 return self.begin_call(Call::Observing(observation, user), reply);
             }
-            Ok(Answer::Snapshot(user)) => return self.begin_call(Call::Copying(None, user), reply),
+            Ok(Answer::Snapshot(user)) => return self.begin_waiting(now, Call::Copying(None, user), reply),
             Ok(Answer::List(list)) => return Some(self.begin_list(now, client, list)),
             Ok(Answer::Execute(batch, kind)) => {
                 let number = self.execute(now, client, ClientBatch::new(batch));

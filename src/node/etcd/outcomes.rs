@@ -10,7 +10,8 @@ use super::routes::Answer;
 use crate::commands::etcd::{EtcdReply, decode_reply};
 use crate::http2::StreamId;
 use crate::node::Node;
-use crate::node::buffers::ConnectionId;
+use crate::node::buffers::{ConnectionId, ConnectionKind};
+use crate::node::client::ClientBatch;
 use crate::node::pending::Outcome;
 use crate::replica::Now;
 use crate::store;
@@ -49,8 +50,19 @@ impl Node {
 
     /// Ends a turn in which [`Node::answer_etcd`] was called.
     pub(in crate::node) fn end_etcd_turn(&mut self) {
-        let answered = std::mem::take(&mut self.etcd.answered);
-        self.etcd.end_turn(answered, &mut self.actions, &mut self.unsent);
+        if self.etcd.answered.is_empty() {
+            return;
+        }
+        let mut etcd = std::mem::take(&mut self.etcd);
+        let answered = std::mem::take(&mut etcd.answered);
+        // An outcome may have opened watches, for which the history has changes already.
+        for id in answered.intersection(&etcd.watching) {
+            if let Some(connection) = etcd.connections.get_mut(id) {
+                self.continue_calls(connection);
+            }
+        }
+        etcd.end_turn(answered, &mut self.actions, &mut self.unsent);
+        self.etcd = etcd;
     }
 
     /// Answers the request in progress on a connection with HTTP/1.1.
@@ -137,9 +149,12 @@ impl Node {
             (Kind::Watch(body, user), Ok(values)) => {
                 // If the request has failed, the watch begins with what this node knows.
                 let _ = self.decode_latest(values.first());
+                self.catch_up(now);
                 return self.begin_watches(&body, user, reply);
             }
-            (Kind::Snapshot(user), Ok(_)) => return self.begin_call(Call::Copying(None, user), reply),
+            (Kind::Snapshot(user), Ok(_)) => {
+                return self.begin_waiting(now, Call::Copying(None, user), reply);
+            }
             (Kind::Lock(step, user), Ok(values)) => match self.next_step(step, values, form) {
                 Err(failure) => reply.fail(&failure),
                 Ok(Next::Answer(message)) => reply.answer(Ok(message)),
@@ -149,11 +164,28 @@ impl Node {
                     return self.perform(now, client, answer, reply);
                 }
                 Ok(Next::Wait(acquisition)) => {
-                    return self.begin_call(Call::Acquiring(acquisition, user), reply);
+                    return self.begin_waiting(now, Call::Acquiring(acquisition, user), reply);
                 }
             },
         }
         None
+    }
+
+    /// Begins a call that waits until this node has applied the changes that its clients know of. Returns it,
+    /// unless it is complete.
+    pub(super) fn begin_waiting(&mut self, now: Now, call: Call, reply: &mut Reply<'_>) -> Option<Call> {
+        self.catch_up(now);
+        self.begin_call(call, reply)
+    }
+
+    /// If clients know a revision that this node has not applied, asks for the read index. Then the leader
+    /// sends the commit index at once, and not with its next heartbeat.
+    fn catch_up(&mut self, now: Now) {
+        if self.etcd_keys().is_none_or(|keys| keys.revision() < self.etcd_reported) {
+            // No call has this id, so the answer is dropped.
+            let client = self.connection_ids.next(ConnectionKind::Etcd);
+            self.execute(now, client, ClientBatch::default());
+        }
     }
 
     /// Handles the reply to a command for the Lock or Election service.

@@ -30,7 +30,7 @@ impl Node {
         self.group.submit_queue(now, &mut self.peers);
         self.group.continue_reads(now, &mut self.peers);
         let has_caches = !self.clients.tracking.borrow().is_empty();
-        self.group.set_caches(has_caches, &mut self.peers);
+        self.group.set_caches(has_caches || self.etcd.awaits_changes(), &mut self.peers);
         // The store collects published messages and changed keys only while clients of this node need them.
         let has_subscribers = !self.clients.subscriptions.borrow().is_empty();
         self.group.replica.set_subscribers_and_caches(has_subscribers, has_caches);

@@ -80,6 +80,8 @@ impl Node {
                 self.reply_to_client(now, client, outcome);
             }
         }
+        // The next request of an etcd call may have failed at once. The next turn delivers its outcome.
+        outcomes.append(&mut self.group.pending.outcomes);
         self.group.pending.outcomes = outcomes;
         self.deliver_encoded(now);
         self.end_etcd_turn();

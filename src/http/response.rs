@@ -77,19 +77,23 @@ impl Response {
     /// Appends the response to `output`. Without `has_body`, omits the body, as the response to a `HEAD`
     /// request must.
     pub fn write(&self, output: &mut Vec<u8>, has_body: bool, keeps_alive: bool) {
-        let Response { status, content_type, headers, body } = self;
+        self.write_head(output, self.body.len(), keeps_alive);
+        if has_body {
+            output.extend_from_slice(&self.body);
+        }
+    }
+
+    /// Appends the head of the response, for a body of `length` bytes that the caller appends.
+    pub fn write_head(&self, output: &mut Vec<u8>, length: usize, keeps_alive: bool) {
+        let Response { status, content_type, headers, .. } = self;
         let close = if keeps_alive { "" } else { "Connection: close\r\n" };
         let head = format!(
-            "HTTP/1.1 {} {}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n\
+            "HTTP/1.1 {} {}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n\
              Cache-Control: no-store\r\n{headers}{close}\r\n",
             *status as u16,
             status.text(),
-            body.len(),
         );
         output.extend_from_slice(head.as_bytes());
-        if has_body {
-            output.extend_from_slice(body);
-        }
     }
 }
 

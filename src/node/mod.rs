@@ -316,7 +316,7 @@ impl Node {
         let password = self.first_password.as_ref().and_then(|password| password.next_attempt);
         let http = self.http.deadline(now);
         let caches = self.up_to_date_deadline();
-        let etcd = self.etcd.notify_at.into_iter().chain(self.etcd_lists.deadline).min().filter(|_| serves);
+        let etcd = self.etcd.notify_at.into_iter().chain(self.etcd_lists.deadline()).min().filter(|_| serves);
         let all = [group, self.peers.deadline(), clients, shutdown, password, http, caches, etcd];
         all.iter().flatten().min().copied()
     }

@@ -185,9 +185,16 @@ pub const ETCD_REQUEST_BYTES_MAX: usize = 3 << 19;
 #[allow(missing_docs, reason = "see above")]
 pub const ETCD_RESPONSE_BYTES_MAX: usize = 4 << 20;
 
-/// Maximum size of the response to a request of the etcd API that only reads keys, in bytes. kube-apiserver
-/// reads up to 10,000 objects at once.
+/// Maximum size of the leader's reply to a request of the etcd API that only reads keys, in bytes. The node of
+/// the client writes larger responses from its own store.
 pub const ETCD_READ_BYTES_MAX: usize = 32 << 20;
+
+/// Maximum size of the keys and values in such a response, in bytes. With its header, it is less than the
+/// 2 GiB that etcd can send.
+pub const ETCD_LIST_BYTES_MAX: usize = 2_047 << 20;
+
+/// Maximum number of keys in such a response. While it is written, each needs 8 bytes.
+pub const ETCD_LIST_KEYS_MAX: usize = 4_000_000;
 
 /// Maximum number of keys in a snapshot for an etcd client. While it is written, each needs 16 bytes.
 pub const ETCD_SNAPSHOT_KEYS_MAX: usize = 2_000_000;

@@ -98,9 +98,14 @@ pub fn write_number(field: u32, number: u64, output: &mut Vec<u8>) {
 /// Appends a field with bytes: a text, binary data, or another message.
 pub fn write_bytes(field: u32, bytes: &[u8], output: &mut Vec<u8>) {
     output.reserve(HEAD_BYTES_MAX + bytes.len());
-    write_varint(u64::from(field) << 3 | LENGTH_AND_BYTES, output);
-    write_varint(bytes.len() as u64, output);
+    write_bytes_head(field, bytes.len(), output);
     output.extend_from_slice(bytes);
+}
+
+/// Appends the head of a field with `length` bytes. The caller appends the bytes.
+pub fn write_bytes_head(field: u32, length: usize, output: &mut Vec<u8>) {
+    write_varint(u64::from(field) << 3 | LENGTH_AND_BYTES, output);
+    write_varint(length as u64, output);
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 //! | `command` | the commands for these requests |
 //! | `check` | checks before a request is executed, with the limits of etcd |
 //! | `range` | reads, also of earlier revisions |
+//! | `selection` | reads in steps, for large responses |
 //! | `execute` | all other requests |
 //!
 //! The log contains encoded requests, so their types can only change by adding variants at the end.
@@ -23,6 +24,7 @@ mod command;
 mod execute;
 mod range;
 mod requests;
+mod selection;
 
 #[cfg(test)]
 mod tests;
@@ -41,6 +43,7 @@ pub use requests::{
     Comparison, DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation,
     PutRequest, RangeRequest, SortTarget, Txn,
 };
+pub use selection::{Selection, estimate_response};
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "_etcd" 2 [WRITE INTERNAL VERSION_4] [] Keys::None,

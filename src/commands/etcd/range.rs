@@ -28,7 +28,7 @@ struct Found<'a> {
 }
 
 /// The approximate size of a key's metadata in a response, in bytes.
-const METADATA_BYTES: usize = 128;
+pub(super) const METADATA_BYTES: usize = 128;
 
 impl Default for Room {
     fn default() -> Room {
@@ -150,7 +150,7 @@ fn is_past(etcd: &EtcdKeys, revision: u64) -> bool {
 
 /// Checks that the keys can be read as they were at a revision. The present revision can always be read, even
 /// if the latest command has changed more keys than the history can hold.
-fn check_revision(etcd: &EtcdKeys, revision: u64) -> Result<(), EtcdError> {
+pub(super) fn check_revision(etcd: &EtcdKeys, revision: u64) -> Result<(), EtcdError> {
     if revision > etcd.revision() {
         Err(EtcdError::FutureRevision)
     } else if is_past(etcd, revision) && revision < etcd.history().compacted() {
@@ -189,7 +189,7 @@ pub(super) fn read(
         found.truncate(limit.saturating_add(1));
     }
     found.retain(|found| request.includes(found.version));
-    request.sort(&mut found);
+    request.sort(&mut found, |found| (found.version, found.value));
     let has_more = found.len() > limit;
     found.truncate(limit);
     if request.keys_only {
@@ -238,7 +238,7 @@ impl RangeRequest {
     }
 
     /// Whether the revisions of a key are in the requested ranges.
-    fn includes(&self, version: KeyVersion) -> bool {
+    pub(super) fn includes(&self, version: KeyVersion) -> bool {
         let is_between = |revision: u64, (lowest, highest): (u64, u64)| {
             revision >= lowest && (highest == 0 || revision <= highest)
         };
@@ -246,18 +246,20 @@ impl RangeRequest {
             && is_between(version.create_revision, self.create_revisions)
     }
 
-    /// Sorts the keys as requested. `found` must be in the order of the keys.
-    fn sort(&self, found: &mut [Found<'_>]) {
-        let number = |found: &Found<'_>| match self.sort_target {
-            SortTarget::Version => found.version.version,
-            SortTarget::Create => found.version.create_revision,
-            SortTarget::Mod => found.version.mod_revision,
+    /// Sorts the keys as requested. `found` must be in the order of the keys. `parts` returns the metadata and
+    /// the value of a key.
+    pub(super) fn sort<'a, T>(&self, found: &mut [T], parts: impl Fn(&T) -> (KeyVersion, &'a [u8])) {
+        let number = |version: KeyVersion| match self.sort_target {
+            SortTarget::Version => version.version,
+            SortTarget::Create => version.create_revision,
+            SortTarget::Mod => version.mod_revision,
             SortTarget::Key | SortTarget::Value => 0,
         };
         let is_descending = self.order == Some(true);
-        let compare = |one: &Found<'_>, other: &Found<'_>| {
+        let compare = |one: &T, other: &T| {
+            let ((one, one_value), (other, other_value)) = (parts(one), parts(other));
             let order = match self.sort_target {
-                SortTarget::Value => one.value.cmp(other.value),
+                SortTarget::Value => one_value.cmp(other_value),
                 _ => number(one).cmp(&number(other)),
             };
             if is_descending { order.reverse() } else { order }

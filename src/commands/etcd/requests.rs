@@ -220,6 +220,13 @@ impl EtcdError {
     }
 }
 
+impl EtcdReply {
+    /// Whether the request was rejected because of the size of its response.
+    pub fn is_too_large(&self) -> bool {
+        matches!(self.result, Err(EtcdError::ResponseTooLarge))
+    }
+}
+
 impl EtcdRequest {
     /// Whether the request changes nothing.
     pub fn is_read_only(&self) -> bool {

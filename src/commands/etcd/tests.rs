@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::commands::{Batch, Update, apply, read as execute_read};
-use crate::store::etcd::{Change, LeaseId, LoggedRenewals, RangeEnd, Renewals};
+use crate::store::etcd::{Change, KeyValue, LeaseId, LoggedRenewals, RangeEnd, Renewals};
 use crate::store::{Bytes, ClusterTime, ClusterVersion, Restorer, Store};
 use crate::util::limits::ETCD_HISTORY_CHANGES_MAX;
 use crate::util::prng::Prng;
@@ -375,5 +375,57 @@ fn a_negative_revision_in_a_transaction_is_compacted_from_version_6_on() {
         let read = RangeRequest { revision: (-2_i64).cast_unsigned(), ..range("a", RangeEnd::Single) };
         let txn = Txn { success: vec![Operation::Range(read)], ..Txn::default() };
         assert_eq!(cluster.request(&EtcdRequest::Keys(Operation::Txn(txn))), Err(error), "{version}");
+    }
+}
+
+/// The response to a request, from a selection that is made while `change` is called again and again.
+fn select(
+    cluster: &mut Cluster,
+    request: RangeRequest,
+    mut change: impl FnMut(&mut Cluster),
+) -> EtcdResponse {
+    let etcd = cluster.space().etcd().expect("it was enabled");
+    let (revision, mut selection) =
+        (etcd.revision(), Selection::new(etcd, request).expect("a known revision"));
+    loop {
+        change(cluster);
+        assert!(selection.follow(cluster.space().etcd().expect("it was enabled")));
+        if selection.advance(cluster.space(), 3).expect("few keys") {
+            break;
+        }
+    }
+    let found = (0..).map_while(|place| selection.get(cluster.space(), place));
+    let keys = found.map(|(key, version, value)| KeyValue { key: key.into(), value: value.into(), version });
+    let (has_more, count) = (selection.has_more(), selection.count());
+    EtcdResponse::Range { keys: keys.collect(), has_more, count, revision }
+}
+
+#[test]
+fn a_selection_in_steps_has_the_result_of_a_read_although_the_keys_change() {
+    let (mut cluster, mut prng, mut changes) = (Cluster::default(), Prng::new(1), Prng::new(2));
+    cluster.put("a", "", None).expect("no lease");
+    let mut change = |cluster: &mut Cluster| {
+        let (key, value) = (changes.below(20).to_string(), changes.below(5).to_string());
+        let (set, delete) = (["set", &*key, &*value], ["del", &*key]);
+        cluster.redis(if changes.chance(300) { &delete } else { &set });
+    };
+    for _ in 0..500 {
+        let present = cluster.space().etcd().expect("it was enabled").revision();
+        let mut revision = || if prng.chance(250) { present.saturating_sub(prng.below(30)) } else { 0 };
+        let (revision, mod_revisions, create_revisions) = (revision(), (revision(), 0), (0, revision()));
+        let targets = [SortTarget::Key, SortTarget::Version, SortTarget::Mod, SortTarget::Value];
+        let request = RangeRequest {
+            limit: prng.below(8),
+            revision,
+            order: prng.pick(&[None, Some(false), Some(true)]),
+            sort_target: prng.pick(&targets),
+            keys_only: prng.chance(200),
+            count_only: prng.chance(50),
+            mod_revisions,
+            create_revisions,
+            ..range("1", RangeEnd::Before("7".into()))
+        };
+        let expected = cluster.request(&EtcdRequest::Keys(Operation::Range(request.clone())));
+        assert_eq!(Ok(select(&mut cluster, request.clone(), &mut change)), expected, "{request:?}");
     }
 }

@@ -7,13 +7,17 @@ use serde_json::{Value, json};
 
 use super::failure::Failure;
 use super::grpc;
+use super::large_lists::LargeList;
+use super::lists::List;
 use super::locks::{Acquisition, Observation, Step};
 use super::message::{Encoding, Object};
 use super::snapshot::Snapshot;
 use super::watches::Watches;
-use crate::commands::{AuthenticatedUser, Batch};
+use crate::commands::AuthenticatedUser;
+use crate::commands::etcd::RangeRequest;
 use crate::http::{self, Response, Status};
 use crate::http2::{Http2, StreamId};
+use crate::raft::Instant;
 use crate::replica::RequestNumber;
 
 /// A client that has more unread changes than this is slow: it gets the next ones when it has read them.
@@ -28,7 +32,9 @@ pub(super) enum Call {
     /// The cluster executes a command.
     InProgress(RequestNumber, Kind),
     /// The response to a read was too large for the present use of memory. The read will be repeated.
-    Postponed(Batch),
+    Postponed(Box<List>),
+    /// The client gets the response to a large list.
+    Listing(Box<LargeList>),
     /// The client gets changes.
     Watching(Watches, Option<AuthenticatedUser>),
     /// The client waits for a lock, or to win an election.
@@ -45,7 +51,11 @@ pub(super) enum Kind {
     /// With one message.
     Unary,
     /// With one message, which can be large. The commands only read, so they can be repeated.
-    List(Batch),
+    List(Box<List>),
+    /// With one message. If the result is larger than this node has expected, with a large list.
+    Range(Box<RangeRequest>),
+    /// With a large list. The command only counts its keys.
+    LargeList(Box<RangeRequest>),
     /// With a stream that has one message for each command.
     Stream,
     /// With a stream of changes, for the requests in this body.
@@ -99,10 +109,16 @@ impl Call {
             Call::Acquiring(acquisition, _) => acquisition.size(),
             Call::Observing(observation, _) => observation.range.size(),
             Call::Copying(snapshot, _) => snapshot.as_ref().map_or(0, |snapshot| snapshot.size()),
+            Call::Listing(list) => list.size(),
             Call::InProgress(_, Kind::Watch(body, _)) => body.len(),
             Call::InProgress(_, Kind::Lock(Step::Grant(wanted) | Step::Create(wanted), _)) => wanted.size(),
             Call::InProgress(..) | Call::Postponed(_) => 0,
         }
+    }
+
+    /// When it fails, unless this node has caught up until then.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if let Call::Listing(list) = self { list.deadline() } else { None }
     }
 
     /// Whether it waits for a command, and not for changes.
@@ -110,10 +126,17 @@ impl Call {
         matches!(self, Call::InProgress(..) | Call::Postponed(_))
     }
 
+    /// Whether its response ends without further changes of the keys. A client that has closed its side of the
+    /// connection still gets such a response.
+    pub(super) fn ends_by_itself(&self) -> bool {
+        self.is_in_progress() || matches!(self, Call::Listing(_))
+    }
+
     /// Whether it must be continued in the next turn, even if nothing happens until then.
     pub(super) fn has_work(&self) -> bool {
         match self {
             Call::Copying(snapshot, _) => snapshot.as_ref().is_some_and(|snapshot| snapshot.is_visiting()),
+            Call::Listing(list) => list.is_visiting(),
             _ => false,
         }
     }
@@ -236,6 +259,37 @@ impl Reply<'_> {
         }
     }
 
+    /// Begins to answer a call that is not a stream with a message of `length` bytes, which is written in
+    /// parts.
+    pub(super) fn begin_body(&mut self, length: usize) {
+        if let Wire::Http1(output) = &mut self.wire {
+            Response::json(Status::Ok, &Value::Null).write_head(output, length, self.exchange.keeps_alive);
+            self.exchange.has_begun = true;
+        }
+        self.begin();
+        if let Wire::Http2(http2, stream, _) = &mut self.wire
+            && self.exchange.is_grpc
+        {
+            http2.write(*stream, |body| grpc::write_head(length, body));
+        }
+    }
+
+    /// Writes the next part of the message after [`Reply::begin_body`].
+    pub(super) fn write_body(&mut self, part: &[u8]) {
+        match &mut self.wire {
+            Wire::Http1(output) => output.extend_from_slice(part),
+            Wire::Http2(http2, stream, _) => http2.write(*stream, |body| body.extend_from_slice(part)),
+        }
+    }
+
+    /// Ends the response after the last part of its message.
+    pub(super) fn end_body(&mut self) {
+        match self.wire {
+            Wire::Http1(_) => self.exchange.has_ended = true,
+            Wire::Http2(..) => self.end(),
+        }
+    }
+
     /// Ends the response with an error.
     pub(super) fn fail(&mut self, failure: &Failure) {
         let Exchange { is_grpc, is_stream, has_begun, .. } = *self.exchange;
@@ -251,6 +305,11 @@ impl Reply<'_> {
                 }
                 self.exchange.has_ended = true;
             }
+            // The message is incomplete, which the client notices.
+            _ if has_begun && !is_stream => {
+                self.exchange.keeps_alive = false;
+                self.end_body();
+            }
             _ if has_begun => {
                 self.write_json(&failure.message());
                 self.exchange.keeps_alive = false;
@@ -260,6 +319,14 @@ impl Reply<'_> {
                 let body = if is_stream { failure.message() } else { failure.body() };
                 self.respond(&Response::json(failure.status(), &body));
             }
+        }
+    }
+
+    /// The size of the output that the client has to read before the next part of this response, in bytes.
+    pub(super) fn unsent(&self) -> usize {
+        match &self.wire {
+            Wire::Http1(output) => output.len(),
+            Wire::Http2(http2, stream, output) => http2.unsent(*stream) + output.len(),
         }
     }
 

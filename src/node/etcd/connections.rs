@@ -339,7 +339,7 @@ impl Connection {
         let is_needed = match &self.state {
             ConnectionState::Open => self.needs_input && unsent == 0,
             ConnectionState::Http2(_) => unsent < HTTP2_OUTPUT_BYTES_MAX,
-            ConnectionState::Calling(_, call) => !call.is_in_progress(),
+            ConnectionState::Calling(_, call) => !call.ends_by_itself(),
             ConnectionState::Closing => false,
             ConnectionState::Discarding => true,
         };
@@ -372,8 +372,8 @@ impl Connection {
         }
     }
 
-    /// Calls `work` for every call that waits for changes: watches, locks, elections and snapshots. Removes
-    /// the calls whose response has ended.
+    /// Calls `work` for every call that waits for changes: watches, locks, elections, snapshots and large
+    /// lists. Removes the calls whose response has ended.
     pub(super) fn for_each_watch(&mut self, mut work: impl FnMut(&mut Call, &mut Reply<'_>)) {
         match &mut self.state {
             ConnectionState::Calling(_, call) if call.is_in_progress() => {}
@@ -414,7 +414,7 @@ impl Connection {
     fn awaited_room(&mut self) -> bool {
         let ConnectionState::Http2(session) = &self.state else { return true };
         self.buffers.free_empty();
-        std::mem::take(&mut self.was_full) || session.http2.buffered() > 0
+        std::mem::take(&mut self.was_full) || session.http2.buffered() > 0 || session.is_listing()
     }
 
     /// Whether to close the connection: the client has closed its side, and no request is left to answer.
@@ -423,7 +423,7 @@ impl Connection {
         let is_sent = self.buffers.unsent().is_empty();
         match &self.state {
             ConnectionState::Open => self.has_ended && self.needs_input && is_sent,
-            ConnectionState::Calling(_, call) => self.has_ended && !call.is_in_progress(),
+            ConnectionState::Calling(_, call) => self.has_ended && !call.ends_by_itself(),
             ConnectionState::Closing => false,
             ConnectionState::Http2(_) | ConnectionState::Discarding => self.has_ended,
         }

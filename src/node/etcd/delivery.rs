@@ -71,6 +71,7 @@ impl Node {
     pub(in crate::node) fn deliver_changes(&mut self, now: Instant, is_cut_off: bool) {
         self.close_stalled(now);
         let must_notify = self.etcd.notify_at.take_if(|time| *time <= now).is_some();
+        let may_be_late = self.etcd_lists.large_deadline.take_if(|time| *time <= now).is_some();
         if self.etcd.watching.is_empty() {
             return;
         }
@@ -78,13 +79,14 @@ impl Node {
         let delivered = Revisions { store: self.etcd_keys().map_or(0, EtcdKeys::revision), users };
         // The changes no longer arrive at this node.
         let must_end_all = self.is_removed || is_cut_off;
-        if self.etcd.delivered == delivered && !must_end_all && !must_notify {
+        if self.etcd.delivered == delivered && !must_end_all && !must_notify && !may_be_late {
             return;
         }
         // Many watchers make a node busy, so that it does not spin before it sleeps.
         self.group.activity += self.etcd.watching.len();
         let mut etcd = std::mem::take(&mut self.etcd);
         let have_users_changed = etcd.delivered.users != users;
+        let mut next_deadline = None;
         for id in etcd.watching.clone() {
             // `end_turn` may have closed the connection, because all connections together hold too much
             // memory.
@@ -92,8 +94,10 @@ impl Node {
             connection.for_each_watch(|call, reply| {
                 let failure = if self.is_removed {
                     Some(Failure::of_reply(REMOVED))
-                } else if is_cut_off && matches!(call, Call::Copying(..)) {
-                    // This may be the last copy of the data.
+                } else if call.deadline().is_some_and(|deadline| deadline <= now) {
+                    Some(Failure::new(UNAVAILABLE, "etcdserver: request timed out"))
+                } else if is_cut_off && matches!(call, Call::Copying(..) | Call::Listing(_)) {
+                    // Neither needs further changes, and a snapshot may be the last copy of the data.
                     None
                 } else if is_cut_off && reply.exchange.requires_leader {
                     Some(Failure::of_reply(NO_LEADER))
@@ -111,6 +115,8 @@ impl Node {
                 if must_notify {
                     self.notify(call, reply);
                 }
+                let deadline = call.deadline().filter(|_| !reply.exchange.has_ended);
+                next_deadline = next_deadline.into_iter().chain(deadline).min();
             });
             if !connection.is_watching() {
                 etcd.watching.remove(&id);
@@ -120,7 +126,7 @@ impl Node {
         if etcd.delivered.store != delivered.store {
             etcd.notify_at = etcd.notify_at.or(Some(now + NOTIFICATION_INTERVAL));
         }
-        etcd.delivered = delivered;
+        (etcd.delivered, self.etcd_lists.large_deadline) = (delivered, next_deadline);
         self.etcd = etcd;
     }
 
@@ -144,7 +150,7 @@ impl Node {
             }
             Call::Observing(observation, user) => self.may_watch(user.as_ref(), &observation.range),
             Call::Copying(_, user) => self.may_watch(user.as_ref(), &KeyRange::all()),
-            Call::InProgress(..) | Call::Postponed(_) | Call::Acquiring(..) => true,
+            Call::InProgress(..) | Call::Postponed(_) | Call::Acquiring(..) | Call::Listing(_) => true,
         }
     }
 
@@ -178,6 +184,14 @@ impl Node {
                     let header = self.header(form, keys.revision());
                     let found = responses::key_value(form, &KeyValue { key, value, version });
                     reply.message(form.object().message(("header", 1), header).message(("kv", 2), found));
+                }
+            }
+            Call::Listing(list) => {
+                let space = self.group.replica.store().databases().get(Database::ETCD);
+                if let Err(failure) =
+                    list.advance((space, keys), |revision| self.header(form, revision), reply)
+                {
+                    reply.fail(&failure);
                 }
             }
             Call::Copying(snapshot, _) => {

@@ -101,9 +101,14 @@ pub(super) fn incomplete() -> Failure {
 /// Appends a message.
 pub(super) fn write_message(message: &[u8], output: &mut Vec<u8>) {
     output.reserve(HEAD_BYTES + message.len());
-    output.push(0);
-    output.extend_from_slice(&u32::try_from(message.len()).expect("it is shorter").to_be_bytes());
+    write_head(message.len(), output);
     output.extend_from_slice(message);
+}
+
+/// Appends the head of a message with `length` bytes.
+pub(super) fn write_head(length: usize, output: &mut Vec<u8>) {
+    output.push(0);
+    output.extend_from_slice(&u32::try_from(length).expect("it is shorter").to_be_bytes());
 }
 
 /// Percent-encodes the text of an error for the field `grpc-message`. Cuts it off after `TEXT_BYTES_MAX`.

@@ -1,4 +1,4 @@
-//! Lists: reads whose responses can have many megabytes.
+//! Lists: reads of many keys, which the leader executes. For the largest ones, see `large_lists`.
 //!
 //! When a cluster starts, all kube-apiservers list all objects at the same time. A client can also request a
 //! thousand lists at once, and read none of them. So only a few lists are executed at a time, while the
@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use super::calls::{Call, Kind};
 use super::connections::{Connection, ConnectionState, EtcdConnections};
+use super::large_lists::ListCounter;
 use crate::commands;
 use crate::commands::etcd::RangeRequest;
 use crate::http2::StreamId;
@@ -18,7 +19,7 @@ use crate::node::client::ClientBatch;
 use crate::node::pending::Outcome;
 use crate::raft::{Instant, Span};
 use crate::replica::{Now, RequestNumber};
-use crate::store::{Database, Key, Value};
+use crate::store::Value;
 use crate::util::limits::{ETCD_BUFFERS_BYTES_MAX, ETCD_READ_BYTES_MAX};
 
 /// How many lists are executed at the same time.
@@ -38,6 +39,13 @@ pub(super) type Place = (ConnectionId, Option<StreamId>);
 
 const _: () = assert!(ETCD_READ_BYTES_MAX / 3 * 4 < ETCD_BUFFERS_BYTES_MAX, "every response fits");
 
+/// A list: its request, and the command for it.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct List {
+    pub(super) request: RangeRequest,
+    pub(super) batch: commands::Batch,
+}
+
 /// All lists.
 #[derive(Debug, Default)]
 pub(in crate::node) struct Lists {
@@ -47,10 +55,19 @@ pub(in crate::node) struct Lists {
     /// The connection whose list was executed last.
     last: ConnectionId,
     /// When to look for clients that read nothing.
-    pub(in crate::node) deadline: Option<Instant>,
+    deadline: Option<Instant>,
+    /// The large lists in progress.
+    pub(super) large: ListCounter,
+    /// When the first large list fails that waits for this node to catch up.
+    pub(super) large_deadline: Option<Instant>,
 }
 
 impl Lists {
+    /// When the lists need a turn if no event occurs before.
+    pub(in crate::node) fn deadline(&self) -> Option<Instant> {
+        self.deadline.into_iter().chain(self.large_deadline).min()
+    }
+
     /// Queues a postponed list, and starts the timer for clients that read nothing. `bytes` is the memory
     /// that its response needs, or 0 if that is unknown.
     pub(super) fn wait(&mut self, now: Instant, place: Place, bytes: usize) {
@@ -76,17 +93,11 @@ fn response_bytes(outcome: &Outcome) -> usize {
 }
 
 impl Node {
-    /// Whether the response to a read can be large, according to the present keys.
-    pub(super) fn is_list(&self, request: &RangeRequest) -> bool {
+    /// Whether the response to a read can be large, according to the present keys. `bytes`: its estimated size.
+    pub(super) fn is_list(&self, request: &RangeRequest, bytes: usize) -> bool {
         let Some(etcd) = self.etcd_keys() else { return false };
-        let space = self.group.replica.store().databases().get(Database::ETCD);
-        let found = etcd.range(&request.range);
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        if found.len().min(limit) > FEW_KEYS {
-            return true;
-        }
-        let size = |key| space.string(&Key::new(key)).ok().flatten().map_or(0, <[u8]>::len);
-        found.take(limit).map(|(key, _)| size(key)).sum::<usize>() > SMALL_BYTES
+        bytes > SMALL_BYTES || etcd.range(&request.range).len().min(limit) > FEW_KEYS
     }
 
     /// Whether another list can be executed.
@@ -103,7 +114,7 @@ impl Node {
     }
 
     /// Begins to execute a list, unless others are in progress or wait.
-    pub(super) fn begin_list(&mut self, now: Now, client: ConnectionId, list: commands::Batch) -> Call {
+    pub(super) fn begin_list(&mut self, now: Now, client: ConnectionId, list: Box<List>) -> Call {
         if self.etcd_lists.waiting.is_empty() && self.has_free_list() {
             self.execute_list(now, client, list)
         } else {
@@ -113,8 +124,8 @@ impl Node {
 
     /// Submits a list, which counts as running until it ends. The call keeps the commands, to repeat them if
     /// there is no room for the result.
-    fn execute_list(&mut self, now: Now, client: ConnectionId, list: commands::Batch) -> Call {
-        let number = self.execute(now, client, ClientBatch::new(list.clone()));
+    fn execute_list(&mut self, now: Now, client: ConnectionId, list: Box<List>) -> Call {
+        let number = self.execute(now, client, ClientBatch::new(list.batch.clone()));
         self.etcd_lists.running.retain(|running| self.group.pending.requests.contains_key(running));
         self.etcd_lists.running.push(number);
         Call::InProgress(number, Kind::List(list))
@@ -129,7 +140,7 @@ impl Node {
             self.etcd_lists.last = place.0;
             // The client may have given up.
             let Some(Call::Postponed(list)) = etcd.call_mut(place) else { continue };
-            let (list, (id, stream)) = (std::mem::take(list), place);
+            let (list, (id, stream)) = (list.clone(), place);
             let client = stream.map_or(id, |_| self.connection_ids.next(ConnectionKind::Etcd));
             let call = self.execute_list(now, client, list);
             etcd.set_call(place, client, call);
@@ -149,7 +160,7 @@ impl Node {
         let place = stream.map_or((client, None), |(id, stream)| (id, Some(stream)));
         let Some(call) = self.etcd.call_mut(place) else { return false };
         let Call::InProgress(_, Kind::List(list)) = call else { return false };
-        *call = Call::Postponed(std::mem::take(list));
+        *call = Call::Postponed(list.clone());
         self.etcd.calls.remove(&client);
         self.etcd_lists.wait(now, place, bytes);
         true

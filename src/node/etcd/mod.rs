@@ -16,6 +16,7 @@
 //! | `routes` | how each request is answered |
 //! | `outcomes` | the responses to requests that the cluster has executed |
 //! | `lists` | reads with large responses, of which few are executed at a time |
+//! | `large_lists` | the largest responses, which are written while the client reads them |
 //! | `delivery` | changes for the clients that wait for them |
 //! | `grpc` | what gRPC adds to HTTP/2 |
 //! | `message`, `json` | the fields of messages in both encodings |
@@ -41,6 +42,7 @@ mod delivery;
 mod failure;
 mod grpc;
 mod json;
+mod large_lists;
 mod lists;
 mod locks;
 mod message;
@@ -317,6 +319,7 @@ impl Node {
             }
             Ok(Answer::Snapshot(user)) => return self.begin_waiting(now, Call::Copying(None, user), reply),
             Ok(Answer::List(list)) => return Some(self.begin_list(now, client, list)),
+            Ok(Answer::LargeList(request)) => return self.begin_large_list(now, *request, 0, reply),
             Ok(Answer::Execute(batch, kind)) => {
                 let number = self.execute(now, client, ClientBatch::new(batch));
                 return Some(Call::InProgress(number, kind));

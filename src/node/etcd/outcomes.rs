@@ -3,11 +3,12 @@
 use super::calls::{Call, Kind, Reply, Wire};
 use super::connections::{Connection, ConnectionState};
 use super::failure::{Failure, UNAVAILABLE};
+use super::large_lists::LargeList;
 use super::locks::{Next, Step};
 use super::message::{Encoding, Object};
 use super::responses;
 use super::routes::Answer;
-use crate::commands::etcd::{EtcdReply, decode_reply};
+use crate::commands::etcd::{EtcdReply, RangeRequest, decode_reply};
 use crate::http2::StreamId;
 use crate::node::Node;
 use crate::node::buffers::{ConnectionId, ConnectionKind};
@@ -123,7 +124,16 @@ impl Node {
         let form = reply.form();
         match (kind, values) {
             (_, Err(failure)) => reply.fail(&failure),
-            (Kind::Unary | Kind::List(_), Ok(values)) => {
+            (Kind::List(list), Ok(values)) => return self.finish_range(now, list.request, values, reply),
+            (Kind::Range(request), Ok(values)) => return self.finish_range(now, *request, values, reply),
+            (Kind::LargeList(request), Ok(values)) => {
+                let counted = self.decode_latest(values.first());
+                match counted.and_then(|counted| Ok(counted.result.map(|_| counted.revision)?)) {
+                    Ok(revision) => return self.begin_large_list(now, *request, revision, reply),
+                    Err(failure) => reply.fail(&failure),
+                }
+            }
+            (Kind::Unary, Ok(values)) => {
                 reply
                     .answer(self.decode_latest(values.first()).and_then(|found| self.translate(form, found)));
             }
@@ -169,6 +179,40 @@ impl Node {
             },
         }
         None
+    }
+
+    /// Writes the response to a Range request. If it is too large for a reply of the leader, begins a large
+    /// list, and returns its call.
+    fn finish_range(
+        &mut self,
+        now: Now,
+        request: RangeRequest,
+        values: &[store::Value],
+        reply: &mut Reply<'_>,
+    ) -> Option<Call> {
+        match self.decode_latest(values.first()) {
+            Ok(found) if found.is_too_large() => self.begin_large_list(now, request, found.revision, reply),
+            found => {
+                reply.answer(found.and_then(|found| self.translate(reply.form(), found)));
+                None
+            }
+        }
+    }
+
+    /// Begins a large list, which first waits until this node has applied `revision`. Returns its call, unless
+    /// it has failed.
+    pub(super) fn begin_large_list(
+        &mut self,
+        now: Now,
+        request: RangeRequest,
+        revision: u64,
+        reply: &mut Reply<'_>,
+    ) -> Option<Call> {
+        let list = LargeList::new(now.monotonic, request, revision, &self.etcd_lists.large);
+        if self.etcd_keys().is_none_or(|keys| keys.revision() < revision) {
+            self.etcd_lists.large_deadline = self.etcd_lists.large_deadline.or(list.deadline());
+        }
+        self.begin_waiting(now, Call::Listing(Box::new(list)), reply)
     }
 
     /// Begins a call that waits until this node has applied the changes that its clients know of. Returns it,

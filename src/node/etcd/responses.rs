@@ -66,6 +66,15 @@ fn operation(form: Encoding, inner: &EtcdResponse) -> Object {
     form.object().message(field, response(form, header, inner))
 }
 
+/// The approximate size of the result of [`event`], in bytes.
+pub(super) fn event_bytes(form: Encoding, change: &Change, old: Option<&KeyValue>) -> usize {
+    let values = change.new.iter().chain(old).map(|found| found.value.len());
+    let keys = 1 + usize::from(old.is_some());
+    let bytes = keys * change.key.len() + values.sum::<usize>();
+    // JSON has the names of the fields, and base64.
+    if form == Encoding::Json { keys * 128 + bytes / 3 * 4 } else { keys * 32 + bytes }
+}
+
 /// The event for a change of a key. `old`: the key before, if the watch wants it.
 pub(super) fn event(form: Encoding, change: &Change, old: Option<&KeyValue>) -> Object {
     let event = form.object_for(change.size());

@@ -4,16 +4,21 @@ use serde_json::json;
 
 use super::calls::Kind;
 use super::failure::{Failure, INVALID_ARGUMENT};
+use super::large_lists::LARGE_BYTES;
+use super::lists::List;
 use super::locks::{self, Observation};
 use super::message::{Encoding, Fields, Object, Requests};
 use super::outcomes::decode;
 use super::{requests, status};
-use crate::commands::etcd::{EtcdRequest, Operation, check_duration, command};
+use crate::commands::etcd::{
+    EtcdRequest, Operation, RangeRequest, check_duration, command, estimate_response,
+};
 use crate::commands::{self, AuthenticatedUser};
 use crate::http::{Request, Response, Status};
 use crate::node::Node;
 use crate::node::pending::REMOVED;
 use crate::replica::{AdminRequest, Now};
+use crate::store::Database;
 use crate::store::etcd::KeyRange;
 use crate::util::limits::RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX;
 
@@ -26,7 +31,9 @@ pub(super) enum Answer {
     /// When the cluster has executed these commands.
     Execute(commands::Batch, Kind),
     /// When the cluster has executed this read, whose response can be large.
-    List(commands::Batch),
+    List(Box<List>),
+    /// With a large list, from the present keys of this node.
+    LargeList(Box<RangeRequest>),
     /// With a stream of changes. The body has the client's requests to create or cancel watches.
     Watch(Vec<u8>, Option<AuthenticatedUser>),
     /// When this request of an administrator was carried out.
@@ -134,39 +141,56 @@ impl Node {
             let batch = self.etcd_batch(&all.collect::<Result<Vec<_>, _>>()?, user.as_ref())?;
             return Ok(Answer::Execute(batch, Kind::Stream));
         }
-        let is_serializable = path == "/kv/range" && requests::is_serializable(first)?;
-        self.answer_command(&translated?, is_serializable, form, user.as_ref())
+        match translated? {
+            EtcdRequest::Keys(Operation::Range(range)) => {
+                self.answer_range(range, requests::is_serializable(first)?, form, user.as_ref())
+            }
+            request => {
+                // A transaction that visits very many keys would delay all other clients.
+                if let Some(keys) = self.etcd_keys() {
+                    check_duration(keys, &request)?;
+                }
+                Ok(Answer::Execute(self.etcd_batch(&[request], user.as_ref())?, Kind::Unary))
+            }
+        }
     }
 
-    /// Decides how to answer a request that is one command. `is_serializable`: the client accepts an answer
-    /// from the state of this node.
-    fn answer_command(
+    /// Decides how to answer a Range request. `is_serializable`: the client accepts an answer from the state
+    /// of this node.
+    fn answer_range(
         &self,
-        request: &EtcdRequest,
+        request: RangeRequest,
         is_serializable: bool,
         form: Encoding,
         user: Option<&AuthenticatedUser>,
     ) -> Result<Answer, Failure> {
-        // A transaction that visits very many keys would delay all other clients.
-        if let Some(keys) = self.etcd_keys() {
-            check_duration(keys, request)?;
+        let store = self.group.replica.store();
+        let bytes = estimate_response(store.databases().get(Database::ETCD), &request, LARGE_BYTES);
+        let is_large = bytes > LARGE_BYTES;
+        let is_list = !is_large && self.is_list(&request, bytes);
+        // For a large list, the command only checks the permission and returns the revision.
+        let mut executed = request.clone();
+        if is_large {
+            (executed.count_only, executed.revision) = (true, 0);
         }
-        let batch = self.etcd_batch(std::slice::from_ref(request), user)?;
-        let is_list = match request {
-            EtcdRequest::Keys(Operation::Range(range)) => self.is_list(range),
-            _ => false,
-        };
-        // The first etcd command is never read-only, because it creates the history.
-        if !batch.is_read_only() {
-            return Ok(Answer::Execute(batch, Kind::Unary));
-        }
+        let batch = self.etcd_batch(&[EtcdRequest::Keys(Operation::Range(executed))], user)?;
         let has_leader = self.group.replica.status().leader.is_some();
-        if is_serializable && self.knows_all_reported() && !(is_list && has_leader) {
+        // The first etcd command is never read-only, because it creates the history.
+        if batch.is_read_only() && is_serializable && self.knows_all_reported() && !(is_list && has_leader) {
             let invocation = batch.commands().next().expect("the batch has one command");
-            let value = commands::read(self.group.replica.store(), &invocation);
-            return self.translate(form, decode(Some(&value))?).map(Answer::Done);
+            let reply = decode(Some(&commands::read(store, &invocation)))?;
+            if is_large || reply.is_too_large() {
+                return Ok(Answer::LargeList(Box::new(request)));
+            }
+            return self.translate(form, reply).map(Answer::Done);
         }
-        Ok(if is_list { Answer::List(batch) } else { Answer::Execute(batch, Kind::Unary) })
+        Ok(if is_large {
+            Answer::Execute(batch, Kind::LargeList(Box::new(request)))
+        } else if is_list {
+            Answer::List(Box::new(List { request, batch }))
+        } else {
+            Answer::Execute(batch, Kind::Range(Box::new(request)))
+        })
     }
 
     /// Whether this node may answer from its own state: it has applied all changes that its clients know of,

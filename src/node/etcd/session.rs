@@ -112,6 +112,11 @@ impl Session {
         self.calls.values().filter_map(|stream| stream.call.as_ref()).any(Call::has_work)
     }
 
+    /// Whether a large list is in progress.
+    pub(super) fn is_listing(&self) -> bool {
+        self.calls.values().any(|stream| matches!(stream.call, Some(Call::Listing(_))))
+    }
+
     /// Whether a call waits for changes: a watch, a lock, an election or a snapshot.
     pub(super) fn is_watching(&self) -> bool {
         self.calls.values().filter_map(|stream| stream.call.as_ref()).any(|call| !call.is_in_progress())

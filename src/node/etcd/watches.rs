@@ -12,6 +12,7 @@ use super::message::{Encoding, Fields, Object};
 use super::requests::watched_range;
 use super::responses;
 use crate::store::etcd::{EtcdKeys, KeyRange, KeyValue, RangeEnd};
+use crate::util::limits::ETCD_BUFFERS_BYTES_MAX;
 
 /// The watches of one stream.
 #[derive(Debug)]
@@ -49,6 +50,10 @@ const MESSAGE_BYTES: usize = 64 << 10;
 
 /// The size of the parts of a long message for clients that accept parts, in bytes, as in etcd.
 const FRAGMENT_BYTES: usize = 2 << 20;
+
+/// Maximum size of the events of one revision for a watch, in bytes. With more, the connection would be closed,
+/// and its client would request the same revision again and again.
+const REVISION_BYTES_MAX: usize = ETCD_BUFFERS_BYTES_MAX - (2 << 20);
 
 /// Maximum number of watches on a stream. Every change visits all of them.
 const WATCHES_MAX: usize = 10_000;
@@ -231,6 +236,8 @@ impl Watch {
     /// When `bytes` exceeds [`MESSAGE_BYTES`], the events of later revisions are left for the next call.
     fn take_events(&mut self, form: Encoding, etcd: &EtcdKeys, bytes: &mut usize) -> (Vec<Object>, u64) {
         let (mut events, mut last_revision) = (Vec::new(), 0);
+        // The number of events before the latest revision, and the size of the others.
+        let (mut earlier, mut revision_bytes) = (0, 0);
         // The keys as they were before the latest revision. A transaction can change a key several times.
         let mut before: BTreeMap<&[u8], Option<&KeyValue>> = BTreeMap::new();
         for change in etcd.history().since(self.next) {
@@ -239,7 +246,7 @@ impl Watch {
                     self.next = last_revision + 1;
                     return (events, last_revision);
                 }
-                last_revision = change.revision;
+                (last_revision, earlier, revision_bytes) = (change.revision, events.len(), 0);
                 before.clear();
             }
             if !self.range.contains(&change.key) {
@@ -253,7 +260,15 @@ impl Watch {
                 let is_new =
                     change.new.as_ref().is_some_and(|new| new.version.create_revision == change.revision);
                 *bytes += change.size();
-                events.push(responses::event(form, change, old.filter(|_| self.wants_old && !is_new)));
+                let old = old.filter(|_| self.wants_old && !is_new);
+                revision_bytes += responses::event_bytes(form, change, old);
+                if revision_bytes > REVISION_BYTES_MAX {
+                    // The client reads the keys again, as after a compaction.
+                    (self.next, self.refused_before) = (last_revision, Some(last_revision.cast_signed() + 1));
+                    events.truncate(earlier);
+                    return (events, last_revision - 1);
+                }
+                events.push(responses::event(form, change, old));
             }
         }
         self.next = self.next.max(etcd.revision() + 1);
@@ -285,7 +300,7 @@ pub(super) mod tests {
     use crate::commands::etcd::{EtcdRequest, command};
     use crate::commands::{Batch, Update, apply};
     use crate::node::etcd::requests;
-    use crate::store::{ClusterTime, Database, Store};
+    use crate::store::{Bytes, ClusterTime, ClusterVersion, Database, Store};
 
     fn fields(value: &Value) -> Fields<'_> {
         Fields::of_json(value).expect("an object")
@@ -395,6 +410,31 @@ pub(super) mod tests {
             assert_eq!(continue_with(&mut watches, etcd, &mut messages), must_end);
             let last = messages.last().expect("a message");
             assert_eq!(last["compact_revision"], if must_end { json!("4") } else { Value::Null });
+        }
+    }
+
+    #[test]
+    fn a_watch_ends_at_a_revision_with_too_many_bytes() {
+        let mut store = store(0);
+        let key = |number: u8| Bytes::from(&[b'a', number][..]);
+        for number in 0..48 {
+            let mut batch = Batch::default();
+            batch.select(Database::ETCD);
+            batch.add(&[&b"set"[..], &key(number), &vec![0; 1 << 20]]);
+            let entry = Update::encode(ClusterTime(0), None, &batch);
+            apply(&mut store, &Update::decode(&entry).expect("it was just encoded"));
+        }
+        store.activate(ClusterVersion::V5);
+        request(&mut store, "/kv/deleterange", &json!({"key": "YQ==", "range_end": "Yg=="}));
+        let etcd = store.databases().get(Database::ETCD).etcd().expect("it was enabled");
+        for (prev_kv, events) in [(false, 48), (true, 0)] {
+            let create = json!({"key": "YQ==", "range_end": "Yg==", "start_revision": 2, "prev_kv": prev_kv});
+            let (mut watches, mut messages) = watch(&store, &create);
+            while !watches.is_complete(etcd) {
+                continue_with(&mut watches, etcd, &mut messages);
+            }
+            assert_eq!(revisions(&messages).len(), events);
+            assert_eq!(messages[1]["compact_revision"], if prev_kv { json!("3") } else { Value::Null });
         }
     }
 

@@ -1,23 +1,33 @@
-//! All keys as they were at one revision, for a client that copies them while they change.
+//! Keys as they were at one revision, for a client that copies them while they change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::history::Change;
-use super::{EtcdKeys, KeyValue, KeyVersion};
+use super::{EtcdKeys, KeyRange, KeyValue, KeyVersion};
 use crate::store::bytes::Bytes;
 use crate::store::object::OrderedMap;
+
+/// The approximate size of a key with its metadata, in bytes.
+const KEY_BYTES: usize = 128;
 
 /// The keys at a revision. Their values are in the store; only those that have changed since are kept here.
 #[derive(Debug)]
 pub struct KeysAtRevision {
     revision: u64,
-    /// The keys with their encoded metadata, which share their memory with the store.
+    /// The keys that can be read.
+    range: KeyRange,
+    /// The keys with their encoded metadata. They share their memory with the store until it changes them.
     keys: OrderedMap,
     /// The first change of each key after the revision. It has the old value.
     changed: BTreeMap<Bytes, Arc<Change>>,
-    /// The size of these changes, in bytes.
-    changed_bytes: usize,
+    /// The revisions and the sizes of those of these changes that share their memory with the history.
+    shared: VecDeque<(u64, usize)>,
+    /// The size of the other ones, in bytes.
+    unshared_bytes: usize,
+    /// The number of changes of all keys after the revision.
+    change_count: usize,
     /// The revision up to which `changed` is complete.
     noted: u64,
 }
@@ -25,13 +35,31 @@ pub struct KeysAtRevision {
 impl KeysAtRevision {
     /// The present keys.
     pub fn new(etcd: &EtcdKeys) -> KeysAtRevision {
-        KeysAtRevision {
-            revision: etcd.revision,
+        KeysAtRevision::of_range(etcd, KeyRange::all(), etcd.revision)
+    }
+
+    /// The keys in a range at a revision. The history must contain all later changes.
+    pub fn of_range(etcd: &EtcdKeys, range: KeyRange, revision: u64) -> KeysAtRevision {
+        let mut new = KeysAtRevision {
+            revision,
+            range,
             keys: etcd.keys.clone(),
             changed: BTreeMap::new(),
-            changed_bytes: 0,
-            noted: etcd.revision,
+            shared: VecDeque::new(),
+            unshared_bytes: 0,
+            change_count: 0,
+            noted: revision,
+        };
+        // Undo the later changes, the latest first.
+        for change in etcd.history.since(revision + 1).rev().filter(|change| new.range.contains(&change.key))
+        {
+            match &change.old {
+                Some(old) => new.keys.insert(&change.key, &old.version.encode()),
+                None => new.keys.remove(&change.key),
+            }
         }
+        new.note_changes(etcd);
+        new
     }
 
     /// The revision.
@@ -41,12 +69,17 @@ impl KeysAtRevision {
 
     /// The number of keys.
     pub fn count(&self) -> usize {
-        self.keys.len()
+        self.positions().len()
     }
 
-    /// The size of the old values, in bytes.
+    /// The positions of the keys in the order of all keys.
+    pub fn positions(&self) -> Range<usize> {
+        self.range.positions(&self.keys)
+    }
+
+    /// The approximate size of the old keys and values that the store no longer has, in bytes.
     pub fn size(&self) -> usize {
-        self.changed_bytes
+        self.unshared_bytes + self.change_count.min(self.keys.len()) * KEY_BYTES
     }
 
     /// Keeps the old values of the keys that have changed since the last call. Must be called before
@@ -54,30 +87,60 @@ impl KeysAtRevision {
     /// old values are lost, and `get` must not be used.
     #[must_use]
     pub fn follow(&mut self, etcd: &EtcdKeys) -> bool {
-        if etcd.history.compacted() > self.noted + 1 {
+        let compacted = etcd.history.compacted();
+        if compacted > self.noted + 1 {
             return false;
         }
+        self.note_changes(etcd);
+        while let Some((_, bytes)) = self.shared.pop_front_if(|(revision, _)| *revision < compacted) {
+            self.unshared_bytes += bytes;
+        }
+        true
+    }
+
+    /// Adds the changes after `noted` to `changed`.
+    fn note_changes(&mut self, etcd: &EtcdKeys) {
         let changes = etcd.history.changes();
         let first = changes.partition_point(|change| change.revision <= self.noted);
-        for change in changes.range(first..) {
+        self.change_count += changes.len() - first;
+        for change in changes.range(first..).filter(|change| self.range.contains(&change.key)) {
             let is_old = |old: &KeyValue| old.version.mod_revision <= self.revision;
             if change.old.as_ref().is_some_and(is_old) && !self.changed.contains_key(&change.key) {
-                self.changed_bytes += change.size();
+                self.shared.push_back((change.revision, change.size()));
                 self.changed.insert(change.key.clone(), Arc::clone(change));
             }
         }
         self.noted = etcd.revision;
-        true
     }
 
-    /// The key at this position in the order of the keys. `value` returns the present value of a key.
-    pub fn get<'a>(&self, position: usize, value: impl Fn(&[u8]) -> &'a [u8]) -> KeyValue {
+    /// The key at a position, and its metadata.
+    fn key(&self, position: usize) -> (&[u8], KeyVersion) {
         let (key, version) = self.keys.range(position..position + 1).next().expect("a valid position");
+        (key, KeyVersion::decode(version))
+    }
+
+    /// The metadata of the key at one of the [`KeysAtRevision::positions`].
+    pub fn version(&self, position: usize) -> KeyVersion {
+        self.key(position).1
+    }
+
+    /// The key at one of the [`KeysAtRevision::positions`], its metadata and its value. `value` returns the
+    /// present value of a key.
+    pub fn find<'a, 'store: 'a>(
+        &'a self,
+        position: usize,
+        value: impl Fn(&[u8]) -> &'store [u8],
+    ) -> (&'a [u8], KeyVersion, &'a [u8]) {
+        let (key, version) = self.key(position);
         match self.changed.get(&Bytes::from(key)).and_then(|change| change.old.as_ref()) {
-            Some(old) => old.clone(),
-            None => {
-                KeyValue { key: key.into(), value: value(key).into(), version: KeyVersion::decode(version) }
-            }
+            Some(old) => (key, version, &old.value),
+            None => (key, version, value(key)),
         }
+    }
+
+    /// A copy of the result of [`KeysAtRevision::find`].
+    pub fn get<'a>(&self, position: usize, value: impl Fn(&[u8]) -> &'a [u8]) -> KeyValue {
+        let (key, version, value) = self.find(position, value);
+        KeyValue { key: key.into(), value: value.into(), version }
     }
 }

@@ -31,6 +31,7 @@ mod renewals;
 mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -107,6 +108,17 @@ impl KeyRange {
         KeyRange { start: key, end: RangeEnd::Single }
     }
 
+    /// The positions of its keys in a map.
+    fn positions(&self, keys: &OrderedMap) -> Range<usize> {
+        let (start, has_start) = keys.find(&self.start);
+        let end = match &self.end {
+            RangeEnd::Single => start + usize::from(has_start),
+            RangeEnd::Before(end) => keys.position(end).max(start),
+            RangeEnd::Unbounded => keys.len(),
+        };
+        start..end
+    }
+
     /// Whether it includes a key.
     pub fn contains(&self, key: &[u8]) -> bool {
         match &self.end {
@@ -174,13 +186,7 @@ impl EtcdKeys {
 
     /// The keys in a range.
     pub fn range(&self, range: &KeyRange) -> impl ExactSizeIterator<Item = (&[u8], KeyVersion)> {
-        let (start, has_start) = self.keys.find(&range.start);
-        let end = match &range.end {
-            RangeEnd::Single => start + usize::from(has_start),
-            RangeEnd::Before(end) => self.keys.position(end).max(start),
-            RangeEnd::Unbounded => self.keys.len(),
-        };
-        self.keys.range(start..end).map(|(key, version)| (key, KeyVersion::decode(version)))
+        self.keys.range(range.positions(&self.keys)).map(|(key, version)| (key, KeyVersion::decode(version)))
     }
 
     /// The latest changes.

@@ -1,0 +1,132 @@
+//! Selects the keys of a Range response in steps, and without copying their values.
+//!
+//! The result is that of `range::read`, which needs one step and copies everything.
+
+use std::ops::Range;
+
+use super::range::{self, METADATA_BYTES};
+use super::requests::{EtcdError, RangeRequest, SortTarget};
+use crate::store::Keyspace;
+use crate::store::etcd::{EtcdKeys, KeyVersion, KeysAtRevision};
+use crate::util::limits::ETCD_LIST_KEYS_MAX;
+
+/// The keys that a Range request returns. They stay the same while the store changes.
+#[derive(Debug)]
+pub struct Selection {
+    request: RangeRequest,
+    keys: KeysAtRevision,
+    /// The number of keys in the range.
+    count: usize,
+    /// The positions in `keys` that were not visited yet. `None`: the selection is complete.
+    unvisited: Option<Range<usize>>,
+    /// The positions of the selected keys. When the selection is complete, they have the requested order.
+    selected: Vec<usize>,
+    /// Whether the limit has excluded keys.
+    has_more: bool,
+}
+
+impl Selection {
+    /// Begins to select the keys of a request.
+    ///
+    /// # Errors
+    ///
+    /// If the requested revision cannot be read.
+    pub fn new(etcd: &EtcdKeys, request: RangeRequest) -> Result<Selection, EtcdError> {
+        range::check_revision(etcd, request.revision)?;
+        let revision = if request.revision == 0 { etcd.revision() } else { request.revision };
+        let keys = KeysAtRevision::of_range(etcd, request.range.clone(), revision);
+        let mut unvisited = keys.positions();
+        let count = unvisited.len();
+        if request.count_only {
+            unvisited.end = unvisited.start;
+        } else if !request.needs_all() {
+            // One more key than the limit shows whether there are more.
+            unvisited.end = unvisited.start + count.min(request.limit().saturating_add(1));
+        }
+        Ok(Selection {
+            request,
+            keys,
+            count,
+            unvisited: Some(unvisited),
+            selected: Vec::new(),
+            has_more: false,
+        })
+    }
+
+    /// See [`KeysAtRevision::follow`]. Must be called before other functions if the store may have changed.
+    #[must_use]
+    pub fn follow(&mut self, etcd: &EtcdKeys) -> bool {
+        self.keys.follow(etcd)
+    }
+
+    /// Visits up to `keys_max` further keys. Returns whether the selection is complete.
+    ///
+    /// # Errors
+    ///
+    /// If too many keys are selected.
+    pub fn advance(&mut self, space: &Keyspace, keys_max: usize) -> Result<bool, EtcdError> {
+        let Some(unvisited) = &mut self.unvisited else { return Ok(true) };
+        let is_included = |position: &usize| self.request.includes(self.keys.version(*position));
+        self.selected.extend(unvisited.by_ref().take(keys_max).filter(is_included));
+        if self.selected.len() > ETCD_LIST_KEYS_MAX {
+            return Err(EtcdError::ResponseTooLarge);
+        }
+        if unvisited.start < unvisited.end {
+            return Ok(false);
+        }
+        self.unvisited = None;
+        self.sort(space);
+        self.has_more = self.selected.len() > self.request.limit();
+        self.selected.truncate(self.request.limit());
+        self.selected.shrink_to_fit();
+        Ok(true)
+    }
+
+    /// Sorts the selected keys as requested.
+    fn sort(&mut self, space: &Keyspace) {
+        if self.request.sort_target == SortTarget::Key {
+            return self.request.sort(&mut self.selected, |_| (KeyVersion::default(), &[]));
+        }
+        let find = |position: &usize| (*position, self.keys.find(*position, |key| range::value(space, key)));
+        let mut found: Vec<_> = self.selected.iter().map(find).collect();
+        self.request.sort(&mut found, |(_, (_, version, value))| (*version, *value));
+        self.selected = found.into_iter().map(|(position, _)| position).collect();
+    }
+
+    /// The key at this place in the response, with its metadata and its value. `None` after the last one.
+    pub fn get<'a>(&'a self, space: &'a Keyspace, place: usize) -> Option<(&'a [u8], KeyVersion, &'a [u8])> {
+        let (key, version, value) =
+            self.keys.find(*self.selected.get(place)?, |key| range::value(space, key));
+        Some((key, version, if self.request.keys_only { &[] } else { value }))
+    }
+
+    /// The number of keys in the range, without the limit and the filters.
+    pub fn count(&self) -> u64 {
+        self.count as u64
+    }
+
+    /// Whether the limit has excluded keys.
+    pub fn has_more(&self) -> bool {
+        self.has_more
+    }
+
+    /// The memory that the selection needs in addition to the store, in bytes.
+    pub fn size(&self) -> usize {
+        self.keys.size() + self.selected.len() * size_of::<usize>()
+    }
+}
+
+/// Estimates the size of the response to a request from the first present keys in its range, in bytes. Stops
+/// as soon as it exceeds `bytes_max`.
+pub fn estimate_response(space: &Keyspace, request: &RangeRequest, bytes_max: usize) -> usize {
+    let Some(etcd) = space.etcd().filter(|_| !request.count_only) else { return 0 };
+    let mut bytes = 0;
+    for (key, _) in etcd.range(&request.range).take(request.limit()) {
+        let value_bytes = if request.keys_only { 0 } else { range::value(space, key).len() };
+        bytes += key.len() + value_bytes + METADATA_BYTES;
+        if bytes > bytes_max {
+            break;
+        }
+    }
+    bytes
+}

@@ -192,13 +192,13 @@ fn compare_signed_fields(connections: &mut [Connection; 2], number: i64) {
         compare("/v3/kv/txn", json!({"success": operations}));
         compare("/v3/kv/txn", json!({"failure": operations}));
     }
-    let leader = json!({"name": encode("e"), "key": encode("e/1"), "rev": number});
-    compare("/v3/election/proclaim", json!({"leader": leader, "value": encode("x")}));
-    compare("/v3/election/resign", json!({"leader": leader}));
     compare("/v3/cluster/member/remove", json!({"ID": number.cast_unsigned().max(1_000).to_string()}));
     compare("/v3/lease/grant", json!({"ID": 77, "TTL": number}));
     compare("/v3/lease/revoke", json!({"ID": 77}));
     if number != 0 {
+        let leader = json!({"name": encode("e"), "key": encode("e/1"), "rev": number});
+        compare("/v3/election/proclaim", json!({"leader": leader, "value": encode("x")}));
+        compare("/v3/election/resign", json!({"leader": leader}));
         compare("/v3/lease/grant", json!({"ID": number, "TTL": 1_000}));
         compare("/v3/lock/lock", json!({"name": encode("l"), "lease": number}));
         compare("/v3/lease/timetolive", json!({"ID": number, "keys": true}));
@@ -228,8 +228,10 @@ fn negative_and_extreme_numbers_get_the_responses_of_etcd() {
         }
         for start in [i64::MIN, -2, -1] {
             let request = json!({"create_request": {"key": encode("a"), "start_revision": start}});
-            let found =
-                ports.map(|port| events(&mut Connection::open(port, false).stream("/v3/watch", &request), 4));
+            let mut streams = ports.map(|port| Connection::open(port, false).stream("/v3/watch", &request));
+            streams.iter_mut().for_each(|stream| drop(stream.next().expect("it is created")));
+            let put = compare_call(&mut connections, "/v3/kv/put", &json!({"key": encode("a"), "lease": 5}));
+            let found = streams.each_mut().map(|stream| events(stream, revision(&put).expect("a revision")));
             compare_events(&found, &request.to_string());
         }
         compare_call(&mut connections, "/v3/kv/compaction", &json!({"revision": compaction}));

@@ -13,6 +13,7 @@ mod faults {
 
     mod control_group;
     mod figures;
+    mod grpc_client;
     mod load;
     mod network;
     mod random_commands;
@@ -29,6 +30,8 @@ mod faults {
     mod databases;
     mod disk_errors;
     mod etcd;
+    mod etcd_delays;
+    mod etcd_lists;
     mod follow;
     mod full_disk;
     mod golden;

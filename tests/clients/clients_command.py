@@ -11,8 +11,9 @@ from cluster.resp import Connection
 from developer import build
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
-from . import (etcd_administration, etcd_failover, etcdctl, examples, failover, install, kubernetes,
-               raw_protocol, redis_benchmark, redis_tools, scripts, sentinel)
+from . import (etcd_administration, etcd_failover, etcdctl, examples, failover, install,
+               kube_apiserver, kubernetes, raw_protocol, redis_benchmark, redis_tools, scripts,
+               sentinel)
 from .certificates import make_certificates
 from .endpoint import PASSWORD, USER, Endpoint, endpoints, etcd_endpoints, tls_endpoints
 from .install import NotAvailable
@@ -32,6 +33,9 @@ with a follower of its own cluster, while the leader is killed and restarted.
 
 `kubernetes` stands for a program that behaves like ten kube-apiservers, while nodes fail, and for
 the same program with etcd.
+
+`kube-apiserver` stands for the real program, which starts with 200 MB of Secrets, and with 30,000
+ConfigMaps. It is installed with micromamba.
 """
 
 
@@ -86,6 +90,7 @@ INSTALLERS: Dict[str, Callable[[], object]] = {
     "etcd3-py": install.etcd3_py,
     "etcd3-js": install.etcd3_js,
     "etcd-client": install.etcd_client,
+    "kube-apiserver": install.kube_apiserver,
 }
 
 # Checks that use all nodes at once, so they are not run for each address.
@@ -98,7 +103,8 @@ NAMES = [*CLIENTS, *WITH_ALL_NODES]
 APPLICATIONS = "applications"
 # Programs that use the etcd port. Each has its own cluster, whose nodes fail or change.
 WITH_FAILURES = {"etcd-administration": etcd_administration.run,
-                 "etcd-failover": etcd_failover.run, "kubernetes": kubernetes.run}
+                 "etcd-failover": etcd_failover.run, "kubernetes": kubernetes.run,
+                 "kube-apiserver": kube_apiserver.run}
 
 
 def parser() -> Parser:

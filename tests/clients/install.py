@@ -1,4 +1,4 @@
-"""Installs the clients with apt-get, pip, npm and cargo in target/clients."""
+"""Installs the clients with apt-get, pip, npm, cargo and micromamba in target/clients."""
 
 import os
 import shutil
@@ -13,6 +13,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 TARGET = os.path.join(build.REPOSITORY, "target", "clients")
 # A crate with its dependencies takes minutes on a busy machine.
 TIMEOUT = 900.0
+KUBERNETES_VERSION = "1.34"
 
 
 class NotAvailable(Exception):
@@ -103,6 +104,18 @@ def etcdctl() -> None:
     """etcdctl, and etcd for the comparison."""
     system_package("etcd-client", "etcdctl")
     system_package("etcd-server", "etcd")
+
+
+def kube_apiserver() -> str:
+    """The program kube-apiserver, from conda-forge."""
+    folder = os.path.join(TARGET, "kubernetes-" + KUBERNETES_VERSION)
+    program = os.path.join(folder, "bin", "kube-apiserver")
+    if not os.path.exists(program):
+        if shutil.which("micromamba") is None:
+            raise NotAvailable("micromamba is not installed (https://mamba.readthedocs.io)")
+        _run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder, "--override-channels",
+              "--channel", "conda-forge", "kubernetes-server=" + KUBERNETES_VERSION])
+    return program
 
 
 def tooz() -> str:

@@ -13,32 +13,12 @@ use serde_json::json;
 
 use super::etcd::{connect, nodes, port};
 use super::figures;
-
-// The kinds of frames, and their flags.
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
-const PING: u8 = 6;
-const CONTINUATION: u8 = 9;
-const END_STREAM: u8 = 1;
-const END_HEADERS: u8 = 4;
+use super::grpc_client::{
+    CONTINUATION, DATA, END_STREAM, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, frame, head,
+};
 
 /// How many requests of another client are served in the meantime.
 const REQUESTS: usize = 20;
-
-fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len()).expect("a short frame").to_be_bytes();
-    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
-}
-
-/// The head of a call.
-fn head(stream: u32, path: &str) -> Vec<u8> {
-    let length = |text: &str| [u8::try_from(text.len()).expect("a short text")];
-    // POST, http, and two fields whose names have numbers: the path, and the type of the content.
-    let fields = [b"\x83\x86\x04", &length(path)[..], path.as_bytes(), b"\x0f\x10\x10application/grpc"];
-    frame(HEADERS, END_HEADERS, stream, &fields.concat())
-}
 
 /// A request for all keys.
 fn list(stream: u32) -> Vec<u8> {
@@ -62,7 +42,7 @@ impl Clients {
     fn send(&self, settings: &[u8], parts: impl Iterator<Item = Vec<u8>> + Send + 'static) -> Client {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).expect("the port is open");
         stream.set_write_timeout(Some(Duration::from_millis(100))).expect("a valid timeout");
-        let begin = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &frame(SETTINGS, 0, 0, settings)[..]].concat();
+        let begin = [PREFACE, &frame(SETTINGS, 0, 0, settings)[..]].concat();
         let must_end = Arc::clone(&self.must_end);
         thread::spawn(move || {
             for part in std::iter::once(begin).chain(parts) {

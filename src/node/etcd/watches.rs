@@ -30,9 +30,10 @@ struct Watch {
     range: KeyRange,
     /// The first revision whose changes were not sent yet.
     next: u64,
-    /// If the watch cannot continue although the history may contain `next`: the revision that its client is
-    /// told as the compacted one.
-    refused_before: Option<i64>,
+    /// A negative `start_revision`, until it was compared with the compacted revision.
+    negative_start: Option<i64>,
+    /// Whether the events of revision `next` are too large to be sent.
+    is_overloaded: bool,
     wants_puts: bool,
     wants_deletes: bool,
     /// Whether events contain the previous value of the key.
@@ -203,7 +204,8 @@ impl Watches {
 
     /// Whether there is nothing to send.
     pub(super) fn is_complete(&self, etcd: &EtcdKeys) -> bool {
-        self.watches.values().all(|watch| watch.next > etcd.revision()) && !self.can_report_progress(etcd)
+        let is_complete = |watch: &Watch| watch.next > etcd.revision() && watch.negative_start.is_none();
+        self.watches.values().all(is_complete) && !self.can_report_progress(etcd)
     }
 }
 
@@ -215,9 +217,9 @@ impl Watch {
         let start = fields.number(("start_revision", 3))?;
         Ok(Watch {
             range: watched_range(fields)?,
-            next: if start == 0 { revision + 1 } else { u64::try_from(start).unwrap_or(0) },
-            // Before the first compaction, the history of etcd begins at revision -1.
-            refused_before: (start < -1).then_some(-1),
+            next: if start > 0 { start.cast_unsigned() } else { revision + 1 },
+            negative_start: (start < 0).then_some(start),
+            is_overloaded: false,
             wants_puts: !filters.contains(&0),
             wants_deletes: !filters.contains(&1),
             wants_old: fields.flag(("prev_kv", 6))?,
@@ -227,9 +229,15 @@ impl Watch {
     }
 
     /// If the watch has to end because it would miss changes: the first revision that can be watched.
-    fn compact_revision(&self, etcd: &EtcdKeys) -> Option<i64> {
+    fn compact_revision(&mut self, etcd: &EtcdKeys) -> Option<i64> {
         let compacted = etcd.history().compacted();
-        if self.next < compacted { Some(compacted.cast_signed()) } else { self.refused_before }
+        // Before the first compaction, the compacted revision of etcd is -1.
+        let first = if compacted == 0 { -1 } else { compacted.cast_signed() };
+        if self.next < compacted || self.negative_start.take().is_some_and(|start| start < first) {
+            Some(first)
+        } else {
+            self.is_overloaded.then(|| self.next.cast_signed() + 1)
+        }
     }
 
     /// Returns the next events, and the revision up to which they are complete. Adds their size to `bytes`.
@@ -264,7 +272,7 @@ impl Watch {
                 revision_bytes += responses::event_bytes(form, change, old);
                 if revision_bytes > REVISION_BYTES_MAX {
                     // The client reads the keys again, as after a compaction.
-                    (self.next, self.refused_before) = (last_revision, Some(last_revision.cast_signed() + 1));
+                    (self.next, self.is_overloaded) = (last_revision, true);
                     events.truncate(earlier);
                     return (events, last_revision - 1);
                 }

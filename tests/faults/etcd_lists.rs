@@ -1,0 +1,119 @@
+//! Range requests whose responses are larger than all buffers of the etcd port.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use quorate::util::protobuf::Value::{Bytes, Number};
+use serde_json::{Value, json};
+
+use super::client::Reply;
+use super::etcd::{connect, nodes, port};
+use super::figures;
+use super::grpc_client::{GrpcConnection, encode, list, number};
+use super::nodes::{Nodes, heavy_test};
+
+const RANGE: &str = "/etcdserverpb.KV/Range";
+
+/// The number of keys, and the length of their values in bytes.
+const KEYS: usize = 70;
+const VALUE_BYTES: usize = 1_000_000;
+
+fn key(index: usize) -> String {
+    format!("s/{index:03}")
+}
+
+/// Executes a command of a Redis client in the database of the etcd API.
+fn run(nodes: &Nodes, id: u16, words: &[&str]) -> Reply {
+    let mut client = nodes.client(id);
+    assert_eq!(client.run(&["SELECT", "15"]), Reply::ok());
+    client.run(words)
+}
+
+/// Creates a key whose value consists of zeros and ends with the key. The log entry for this is short.
+fn create(nodes: &Nodes, key: &str, bytes: usize) {
+    let reply = run(nodes, 1, &["SETRANGE", key, &(bytes - key.len()).to_string(), key]);
+    assert_eq!(reply, Reply::Integer(bytes.try_into().expect("a short value")));
+}
+
+/// Checks that a response has the first `count` keys as they were created.
+fn check_keys(response: &[u8], count: usize) {
+    let found = list(response, 2);
+    assert_eq!((found.len(), number(response, 4)), (count, KEYS as u64));
+    assert_eq!(number(response, 3), u64::from(count < KEYS), "whether there are more");
+    for (index, found) in found.into_iter().enumerate() {
+        let (key, value) = (key(index), list(found, 5)[0]);
+        assert_eq!((list(found, 1)[0], value.len(), number(found, 4)), (key.as_bytes(), VALUE_BYTES, 1));
+        assert!(value.ends_with(key.as_bytes()), "{key}");
+    }
+}
+
+#[test]
+fn a_list_of_70_megabytes_shows_one_revision_and_needs_little_memory() {
+    let _alone = heavy_test();
+    let mut nodes = nodes("etcd-large-list", 3).with_long_timeouts().started();
+    (0..KEYS).for_each(|index| create(&nodes, &key(index), VALUE_BYTES));
+    let (leader, followers) = nodes.roles();
+    let all = [(1, Bytes(b"s/")), (2, Bytes(b"s0")), (3, Number(10_000))];
+    // The first request of the cluster. No node expects a large response to it.
+    let mut connection = GrpcConnection::open(port(&nodes, followers[0]));
+    check_keys(&connection.call(RANGE, &all), KEYS);
+    // These clients read only the beginning, and the keys change in the meantime.
+    let before = figures::resident(nodes.process(leader));
+    let mut slow: Vec<_> = (0..20).map(|_| GrpcConnection::open(port(&nodes, leader))).collect();
+    for slow in &mut slow {
+        let stream = slow.begin(RANGE, &[encode(&all)]);
+        slow.await_bytes(stream, 1);
+    }
+    let grown = figures::resident(nodes.process(leader)).saturating_sub(before);
+    assert!(grown < (KEYS * VALUE_BYTES) as u64, "all lists need less than one response: {grown} bytes");
+    assert_eq!(run(&nodes, leader, &["DEL", &key(KEYS - 1)]), Reply::Integer(1));
+    assert_eq!(run(&nodes, leader, &["MSET", &key(KEYS - 2), "new", "s/0605", "new"]), Reply::ok());
+    let response = slow[0].message(1);
+    check_keys(&response, KEYS);
+    // Like kube-apiserver: another page at the same revision, and a watch from there.
+    let revision = number(list(&response, 1)[0], 3);
+    let page = [&all[..2], &[(3, Number(KEYS as u64 - 1)), (4, Number(revision))]].concat();
+    check_keys(&connection.call(RANGE, &page), KEYS - 1);
+    let create = encode(&[&all[..2], &[(3, Number(revision + 1))]].concat());
+    let watch = connection.begin("/etcdserverpb.Watch/Watch", &[encode(&[(1, Bytes(&create))])]);
+    assert_eq!(number(&connection.message(watch), 3), 1, "it is created");
+    let mut events = 0;
+    while events < 3 {
+        events += list(&connection.message(watch), 11).len();
+    }
+    assert_eq!(nodes.leader(), leader);
+}
+
+#[test]
+fn a_large_list_in_json_has_the_keys_of_small_ones() {
+    let nodes = nodes("etcd-large-json", 1).started();
+    let mut connection = connect(&nodes, 1);
+    // In base64, these lengths need different padding.
+    for (index, bytes) in [800_000, 800_001, 800_002, 10].into_iter().enumerate() {
+        create(&nodes, &key(index), bytes);
+    }
+    let encoded = |index| BASE64_STANDARD.encode(key(index));
+    connection.done("/v3/lease/grant", &json!({"ID": -7, "TTL": 600}));
+    connection.done("/v3/kv/put", &json!({"key": encoded(4), "lease": -7}));
+    let read = |index| connection.done("/v3/kv/range", &json!({"key": encoded(index)}))["kvs"][0].take();
+    let keys: Vec<Value> = (0..5).map(read).collect();
+    for (field, value, expected) in [
+        ("serializable", json!(true), &[0, 1, 2, 3, 4][..]),
+        ("sort_order", json!("DESCEND"), &[4, 3, 2, 1, 0]),
+        ("limit", json!(3), &[0, 1, 2]),
+        ("min_mod_revision", json!(100), &[]),
+    ] {
+        let response =
+            connection.done("/v3/kv/range", &json!({"key": "AA==", "range_end": "AA==", field: value}));
+        let found = response["kvs"].as_array().into_iter().flatten();
+        assert!(found.eq(expected.iter().map(|index| &keys[*index])), "{field}");
+        assert_eq!((&response["count"], response["more"] == true), (&json!("5"), field == "limit"));
+    }
+    let future = json!({"key": "AA==", "range_end": "AA==", "revision": 100});
+    assert_eq!(connection.call("/v3/kv/range", &future).1["code"], 11);
+    // Users need the permission for the whole range.
+    assert_eq!(run(&nodes, 1, &["ACL", "SETUSER", "default", "resetkeys", "~s/*"]), Reply::ok());
+    for serializable in [false, true] {
+        let request = json!({"key": "AA==", "range_end": "AA==", "serializable": serializable});
+        assert_eq!(connection.call("/v3/kv/range", &request).0, 403);
+    }
+}

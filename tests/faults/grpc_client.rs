@@ -1,0 +1,129 @@
+//! A small gRPC client for the etcd port, and the frames of HTTP/2.
+
+use std::collections::BTreeMap;
+use std::io::{BufReader, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use quorate::util::protobuf::{self, Message, Value};
+
+// The kinds of frames, and their flags.
+pub(super) const DATA: u8 = 0;
+pub(super) const HEADERS: u8 = 1;
+pub(super) const RST_STREAM: u8 = 3;
+pub(super) const SETTINGS: u8 = 4;
+pub(super) const PING: u8 = 6;
+const WINDOW_UPDATE: u8 = 8;
+pub(super) const CONTINUATION: u8 = 9;
+pub(super) const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+pub(super) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(payload.len()).expect("a short frame").to_be_bytes();
+    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// The head of a call.
+pub(super) fn head(stream: u32, path: &str) -> Vec<u8> {
+    let length = |text: &str| [u8::try_from(text.len()).expect("a short text")];
+    // POST, http, and two fields whose names have numbers: the path, and the type of the content.
+    let fields = [b"\x83\x86\x04", &length(path)[..], path.as_bytes(), b"\x0f\x10\x10application/grpc"];
+    frame(HEADERS, END_HEADERS, stream, &fields.concat())
+}
+
+/// Encodes a message with these fields.
+pub(super) fn encode(fields: &[(u32, Value<'_>)]) -> Vec<u8> {
+    let mut message = Vec::new();
+    for (field, value) in fields {
+        match value {
+            Value::Number(number) => protobuf::write_number(*field, *number, &mut message),
+            Value::Bytes(bytes) => protobuf::write_bytes(*field, bytes, &mut message),
+        }
+    }
+    message
+}
+
+/// The number in a field of a message; 0 if it is missing.
+pub(super) fn number(message: &[u8], field: u32) -> u64 {
+    match Message::parse(message).expect("a valid message").get(field) {
+        None => 0,
+        Some(Value::Number(number)) => number,
+        Some(Value::Bytes(_)) => panic!("field {field} is a number"),
+    }
+}
+
+/// All values of a field with bytes or messages.
+pub(super) fn list(message: &[u8], field: u32) -> Vec<&[u8]> {
+    let found =
+        Message::parse(message).expect("a valid message").fields().filter(|(other, _)| *other == field);
+    found
+        .map(|(_, value)| if let Value::Bytes(bytes) = value { bytes } else { panic!("{value:?}") })
+        .collect()
+}
+
+/// A connection. It sends nothing but requests, so no other event wakes the node.
+pub(super) struct GrpcConnection {
+    socket: BufReader<TcpStream>,
+    next_stream: u32,
+    /// The data of each stream that was not returned yet.
+    received: BTreeMap<u32, Vec<u8>>,
+}
+
+impl GrpcConnection {
+    /// Connects to a port of this machine, and allows responses of 1 GiB in all.
+    pub(super) fn open(port: u16) -> GrpcConnection {
+        let mut socket = TcpStream::connect(("127.0.0.1", port)).expect("the port is open");
+        socket.set_nodelay(true).expect("an open connection");
+        socket.set_read_timeout(Some(Duration::from_secs(60))).expect("a valid timeout");
+        let windows = [frame(SETTINGS, 0, 0, b"\0\x04\x40\0\0\0"), frame(WINDOW_UPDATE, 0, 0, b"\x40\0\0\0")];
+        socket.write_all(&[PREFACE, &windows.concat()].concat()).expect("the node reads");
+        GrpcConnection { socket: BufReader::new(socket), next_stream: 1, received: BTreeMap::new() }
+    }
+
+    /// Begins a call, and sends short messages with one write. Returns the stream.
+    pub(super) fn begin(&mut self, path: &str, messages: &[Vec<u8>]) -> u32 {
+        let stream = self.next_stream;
+        self.next_stream += 2;
+        let mut bytes = head(stream, path);
+        for message in messages {
+            let length = u32::try_from(message.len()).expect("a short message").to_be_bytes();
+            bytes.extend(frame(DATA, 0, stream, &[&[0][..], &length, message].concat()));
+        }
+        self.socket.get_mut().write_all(&bytes).expect("the node reads");
+        stream
+    }
+
+    /// Waits until at least `count` bytes of a stream have arrived. Panics if the call ends before.
+    pub(super) fn await_bytes(&mut self, stream: u32, count: usize) -> &mut Vec<u8> {
+        while self.received.entry(stream).or_default().len() < count {
+            let mut head = [0; 9];
+            self.socket.read_exact(&mut head).expect("a frame");
+            let [a, b, c, kind, flags, id @ ..] = head;
+            let (id, mut payload) =
+                (u32::from_be_bytes(id), vec![0; u32::from_be_bytes([0, a, b, c]) as usize]);
+            self.socket.read_exact(&mut payload).expect("a frame");
+            let is_end = id == stream && kind == HEADERS && flags & END_STREAM != 0;
+            assert!(!is_end, "the call has ended: {}", payload.escape_ascii());
+            if kind == DATA {
+                self.received.entry(id).or_default().extend_from_slice(&payload);
+            }
+        }
+        self.received.entry(stream).or_default()
+    }
+
+    /// Waits for the next message of a stream.
+    pub(super) fn message(&mut self, stream: u32) -> Vec<u8> {
+        let length = u32::from_be_bytes(self.await_bytes(stream, 5)[1..5].try_into().expect("four bytes"));
+        let received = self.await_bytes(stream, 5 + length as usize);
+        let rest = received.split_off(5 + length as usize);
+        std::mem::replace(received, rest).split_off(5)
+    }
+
+    /// The response to a call that succeeds.
+    pub(super) fn call(&mut self, path: &str, fields: &[(u32, Value<'_>)]) -> Vec<u8> {
+        let stream = self.begin(path, &[encode(fields)]);
+        self.message(stream)
+    }
+}

@@ -226,7 +226,8 @@ fn negative_and_extreme_numbers_get_the_responses_of_etcd() {
         for number in [i64::MIN, -6, -2, -1, 0, 1, i64::MAX - 1, i64::MAX] {
             compare_signed_fields(&mut connections, number);
         }
-        for start in [i64::MIN, -2, -1] {
+        // Before the first compaction, etcd begins a watch from -1 at an arbitrary later revision.
+        for start in [i64::MIN, if compaction == 3 { -2 } else { -1 }] {
             let request = json!({"create_request": {"key": encode("a"), "start_revision": start}});
             let mut streams = ports.map(|port| Connection::open(port, false).stream("/v3/watch", &request));
             streams.iter_mut().for_each(|stream| drop(stream.next().expect("it is created")));

@@ -6,6 +6,7 @@ use std::mem;
 use super::PREFACE;
 use super::frame::{self, ErrorCode, Frame, HEAD_BYTES, PAYLOAD_BYTES_MAX};
 use super::hpack::{self, DecodeError, Decoder};
+use super::windows::{DEFAULT_WINDOW, LARGE_WINDOW, RequestWindows};
 use crate::http::HEAD_BYTES_MAX;
 
 /// Identifies a stream of a connection: a request and its response.
@@ -19,16 +20,9 @@ const STREAMS_MAX: usize = 1_000;
 /// so without this limit, many short requests could fill the memory.
 const FIELDS_BYTES_MAX: usize = 1 << 20;
 
-/// How much of a request the client may send before this node has handled the beginning, in bytes. The
-/// largest request of the etcd API fits.
-const STREAM_WINDOW: usize = 5 << 19;
-
-/// The same for all streams together. Data counts only until it is received, so that a large request never
-/// waits for another one.
+/// How much the client may send on all streams together, in bytes. Data counts only until it is received: the
+/// windows of the streams limit the memory.
 const CONNECTION_WINDOW: usize = 16 << 20;
-
-/// The windows before the other side has changed them, in bytes.
-const DEFAULT_WINDOW: u32 = 65_535;
 
 /// The largest window, in bytes.
 const WINDOW_MAX: i64 = (1 << 31) - 1;
@@ -93,6 +87,7 @@ pub struct Http2 {
     initial_window: i64,
     /// The data that was received since the client was last allowed to send more, in bytes.
     received: usize,
+    request_windows: RequestWindows,
     /// The size of the header fields of all open streams, in bytes.
     fields_bytes: usize,
     /// The size of the input and output of all streams, in bytes.
@@ -128,8 +123,6 @@ struct Stream {
     input: Vec<u8>,
     /// Whether the request is complete.
     has_input_ended: bool,
-    /// The data that was received since the client was last allowed to send more, in bytes.
-    received: usize,
     output: Vec<u8>,
     /// How much of `output` was written.
     written: usize,
@@ -144,18 +137,15 @@ struct Stream {
 impl Http2 {
     /// A new connection. The input must begin with [`PREFACE`].
     pub fn new(output: &mut Vec<u8>) -> Http2 {
-        let settings = [
-            (frame::MAX_CONCURRENT_STREAMS, STREAMS_MAX),
-            (frame::INITIAL_WINDOW_SIZE, STREAM_WINDOW),
-            (frame::MAX_HEADER_LIST_SIZE, HEAD_BYTES_MAX),
-        ];
+        let settings =
+            [(frame::MAX_CONCURRENT_STREAMS, STREAMS_MAX), (frame::MAX_HEADER_LIST_SIZE, HEAD_BYTES_MAX)];
         let mut payload = Vec::new();
         for (name, value) in settings {
             payload.extend_from_slice(&name.to_be_bytes());
             payload.extend_from_slice(&to_u32(value).to_be_bytes());
         }
         frame::write(frame::SETTINGS, 0, 0, &payload, output);
-        let more = to_u32(CONNECTION_WINDOW) - DEFAULT_WINDOW;
+        let more = to_u32(CONNECTION_WINDOW - DEFAULT_WINDOW);
         frame::write(frame::WINDOW_UPDATE, 0, 0, &more.to_be_bytes(), output);
         Http2 {
             decoder: Decoder::default(),
@@ -165,9 +155,10 @@ impl Http2 {
             last: StreamId(0),
             block: None,
             progress: Progress::Preface,
-            window: DEFAULT_WINDOW.into(),
-            initial_window: DEFAULT_WINDOW.into(),
+            window: to_u32(DEFAULT_WINDOW).into(),
+            initial_window: to_u32(DEFAULT_WINDOW).into(),
             received: 0,
+            request_windows: RequestWindows::default(),
             fields_bytes: 0,
             buffered: 0,
         }
@@ -298,13 +289,15 @@ impl Http2 {
         if stream.has_input_ended {
             return Err(Invalid(ErrorCode::StreamClosed, "there is data after the end of a request"));
         }
-        stream.received += frame.payload.len();
-        if stream.received > STREAM_WINDOW {
+        if stream.input.len() + content.len() > LARGE_WINDOW {
             return Err(Invalid(ErrorCode::FlowControlError, "a request is larger than its window"));
         }
         stream.input.extend_from_slice(content);
         self.buffered += content.len();
         stream.has_input_ended = frame.has(frame::END_STREAM);
+        if !stream.has_input_ended {
+            self.request_windows.receive(id.0, frame.payload.len());
+        }
         events.push(Event::Data(id));
         Ok(())
     }
@@ -407,8 +400,7 @@ impl Http2 {
         self.streams.get(&stream).map_or((&[], true), |stream| (&stream.input, stream.has_input_ended))
     }
 
-    /// Removes the first `count` bytes of a request's body, which were handled. Once half of the stream's
-    /// window was handled, lets the client send that much more.
+    /// Removes the first `count` bytes of a request's body, which were handled. The client may then send more.
     pub fn consume(&mut self, id: StreamId, count: usize, output: &mut Vec<u8>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.input.drain(..count);
@@ -416,11 +408,19 @@ impl Http2 {
         if stream.input.is_empty() {
             stream.input = Vec::new();
         }
-        let handled = stream.received.saturating_sub(stream.input.len());
-        if handled >= STREAM_WINDOW / 2 && !stream.has_input_ended {
-            stream.received -= handled;
-            frame::write(frame::WINDOW_UPDATE, 0, id.0, &to_u32(handled).to_be_bytes(), output);
+        // After short messages, it is enough that `flush` does this once.
+        if count > PAYLOAD_BYTES_MAX {
+            self.refill_windows(output);
         }
+    }
+
+    /// Lets the client send more of the requests that are not complete.
+    fn refill_windows(&mut self, output: &mut Vec<u8>) {
+        let buffered = |id| {
+            let stream = self.streams.get(&StreamId(id))?;
+            (!stream.has_input_ended && !stream.is_reset).then_some(stream.input.len())
+        };
+        self.request_windows.refill(buffered, output);
     }
 
     /// Begins a response with these header fields. If `is_end`, the response has no body.
@@ -486,9 +486,10 @@ impl Http2 {
     }
 
     /// Writes the responses, up to about `room` bytes, as far as the client accepts them. All streams get the
-    /// same share.
+    /// same share. Also lets the client send more of its requests.
     pub fn flush(&mut self, output: &mut Vec<u8>, room: usize) {
         let end = output.len().saturating_add(room);
+        self.refill_windows(output);
         loop {
             let (before, after) = (self.ready.range(..self.next), self.ready.range(self.next..));
             let ready: Vec<StreamId> = after.chain(before).copied().collect();
@@ -706,12 +707,12 @@ mod tests {
         let (mut connection, mut output) = opened();
         receive(&mut connection, &head(1, 0), &mut output).expect("valid");
         let data = frame(frame::DATA, 0, 1, &[0; PAYLOAD_BYTES_MAX]);
-        for _ in 0..STREAM_WINDOW / PAYLOAD_BYTES_MAX {
+        for _ in 0..LARGE_WINDOW / PAYLOAD_BYTES_MAX {
             receive(&mut connection, &data, &mut output).expect("valid");
         }
         let error = receive(&mut connection, &data, &mut output).expect_err("the window is full");
         assert_eq!((error.0, frames(&mut output)), (ErrorCode::FlowControlError, vec![]));
-        connection.consume(ONE, STREAM_WINDOW, &mut output);
+        connection.consume(ONE, LARGE_WINDOW, &mut output);
         assert_eq!(frames(&mut output), [(frame::WINDOW_UPDATE, 0, 1, 4)]);
     }
 

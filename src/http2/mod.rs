@@ -8,6 +8,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `connection` | streams, flow control and limits |
+//! | `windows` | how much of each request the client may send |
 //! | `frame` | the frames, and the codes of errors |
 //! | `hpack`, `huffman` | the compression of header fields (RFC 7541) |
 //!
@@ -27,6 +28,7 @@ mod connection;
 mod frame;
 mod hpack;
 mod huffman;
+mod windows;
 
 pub use connection::{Event, Fields, Http2, Invalid, StreamId};
 pub use frame::ErrorCode;

@@ -1,4 +1,4 @@
-//! Range requests whose responses are larger than all buffers of the etcd port.
+//! Lists and concurrent requests that are larger than all buffers of the etcd port.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -116,4 +116,16 @@ fn a_large_list_in_json_has_the_keys_of_small_ones() {
         let request = json!({"key": "AA==", "range_end": "AA==", "serializable": serializable});
         assert_eq!(connection.call("/v3/kv/range", &request).0, 403);
     }
+}
+
+/// kube-apiserver sends up to 200 writes at a time.
+#[test]
+fn many_large_requests_on_one_connection_are_all_answered() {
+    let nodes = nodes("etcd-large-requests", 1).started();
+    let mut connection = GrpcConnection::open(port(&nodes, 1));
+    // The node ignores unknown fields, so these requests are long without filling its disk.
+    let request = encode(&[(1, Bytes(b"a")), (100, Bytes(&vec![0; VALUE_BYTES]))]);
+    let streams = connection.begin_together("/etcdserverpb.KV/Put", &request, 100);
+    let revisions = streams.into_iter().map(|stream| number(list(&connection.message(stream), 1)[0], 3));
+    assert_eq!(revisions.max(), Some(101));
 }

@@ -18,6 +18,8 @@ pub(super) const CONTINUATION: u8 = 9;
 pub(super) const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
+const DEFAULT_WINDOW: i64 = 65_535;
+
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 pub(super) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
@@ -69,6 +71,10 @@ pub(super) struct GrpcConnection {
     next_stream: u32,
     /// The data of each stream that was not returned yet.
     received: BTreeMap<u32, Vec<u8>>,
+    /// How much the node has allowed to send at the start of each stream, in bytes.
+    initial_window: i64,
+    /// How much more it allows on each stream now, and on the connection (0).
+    credits: BTreeMap<u32, i64>,
 }
 
 impl GrpcConnection {
@@ -79,7 +85,13 @@ impl GrpcConnection {
         socket.set_read_timeout(Some(Duration::from_secs(60))).expect("a valid timeout");
         let windows = [frame(SETTINGS, 0, 0, b"\0\x04\x40\0\0\0"), frame(WINDOW_UPDATE, 0, 0, b"\x40\0\0\0")];
         socket.write_all(&[PREFACE, &windows.concat()].concat()).expect("the node reads");
-        GrpcConnection { socket: BufReader::new(socket), next_stream: 1, received: BTreeMap::new() }
+        GrpcConnection {
+            socket: BufReader::new(socket),
+            next_stream: 1,
+            received: BTreeMap::new(),
+            initial_window: DEFAULT_WINDOW,
+            credits: BTreeMap::new(),
+        }
     }
 
     /// Begins a call, and sends short messages with one write. Returns the stream.
@@ -95,20 +107,67 @@ impl GrpcConnection {
         stream
     }
 
+    /// Begins `count` calls with the same long message. Like the client of Go, sends a frame of each in turn,
+    /// as far as the node allows. Returns the streams.
+    pub(super) fn begin_together(&mut self, path: &str, message: &[u8], count: usize) -> Vec<u32> {
+        let length = u32::try_from(message.len()).expect("it is shorter").to_be_bytes();
+        let body = [&[0][..], &length, message].concat();
+        let mut unsent: BTreeMap<u32, &[u8]> =
+            (0..count).map(|_| (self.begin(path, &[]), &body[..])).collect();
+        let streams = unsent.keys().copied().collect();
+        while !unsent.is_empty() {
+            let mut has_sent = false;
+            for (stream, rest) in &mut unsent {
+                let credit = |id| self.credits.get(&id).copied().unwrap_or(0);
+                let room =
+                    (self.initial_window + credit(*stream)).min(DEFAULT_WINDOW + credit(0)).min(1 << 14);
+                let part =
+                    rest.split_off(..rest.len().min(room.try_into().unwrap_or(0))).expect("it is shorter");
+                if !part.is_empty() {
+                    let flags = if rest.is_empty() { END_STREAM } else { 0 };
+                    self.socket
+                        .get_mut()
+                        .write_all(&frame(DATA, flags, *stream, part))
+                        .expect("the node reads");
+                    let sent = i64::try_from(part.len()).expect("a short frame");
+                    [0, *stream].into_iter().for_each(|id| *self.credits.entry(id).or_default() -= sent);
+                    has_sent = true;
+                }
+            }
+            unsent.retain(|_, rest| !rest.is_empty());
+            if !has_sent {
+                self.read_frame(None);
+            }
+        }
+        streams
+    }
+
+    /// Waits for the next frame. Panics if it ends the stream `awaited`.
+    fn read_frame(&mut self, awaited: Option<u32>) {
+        let mut head = [0; 9];
+        self.socket.read_exact(&mut head).expect("a frame");
+        let [a, b, c, kind, flags, id @ ..] = head;
+        let (id, mut payload) = (u32::from_be_bytes(id), vec![0; u32::from_be_bytes([0, a, b, c]) as usize]);
+        self.socket.read_exact(&mut payload).expect("a frame");
+        let number = |bytes: &[u8]| i64::from(u32::from_be_bytes(bytes.try_into().expect("four bytes")));
+        match kind {
+            DATA => self.received.entry(id).or_default().extend_from_slice(&payload),
+            HEADERS if Some(id) == awaited && flags & END_STREAM != 0 => {
+                panic!("the call has ended: {}", payload.escape_ascii())
+            }
+            WINDOW_UPDATE => *self.credits.entry(id).or_default() += number(&payload),
+            SETTINGS => {
+                let window = payload.chunks(6).find_map(|setting| setting.strip_prefix(b"\0\x04"));
+                self.initial_window = window.map_or(self.initial_window, number);
+            }
+            _ => {}
+        }
+    }
+
     /// Waits until at least `count` bytes of a stream have arrived. Panics if the call ends before.
     pub(super) fn await_bytes(&mut self, stream: u32, count: usize) -> &mut Vec<u8> {
         while self.received.entry(stream).or_default().len() < count {
-            let mut head = [0; 9];
-            self.socket.read_exact(&mut head).expect("a frame");
-            let [a, b, c, kind, flags, id @ ..] = head;
-            let (id, mut payload) =
-                (u32::from_be_bytes(id), vec![0; u32::from_be_bytes([0, a, b, c]) as usize]);
-            self.socket.read_exact(&mut payload).expect("a frame");
-            let is_end = id == stream && kind == HEADERS && flags & END_STREAM != 0;
-            assert!(!is_end, "the call has ended: {}", payload.escape_ascii());
-            if kind == DATA {
-                self.received.entry(id).or_default().extend_from_slice(&payload);
-            }
+            self.read_frame(Some(stream));
         }
         self.received.entry(stream).or_default()
     }

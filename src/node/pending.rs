@@ -224,6 +224,12 @@ impl PendingRequests {
         self.not_leader.is_some_and(|(other, until)| other == node && now < until)
     }
 
+    /// Ends the pause after a node has replied that it does not lead, if it is over. Then the queue waits only
+    /// for a leader or a connection. Both are reported as events, so it needs no deadline.
+    pub(super) fn end_pause(&mut self, now: Instant) {
+        self.not_leader.take_if(|(_, until)| *until <= now);
+    }
+
     /// The leader, or the node that was taken for the leader, has responded to a request.
     pub(crate) fn respond(&mut self, now: Instant, number: RequestNumber, response: Response) {
         match response {
@@ -391,10 +397,8 @@ impl PendingRequests {
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         let pause_end = self.not_leader.filter(|_| !self.queue.is_empty()).map(|(_, until)| until);
         let timeout = self.next_to_time_out().map(|(_, pending)| pending.deadline).min();
-        // After the pause, the queue waits for a leader or a connection. Both are reported as events, so no
-        // deadline is needed.
         let held = self.held.iter().map(|reply| reply.until);
-        pause_end.filter(|until| *until > now).into_iter().chain(timeout).chain(held).min()
+        pause_end.map(|until| until.max(now)).into_iter().chain(timeout).chain(held).min()
     }
 }
 
@@ -414,6 +418,18 @@ mod tests {
         let (number, client) = (RequestNumber(number), ConnectionId(1));
         pending.add(Instant(0), number, client, &batch);
         pending.record_sent(number, LEADER, true);
+    }
+
+    #[test]
+    fn a_pause_that_ends_between_two_turns_causes_another_turn() {
+        let mut pending = PendingRequests::new(Span::milliseconds(8_000), 0);
+        forward(&mut pending, 1, &["blpop", "l", "0"]);
+        let request = ClientBatch::new(commands::Batch::one(&["blpop", "l", "0"])).request;
+        pending.respond(Instant(0), RequestNumber(1), Response::NotLeader(request));
+        let later = Instant(NOT_LEADER_PAUSE.0 + 1);
+        assert_eq!(pending.deadline(later), Some(later));
+        pending.end_pause(later);
+        assert_eq!(pending.deadline(later), Some(Instant(0) + pending.timeout));
     }
 
     #[test]

@@ -400,7 +400,8 @@ impl Http2 {
         self.streams.get(&stream).map_or((&[], true), |stream| (&stream.input, stream.has_input_ended))
     }
 
-    /// Removes the first `count` bytes of a request's body, which were handled. The client may then send more.
+    /// Removes the first `count` bytes of a request's body, which were handled. The client may then send
+    /// more.
     pub fn consume(&mut self, id: StreamId, count: usize, output: &mut Vec<u8>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.input.drain(..count);

@@ -60,8 +60,8 @@ pub struct Group {
     must_report_disk: bool,
     /// The other nodes whose disks are full.
     full_peers: BTreeSet<NodeId>,
-    /// Whether clients of this node cache values (CLIENT TRACKING), wait for changes at the etcd port, or wait
-    /// until this node has executed their writes.
+    /// Whether clients of this node cache values (CLIENT TRACKING), wait for changes at the etcd port, or
+    /// wait until this node has executed their writes.
     has_caches: bool,
     /// The other nodes whose clients cache values. While there are any, this node sends new commit indexes at
     /// once if it leads.

@@ -224,8 +224,8 @@ impl PendingRequests {
         self.not_leader.is_some_and(|(other, until)| other == node && now < until)
     }
 
-    /// Ends the pause after a node has replied that it does not lead, if it is over. Then the queue waits only
-    /// for a leader or a connection. Both are reported as events, so it needs no deadline.
+    /// Ends the pause after a node has replied that it does not lead, if it is over. Then the queue waits
+    /// only for a leader or a connection. Both are reported as events, so it needs no deadline.
     pub(super) fn end_pause(&mut self, now: Instant) {
         self.not_leader.take_if(|(_, until)| *until <= now);
     }

@@ -185,8 +185,8 @@ pub const ETCD_REQUEST_BYTES_MAX: usize = 3 << 19;
 #[allow(missing_docs, reason = "see above")]
 pub const ETCD_RESPONSE_BYTES_MAX: usize = 4 << 20;
 
-/// Maximum size of the leader's reply to a request of the etcd API that only reads keys, in bytes. The node of
-/// the client writes larger responses from its own store.
+/// Maximum size of the leader's reply to a request of the etcd API that only reads keys, in bytes. The node
+/// of the client writes larger responses from its own store.
 pub const ETCD_READ_BYTES_MAX: usize = 32 << 20;
 
 /// Maximum size of the keys and values in such a response, in bytes. With its header, it is less than the

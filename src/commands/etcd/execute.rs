@@ -195,8 +195,8 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Plans a read. As in etcd, a negative revision counts as compacted. The exception is -1 before the first
-    /// compaction, which stands for the present revision.
+    /// Plans a read. As in etcd, a negative revision counts as compacted. The exception is -1 before the
+    /// first compaction, which stands for the present revision.
     fn plan_range(space: &Keyspace, request: &'a RangeRequest) -> Step<'a> {
         let revision = request.revision.cast_signed();
         if revision >= 0 || space.version() < ClusterVersion::V6 {

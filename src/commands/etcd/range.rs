@@ -246,8 +246,8 @@ impl RangeRequest {
             && is_between(version.create_revision, self.create_revisions)
     }
 
-    /// Sorts the keys as requested. `found` must be in the order of the keys. `parts` returns the metadata and
-    /// the value of a key.
+    /// Sorts the keys as requested. `found` must be in the order of the keys. `parts` returns the metadata
+    /// and the value of a key.
     pub(super) fn sort<'a, T>(&self, found: &mut [T], parts: impl Fn(&T) -> (KeyVersion, &'a [u8])) {
         let number = |version: KeyVersion| match self.sort_target {
             SortTarget::Version => version.version,

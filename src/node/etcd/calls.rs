@@ -126,8 +126,8 @@ impl Call {
         matches!(self, Call::InProgress(..) | Call::Postponed(_))
     }
 
-    /// Whether its response ends without further changes of the keys. A client that has closed its side of the
-    /// connection still gets such a response.
+    /// Whether its response ends without further changes of the keys. A client that has closed its side of
+    /// the connection still gets such a response.
     pub(super) fn ends_by_itself(&self) -> bool {
         self.is_in_progress() || matches!(self, Call::Listing(_))
     }

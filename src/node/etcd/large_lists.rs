@@ -192,7 +192,8 @@ impl Response {
                 reply.write_body(&part);
                 return reply.end_body();
             };
-            // Base64 encodes three bytes at a time, so only the last piece of a value can have another length.
+            // Base64 encodes three bytes at a time, so only the last piece of a value can have another
+            // length.
             let piece = &value[offset..value.len().min(offset + (room - part.len()).next_multiple_of(3))];
             if offset == 0 {
                 part.extend(before_value(form, place, key, version, value.len()));

@@ -93,7 +93,8 @@ fn response_bytes(outcome: &Outcome) -> usize {
 }
 
 impl Node {
-    /// Whether the response to a read can be large, according to the present keys. `bytes`: its estimated size.
+    /// Whether the response to a read can be large, according to the present keys. `bytes`: its estimated
+    /// size.
     pub(super) fn is_list(&self, request: &RangeRequest, bytes: usize) -> bool {
         let Some(etcd) = self.etcd_keys() else { return false };
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);

@@ -126,13 +126,7 @@ impl Node {
             (_, Err(failure)) => reply.fail(&failure),
             (Kind::List(list), Ok(values)) => return self.finish_range(now, list.request, values, reply),
             (Kind::Range(request), Ok(values)) => return self.finish_range(now, *request, values, reply),
-            (Kind::LargeList(request), Ok(values)) => {
-                let counted = self.decode_latest(values.first());
-                match counted.and_then(|counted| Ok(counted.result.map(|_| counted.revision)?)) {
-                    Ok(revision) => return self.begin_large_list(now, *request, revision, reply),
-                    Err(failure) => reply.fail(&failure),
-                }
-            }
+            (Kind::LargeList(request), Ok(values)) => return self.finish_count(now, *request, values, reply),
             (Kind::Unary, Ok(values)) => {
                 reply
                     .answer(self.decode_latest(values.first()).and_then(|found| self.translate(form, found)));
@@ -199,8 +193,26 @@ impl Node {
         }
     }
 
-    /// Begins a large list, which first waits until this node has applied `revision`. Returns its call, unless
-    /// it has failed.
+    /// Begins a large list after the leader has counted its keys, and returns its call.
+    fn finish_count(
+        &mut self,
+        now: Now,
+        request: RangeRequest,
+        values: &[store::Value],
+        reply: &mut Reply<'_>,
+    ) -> Option<Call> {
+        let counted = self.decode_latest(values.first());
+        match counted.and_then(|counted| Ok(counted.result.map(|_| counted.revision)?)) {
+            Ok(revision) => self.begin_large_list(now, request, revision, reply),
+            Err(failure) => {
+                reply.fail(&failure);
+                None
+            }
+        }
+    }
+
+    /// Begins a large list, which first waits until this node has applied `revision`. Returns its call,
+    /// unless it has failed.
     pub(super) fn begin_large_list(
         &mut self,
         now: Now,

@@ -52,8 +52,8 @@ const MESSAGE_BYTES: usize = 64 << 10;
 /// The size of the parts of a long message for clients that accept parts, in bytes, as in etcd.
 const FRAGMENT_BYTES: usize = 2 << 20;
 
-/// Maximum size of the events of one revision for a watch, in bytes. With more, the connection would be closed,
-/// and its client would request the same revision again and again.
+/// Maximum size of the events of one revision for a watch, in bytes. With more, the connection would be
+/// closed, and its client would request the same revision again and again.
 const REVISION_BYTES_MAX: usize = ETCD_BUFFERS_BYTES_MAX - (2 << 20);
 
 /// Maximum number of watches on a stream. Every change visits all of them.

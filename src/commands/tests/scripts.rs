@@ -363,7 +363,14 @@ fn long_scripts_do_not_add_up() {
 fn a_reply_has_a_limited_number_of_levels_and_parts() {
     let mut shell = Shell::with_scripts();
     for (script, error) in [
-        ("local t = {} t[1] = t return t", "-ERR the reply of the script has too many levels"),
+        (
+            "local t = {} for i = 1, 32 do t = {t} end return t",
+            "-ERR the reply of the script has too many levels",
+        ),
+        (
+            "local t = {} t[1] = t return t",
+            &format!("{}-ERR reached lua stack limit{}", "[".repeat(32), "]".repeat(32)),
+        ),
         (
             "local t = {1} for i = 1, 30 do t = {t, t} end return t",
             "-ERR answer exceeds maximum allowed size",

@@ -3,6 +3,8 @@
 //! A table can contain the same table or string many times, so a small result can stand for an almost endless
 //! reply. Therefore every part is counted as it is converted.
 
+use smallvec::SmallVec;
+
 use super::machine::ScriptError;
 use super::values::to_line;
 use crate::commands::error::CommandError;
@@ -17,8 +19,9 @@ pub(super) fn of_result(
     value: lua::Value,
     bytes_max: usize,
 ) -> Result<Value, ScriptError> {
-    let mut converter = Converter { machine, room: bytes_max, uncounted_bytes: 0, searched_bytes: 0 };
-    match converter.convert(value, REPLY_DEPTH_MAX) {
+    let mut converter =
+        Converter { machine, room: bytes_max, uncounted_bytes: 0, searched_bytes: 0, path: SmallVec::new() };
+    match converter.convert(value) {
         // This error says that nothing was done, so the node may execute the script again. That must also be
         // true if the script returns the error itself, for example from `redis.pcall`.
         Ok(reply) if !machine.is_version_5() && super::super::is_too_long(&reply) => {
@@ -41,11 +44,12 @@ struct Converter<'a> {
     uncounted_bytes: usize,
     /// The size of the tables of maps and sets so far.
     searched_bytes: usize,
+    /// The tables that are being converted, the innermost last.
+    path: SmallVec<[TableId; 4]>,
 }
 
 impl Converter<'_> {
-    /// `depth`: how many more levels of tables are allowed.
-    fn convert(&mut self, value: lua::Value, depth: usize) -> Result<Value, CommandError> {
+    fn convert(&mut self, value: lua::Value) -> Result<Value, CommandError> {
         let reply = match value {
             lua::Value::String(id) => Value::bytes(self.machine.heap.bytes_of(id)),
             lua::Value::Number(number) => Value::Integer(to_integer(number)),
@@ -56,7 +60,17 @@ impl Converter<'_> {
                     return Ok(reply);
                 }
                 Some(reply) => reply,
-                None => return self.collection(table, depth),
+                None if self.path.len() < REPLY_DEPTH_MAX => {
+                    self.path.push(table);
+                    let reply = self.collection(table);
+                    self.path.pop();
+                    return reply;
+                }
+                // As in Redis, the reply for a table that contains itself ends with an error.
+                None if self.path.contains(&table) && !self.machine.is_version_5() => {
+                    CommandError::new("reached lua stack limit").into()
+                }
+                None => return Err(CommandError::new("the reply of the script has too many levels")),
             },
             _ => Value::Nil,
         };
@@ -95,21 +109,19 @@ impl Converter<'_> {
 
     /// The reply for a table with the field `map` or `set`. Any other table is an array, which ends before
     /// its first `nil`.
-    fn collection(&mut self, table: TableId, depth: usize) -> Result<Value, CommandError> {
-        let too_deep = || CommandError::new("the reply of the script has too many levels");
-        let depth = depth.checked_sub(1).ok_or_else(too_deep)?;
+    fn collection(&mut self, table: TableId) -> Result<Value, CommandError> {
         self.take_room(Value::OWN_BYTES)?;
         let heap = &self.machine.heap;
         if let lua::Value::Table(map) = heap.get(table, Name::Map.into()) {
             let fields = self.fields(map)?.into_iter().flat_map(<[lua::Value; 2]>::from);
-            return self.convert_all(fields, depth).map(Value::Map);
+            return self.convert_all(fields).map(Value::Map);
         }
         if let lua::Value::Table(set) = heap.get(table, Name::Set.into()) {
             let members = self.fields(set)?.into_iter().map(|(member, _)| member);
-            return self.convert_all(members, depth).map(Value::Set);
+            return self.convert_all(members).map(Value::Set);
         }
         let elements = (1..).map(|index| heap.get(table, lua::Value::Number(f64::from(index))));
-        self.convert_all(elements.take_while(|element| !element.is_nil()), depth).map(Value::Array)
+        self.convert_all(elements.take_while(|element| !element.is_nil())).map(Value::Array)
     }
 
     fn fields(&mut self, table: TableId) -> Result<Vec<(lua::Value, lua::Value)>, CommandError> {
@@ -120,18 +132,14 @@ impl Converter<'_> {
         Ok(self.machine.fields(table))
     }
 
-    fn convert_all(
-        &mut self,
-        values: impl Iterator<Item = lua::Value>,
-        depth: usize,
-    ) -> Result<Vec<Value>, CommandError> {
+    fn convert_all(&mut self, values: impl Iterator<Item = lua::Value>) -> Result<Vec<Value>, CommandError> {
         let mut replies = Vec::new();
         for value in values {
             // No node can store or forward such a reply, so `apply_some` replaces it by an error.
             if self.uncounted_bytes > FRAME_BYTES_MAX {
                 break;
             }
-            replies.push(self.convert(value, depth)?);
+            replies.push(self.convert(value)?);
         }
         Ok(replies)
     }

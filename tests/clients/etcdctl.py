@@ -12,7 +12,6 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable
-from typing import Self
 
 from cluster.ports import HOST
 
@@ -240,7 +239,7 @@ class Etcd:
              "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer],
             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
-    def __enter__(self) -> Self:
+    def __enter__(self) -> "Etcd":
         deadline = time.monotonic() + START_TIMEOUT
         while "is healthy" not in Etcdctl(self.address, "none/").raw("endpoint", "health"):
             assert time.monotonic() < deadline, "etcd does not start"

@@ -17,7 +17,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Any
 
 from bench.systems.process import ServerProcess, StartFailed, wait_until
 from cluster.ports import HOST
@@ -102,7 +102,7 @@ class Apiserver:
         self._tls = ssl.create_default_context(cafile=f"{nodes.certificates}/ca.crt")
         self._process: ServerProcess | None = None
 
-    def __enter__(self) -> Self:
+    def __enter__(self) -> "Apiserver":
         try:
             with interruption.deferred():
                 self._process = ServerProcess(self._command, self._folder, NAME)
@@ -163,7 +163,7 @@ class OtherClients:
         self._threads = [threading.Thread(target=self._run, args=(port,))
                          for port in nodes.etcd_ports.values()]
 
-    def __enter__(self) -> Self:
+    def __enter__(self) -> "OtherClients":
         for thread in self._threads:
             thread.start()
         return self

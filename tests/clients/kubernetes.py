@@ -15,7 +15,6 @@ import threading
 import time
 import urllib.request
 from collections.abc import Iterator
-from typing import Self
 
 from bench.systems.process import StartFailed
 from cluster.ports import HOST
@@ -83,7 +82,7 @@ class Disk:
         self.path = os.path.join(folder, "disk")
         self._image = os.path.join(folder, "image")
 
-    def __enter__(self) -> Self:
+    def __enter__(self) -> "Disk":
         os.makedirs(self.path)
         with open(self._image, "wb") as image:
             image.truncate(DISK_BYTES)

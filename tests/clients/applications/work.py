@@ -14,7 +14,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from typing import Any, Self
+from typing import Any
 
 # 0 in a worker process, which has other arguments.
 PORT = int(sys.argv[1]) if sys.argv[1:2] and sys.argv[1].isdigit() else 0
@@ -91,7 +91,7 @@ class Worker:
             print(f"the worker exited with status {status}", file=sys.stderr, flush=True)
             self._process = self._start()
 
-    def __enter__(self) -> Self:
+    def __enter__(self) -> "Worker":
         self._thread.start()
         return self
 

@@ -22,7 +22,7 @@ pub(super) const CLUSTER: ClusterId = ClusterId(0x51ed);
 /// The cluster secret, by which nodes recognize each other.
 pub(super) const SECRET: &[u8] = b"secret";
 
-/// The cluster versions that the older releases support: 0.2.0, and build 06f8c339.
+/// The cluster versions that the older releases support: 0.2.0 and 0.3.0.
 const OLDER_RELEASES: [SupportedVersions; 2] = [
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V4 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V5 },

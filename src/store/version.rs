@@ -57,9 +57,9 @@ impl ClusterVersion {
     pub const V3: ClusterVersion = ClusterVersion(3);
     /// Release 0.2.0.
     pub const V4: ClusterVersion = ClusterVersion(4);
-    /// Build 06f8c339, the first with scripts and streams.
+    /// Release 0.3.0 (build 06f8c339), the first with scripts and streams.
     pub const V5: ClusterVersion = ClusterVersion(5);
-    /// The builds after 06f8c339.
+    /// Release 0.4.0.
     pub const V6: ClusterVersion = ClusterVersion(6);
 
     /// The maximum length of a value, in bytes. APPEND checks it when a log entry is executed, so it must be

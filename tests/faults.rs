@@ -42,6 +42,7 @@ mod faults {
     mod identity;
     mod idle;
     mod import;
+    mod import_config;
     mod large_commands;
     mod large_replies;
     mod large_values;
@@ -59,6 +60,7 @@ mod faults {
     mod small_memory;
     mod subscribers;
     mod tls;
+    mod untrusted_text;
     mod upgrades;
     mod users;
 }

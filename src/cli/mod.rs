@@ -28,6 +28,7 @@ mod reply_text;
 mod restore;
 mod serve;
 mod settings;
+mod shell;
 mod sim;
 mod simulator;
 mod status;

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use super::bootstrap::format;
 use super::serve::{SNAPSHOT_DIRECTORY, lock_failure, snapshot_failure};
+use super::shell::shell_word;
 use super::{Failure, ownership};
 use crate::raft::{Index, Membership, NodeId, Position};
 use crate::runtime::arbitrary_seed;
@@ -67,6 +68,6 @@ pub(super) fn next_steps(data: &Path, id: NodeId) -> String {
          quorate serve --id {second_id} --data DIR --join ...\n  \
          quorate cli RAFT.ADD {second_id} tcp:HOST:PORT\n",
         id = id.0,
-        data = data.display()
+        data = shell_word(data.as_os_str().as_encoded_bytes())
     )
 }

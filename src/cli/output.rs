@@ -8,6 +8,7 @@ use log::LevelFilter;
 use super::failure::Failure;
 use super::input::to_utf8;
 use crate::runtime;
+use crate::util::escape::printable;
 
 /// Log levels that `QUORATE_LOG` accepts.
 const LOG_LEVELS: [LevelFilter; 5] =
@@ -24,7 +25,9 @@ pub(super) fn start_log(replica: &str, default_level: LevelFilter) -> Result<(),
     env_logger::Builder::new()
         .filter_level(level)
         .format(move |out, record| {
-            writeln!(out, "{} {replica} {} {}", runtime::timestamp(), record.level(), record.args())
+            // A message can contain text of a client or of another node, which must not begin a new line.
+            let message = record.args().to_string();
+            writeln!(out, "{} {replica} {} {}", runtime::timestamp(), record.level(), printable(&message))
         })
         .init();
     Ok(())

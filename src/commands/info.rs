@@ -214,7 +214,10 @@ fn command_stats(node: &NodeInfo) -> String {
 /// The number of error replies for each code.
 fn error_stats(node: &NodeInfo) -> String {
     let statistics = node.statistics.borrow();
-    statistics.error_codes.iter().map(|(code, count)| format!("errorstat_{code}:count={count}\r\n")).collect()
+    // A script can return any code. It must not end the name of the field, or its line.
+    let is_unsafe = |letter: char| !letter.is_ascii_graphic() || "#:".contains(letter);
+    let line = |code: &str, count| format!("errorstat_{}:count={count}\r\n", code.replace(is_unsafe, "_"));
+    statistics.error_codes.iter().map(|(code, count)| line(code, count)).collect()
 }
 
 fn latency_stats(node: &NodeInfo) -> String {

@@ -16,6 +16,7 @@ use mio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use mio::{Interest, Registry, Token};
 
 use super::tls::{TlsAcceptor, TlsConnector, TlsStream};
+use crate::util::escape::is_printable;
 
 /// An address to listen on or to connect to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -99,6 +100,11 @@ impl Endpoint {
         self.resolved
             .ok_or_else(|| io::Error::other(format!("the address of {} is not known yet", self.host)))
     }
+}
+
+/// Whether a text has only the characters of host names and IPv4 addresses.
+pub fn is_host_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
 /// Looks up the IP address of the host in `HOST:PORT`. This can take seconds.
@@ -370,6 +376,10 @@ impl Address {
 fn parse_path(path: &str) -> Result<Address, String> {
     if path.starts_with("~/") {
         return Err("only a shell replaces ~; use the whole path".into());
+    }
+    // Addresses are shown in INFO, in logs and on terminals.
+    if !path.chars().all(is_printable) {
+        return Err("the path contains a control character".into());
     }
     // In `unix:///run/socket`, the first two slashes are not a part of the path.
     let path = path

@@ -9,7 +9,9 @@ mod frame;
 mod socket;
 mod tls;
 
-pub use address::{ADDRESS_FORMS, Address, Endpoint, Listener, Stream, Url, look_up, quote_address};
+pub use address::{
+    ADDRESS_FORMS, Address, Endpoint, Listener, Stream, Url, is_host_name, look_up, quote_address,
+};
 pub use frame::{
     FRAME_HEAD_BYTES, FrameError, Frames, HANDSHAKE_VERSION, append_frame, append_frame_of, cluster_of,
 };

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use crate::commands::{self, Access, CommandError, Special};
-use crate::net::{ADDRESS_FORMS, Address, Url, quote_address};
+use crate::net::{ADDRESS_FORMS, Address, Url, is_host_name, quote_address};
 use crate::raft::{Change, NodeId};
 use crate::replica::AdminRequest;
 use crate::resp::Request;
@@ -62,7 +62,7 @@ fn add(request: Request<'_>) -> Result<AdminRequest, String> {
     }
     // Each node looks up the host when it connects. A lookup here would block this node.
     let text = text_at(request, 2);
-    let address = Address::parse_only(&text, Url::Peer).map_err(|reason| {
+    let address = Address::parse_only(&text, Url::Peer).and_then(check_characters).map_err(|reason| {
         format!("ERR invalid address {} ({reason}): {ADDRESS_FORMS}", quote_address(&text))
     })?;
     // The consensus core stores the address as a note, which it does not interpret.
@@ -78,6 +78,20 @@ fn add(request: Request<'_>) -> Result<AdminRequest, String> {
         }
         _ => return Err("ERR syntax error: RAFT.ADD node address [REPLACING node | LEARNER]".to_owned()),
     }))
+}
+
+/// Rejects addresses at which no node can listen, and which would look like further fields in INFO.
+fn check_characters(address: Address) -> Result<Address, String> {
+    match &address {
+        Address::Unix(path) if path.to_string_lossy().contains(',') => {
+            Err("the path contains a comma".into())
+        }
+        // Only an IPv6 address has colons.
+        Address::Tcp(to) | Address::Tls(to) if !to.host().contains(':') && !is_host_name(to.host()) => {
+            Err("the host is not valid".into())
+        }
+        _ => Ok(address),
+    }
 }
 
 /// `RAFT.PROMOTE id`, or `RAFT.PROMOTE id REPLACING other`, which promotes one node and removes the other in

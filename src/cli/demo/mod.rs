@@ -9,6 +9,7 @@ mod layout;
 mod options;
 mod process;
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use self::options::DemoOptions;
 pub(super) use self::options::HELP;
 use self::process::{Exit, NodeProcess};
 use super::access::Access;
+use super::shell::shell_word;
 use super::{EXIT_FAILED, Failure, show, status};
 use crate::net::TlsFiles;
 use crate::raft::{Instant, Span};
@@ -154,7 +156,8 @@ fn supervise(node: &mut NodeProcess, now: Instant) -> Result<Option<String>, Fai
 
 /// Instructions with commands to copy and paste.
 fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
-    let (first, program) = (&layout.nodes[0], layout.program.display());
+    let quoted = |path: &Path| shell_word(path.as_os_str().as_encoded_bytes());
+    let (first, program) = (&layout.nodes[0], quoted(&layout.program));
     let row = |node: &NodeProcess| {
         let NodeLayout { id, client_port, .. } = node.layout();
         let (process, socket) = (node.process_id(), node.layout().client_socket());
@@ -168,8 +171,9 @@ fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
     let (redis_cli_tls, quorate_tls, python_tls, scheme) = match &layout.ca {
         None => (String::new(), String::new(), String::new(), "redis"),
         Some(ca) => {
-            let ca = ca.display();
-            let python_tls = format!(", ssl=True, ssl_ca_certs=\"{ca}\"");
+            // A text in JSON is valid Python.
+            let python_tls = format!(", ssl=True, ssl_ca_certs={}", serde_json::json!(ca.to_string_lossy()));
+            let ca = quoted(ca);
             (format!(" --tls --cacert {ca}"), format!(" --tls-ca {ca}"), python_tls, "rediss")
         }
     };
@@ -186,7 +190,7 @@ fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
          Ctrl-C stops the nodes; the next start uses the same data.\n\n",
         nodes.len(),
         layout.directory.display(),
-        socket.display(),
+        quoted(&socket),
         addresses[0],
         addresses.join(","),
         dashboard.unwrap_or_default(),

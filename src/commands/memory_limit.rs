@@ -7,8 +7,7 @@
 //!
 //! # Known limitations
 //!
-//! * The memory for writes that are in the log, but were not executed yet, is not counted. So these writes
-//!   can exceed the limit.
+//! * A command, a transaction or a script is appended as a whole, so it can exceed the limit by its size.
 //! * In a transaction, Redis rejects commands when they are queued. Here EXEC returns the error.
 
 use super::arguments::Arguments;

@@ -20,7 +20,7 @@
 //! | `connection`, `clients`, `pubsub` | commands about connections, and messages between them |
 //! | `settings`, `cluster_settings` | CONFIG GET and SET; CONFIG SET for the whole cluster |
 //! | `server`, `info`, `cluster`, `sentinel` | commands about the node and its cluster |
-//! | `memory_limit` | what happens when the memory is full |
+//! | `memory_limit`, `growth` | what happens when the memory is full; how much memory commands need |
 //! | `scripts` | the stored scripts and functions |
 //! | `table`, `acl`, `introspection`, `monitoring` | all rows, found by name; the commands that search them |
 //! | `batch` | commands as they are forwarded and logged |
@@ -40,6 +40,7 @@ mod context;
 mod error;
 pub mod etcd;
 mod execute;
+mod growth;
 mod info;
 mod introspection;
 mod invocation;
@@ -78,6 +79,7 @@ pub use execute::{
     KeyListing, apply, apply_some, change_nothing, large, may_only_read, prefetch, read,
     replies_without_change,
 };
+pub use growth::Growth;
 pub use invocation::Invocation;
 pub use keyspace::blocking::{may_wait, timeout};
 pub use keyspace::payloads::{ObjectBuilder, visit};

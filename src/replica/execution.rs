@@ -100,7 +100,11 @@ impl Replica {
         let needs_keys = self.has_caches || self.large.is_listing_keys();
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
         let had_job = !self.store.precomputed().is_empty();
+        let memory_before = (self.window.limit() > 0).then(|| self.store.databases().memory());
         let (mut values, rest) = commands::apply_some(&mut self.store, update);
+        if let Some(before) = memory_before {
+            self.window.record_applied(index, before, self.store.databases().memory());
+        }
         let outdated = self.store.take_outdated();
         outdated.iter().for_each(|outdated| self.large.note_change(&self.store, outdated.key.as_ref()));
         self.outdated.extend((self.has_caches && !outdated.is_empty()).then_some((index, outdated)));

@@ -311,15 +311,15 @@ impl Replica {
         output.read_replies.append(&mut self.large.read_replies);
     }
 
-    /// Whether requests wait for a job; see [`Replica::delayed_requests`].
+    /// Whether requests wait for a job or for memory; see [`Replica::delayed_requests`].
     pub fn has_delayed_requests(&self) -> bool {
-        self.large.request_count() > 0 || self.large.is_stalled
+        self.large.request_count() > 0 || self.large.is_stalled || !self.held.requests.is_empty()
     }
 
-    /// The requests that wait for a job. Their clients must not get a timeout.
+    /// The requests that wait for a job or for memory. Their clients must not get a timeout.
     pub fn delayed_requests(&self) -> Vec<&ReplyTo> {
         let mut delayed: Vec<&ReplyTo> = self.large.reads.iter().map(|read| &read.reply_to).collect();
-        delayed.extend(self.large.writes.iter().map(|(reply_to, _)| reply_to));
+        delayed.extend(self.large.writes.iter().chain(&self.held.requests).map(|(reply_to, _)| reply_to));
         if self.large.is_stalled {
             delayed.extend(self.pending_writes.iter().map(|write| &write.reply_to));
             delayed.extend(self.pending_reads.iter().map(|read| &read.reply_to));

@@ -3,14 +3,41 @@
 //! The leader proposes a log entry that evicts as many keys as necessary, up to a maximum. It proposes the
 //! next such entry only when this one was executed. So memory returns to the limit soon after each write. If
 //! there are no keys to evict, the leader rejects commands until others have freed memory.
+//!
+//! Clients can write faster than the leader evicts. So writes that may need more memory wait on the leader
+//! until the [`WriteWindow`] has room. Reads and other writes, such as DEL, do not wait.
 
-use super::{Now, Replica};
-use crate::commands::{self, Batch};
-use crate::raft::{Instant, ProposalOutcome, Span};
+use std::collections::VecDeque;
+
+use super::write_window::WriteWindow;
+use super::{Now, Replica, ReplyTo, Request, Response};
+use crate::commands::{self, Batch, Growth};
+use crate::raft::{Index, Instant, ProposalOutcome, Span};
 use crate::store::{ClusterVersion, EvictionPolicy, MemoryLimit};
+use crate::util::limits::UNCOMMITTED_BYTES_MAX;
 
 /// If keys must be evicted and there is no event, the next turn begins after this time.
 const EVICTION_INTERVAL: Span = Span::milliseconds(1);
+
+/// The writes that wait for room in the [`WriteWindow`].
+#[derive(Debug)]
+pub(super) struct HeldWrites {
+    /// In the order of their arrival.
+    pub(super) requests: VecDeque<(ReplyTo, Request)>,
+    /// The size of their commands, in bytes.
+    bytes: usize,
+    /// The last applied entry, and since when writes have been waiting for the next one.
+    progress: (Index, Instant),
+    /// If no entry is applied for this time, the writes are rejected.
+    timeout: Span,
+}
+
+impl HeldWrites {
+    pub(super) fn new(election_timeout: Span) -> HeldWrites {
+        let progress = (Index(0), Instant(0));
+        HeldWrites { requests: VecDeque::new(), bytes: 0, progress, timeout: election_timeout.times(2) }
+    }
+}
 
 impl Replica {
     /// Sets the memory limit in the configuration of this node. It applies until CONFIG SET changes it for
@@ -25,25 +52,108 @@ impl Replica {
         self.store.databases().settings().memory_limit(self.configured_memory_limit)
     }
 
-    /// By how many bytes the keys and values exceed the memory limit. 0 before version 4 of the cluster,
-    /// which introduced eviction.
+    /// The memory limit in bytes. 0 if there is none, and before version 4 of the cluster, which introduced
+    /// eviction.
+    fn limit_bytes(&self) -> usize {
+        let limit = usize::try_from(self.memory_limit().bytes).unwrap_or(usize::MAX);
+        if self.version() < ClusterVersion::V4 { 0 } else { limit }
+    }
+
+    /// By how many bytes the keys and values exceed the memory limit.
     fn excess_memory(&self) -> usize {
-        let limit = self.memory_limit().bytes;
-        if limit == 0 || self.version() < ClusterVersion::V4 {
-            return 0;
+        match self.limit_bytes() {
+            0 => 0,
+            limit => self.store.databases().memory().saturating_sub(limit),
         }
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        self.store.databases().memory().saturating_sub(limit)
+    }
+
+    /// Whether the memory limit is exceeded, and no key can be evicted.
+    fn is_out_of_memory(&self) -> bool {
+        self.excess_memory() > 0 && !self.store.databases().can_evict(self.memory_limit().policy)
     }
 
     /// If the memory is full and no key can be evicted, replaces commands that could need more memory by an
     /// error. Otherwise returns the batch unchanged.
     pub(super) fn within_memory_limit(&self, batch: Batch) -> Batch {
-        let is_full = self.excess_memory() > 0;
-        if is_full && !batch.is_read_only() && !self.store.databases().can_evict(self.memory_limit().policy) {
+        if !batch.is_read_only() && self.is_out_of_memory() {
             return commands::without_growth(&batch);
         }
         batch
+    }
+
+    /// Whether a write that may need more memory can be handled now: appended to the log, or rejected.
+    fn can_handle_growth(&self) -> bool {
+        self.window.has_room(self.store.databases().memory())
+            || self.is_out_of_memory()
+            || !self.raft.is_leader()
+    }
+
+    /// Whether these commands must wait for eviction, or for the writes before them.
+    pub(super) fn must_wait_for_memory(&self, batch: &Batch) -> bool {
+        self.window.limit() > 0
+            && (!self.held.requests.is_empty() || !self.can_handle_growth())
+            && batch.commands().any(|invocation| Growth::of(&self.store, &invocation) != Growth::default())
+    }
+
+    /// Keeps a write until there is memory for it. Rejects it if too many writes wait.
+    pub(super) fn hold_for_memory(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
+        if self.held.bytes + request.batch.size() > UNCOMMITTED_BYTES_MAX {
+            return self.reply(reply_to, Response::Busy);
+        }
+        if self.held.requests.is_empty() {
+            self.held.progress.1 = now.monotonic;
+        }
+        self.held.bytes += request.batch.size();
+        self.held.requests.push_back((reply_to, request));
+    }
+
+    /// How many of the first `count` commands of a request fit into the window, and their estimate. A request
+    /// with an id is never divided.
+    pub(super) fn part_within_window(&self, request: &Request, count: usize) -> (usize, Growth) {
+        if self.window.limit() == 0 {
+            return (count, Growth::default());
+        }
+        let estimates = request.batch.commands().map(|invocation| Growth::of(&self.store, &invocation));
+        match request.once {
+            Some(_) => (count, estimates.fold(Growth::default(), |total, growth| total + growth)),
+            None => self.window.first_part(estimates.take(count)),
+        }
+    }
+
+    /// Starts a new window if the limit has changed, or this replica does not lead.
+    pub(super) fn update_window(&mut self) {
+        let limit = self.limit_bytes();
+        if limit != self.window.limit() || limit > 0 && !self.raft.is_leader() {
+            self.window = WriteWindow::new(limit, self.store.databases().memory());
+        }
+    }
+
+    /// Handles the held writes like new requests, as far as there is room. Their clients get no timeout, so
+    /// rejects them if the log makes no progress, for example because disks are full.
+    pub(super) fn release_held_writes(&mut self, now: Now) {
+        if self.held.requests.is_empty() {
+            return;
+        }
+        let applied = self.raft.status().applied;
+        if self.held.progress.0 != applied || self.large.is_stalled {
+            self.held.progress = (applied, now.monotonic);
+        }
+        let is_stuck = self.held.progress.1 + self.held.timeout <= now.monotonic;
+        // Without the queue, a request does not wait for the later ones.
+        let mut requests = std::mem::take(&mut self.held.requests);
+        while (is_stuck || self.can_handle_growth())
+            && let Some((reply_to, request)) = requests.pop_front()
+        {
+            self.held.bytes -= request.batch.size();
+            if is_stuck { self.reply(reply_to, Response::Busy) } else { self.request(now, reply_to, request) }
+        }
+        self.held.requests.append(&mut requests);
+    }
+
+    /// The time of the next turn that has to release or reject held writes.
+    pub(super) fn held_writes_deadline(&self, now: Now) -> Option<Instant> {
+        self.held.requests.front()?;
+        Some(if self.can_handle_growth() { now.monotonic } else { self.held.progress.1 + self.held.timeout })
     }
 
     /// Whether the leader should evict keys. Keys that this or an earlier leader has chosen before must be

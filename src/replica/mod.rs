@@ -30,6 +30,7 @@ mod memory;
 mod reads;
 #[cfg(test)]
 mod tests;
+mod write_window;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -42,7 +43,9 @@ use crate::raft::{
 use crate::replica::clock::ClusterClock;
 use crate::replica::follower_reads::AwaitedRead;
 use crate::replica::large_commands::LargeCommands;
+use crate::replica::memory::HeldWrites;
 use crate::replica::reads::PendingRead;
+use crate::replica::write_window::WriteWindow;
 use crate::resp::number::parse_i64;
 use crate::store::etcd::{Leases, LoggedRenewals, Renewals};
 use crate::store::{
@@ -110,6 +113,9 @@ pub struct Replica {
     last_eviction: Option<Index>,
     /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
     configured_memory_limit: MemoryLimit,
+    /// The memory that the writes in the log will need, if this replica leads and there is a limit.
+    window: WriteWindow,
+    held: HeldWrites,
     /// The version of the cluster that this replica has proposed since it became leader. It applies to
     /// everything that is proposed later, even before it is committed.
     proposed_version: ClusterVersion,
@@ -150,6 +156,7 @@ impl Replica {
     pub fn new(config: Config, recovered: Recovered, store: Store, now: Instant, seed: u64) -> Replica {
         let is_empty = recovered.snapshot.is_none() && recovered.entries.is_empty();
         let clock = ClusterClock::new(now, is_empty, config.election_timeout);
+        let held = HeldWrites::new(config.election_timeout);
         let raft = Raft::new(config, recovered, now, seed);
         Replica {
             last_at_start: raft.status().last,
@@ -181,6 +188,8 @@ impl Replica {
             last_unblocking: None,
             last_eviction: None,
             configured_memory_limit: MemoryLimit::default(),
+            window: WriteWindow::new(0, 0),
+            held,
             proposed_version: ClusterVersion::default(),
             last_at_clock_check: Index(0),
             next_work_at: None,
@@ -340,6 +349,7 @@ impl Replica {
         self.continue_large_write(now);
         self.propose_expiry(now);
         self.propose_eviction(now);
+        self.release_held_writes(now);
         let effects = &mut self.effects;
         self.raft.flush(now.monotonic, effects);
         output.peers.append(&mut effects.send);
@@ -361,6 +371,7 @@ impl Replica {
         if has_committed {
             self.apply_all(steps_before);
         }
+        self.update_window();
         self.take_ready_reads();
         if !self.postponed_reads.is_empty() {
             self.execute_reads(now, steps_before);
@@ -373,7 +384,8 @@ impl Replica {
         self.clock.advance_to(now.monotonic, self.store.clock());
         let has_garbage = self.store.databases_mut().free_garbage();
         let garbage_deadline = (has_garbage || has_more).then_some(now.monotonic);
-        let deadlines = [self.expiry_deadline(now), self.eviction_deadline(now), garbage_deadline];
+        let (eviction, held_writes) = (self.eviction_deadline(now), self.held_writes_deadline(now));
+        let deadlines = [self.expiry_deadline(now), eviction, held_writes, garbage_deadline];
         self.next_work_at = deadlines.into_iter().flatten().min();
         output.replies.append(&mut self.replies);
         output.snapshot_chunks.append(&mut self.effects.snapshot_chunks);
@@ -411,7 +423,7 @@ impl Replica {
 
     /// Whether requests wait until their log entries are committed.
     pub fn has_waiting_writes(&self) -> bool {
-        !self.pending_writes.is_empty() || self.large.has_writes()
+        !self.pending_writes.is_empty() || self.large.has_writes() || !self.held.requests.is_empty()
     }
 
     /// The latest membership in the log, committed or not.
@@ -484,9 +496,8 @@ impl Replica {
             let response = Response::Done(values.to_vec());
             return self.reply(reply_to, response);
         }
-        if self.pending_writes.len() + self.pending_reads.len() + self.large.request_count()
-            >= PENDING_REQUESTS_MAX
-        {
+        let delayed = self.large.request_count() + self.held.requests.len();
+        if self.pending_writes.len() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
             return self.reply(reply_to, Response::Busy);
         }
         if request.batch.version() > self.version() {
@@ -516,6 +527,8 @@ impl Replica {
         if batch.is_empty() || is_read && !has_ended_lease {
             let id = self.add_read(reply_to, request);
             self.raft.read(id);
+        } else if self.must_wait_for_memory(batch) {
+            self.hold_for_memory(now, reply_to, request);
         } else if self.can_propose_writes(now) {
             // Replies are stored under the request id only for writes. A read can be executed again.
             request.once.take_if(|_| !is_write);
@@ -604,10 +617,11 @@ impl Replica {
         })
     }
 
-    /// Proposes the first `count` commands of a client, or all if the request has an id. The reply follows
-    /// when they are committed, and returns the other commands. Returns the index of the entry, or `None` if
-    /// the proposal was rejected; that is replied at once.
+    /// Proposes the first `count` commands of a client, or fewer if they need much memory, or all if the
+    /// request has an id. The reply follows when they are committed, and returns the other commands. Returns
+    /// the index of the entry, or `None` if the proposal was rejected; that is replied at once.
     fn write(&mut self, now: Now, reply_to: ReplyTo, request: Request, count: usize) -> Option<Index> {
+        let (count, growth) = self.part_within_window(&request, count);
         let first =
             (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
         match self.propose(now, request.once.as_ref(), first.as_ref().unwrap_or(&request.batch)) {
@@ -615,6 +629,7 @@ impl Replica {
                 if let ReplyTo::ByRequestId(id) = &reply_to {
                     self.pending_ids.insert(id.clone());
                 }
+                self.window.record_appended(position.index, growth);
                 self.wait_for(position, reply_to, first.map(|_| Box::new(request.batch)));
                 return Some(position.index);
             }

@@ -64,8 +64,9 @@ impl World {
         machine.requests.retain(|number, _| requests.contains_key(number));
         for (number, request) in requests {
             let since = machine.requests.entry(*number).or_insert(now.monotonic);
-            // While a request waits for a large command, its timeout begins again and again.
-            if request.is_large && self.settings.work_max.is_some() && now.monotonic <= request.deadline {
+            // While a request waits for a large command or for eviction, its timeout begins again and again.
+            let may_wait = self.settings.work_max.is_some() || self.settings.memory_limit.bytes > 0;
+            if request.is_large && may_wait && now.monotonic <= request.deadline {
                 *since = now.monotonic;
             }
         }

@@ -36,6 +36,11 @@ impl Databases {
         }
     }
 
+    /// The memory that a key uses, in bytes; 0 if it does not exist.
+    pub fn memory_of(&self, database: Database, key: &Key) -> usize {
+        self.get(database).memory_of(key)
+    }
+
     /// The databases whose keys may be evicted.
     fn evictable(&self) -> impl Iterator<Item = Database> {
         Database::all().filter(|database| self.get(*database).etcd().is_none())
@@ -135,7 +140,7 @@ impl Selection {
 
     /// Chooses a key.
     fn add(&mut self, databases: &Databases, database: Database, key: &Key) {
-        self.missing_bytes = self.missing_bytes.saturating_sub(databases.get(database).memory_of(key));
+        self.missing_bytes = self.missing_bytes.saturating_sub(databases.memory_of(database, key));
         self.name_bytes += key.as_bytes().len();
         self.victims.insert((database, key.clone()));
     }

@@ -1,6 +1,8 @@
 //! The memory limit: it holds for the whole cluster, and all nodes evict the same keys.
 
-use super::client::Reply;
+use std::thread;
+
+use super::client::{Reply, command};
 use super::nodes::{Nodes, wait_until};
 use super::redis::Redis;
 
@@ -92,6 +94,92 @@ fn a_limit_in_the_configuration_applies_until_it_is_changed() {
     set(&nodes, 1, &["maxmemory", "0"]);
     assert_eq!(fill(&nodes, 1, "more", 500), (500, None));
     assert_eq!((nodes.info(1, "evicted_keys"), nodes.info(1, "maxmemory")), ("1".to_owned(), "0".to_owned()));
+}
+
+/// Clients of a node send one pipeline each at the same time. `request` makes its commands for a key, and
+/// returns their number. Returns the highest memory of the keys meanwhile, and all errors.
+fn flood(
+    nodes: &Nodes,
+    id: u16,
+    requests: usize,
+    request: fn(&str) -> (Vec<u8>, usize),
+) -> (usize, Vec<Reply>) {
+    let send = |client: usize| {
+        let pipeline: Vec<_> = (0..requests).map(|number| request(&format!("{client}:{number}"))).collect();
+        let mut client = nodes.client(id);
+        client
+            .send(&pipeline.iter().flat_map(|(bytes, _)| bytes).copied().collect::<Vec<u8>>())
+            .expect("it reads");
+        let replies =
+            (0..pipeline.iter().map(|(_, count)| count).sum()).map(|_| client.read_reply().expect("a reply"));
+        replies.filter(|reply| reply.is_error("")).collect::<Vec<_>>()
+    };
+    thread::scope(|scope| {
+        let clients: Vec<_> = (0..20).map(|client| scope.spawn(move || send(client))).collect();
+        let mut peak = 0;
+        while !clients.iter().all(thread::ScopedJoinHandle::is_finished) {
+            peak = peak.max(number(nodes, id, "used_memory"));
+        }
+        peak = peak.max(number(nodes, id, "used_memory"));
+        (peak, clients.into_iter().flat_map(|client| client.join().expect("no panic")).collect())
+    })
+}
+
+fn small_value(key: &str) -> (Vec<u8>, usize) {
+    (command(&["SET", key, &"x".repeat(100), "EX", "9000"]), 1)
+}
+
+fn large_value(key: &str) -> (Vec<u8>, usize) {
+    (command(&["SET", key, &"x".repeat(100_000), "EX", "9000"]), 1)
+}
+
+fn transaction(key: &str) -> (Vec<u8>, usize) {
+    ([command(&["MULTI"]), command(&["SETRANGE", key, "50000", "x"]), command(&["EXEC"])].concat(), 3)
+}
+
+fn script(key: &str) -> (Vec<u8>, usize) {
+    (command(&["EVAL", "return redis.call('SETRANGE', KEYS[1], 50000, 'x')", "1", key]), 1)
+}
+
+#[test]
+fn writes_wait_for_eviction() {
+    const LIMIT: usize = 1_000_000;
+    let nodes = Nodes::new("eviction-wait", 3).with_long_timeouts().started();
+    let (leader, followers) = nodes.roles();
+    let mut too_high = Vec::new();
+    for (policy, id, requests, request) in [
+        ("allkeys-lru", leader, 1_000, small_value as fn(&str) -> _),
+        ("volatile-ttl", followers[0], 3, large_value),
+        ("allkeys-random", followers[1], 10, transaction),
+        ("allkeys-lru", followers[0], 10, script),
+        ("noeviction", leader, 10, transaction),
+    ] {
+        assert_eq!(nodes.client(id).run(&["FLUSHALL"]), Reply::ok());
+        set(&nodes, id, &["maxmemory", &LIMIT.to_string(), "maxmemory-policy", policy]);
+        let (peak, errors) = flood(&nodes, id, requests, request);
+        // The limit can be exceeded by a tenth, and by one command.
+        too_high.extend((peak > LIMIT * 5 / 4).then_some((policy, requests, peak)));
+        let is_expected = |error: &Reply| policy == "noeviction" && format!("{error:?}").contains("OOM");
+        assert_eq!(errors.iter().find(|error| !is_expected(error)), None, "{policy}");
+        assert!(number(&nodes, id, "used_memory") > LIMIT / 2, "{policy}");
+    }
+    assert_eq!(too_high, []);
+}
+
+#[test]
+fn writes_stop_waiting_when_nothing_is_left_to_evict() {
+    let options = ["--maxmemory", "1000000", "--maxmemory-policy", "volatile-ttl"];
+    let nodes = Nodes::new("eviction-end", 1).with_long_timeouts().with(&options).started();
+    assert_eq!(flood(&nodes, 1, 1, large_value).1, []);
+    // These keys have no expiry time.
+    let (peak, errors) = flood(&nodes, 1, 10, transaction);
+    assert!(peak < 1_250_000, "{peak} bytes");
+    assert!(
+        errors.len() > 170 && errors.iter().all(|error| format!("{error:?}").contains("OOM")),
+        "{errors:?}"
+    );
+    assert_eq!(nodes.client(1).run(&["FLUSHALL"]), Reply::ok());
+    assert_eq!(fill(&nodes, 1, "new", 1), (1, None));
 }
 
 /// Commands that need a key of their type, so that they do something.

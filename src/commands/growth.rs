@@ -1,0 +1,108 @@
+//! Estimates how much memory commands will need, before they are executed.
+//!
+//! Only the leader uses the estimates, to decide when it appends a write to the log. They do not change the
+//! result of a log entry.
+
+use std::ops::Add;
+
+use super::etcd;
+use super::invocation::Invocation;
+use super::keyspace::work;
+use super::spec::{Flags, Run};
+use crate::store::Store;
+
+/// The memory for a key or an element in addition to its bytes, for each argument of a command.
+const BYTES_PER_ARGUMENT: usize = 48;
+
+/// How much memory commands may need.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Growth {
+    /// The memory that follows from the arguments, and from the present values of the keys, in bytes.
+    pub bytes: usize,
+    /// The number of commands that can need much more, such as scripts.
+    pub unpredictable: usize,
+}
+
+impl Add for Growth {
+    type Output = Growth;
+
+    fn add(self, other: Growth) -> Growth {
+        let bytes = self.bytes.saturating_add(other.bytes);
+        Growth { bytes, unpredictable: self.unpredictable + other.unpredictable }
+    }
+}
+
+impl Growth {
+    /// The estimate for a command, or for all commands of a transaction. It is empty for commands that are
+    /// allowed when the memory is full, such as GET and DEL.
+    pub fn of(store: &Store, invocation: &Invocation<'_>) -> Growth {
+        match invocation.transaction().or_else(|| invocation.blocking()) {
+            Some(commands) => {
+                commands.map(|inner| of_command(store, &inner)).fold(Growth::default(), Add::add)
+            }
+            None => of_command(store, invocation),
+        }
+    }
+}
+
+fn of_command(store: &Store, invocation: &Invocation<'_>) -> Growth {
+    let (command, arguments) = (invocation.command, invocation.arguments());
+    let is_script = matches!(command.run, Run::Script { .. }) && !command.name.ends_with("_ro");
+    if !is_script && !command.flags.has(Flags::DENYOOM) && !etcd::may_grow(invocation) {
+        return Growth::default();
+    }
+    let own_bytes: usize = arguments.iter().map(|argument| argument.len() + BYTES_PER_ARGUMENT).sum();
+    let key_bytes = || {
+        let keys = work::keys(command, &arguments);
+        keys.iter().map(|key| store.databases().memory_of(invocation.database, key)).sum()
+    };
+    let offset = || arguments.integer(1).ok().and_then(|offset| usize::try_from(offset).ok()).unwrap_or(0);
+    // These commands fill a string up to the offset.
+    let padding = |length: usize| length.min(store.version().value_bytes_max()).saturating_sub(key_bytes());
+    let (more_bytes, is_unpredictable) = match command.name {
+        "setrange" => (padding(offset()), false),
+        "setbit" => (padding(offset() / 8), false),
+        "bitfield" | "pfadd" | "restore" => (0, true),
+        // These commands copy values, which an earlier write in the log may still create.
+        name if matches!(name, "copy" | "bitop" | "sort" | "pfmerge") || name.ends_with("store") => {
+            (key_bytes(), true)
+        }
+        _ => (0, is_script),
+    };
+    Growth { bytes: own_bytes + more_bytes, unpredictable: usize::from(is_unpredictable) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::{Batch, Update, apply, transaction};
+    use crate::store::{ClusterTime, SupportedVersions};
+
+    #[test]
+    fn short_commands_that_need_much_memory_are_recognized() {
+        let mut store = Store::default();
+        store.activate(SupportedVersions::default().latest);
+        let entry = Update::encode(ClusterTime(0), None, &Batch::one(&["set", "long", &"x".repeat(50_000)]));
+        apply(&mut store, &Update::decode(&entry).unwrap());
+        let mut all = Batch::default();
+        let estimate = |batch: &Batch| {
+            let growth = Growth::of(&store, &batch.commands().next().unwrap());
+            (growth.bytes / 10_000, growth.unpredictable)
+        };
+        for (words, expected) in [
+            (&["set", "a", &"x".repeat(30_000)][..], (3, 0)),
+            (&["setrange", "a", "70000", "x"], (7, 0)),
+            (&["setrange", "long", "40000", "x"], (0, 0)),
+            (&["setbit", "a", "160000", "1"], (2, 0)),
+            (&["copy", "long", "a"], (5, 1)),
+            (&["eval", "return 1", "0"], (0, 1)),
+            (&["eval_ro", "return 1", "0"], (0, 0)),
+        ] {
+            assert_eq!(estimate(&Batch::one(words)), expected, "{}", words[0]);
+            all.add(words);
+        }
+        assert_eq!(estimate(&transaction(&[], &all).unwrap()), (17, 2));
+        let delete = Batch::one(&["del", "long"]);
+        assert_eq!(Growth::of(&store, &delete.commands().next().unwrap()), Growth::default());
+    }
+}

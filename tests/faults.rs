@@ -51,6 +51,7 @@ mod faults {
     mod memory_limit;
     mod millions_of_keys;
     mod packet_loss;
+    mod pauses;
     mod peer_port;
     mod random_values;
     mod recovery;

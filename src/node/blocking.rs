@@ -12,9 +12,9 @@
 //! * the client has disconnected, or has been told that the outcome is unknown, or belonged to an earlier
 //!   process of this node.
 //!
-//! When the leader loses the connection to a node, or the node is not a member any more, the leader removes
-//! all clients of that node, because they have probably lost their connections too. If they have not, the
-//! node adds them again, at the end of the queue.
+//! When the leader loses the connection to a node, or the node is silent for an election timeout or not a
+//! member any more, the leader removes all clients of that node, because they have probably lost their
+//! connections too. If they have not, the node adds them again, at the end of the queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,11 +65,18 @@ pub(crate) struct BlockedRequests {
     timers: BTreeSet<(Instant, RequestNumber)>,
     /// If the leader has not removed a command after this time, this node asks it again.
     retry: Span,
+    /// The latest leader that this node knows.
+    leader: Option<NodeId>,
 }
 
 impl BlockedRequests {
     pub(super) fn new(request_timeout: Span) -> BlockedRequests {
-        BlockedRequests { requests: BTreeMap::new(), timers: BTreeSet::new(), retry: request_timeout }
+        BlockedRequests {
+            requests: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            retry: request_timeout,
+            leader: None,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -133,6 +140,16 @@ impl BlockedRequests {
         }
     }
 
+    /// Records the leader. The previous one may not have removed the commands whose clients have disconnected,
+    /// so a new one is asked at once.
+    fn set_leader(&mut self, leader: NodeId) {
+        if self.leader.replace(leader) != Some(leader) {
+            let abandoned = self.requests.iter().filter(|(_, request)| request.client.is_none());
+            let numbers: Vec<RequestNumber> = abandoned.map(|(number, _)| *number).collect();
+            numbers.into_iter().for_each(|number| self.set_timer(number, Instant(0)));
+        }
+    }
+
     /// This node may never learn how the commands end. Their clients get the error `UNCERTAIN`, and the
     /// commands are removed from the queue as if the clients had disconnected.
     pub(super) fn give_up_all(&mut self, outcomes: &mut Vec<(ConnectionId, Outcome)>) {
@@ -171,9 +188,12 @@ impl BlockedRequests {
 
 impl Group {
     /// Asks the leader to remove commands of this node from the queue if their clients do not wait any more.
-    /// If this node leads, it also removes all commands of other nodes that have lost the connection to it,
-    /// one node at a time.
+    /// If this node leads, it also removes all commands of other nodes that have lost the connection to it
+    /// or are silent, one node at a time.
     pub(super) fn unblock(&mut self, now: Now, peers: &mut Peers) {
+        if let Some(leader) = self.replica.status().leader {
+            self.blocked.set_leader(leader);
+        }
         let due = self.blocked.due(now.monotonic, &mut self.pending.outcomes);
         if !due.is_empty() {
             let numbers: Vec<u64> = due.into_iter().map(|number| number.0).collect();
@@ -185,7 +205,8 @@ impl Group {
         }
         let membership = self.replica.membership();
         let is_lost = |node: &NodeId| {
-            *node != self.id() && (membership.get(*node).is_none() || !peers.is_connected(*node))
+            let is_cut_off = !peers.is_connected(*node) || self.silence.is_silent(now.monotonic, *node);
+            *node != self.id() && (membership.get(*node).is_none() || is_cut_off)
         };
         let lost = self.replica.store().blocked().nodes().map(NodeId).find(is_lost);
         if let Some(node) = lost {

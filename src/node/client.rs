@@ -449,6 +449,30 @@ impl Client {
         self.is_blocked && !will_end && (self.has_ended || self.is_closed)
     }
 
+    /// Whether the client has closed its side of the connection, and may have sent commands that were not
+    /// executed yet.
+    pub(super) fn has_closed_with_requests(&self) -> bool {
+        let has_input = !self.has_ended || !self.buffers.input().is_empty() || self.deferred.is_some();
+        (self.is_closed || self.has_ended)
+            && (has_input || self.in_progress.is_some() || self.remaining.is_some())
+    }
+
+    /// Whether all replies were sent, and the input begins with the next request.
+    pub(super) fn is_between_batches(&self) -> bool {
+        self.takes_requests()
+            && self.remaining.is_none()
+            && self.deferred.is_none()
+            && !self.has_output()
+            && !self.buffers.input().is_empty()
+    }
+
+    /// Whether more input can be read now, even if the input contains complete requests.
+    pub(super) fn can_read_ahead(&self) -> bool {
+        // Of a closed connection, only the first request gets a reply.
+        let is_useful = !self.is_closed || self.buffers.input().is_empty();
+        is_useful && self.is_readable && !self.has_ended && self.takes_requests() && self.remaining.is_none()
+    }
+
     /// The batch in progress has ended.
     fn end(&mut self) {
         self.in_progress = None;

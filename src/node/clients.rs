@@ -202,6 +202,12 @@ impl Clients {
         }
     }
 
+    /// The connections from which more can be read, whatever their shares are.
+    pub(super) fn readable(&self) -> impl Iterator<Item = ConnectionId> {
+        let can_read = |id: &ConnectionId| self.connections.get(id).is_some_and(|it| it.can_read_ahead());
+        self.busy.iter().copied().filter(can_read)
+    }
+
     /// A client to disconnect, because it has kept its permit for too long while others wait for one.
     pub(super) fn find_expired_permit(&mut self, now: Instant) -> Option<ConnectionId> {
         self.memory

@@ -30,6 +30,7 @@ impl Node {
     /// password is set. Then the next [`Node::take_actions`] closes it.
     pub fn accept_client(&mut self, now: Instant, address: &str, is_local: bool) -> ConnectionId {
         let connection = self.connection_ids.next(ConnectionKind::Client);
+        self.pause.record_event(connection, 0);
         let awaits_password = self.awaits_password();
         let lacks_password = awaits_password || self.group.replica.store().users().needs_no_password();
         if !is_local && self.is_protected && lacks_password {
@@ -82,6 +83,7 @@ impl Node {
     /// A client of the etcd port has connected. `is_local` says whether the client is on this machine.
     pub fn accept_etcd(&mut self, is_local: bool) -> ConnectionId {
         let connection = self.connection_ids.next(ConnectionKind::Etcd);
+        self.pause.record_event(connection, 0);
         self.etcd.accept(connection, is_local, self.clients.limit, &mut self.actions);
         connection
     }
@@ -115,6 +117,7 @@ impl Node {
 
     /// A connection may be readable.
     pub fn mark_readable(&mut self, connection: ConnectionId) {
+        self.pause.record_event(connection, 0);
         match connection.kind() {
             ConnectionKind::Client => self.clients.mark_readable(connection),
             ConnectionKind::Etcd => self.etcd.mark_readable(connection),
@@ -125,14 +128,22 @@ impl Node {
 
     /// A client has closed its side of a connection. There may still be unread input.
     pub fn closed(&mut self, connection: ConnectionId) {
+        self.etcd.mark_closed(connection);
         self.clients.closed(connection);
+        // A blocked client must leave the queue before the next turn handles a command that adds an element.
+        if self.clients.get_mut(connection).is_some_and(|client| client.has_left()) {
+            self.forget_client(connection);
+            self.actions.push(Action::Close(connection, Vec::new()));
+        }
     }
 
     /// Appends the connections to read from now, each with the maximum number of bytes.
     pub fn reads(&mut self, now: Now, reads: &mut Vec<Read>) {
         self.peers.reads(reads);
         self.http.reads(reads);
-        if self.shutdown.is_none() {
+        if self.is_resuming() {
+            self.read_ahead(reads);
+        } else if self.shutdown.is_none() {
             self.clients.reads(now.monotonic, reads);
             self.etcd.reads(reads);
         }
@@ -145,6 +156,7 @@ impl Node {
 
     /// Bytes were read from a connection.
     pub fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
+        self.pause.record_event(connection, bytes.len());
         match connection.kind() {
             ConnectionKind::Client => self.clients.receive(connection, bytes, received),
             ConnectionKind::Etcd => self.etcd.receive(connection, bytes, received),

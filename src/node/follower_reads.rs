@@ -121,7 +121,7 @@ impl Group {
         if !is_supported || is_leader_needed || !can_follower_execute(&batch) {
             return Some(batch);
         }
-        self.pending.record_sent(number, self.id(), false);
+        self.pending.record_sent(now, number, self.id(), false);
         if let Some(pending) = self.pending.requests.get(&number) {
             self.reads.add(now, pending.client, (number, batch));
         }

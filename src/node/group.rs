@@ -18,6 +18,7 @@ use super::notice::Notice;
 use super::output::StorageRequests;
 use super::peers::{PeerMessage, Peers};
 use super::pending::{BUSY, DISK_FULL, PendingRequests, REMOVED, UNCERTAIN};
+use super::silence::Silence;
 use super::snapshot_schedule::SnapshotSchedule;
 use crate::commands::{self, Access, AuthenticatedUser};
 use crate::raft::{Envelope, Index, Instant, LogWrite, Message, NodeId, Span, StorageRead, StoredData};
@@ -43,6 +44,8 @@ pub struct Group {
     pub(crate) blocked: BlockedRequests,
     /// Reads that this node executes while another one leads.
     pub(crate) reads: FollowerReads,
+    /// When the other nodes have sent their last messages.
+    pub(super) silence: Silence,
     /// When snapshots are taken.
     pub snapshots: SnapshotSchedule,
     backups: Backups,
@@ -101,6 +104,7 @@ impl Group {
             pending: PendingRequests::new(request_timeout, seed),
             blocked: BlockedRequests::new(request_timeout),
             reads: FollowerReads::default(),
+            silence: Silence::default(),
             snapshots,
             backups: Backups::default(),
             output: Output::default(),
@@ -185,6 +189,18 @@ impl Group {
         }
     }
 
+    /// Updates from which nodes messages are expected. During an election, they remain the same.
+    pub(super) fn expect_messages(&mut self, now: Instant) {
+        match self.replica.status().leader {
+            Some(leader) if leader == self.id => {
+                let members = self.replica.membership().members().iter().map(|member| member.id);
+                self.silence.expect(now, members.filter(|member| *member != leader));
+            }
+            Some(leader) => self.silence.expect(now, std::iter::once(leader)),
+            None => {}
+        }
+    }
+
     /// Passes a message of another node's consensus core to the replica.
     pub(super) fn receive_raft(&mut self, now: Now, from: NodeId, envelope: Envelope, clocks: ClockReading) {
         if matches!(envelope.message, Message::PreVote { .. }) {
@@ -202,6 +218,13 @@ impl Group {
                 if batch.size() > FORWARDED_BYTES_MAX || batch.len() > FORWARDED_COMMANDS_MAX =>
             {
                 peers.reject_sender(from, "invalid message: it forwards a request that is too large");
+            }
+            // The client may have left long ago. If not, its node sends the request again.
+            PeerMessage::Request(number, request)
+                if !request.batch.is_read_only() && self.silence.may_be_old(now.monotonic, from) =>
+            {
+                let (reply_to, response) = (ReplyTo::Peer(from, number), Response::NotLeader(request));
+                self.output.replies.push(Reply { reply_to, response });
             }
             PeerMessage::Request(number, request) => {
                 if self.leads() && self.rejects_write(&request) {
@@ -355,7 +378,7 @@ impl Group {
         };
         if leader != self.id {
             if let Some(batch) = self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
-                self.forward(number, batch, leader, peers);
+                self.forward(now.monotonic, number, batch, leader, peers);
             }
             return;
         }
@@ -367,7 +390,7 @@ impl Group {
                 .pending
                 .fail(number, if batch.request.once.is_some() { UNCERTAIN } else { DISK_FULL });
         }
-        self.pending.record_sent(number, leader, is_write);
+        self.pending.record_sent(now.monotonic, number, leader, is_write);
         let reply_to = ReplyTo::Local(number);
         match batch.admin {
             Some(admin) => self.administrate(now, reply_to, admin.request, admin.user.as_ref()),
@@ -420,7 +443,14 @@ impl Group {
 
     /// Forwards a request to the leader. The request fails if the leader's release lacks one of the commands,
     /// or if too much output waits for the leader.
-    fn forward(&mut self, number: RequestNumber, batch: ClientBatch, leader: NodeId, peers: &mut Peers) {
+    fn forward(
+        &mut self,
+        now: Instant,
+        number: RequestNumber,
+        batch: ClientBatch,
+        leader: NodeId,
+        peers: &mut Peers,
+    ) {
         let needed_version = batch.request.batch.version();
         if let Some(version) = peers.version(leader).filter(|version| needed_version > *version) {
             return self.pending.fail_too_new(number, version);
@@ -434,7 +464,7 @@ impl Group {
             None => PeerMessage::Request(number, batch.request),
         };
         if peers.send(leader, &message) {
-            self.pending.record_sent(number, leader, is_write);
+            self.pending.record_sent(now, number, leader, is_write);
         } else {
             self.pending.fail(number, BUSY);
         }
@@ -594,8 +624,8 @@ impl Group {
         self.pending.executed = None;
     }
 
-    /// Keeps requests from timing out while they wait for large commands, which other threads execute. For
-    /// forwarded requests, tells the nodes of their clients to do the same.
+    /// Keeps requests from timing out while they wait for large commands, which other threads execute, or for
+    /// eviction. For forwarded requests, tells the nodes of their clients to do the same.
     fn restart_timeouts(&mut self, now: Instant, peers: &mut Peers) {
         if !self.replica.has_delayed_requests() || now < self.next_timeout_restart {
             return;

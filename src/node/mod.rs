@@ -45,6 +45,7 @@ mod notice;
 mod output;
 pub mod peers;
 pub(crate) mod pending;
+mod process_pause;
 mod push_queue;
 mod question_pacing;
 mod replica_wait;
@@ -53,6 +54,7 @@ mod session;
 #[cfg(test)]
 mod session_tests;
 mod shutdown;
+mod silence;
 mod snapshot_schedule;
 mod subscribers;
 pub mod turn;
@@ -70,8 +72,10 @@ use crate::node::http::HttpConnections;
 use crate::node::leader_history::LeaderHistory;
 use crate::node::long_replies::LongReplies;
 use crate::node::peers::{PeerSettings, Peers};
+use crate::node::process_pause::PauseDetector;
 use crate::node::report::Reports;
 use crate::node::shutdown::Shutdown;
+use crate::node::silence::Silence;
 use crate::node::up_to_date::UpToDateCheck;
 use crate::raft::{Config, Instant, NodeId, Recovered, Span};
 use crate::replica::{Now, Replica};
@@ -159,6 +163,8 @@ pub struct Node {
     denials: Arc<DenialLog>,
     /// Whether this node can tell clients in time which of their cached values are outdated.
     pub(crate) up_to_date: UpToDateCheck,
+    /// Whether this process has just continued after a pause.
+    pub(crate) pause: PauseDetector,
     connection_ids: ConnectionIds,
     /// Connections to open or close; see [`Node::take_actions`].
     actions: Vec<Action>,
@@ -185,6 +191,8 @@ impl Node {
         let Setup { config, recovered, store, snapshots, peers, seed, .. } = setup;
         let id = config.id;
         let active = store.version_of_data();
+        let (pause, silence) =
+            (PauseDetector::new(now.monotonic, config.election_timeout), Silence::new(&config));
         let mut replica = Replica::new(config, recovered, store, now.monotonic, seed);
         replica.configure_memory_limit(setup.memory_limit);
         let clients =
@@ -212,6 +220,7 @@ impl Node {
                 .map(|password| FirstPassword::new(password, setup.resets_password)),
             denials: Arc::default(),
             up_to_date: UpToDateCheck::default(),
+            pause,
             connection_ids: ConnectionIds::default(),
             actions: Vec::new(),
             notices: Vec::new(),
@@ -225,6 +234,7 @@ impl Node {
             is_removed: false,
         };
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };
+        node.group.silence = silence;
         node.configure(now.monotonic);
         node
     }
@@ -305,8 +315,8 @@ impl Node {
     /// a write that is still in [`Node::storage`] because the log worker had no room: the owner must pass it
     /// again.
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
-        // A node that is shutting down handles no further requests.
-        let serves = self.shutdown.is_none();
+        // A node that is shutting down handles no further requests. After a pause, they have to wait.
+        let serves = self.shutdown.is_none() && !self.is_resuming();
         if self.peers.has_work() || (serves && (self.clients.has_work() || self.has_etcd_work())) {
             return Some(now);
         }
@@ -317,7 +327,8 @@ impl Node {
         let http = self.http.deadline(now);
         let caches = self.up_to_date_deadline();
         let etcd = self.etcd.notify_at.into_iter().chain(self.etcd_lists.deadline()).min().filter(|_| serves);
-        let all = [group, self.peers.deadline(), clients, shutdown, password, http, caches, etcd];
+        let pause = Some(self.pause.deadline(now));
+        let all = [group, self.peers.deadline(), clients, shutdown, password, http, caches, etcd, pause];
         all.iter().flatten().min().copied()
     }
 

@@ -26,6 +26,7 @@ pub enum Notice {
     NoAddress { of: NodeId },
     SlowClient { address: Box<str> },
     HttpClient { address: Box<str> },
+    Paused { milliseconds: u64, closed: usize },
     SubscribersLost { count: usize, cause: SubscriberLoss },
     ClockWrong { seconds: u64, is_ahead: bool },
     ClockRight,
@@ -72,6 +73,7 @@ impl Notice {
                 | Notice::Rejected { .. }
                 | Notice::SlowClient { .. }
                 | Notice::HttpClient { .. }
+                | Notice::Paused { .. }
                 | Notice::SubscribersLost { cause: SubscriberLoss::Slow, .. }
                 | Notice::ClockWrong { .. }
                 | Notice::PasswordNotReset { .. }
@@ -86,8 +88,8 @@ impl fmt::Display for Notice {
 }
 
 impl Notice {
-    /// The text of an event about the leader, the members, the clock or the password; `None` for events about
-    /// connections.
+    /// The text of an event about the leader, the members, the clock, the process or the password; `None`
+    /// for events about connections.
     fn about_cluster(&self) -> Option<String> {
         Some(match self {
             Notice::BecameLeader { term } => format!("this node was elected leader in term {}", term.0),
@@ -126,6 +128,10 @@ impl Notice {
                 )
             }
             Notice::ClockRight => "the clock of this machine agrees with the other nodes again".to_owned(),
+            Notice::Paused { milliseconds, closed } => format!(
+                "this node was paused or busy for {milliseconds} ms; discarded the unexecuted commands of \
+                 {closed} connections that their clients have closed"
+            ),
             Notice::PasswordIgnored => {
                 "ignored the configured password of the user 'default', because the cluster already has \
                  users; to set it anyway, use reset-password"

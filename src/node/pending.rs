@@ -88,6 +88,8 @@ pub(crate) struct Pending {
     pub(crate) is_large: bool,
     /// The node that executes the request; `None` while the request is in the queue.
     pub(crate) sent_to: Option<NodeId>,
+    /// When the request was last sent there.
+    sent_at: Instant,
     /// Whether the request may change something even if there is no reply: it is a write, and was sent.
     pub(crate) may_take_effect: bool,
     /// Whether this is XREAD with `BLOCK`.
@@ -116,6 +118,9 @@ pub(crate) struct PendingRequests {
     last_number: RequestNumber,
     /// Requests that wait until there is a leader.
     pub(crate) queue: VecDeque<(RequestNumber, ClientBatch)>,
+    /// The clients of the requests that were returned to the queue since they were last taken, and how long
+    /// after they were sent.
+    pub(super) returned: Vec<(ConnectionId, Span)>,
     /// The last node that has replied that it is not the leader, and the time until which no requests are
     /// forwarded to it.
     not_leader: Option<(NodeId, Instant)>,
@@ -145,6 +150,7 @@ impl PendingRequests {
             // At most half of the largest number, so that the numbers never overflow.
             last_number: RequestNumber(seed >> 1),
             queue: VecDeque::new(),
+            returned: Vec::new(),
             not_leader: None,
             outcomes: Vec::new(),
             awaiting_changes: BTreeSet::new(),
@@ -178,6 +184,7 @@ impl PendingRequests {
             deadline_max: deadline + additional_timeout(REPLY_BYTES_MAX),
             is_large: additional > Span(0),
             sent_to: None,
+            sent_at: now,
             may_take_effect: false,
             is_blocking_read: blocks_until.is_some() && batch.request.batch.is_blocking_read(),
             blocks_until,
@@ -207,9 +214,9 @@ impl PendingRequests {
     }
 
     /// A request was sent to a node, or to the replica of this node.
-    pub(crate) fn record_sent(&mut self, number: RequestNumber, to: NodeId, is_write: bool) {
+    pub(crate) fn record_sent(&mut self, now: Instant, number: RequestNumber, to: NodeId, is_write: bool) {
         if let Some(pending) = self.requests.get_mut(&number) {
-            pending.sent_to = Some(to);
+            (pending.sent_to, pending.sent_at) = (Some(to), now);
             pending.may_take_effect = is_write && !pending.is_blocking_read;
         }
     }
@@ -244,8 +251,10 @@ impl PendingRequests {
                 self.end_executed(now, number, outcome);
             }
             Response::NotLeader(request) => {
-                let pending = self.requests.get_mut(&number);
-                if let Some(node) = pending.and_then(|pending| pending.sent_to.take()) {
+                if let Some(pending) = self.requests.get_mut(&number)
+                    && let Some(node) = pending.sent_to.take()
+                {
+                    self.returned.push((pending.client, now - pending.sent_at));
                     self.not_leader = Some((node, now + NOT_LEADER_PAUSE));
                 }
                 self.enqueue(number, request.into());
@@ -417,7 +426,7 @@ mod tests {
         let batch = ClientBatch { blocks_until: Some(Instant(u64::MAX)), ..ClientBatch::new(commands) };
         let (number, client) = (RequestNumber(number), ConnectionId(1));
         pending.add(Instant(0), number, client, &batch);
-        pending.record_sent(number, LEADER, true);
+        pending.record_sent(Instant(0), number, LEADER, true);
     }
 
     #[test]

@@ -170,7 +170,7 @@ impl EventLoop {
                 self.handle(now, event);
             }
             self.turn(now)?;
-            if self.state.has_log_reports {
+            if self.state.has_log_reports && !self.node.is_resuming() {
                 self.await_commit()?;
             }
             if self.node.is_shut_down(now) {

@@ -283,6 +283,8 @@ named! {
     StayFull = "stay-full",
     /// After a pause, a node processes the messages that have arrived meanwhile with the time before it.
     UseTimeBeforePause = "use-time-before-pause",
+    /// After a pause, a node executes the commands of clients that have closed their connections.
+    IgnorePause = "ignore-pause",
     /// What a turn has sent before the commands were executed is sent again at its end.
     SendOutputAgain = "send-output-again",
     /// If a turn has sent something before the commands were executed, its replies are not sent.

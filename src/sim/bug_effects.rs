@@ -88,6 +88,7 @@ impl World {
             }
             // The node never notices that it is cut off.
             Bug::KeepCachesWhenCutOff => node.up_to_date.confirmed = now.monotonic,
+            Bug::IgnorePause => node.pause.last_turn = now.monotonic,
             Bug::AcceptOldAck => {
                 if let Some(ack) = bug_state.ack_before_restart {
                     node.group.replica.write_completed(ack);

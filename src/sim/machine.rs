@@ -92,6 +92,8 @@ pub(in crate::sim) struct Machine {
     /// For `Bug::ClockStopsInPause`: how long the monotonic clock stood still.
     pub(super) clock_stopped: Span,
     pub(super) paused_at: Instant,
+    /// The connections that were closed at the end of a long pause, each with its request in progress then.
+    pub(super) abandoned: BTreeMap<ConnectionId, Option<RequestNumber>>,
     /// Number of snapshots received since the faults stopped.
     pub(super) snapshots_after_faults: u64,
 }
@@ -186,6 +188,7 @@ impl Machine {
             bug_state: BugState::default(),
             clock_stopped: Span(0),
             paused_at: Instant(0),
+            abandoned: BTreeMap::new(),
             snapshots_after_faults: 0,
         }
     }

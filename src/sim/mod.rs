@@ -32,6 +32,7 @@
 //! Known limitation: nodes cannot repair a damaged disk from other nodes, so bits flip only on a minority of
 //! the disks.
 
+mod abandoned;
 mod bit_flips;
 mod bounds;
 mod bug;

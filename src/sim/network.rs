@@ -381,6 +381,7 @@ impl World {
             End::Node { at, connection } => {
                 if let Some(process) = &mut self.machines[at].process {
                     process.node.mark_readable(connection);
+                    process.node.closed(connection);
                     self.schedule_turn(at);
                 }
             }

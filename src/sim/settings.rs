@@ -564,7 +564,7 @@ impl Settings {
                 clients.timeout = ELECTION_TIMEOUT.divided(6);
                 self.network.delay = Span(1_000);
             }
-            Some(Bug::ClockStopsInPause) => {
+            Some(Bug::ClockStopsInPause | Bug::IgnorePause) => {
                 (self.injected_faults, self.heal_weight) = (vec![Fault::Pause], 1);
                 self.fault_gap = ELECTION_TIMEOUT.times(4);
                 (self.network.delayed, self.network.lost, self.turn_delay) = (0, 0, Span(1));

@@ -91,6 +91,7 @@ impl SimulatedMachine<'_> {
             world.check_turn(*at, *stamped, &status)?;
         }
         world.check_messages(*at)?;
+        world.check_abandoned(*at)?;
         world.count_replaced_log(*at);
         world.inject_bugs_before_sending(*at, !*was_write_blocked);
         world.inject_bugs_into_commands();

@@ -355,6 +355,7 @@ impl World {
         machine.jobs.clear();
         machine.deferred.clear();
         machine.requests.clear();
+        machine.abandoned.clear();
         (machine.turn_at, machine.write_blocked_since, machine.has_input) = (None, None, false);
         (machine.busy_until, machine.turn_began) = (Instant(0), None);
         (machine.is_paused, machine.log_is_busy, machine.snapshots_are_busy) = (false, false, false);
@@ -382,6 +383,7 @@ impl World {
         for event in deferred.into_iter().filter(|_| !is_lost) {
             self.enqueue(Span(0), event);
         }
+        self.note_abandoned(at);
         // Turns that were due during the pause were skipped.
         self.machines[at].has_input = false;
         self.schedule_turn(at);

@@ -17,7 +17,7 @@ use super::nodes::{Nodes, TIMEOUT, wait_until};
 use certificates::{Authority, Identity, Purpose};
 
 #[path = "../support/certificates.rs"]
-mod certificates;
+pub(super) mod certificates;
 
 /// Nodes with TLS between them, each also for clients with and without TLS.
 struct Cluster {
@@ -29,7 +29,7 @@ struct Cluster {
     network: String,
 }
 
-type TlsClient = BufReader<TlsStream<TcpStream>>;
+pub(super) type TlsClient = BufReader<TlsStream<TcpStream>>;
 
 impl Cluster {
     /// `number` distinguishes the tests in this file.
@@ -99,7 +99,12 @@ impl Cluster {
     }
 }
 
-fn connect(host: &str, port: u16, identity: Option<&Identity>, ca: &Path) -> io::Result<TlsClient> {
+pub(super) fn connect(
+    host: &str,
+    port: u16,
+    identity: Option<&Identity>,
+    ca: &Path,
+) -> io::Result<TlsClient> {
     let mut files = TlsFiles { ca: ca.to_owned(), ..TlsFiles::default() };
     if let Some(Identity { certificate, key }) = identity {
         (files.certificate, files.key) = (certificate.clone(), key.clone());

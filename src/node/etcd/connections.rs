@@ -63,6 +63,8 @@ pub(super) struct Connection {
     is_readable: bool,
     /// Whether the end of the input was read.
     has_ended: bool,
+    /// Whether the client has closed its side of the connection. There may still be unread input.
+    is_closed: bool,
     /// Whether there was much output in the last [`EtcdConnections::close_stalled`], and the client has read
     /// nothing since.
     is_stalled: bool,
@@ -122,6 +124,7 @@ impl EtcdConnections {
             is_local,
             is_readable: false,
             has_ended: false,
+            is_closed: false,
             is_stalled: false,
             was_full: false,
             needs_input: true,
@@ -195,6 +198,32 @@ impl EtcdConnections {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.is_readable = true;
         self.busy.insert(id);
+    }
+
+    /// The client has closed its side of the connection.
+    pub(in crate::node) fn mark_closed(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.is_closed = true;
+        }
+    }
+
+    /// Whether this is a connection whose client has closed its side.
+    pub(in crate::node) fn is_closed(&self, id: ConnectionId) -> bool {
+        self.connections.get(&id).is_some_and(|connection| connection.is_closed || connection.has_ended)
+    }
+
+    /// All such connections.
+    pub(in crate::node) fn closed(&self) -> impl Iterator<Item = ConnectionId> {
+        self.connections.keys().copied().filter(|id| self.is_closed(*id))
+    }
+
+    /// The connections from which further requests can be read, even if the input contains complete ones.
+    pub(in crate::node) fn readable(&self) -> impl Iterator<Item = ConnectionId> {
+        let can_read = |connection: &Connection| {
+            let has_requests = matches!(connection.state, ConnectionState::Open | ConnectionState::Http2(_));
+            has_requests && connection.is_readable && !connection.has_ended
+        };
+        self.busy.iter().copied().filter(move |id| self.connections.get(id).is_some_and(can_read))
     }
 
     /// Decides how much is to be read from each connection.

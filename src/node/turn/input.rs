@@ -14,20 +14,23 @@ impl Node {
     /// The first part of a turn: handles the input from other nodes and from clients, and lets the consensus
     /// core produce its log write and its messages.
     pub(super) fn process(&mut self, now: Now) {
+        self.check_pause(now);
         self.activate_version(now);
         self.peers.open_connections(now.monotonic, &mut || self.connection_ids.next(ConnectionKind::Peer));
-        // Clients that have disconnected while they waited in BLPOP are removed before the requests of this
-        // turn are handled: an LPUSH must not give its element to such a client.
-        self.group.unblock(now, &mut self.peers);
         self.receive_from_peers(now);
+        self.check_returned_requests(now);
         if self.shutdown.is_none() {
             self.group.transfer_leadership_if_disk_full(now, &mut self.notices);
+        }
+        if self.shutdown.is_none() && !self.is_resuming() {
             self.receive_from_clients(now);
             self.receive_from_etcd(now);
         }
         self.set_first_password(now);
         self.check_up_to_date(now);
-        self.group.submit_queue(now, &mut self.peers);
+        if !self.is_resuming() {
+            self.group.submit_queue(now, &mut self.peers);
+        }
         self.group.continue_reads(now, &mut self.peers);
         let has_caches = !self.clients.tracking.borrow().is_empty();
         self.group.set_caches(has_caches || self.etcd.awaits_changes(), &mut self.peers);
@@ -58,18 +61,26 @@ impl Node {
     fn receive_from_peers(&mut self, now: Now) {
         let mut others = Vec::new();
         // Most messages are for the replica and go there directly.
-        self.peers.turn(now.monotonic, &mut |from, message| match message {
-            PeerMessage::Raft(envelope, clocks) => {
-                self.leaders.receive(&envelope);
-                self.group.receive_raft(now, from, envelope, clocks);
+        self.peers.turn(now.monotonic, &mut |from, message| {
+            self.group.silence.record_message(now.monotonic, from);
+            match message {
+                PeerMessage::Raft(envelope, clocks) => {
+                    self.leaders.receive(&envelope);
+                    self.group.receive_raft(now, from, envelope, clocks);
+                }
+                message => others.push((from, message)),
             }
-            message => others.push((from, message)),
         });
         // A large message may be the reply to a client's request, which must not time out while the message
         // arrives.
         for from in std::mem::take(&mut self.peers.sending_large) {
             self.group.pending.extend_timeouts(now.monotonic, from);
+            self.group.silence.record_message(now.monotonic, from);
         }
+        self.group.expect_messages(now.monotonic);
+        // Clients that have disconnected while they waited in BLPOP are removed before the requests of this
+        // turn are handled: an LPUSH must not give its element to such a client.
+        self.group.unblock(now, &mut self.peers);
         for (from, message) in others {
             match message {
                 PeerMessage::ReportRequest => self.send_report(now, from),

@@ -81,6 +81,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("C16", "Keys are only evicted if the memory has exceeded its limit."),
     ("C17", "A script changes keys exactly like its commands, or changes nothing if it exceeds a limit."),
     ("C18", "With the policy allkeys-lru, the leader knows the reads of the clients of all nodes."),
+    ("C19", "After a long pause, a node begins no request of a client that has closed its connection."),
     (
         "E1",
         "A lock whose key has a lease has one holder at a time, who does not lose it before the lease ends.",

@@ -1,0 +1,215 @@
+//! What a node does when its process continues after a pause, such as SIGSTOP or a frozen virtual machine.
+//!
+//! During the pause, clients time out, close their connections and continue with other nodes. Their commands
+//! are still in the sockets. If the node executed them, an old SET would overwrite a newer value, and BRPOP
+//! would take an element that no client receives.
+//!
+//! So after a pause that is longer than the election timeout, the node *holds* all requests of its clients for
+//! a moment. Meanwhile it accepts the waiting connections, and learns which connections are closed. It also
+//! reads ahead, because TCP reports the end of a connection only after all its data. At the end of the hold,
+//! the node discards the closed connections with their commands.
+//!
+//! # Known limitations
+//!
+//! * TCP does not show whether a client has closed only its side and still waits for replies, as `nc` does.
+//!   After a pause, such a client is disconnected, too.
+//! * If the end of a connection arrives after the hold, its commands are executed.
+
+use super::buffers::{ConnectionId, ConnectionKind};
+use super::output::{Action, Read};
+use super::{Node, Notice};
+use crate::raft::{Instant, Span};
+use crate::replica::Now;
+use crate::util::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_BYTES_MAX, READ_BYTES_PER_TURN};
+
+/// The reply to the first command that is discarded, for a client that has closed only its side.
+const DISCARDED: &[u8] = b"-TRYAGAIN nothing was done: this node was paused, and the client has closed its \
+side of the connection\r\n";
+
+/// How long to wait for data that was sent before or during a pause, and is still on its way.
+pub(super) fn arrival_time(election_timeout: Span) -> Span {
+    Span::milliseconds(50).min(election_timeout.divided(4))
+}
+
+/// Detects pauses, and decides how long requests are held after them.
+#[derive(Debug)]
+pub(crate) struct PauseDetector {
+    election_timeout: Span,
+    pub(crate) last_turn: Instant,
+    hold: Option<Hold>,
+}
+
+/// The time after a pause in which no requests of clients are handled.
+#[derive(Debug)]
+struct Hold {
+    /// The duration of the pause.
+    pause: Span,
+    /// The earliest end. It moves while large amounts of input arrive.
+    until: Instant,
+    /// The latest end.
+    until_max: Instant,
+    /// Whether a client connection had an event since the last turn.
+    has_new_events: bool,
+    /// Whether one had an event before the last turn. More may follow, such as the rest of the accept queue.
+    had_events: bool,
+    /// How much was read since the last turn, in bytes.
+    new_bytes: usize,
+    /// How much more may be read ahead from all connections together, in bytes.
+    room_bytes: usize,
+}
+
+impl PauseDetector {
+    pub(super) fn new(now: Instant, election_timeout: Span) -> PauseDetector {
+        PauseDetector { election_timeout, last_turn: now, hold: None }
+    }
+
+    /// Whether the requests of clients must wait.
+    pub(super) fn is_holding(&self) -> bool {
+        self.hold.is_some()
+    }
+
+    /// Records that a connection was accepted, has become readable, or has received this number of bytes.
+    #[inline]
+    pub(super) fn record_event(&mut self, connection: ConnectionId, bytes: usize) {
+        if let Some(hold) = &mut self.hold
+            && matches!(connection.kind(), ConnectionKind::Client | ConnectionKind::Etcd)
+        {
+            hold.has_new_events = true;
+            hold.new_bytes += bytes;
+            hold.room_bytes = hold.room_bytes.saturating_sub(bytes);
+        }
+    }
+
+    /// Records a turn. If a hold ends with it, returns the duration of the pause.
+    fn begin_turn(&mut self, now: Instant) -> Option<Span> {
+        let pause = now - std::mem::replace(&mut self.last_turn, now);
+        let until = now + arrival_time(self.election_timeout);
+        if pause > self.election_timeout {
+            self.hold = Some(Hold {
+                pause,
+                until,
+                until_max: now + self.election_timeout,
+                has_new_events: true,
+                had_events: false,
+                new_bytes: 0,
+                room_bytes: CLIENTS_BYTES_MAX,
+            });
+        }
+        let hold = self.hold.as_mut()?;
+        hold.had_events = std::mem::take(&mut hold.has_new_events);
+        if std::mem::take(&mut hold.new_bytes) >= CLIENT_SHARE_BYTES_MIN {
+            hold.until = until;
+        }
+        let is_over = |hold: &mut Hold| hold.until_max <= now || hold.until <= now && !hold.had_events;
+        self.hold.take_if(is_over).map(|hold| hold.pause)
+    }
+
+    /// The time of the next turn. Even an idle node has turns, so that a long time without one is a pause.
+    pub(super) fn deadline(&self, now: Instant) -> Instant {
+        match &self.hold {
+            None => self.last_turn + self.election_timeout.divided(2),
+            Some(hold) if hold.had_events => now,
+            Some(hold) => hold.until.min(hold.until_max),
+        }
+    }
+}
+
+impl Node {
+    /// Whether the node has just continued after a pause. Then it needs the events of all connections before
+    /// each turn.
+    pub fn is_resuming(&self) -> bool {
+        self.pause.is_holding()
+    }
+
+    /// Begins or ends a hold. At its end, discards the connections that their clients have closed.
+    pub(super) fn check_pause(&mut self, now: Now) {
+        let Some(pause) = self.pause.begin_turn(now.monotonic) else { return };
+        let clients = self.clients.iter().filter(|(_, client)| client.has_closed_with_requests());
+        let mut closed: Vec<ConnectionId> = clients.map(|(id, _)| id).chain(self.etcd.closed()).collect();
+        closed.sort_unstable();
+        if !closed.is_empty() {
+            self.notices.push(Notice::Paused { milliseconds: pause.0 / 1_000, closed: closed.len() });
+        }
+        closed.into_iter().for_each(|connection| self.discard(now, connection));
+    }
+
+    /// Discards the requests that a leader has returned after a long time, if their clients have closed their
+    /// connections meanwhile. That leader was probably paused.
+    pub(super) fn check_returned_requests(&mut self, now: Now) {
+        while let Some((connection, delay)) = self.group.pending.returned.pop() {
+            let is_closed = match self.clients.get_mut(connection) {
+                Some(client) => client.has_closed_with_requests(),
+                None => self.etcd.is_closed(connection),
+            };
+            if is_closed && delay > self.pause.election_timeout.divided(4) {
+                self.discard(now, connection);
+            }
+        }
+    }
+
+    /// Closes a connection, and drops its requests that were not passed to a leader yet.
+    fn discard(&mut self, now: Now, connection: ConnectionId) {
+        let may_reply = self.clients.get_mut(connection).is_some_and(|client| client.is_between_batches());
+        self.disconnected(now, connection, "closed by the client");
+        self.actions.push(Action::Close(connection, if may_reply { DISCARDED.to_vec() } else { Vec::new() }));
+    }
+
+    /// During a hold: appends the connections of clients to read from. They share the room for this input.
+    pub(super) fn read_ahead(&self, reads: &mut Vec<Read>) {
+        let Some(hold) = &self.pause.hold else { return };
+        let readable: Vec<ConnectionId> = self.clients.readable().chain(self.etcd.readable()).collect();
+        let budget = (hold.room_bytes / readable.len().max(1)).min(READ_BYTES_PER_TURN);
+        if budget > 0 {
+            reads.extend(readable.into_iter().map(|connection| Read { connection, budget }));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::buffers::ConnectionIds;
+
+    const TIMEOUT: Span = Span::milliseconds(1_000);
+
+    fn at(milliseconds: u64) -> Instant {
+        Instant(milliseconds * 1_000)
+    }
+
+    /// A detector whose hold has begun after a pause of 3 s, and a connection of a client.
+    fn holding() -> (PauseDetector, ConnectionId) {
+        let mut detector = PauseDetector::new(at(0), TIMEOUT);
+        assert_eq!((detector.begin_turn(at(3_000)), detector.is_holding()), (None, true));
+        (detector, ConnectionIds::default().next(ConnectionKind::Client))
+    }
+
+    #[test]
+    fn an_idle_node_is_not_paused() {
+        let mut detector = PauseDetector::new(at(0), TIMEOUT);
+        for _ in 0..5 {
+            let next = detector.deadline(detector.last_turn);
+            assert_eq!((detector.begin_turn(next), detector.is_holding()), (None, false));
+        }
+    }
+
+    #[test]
+    fn a_hold_ends_with_a_turn_without_events() {
+        let (mut detector, client) = holding();
+        assert_eq!(detector.deadline(at(3_000)), at(3_000));
+        assert_eq!((detector.begin_turn(at(3_001)), detector.deadline(at(3_001))), (None, at(3_050)));
+        detector.record_event(client, 0);
+        assert_eq!((detector.begin_turn(at(3_050)), detector.deadline(at(3_050))), (None, at(3_050)));
+        assert_eq!((detector.begin_turn(at(3_051)), detector.is_holding()), (Some(TIMEOUT.times(3)), false));
+    }
+
+    #[test]
+    fn much_input_extends_a_hold_up_to_an_election_timeout() {
+        let (mut detector, client) = holding();
+        for time in (3_040..4_000).step_by(40) {
+            detector.record_event(client, CLIENT_SHARE_BYTES_MIN);
+            assert_eq!((detector.begin_turn(at(time)), detector.begin_turn(at(time + 30))), (None, None));
+        }
+        detector.record_event(client, CLIENT_SHARE_BYTES_MIN);
+        assert_eq!(detector.begin_turn(at(4_000)), Some(TIMEOUT.times(3)));
+    }
+}

@@ -181,7 +181,7 @@ fn what_may_be_more_open_is_an_error() {
 
 #[test]
 fn the_users_of_valkey_are_converted() {
-    let users = "user default on sanitize-payload >secret ~* &* alldbs +@all\n\
+    let users = "user default on sanitize-payload >secret ~* &* alldbs +@all -commandlog|reset\n\
                  user a on nopass resetchannels alldbs -@all (~a* resetchannels alldbs -@all +get)\n";
     let nodes = Nodes::new("converted", 1).with_election_timeout(300).started();
     let converted =

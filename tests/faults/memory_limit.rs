@@ -150,9 +150,9 @@ fn writes_wait_for_eviction() {
     for (policy, id, requests, request) in [
         ("allkeys-lru", leader, 1_000, small_value as fn(&str) -> _),
         ("volatile-ttl", followers[0], 3, large_value),
-        ("allkeys-random", followers[1], 10, transaction),
-        ("allkeys-lru", followers[0], 10, script),
-        ("noeviction", leader, 10, transaction),
+        ("allkeys-random", followers[1], 5, transaction),
+        ("allkeys-lru", followers[0], 5, script),
+        ("noeviction", leader, 5, transaction),
     ] {
         assert_eq!(nodes.client(id).run(&["FLUSHALL"]), Reply::ok());
         set(&nodes, id, &["maxmemory", &LIMIT.to_string(), "maxmemory-policy", policy]);

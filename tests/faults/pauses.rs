@@ -118,8 +118,6 @@ fn commands_of_closed_connections_of_all_kinds_are_discarded() {
     nodes.signal(1, "CONT");
 
     assert_eq!(patient.read_reply().expect("a reply"), Reply::Integer(1));
-    assert_eq!((keys(&nodes, 1, "late:*"), keys(&nodes, 1, "kept:*").len()), (vec![], 2));
-    nodes.await_log(1, "discarded the unexecuted commands of");
     // Without a pause, a client that closes only its side gets all replies. A busy machine can cause a pause.
     wait_until("a half-closed pipeline works", || {
         let (mut stream, mut replies) = (tcp(plain), Vec::new());
@@ -127,6 +125,8 @@ fn commands_of_closed_connections_of_all_kinds_are_discarded() {
         stream.shutdown(Shutdown::Write).expect("an open socket");
         stream.read_to_end(&mut replies).is_ok() && replies == b"+OK\r\n".repeat(2_000)
     });
+    assert_eq!((keys(&nodes, 1, "late:*"), keys(&nodes, 1, "kept:*").len()), (vec![], 2));
+    nodes.await_log(1, "discarded the unexecuted commands of");
 }
 
 #[test]

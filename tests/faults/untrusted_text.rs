@@ -1,7 +1,7 @@
 //! Text of clients remains text in INFO.
 
 use super::client::Reply;
-use super::nodes::Nodes;
+use super::nodes::{Nodes, wait_until};
 
 #[test]
 fn the_address_of_a_new_node_cannot_add_lines_or_fields() {
@@ -12,7 +12,8 @@ fn the_address_of_a_new_node_cannot_add_lines_or_fields() {
         let reply = client.run(&["RAFT.ADD", "2", address, "LEARNER"]);
         assert!(reply.is_error("ERR invalid address"), "{address:?}: {reply:?}");
     }
-    assert_eq!(client.run(&["RAFT.ADD", "2", "unix:größer als", "LEARNER"]), Reply::ok());
+    // A new leader rejects changes of the members at first.
+    wait_until("it is added", || client.run(&["RAFT.ADD", "2", "unix:größer als", "LEARNER"]) == Reply::ok());
     assert_eq!(nodes.info(1, "member2"), "address=unix:größer als,learner");
 }
 

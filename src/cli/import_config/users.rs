@@ -10,6 +10,14 @@ use crate::util::hexadecimal;
 
 type Rule = Vec<u8>;
 
+/// Commands and categories of Redis 8.8 and Valkey 9.1 that ACL SETUSER may not know. Rules for them are not
+/// misspelt, so they can be left out.
+const NEWER_COMMANDS: &str = "@array arcount ardel ardelrange arget argetrange argrep arinfo arinsert \
+    arlastitems arlen armget armset arnext arop arring arscan arseek arset client|capa client|import-source \
+    clusterscan cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations \
+    cluster|migrateslots cluster|migration cluster|slot-stats cluster|syncslots commandlog hgetdel hgetex \
+    hotkeys hsetex increx trimslots xidmprecord xnack";
+
 /// Converts the rules of users.
 struct UserConverter<'a> {
     /// Whether new users and selectors may use all channels (setting `acl-pubsub-default`).
@@ -62,7 +70,7 @@ fn forbid_renamed(source: &Source, output: &mut Output) -> Result<Vec<Rule>, Fai
         let rule = [b"-", &name.to_ascii_lowercase()[..]].concat();
         // The new name is not shown, because it is often a secret.
         let shown = name.escape_ascii();
-        if check_rule(&rule).is_err() {
+        if check_rule(&rule).is_err() && !is_newer_command(name) {
             output.problem(directive, &format!("rename-command: the command {shown} is unknown"));
         } else if commands::find_name(&rule[1..]).is_none() {
             output.note(&format!("not needed, because the command does not exist: rename-command {shown}"));
@@ -120,6 +128,7 @@ impl UserConverter<'_> {
                 // Rules for commands that do not exist here allow and forbid nothing, unless they are misspelt.
                 [b'+' | b'-', ..] => match check_rule(rule) {
                     Ok(()) => converted.push(rule.clone()),
+                    Err(_) if is_newer_command(&rule[1..]) => {}
                     Err(reason) => problems.push(format!("{reason}; it is left out")),
                 },
                 // These can only be checked together with the earlier rules.
@@ -183,6 +192,12 @@ fn hide_password(rule: &[u8]) -> Rule {
         [b'<', password @ ..] => format!("!{}", hash(password)).into_bytes(),
         rule => rule.to_vec(),
     }
+}
+
+/// Whether a command, or the container of a subcommand, is in [`NEWER_COMMANDS`].
+fn is_newer_command(name: &[u8]) -> bool {
+    let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+    NEWER_COMMANDS.split(' ').any(|newer| newer == name || name.split('|').next() == Some(newer))
 }
 
 /// Redis rejects names and patterns with white space.

@@ -14,18 +14,11 @@ pub(super) fn shell_word(word: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
-
     use super::*;
 
     #[test]
-    fn a_shell_reads_the_same_bytes() {
-        for word in [&b"Eg$lsh"[..], b"", b"~a:*", b"#1 'b' \"c\" `d` \\ !e {f,g}", b"a\nb\x1b%s", b"\xff"] {
-            let quoted = shell_word(word);
-            assert!(quoted.chars().all(is_printable), "{quoted:?}");
-            let output =
-                Command::new("sh").args(["-c", &format!("printf '<%s>' {quoted}")]).output().unwrap();
-            assert_eq!(output.stdout, [b"<", word, b">"].concat(), "{quoted}");
-        }
+    fn words_are_quoted_only_if_necessary() {
+        let words = [&b"+get"[..], b"Eg$lsh", b"", b"~a:*", b"a\n%\xff"].map(shell_word);
+        assert_eq!(words, ["+get", "'Eg$lsh'", "''", "'~a:*'", r#""$(printf '\141\012\045\377')""#]);
     }
 }

@@ -140,8 +140,8 @@ impl BlockedRequests {
         }
     }
 
-    /// Records the leader. The previous one may not have removed the commands whose clients have disconnected,
-    /// so a new one is asked at once.
+    /// Records the leader. The previous one may not have removed the commands whose clients have
+    /// disconnected, so a new one is asked at once.
     fn set_leader(&mut self, leader: NodeId) {
         if self.leader.replace(leader) != Some(leader) {
             let abandoned = self.requests.iter().filter(|(_, request)| request.client.is_none());

@@ -219,26 +219,7 @@ impl Group {
             {
                 peers.reject_sender(from, "invalid message: it forwards a request that is too large");
             }
-            // The client may have left long ago. If not, its node sends the request again.
-            PeerMessage::Request(number, request)
-                if !request.batch.is_read_only() && self.silence.may_be_old(now.monotonic, from) =>
-            {
-                let (reply_to, response) = (ReplyTo::Peer(from, number), Response::NotLeader(request));
-                self.output.replies.push(Reply { reply_to, response });
-            }
-            PeerMessage::Request(number, request) => {
-                if self.leads() && self.rejects_write(&request) {
-                    // If the request has an id, an earlier attempt may still be in the log. So the outcome is
-                    // unknown.
-                    let message = match request.once {
-                        Some(_) => PeerMessage::Response(number, Response::Dropped),
-                        None => PeerMessage::NoSpace(number),
-                    };
-                    peers.send(from, &message);
-                } else {
-                    self.replica.on(now, Event::Request(ReplyTo::Peer(from, number), request));
-                }
-            }
+            PeerMessage::Request(number, request) => self.receive_request(now, from, number, request, peers),
             PeerMessage::ReadIndex(number, term) => {
                 self.questions += 1;
                 self.replica.on(now, Event::ReadIndex(from, number, term));
@@ -282,6 +263,32 @@ impl Group {
             | PeerMessage::ClientAddresses(_)
             | PeerMessage::EtcdUrl(_)
             | PeerMessage::Raft(..) => {}
+        }
+    }
+
+    /// Handles a request that another node has forwarded.
+    fn receive_request(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        number: RequestNumber,
+        request: Request,
+        peers: &mut Peers,
+    ) {
+        let reply_to = ReplyTo::Peer(from, number);
+        if !request.batch.is_read_only() && self.silence.may_be_old(now.monotonic, from) {
+            // The client may have left long ago. If not, its node sends the request again.
+            self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
+        } else if self.leads() && self.rejects_write(&request) {
+            // If the request has an id, an earlier attempt may still be in the log. So the outcome is
+            // unknown.
+            let message = match request.once {
+                Some(_) => PeerMessage::Response(number, Response::Dropped),
+                None => PeerMessage::NoSpace(number),
+            };
+            peers.send(from, &message);
+        } else {
+            self.replica.on(now, Event::Request(reply_to, request));
         }
     }
 

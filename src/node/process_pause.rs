@@ -4,10 +4,10 @@
 //! are still in the sockets. If the node executed them, an old SET would overwrite a newer value, and BRPOP
 //! would take an element that no client receives.
 //!
-//! So after a pause that is longer than the election timeout, the node *holds* all requests of its clients for
-//! a moment. Meanwhile it accepts the waiting connections, and learns which connections are closed. It also
-//! reads ahead, because TCP reports the end of a connection only after all its data. At the end of the hold,
-//! the node discards the closed connections with their commands.
+//! So after a pause that is longer than the election timeout, the node *holds* all requests of its clients
+//! for a moment. Meanwhile it accepts the waiting connections, and learns which connections are closed. It
+//! also reads ahead, because TCP reports the end of a connection only after all its data. At the end of the
+//! hold, the node discards the closed connections with their commands.
 //!
 //! # Known limitations
 //!

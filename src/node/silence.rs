@@ -48,7 +48,8 @@ impl Silence {
         let sender = self.senders.iter_mut().find(|sender| sender.node == from);
         let Some((sender, timeout)) = sender.zip(self.timeout) else { return };
         if now - std::mem::replace(&mut sender.last_message, now) > timeout {
-            sender.old_until = now + arrival_time(timeout);
+            // This ends before a sender that was paused handles the requests of its clients again.
+            sender.old_until = now + arrival_time(timeout).divided(2);
         }
     }
 
@@ -85,6 +86,6 @@ mod tests {
         silence.record_message(at(5_000), previous);
         silence.record_message(at(5_010), previous);
         assert!(!silence.is_silent(at(5_010), previous) && silence.may_be_old(at(5_010), previous));
-        assert!(!silence.may_be_old(at(5_050), previous));
+        assert!(!silence.may_be_old(at(5_025), previous));
     }
 }

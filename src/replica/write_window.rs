@@ -107,7 +107,8 @@ impl WriteWindow {
             self.total.unpredictable -= growth.unpredictable;
             let unexpected = after.saturating_sub(before).saturating_sub(growth.bytes);
             if let Some(measured) = unexpected.checked_div(growth.unpredictable) {
-                // The estimate rises at once and falls slowly, because cheap and costly scripts can alternate.
+                // The estimate rises at once and falls slowly, because cheap and costly scripts can
+                // alternate.
                 let decayed = self.unpredictable_bytes - self.unpredictable_bytes / 8;
                 self.unpredictable_bytes = measured.max(decayed).max(UNPREDICTABLE_BYTES_MIN);
             }

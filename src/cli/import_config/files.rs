@@ -72,8 +72,8 @@ impl FileReader<'_> {
         Ok(())
     }
 
-    /// The directories in which a relative path may begin. Unless `dir` is absolute, that depends on where the
-    /// server was started: probably here, or beside its configuration.
+    /// The directories in which a relative path may begin. Unless `dir` is absolute, that depends on where
+    /// the server was started: probably here, or beside its configuration.
     fn working_directories(&self) -> [PathBuf; 2] {
         [self.source.directory.clone(), self.beside.join(&self.source.directory)]
     }
@@ -85,9 +85,7 @@ impl FileReader<'_> {
             && real(&here) != real(&beside)
         {
             let (first, second) = (first.display(), second.display());
-            let text = format!(
-                "the path can mean {first} or {second}; run this where the server was started, and make the path absolute"
-            );
+            let text = format!("the path can mean {first} or {second}; make it absolute");
             self.output.problem(directive, &text);
         }
         if here.is_empty() { beside } else { here }

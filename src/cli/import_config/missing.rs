@@ -1,4 +1,5 @@
-//! Settings of Redis and Valkey that have no counterpart, and do not make a node more open if they are missing.
+//! Settings of Redis and Valkey that have no counterpart, and do not make a node more open if they are
+//! missing.
 
 use std::collections::BTreeMap;
 

@@ -4,8 +4,8 @@
 //! cluster become commands in a comment, because a cluster stores them itself. All others are listed with the
 //! reason why they are missing.
 //!
-//! Whatever may make a node more open than the old server, or is not understood, is a *problem*. The result is
-//! still printed, with the stricter choice where there is one, but the exit code is not 0.
+//! Whatever may make a node more open than the old server, or is not understood, is a *problem*. The result
+//! is still printed, with the stricter choice where there is one, but the exit code is not 0.
 //!
 //! | module | contents |
 //! |---|---|

@@ -125,7 +125,8 @@ impl UserConverter<'_> {
                 [b'(', .., b')'] => {
                     converted.push(self.convert_selector(&rule[1..rule.len() - 1], problems)?)
                 }
-                // Rules for commands that do not exist here allow and forbid nothing, unless they are misspelt.
+                // Rules for commands that do not exist here allow and forbid nothing, unless they are
+                // misspelt.
                 [b'+' | b'-', ..] => match check_rule(rule) {
                     Ok(()) => converted.push(rule.clone()),
                     Err(_) if is_newer_command(&rule[1..]) => {}

@@ -87,7 +87,7 @@ fn convert(mut source: Source, output: &mut Output) -> Result<(), Failure> {
         None => {}
         Some("yes") => output.set("protected-mode", true, ""),
         Some(_) if needs_no_password && output.problems().is_empty() => {
-            output.set("protected-mode", false, "")
+            output.set("protected-mode", false, "");
         }
         // Until the commands are executed, the node has no password.
         Some(_) => output.set("protected-mode", true, "has no effect once the user 'default' has a password"),

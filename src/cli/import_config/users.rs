@@ -123,7 +123,7 @@ impl UserConverter<'_> {
                     converted.extend(channels.clone());
                 }
                 [b'(', .., b')'] => {
-                    converted.push(self.convert_selector(&rule[1..rule.len() - 1], problems)?)
+                    converted.push(self.convert_selector(&rule[1..rule.len() - 1], problems)?);
                 }
                 // Rules for commands that do not exist here allow and forbid nothing, unless they are
                 // misspelt.

@@ -144,6 +144,11 @@ impl Scripts {
         (self.scripts.len(), self.script_bytes)
     }
 
+    /// The size of all scripts and libraries, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.script_bytes + self.library_bytes
+    }
+
     /// The libraries of functions, by name.
     pub fn libraries(&self) -> &BTreeMap<Box<str>, Library> {
         &self.libraries

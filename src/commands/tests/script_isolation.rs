@@ -150,6 +150,7 @@ fn long_strings_and_large_tables_count_wherever_they_are_used() {
         "pcall(assert, false, s)",
         "pcall(cjson.encode_keep_buffer, s)",
         "pcall(function() return _G[s] end)",
+        "pcall(struct.unpack, 's', s)",
         "rawequal(s, t)",
         "rawget(with_key, s)",
         "next(with_key, s)",
@@ -207,4 +208,32 @@ fn in_version_5_a_status_that_is_too_long_has_the_same_effect_as_before() {
     assert!(format_reply(&replies[0]).starts_with("-ERR the script was executed"));
     assert_eq!(rest.count(), 1);
     shell.run_script(&[("get runs", "\"1\"")]);
+}
+
+#[test]
+fn in_version_5_an_error_after_statuses_that_are_too_long_still_undoes_the_script() {
+    let mut shell = Shell::with_version(ClusterVersion::V5);
+    let script = "redis.call('incr', 'runs') local s, t = {big_number = ('x'):rep(1000):rep(40000)}, {} \
+                  t[1] = t return {s, s, s, s, t}";
+    assert_eq!(shell.eval(script), "-ERR the reply of the script has too many levels");
+    shell.run_script(&[("get runs", "nil")]);
+}
+
+#[test]
+fn a_long_reply_leaves_fewer_steps_for_the_next_script_of_a_transaction() {
+    let mut shell = Shell::with_scripts();
+    let mut batch = of_words(&["eval", "local t = {} t[1], t[2] = t, t return t", "0"]);
+    batch.append(&of_words(&["eval", "return 1", "0"]));
+    let reply = format_reply(&shell.apply(&transaction(&[], &batch).expect("it is short")));
+    assert!(reply.contains("it needs too many steps"), "{reply}");
+}
+
+#[test]
+fn stored_scripts_are_compiled_once() {
+    let mut shell = Shell::with_scripts();
+    for number in 0..4 {
+        shell.log(&["script", "load", &format!("return {number} --{}", "x".repeat(1_800_000))]);
+    }
+    assert_eq!(shell.eval("return 1"), "1");
+    assert_eq!(shell.store.interpreter().take().expect("it was used").scripts.len(), 5);
 }

@@ -231,7 +231,10 @@ fn unpack(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resu
             b's' => {
                 let rest = data_from(&data, at).unwrap_or_default();
                 let end = rest.iter().position(|byte| *byte == 0);
-                let end = end.ok_or_else(|| Error::new("unfinished string in data"))?;
+                let Some(end) = end else {
+                    machine.charge_size(machine.argument(arguments, 1));
+                    return Err(Error::new("unfinished string in data"));
+                };
                 bytes = &rest[..end];
                 let text = machine.new_string(bytes)?;
                 machine.push(text);

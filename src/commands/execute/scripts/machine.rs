@@ -14,9 +14,9 @@ use crate::store::{ClusterVersion, Database, Store, Value};
 use crate::util::hexadecimal;
 use crate::util::limits::{SCRIPT_ERROR_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPT_STEPS_MAX};
 
-/// When the texts of all compiled scripts have this size, in bytes, they are removed from the interpreter,
-/// and compiled again when they are needed.
-const COMPILED_BYTES_MAX: usize = 4 << 20;
+/// When the texts of all compiled scripts exceed those of the stored ones by this size, in bytes, they are
+/// removed from the interpreter, and compiled again when they are needed.
+const OUTDATED_BYTES_MAX: usize = 4 << 20;
 
 /// What a script may use.
 pub(super) const LIMITS: Limits = Limits { steps: SCRIPT_STEPS_MAX, memory_bytes: SCRIPT_MEMORY_BYTES_MAX };
@@ -88,12 +88,13 @@ pub(super) fn set_arguments(machine: &mut Machine, values: [lua::Value; 2]) {
 }
 
 /// Takes the interpreter out of the store, so that a script can use the store. The caller must put it back.
-/// Creates a new one if there is none for the active cluster version, or if its compiled scripts exceed
-/// `COMPILED_BYTES_MAX`.
+/// Creates a new one if there is none for the active cluster version, or if it has too many scripts that are
+/// not stored.
 pub(super) fn take(store: &Store) -> Box<CompiledScripts> {
     let is_version_5 = store.version() < ClusterVersion::V6;
     let taken = store.interpreter().take().filter(|compiled| {
-        compiled.bytes <= COMPILED_BYTES_MAX && compiled.machine.is_version_5() == is_version_5
+        compiled.bytes <= store.scripts().bytes() + OUTDATED_BYTES_MAX
+            && compiled.machine.is_version_5() == is_version_5
     });
     taken.unwrap_or_else(|| {
         Box::new(CompiledScripts {
@@ -187,11 +188,12 @@ fn run_with(
         }
     };
     known.has_written |= host.attempted_write;
-    access.store().interpreter().count_steps(limits.steps - machine.steps());
-    let outcome = match result {
+    let (outcome, reply_steps) = match result {
         Ok(value) => reply::of_result(machine, value, invocation.reply_bytes_max),
-        Err(failure) => Err(explain(machine, failure, &call.source)),
+        Err(failure) => (Err(explain(machine, failure, &call.source)), 0),
     };
+    // The reply cannot stop this script, but leaves fewer steps for the later ones of a transaction.
+    access.store().interpreter().count_steps(limits.steps - machine.steps() + reply_steps);
     if let Some(saved) = saved {
         machine.heap.restore(saved);
     }

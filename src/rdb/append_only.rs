@@ -4,7 +4,10 @@ use std::io::BufRead;
 
 use super::encoding::{ReadError, Reader};
 use crate::resp::number::parse_i64;
-use crate::util::limits::{RESP_ARGUMENTS_MAX, RESP_SKIPPED_ARGUMENT_BYTES_MAX};
+
+/// The highest number of arguments that Redis accepts, and the longest argument, in bytes. A server can
+/// permit much more than quorate does. Memory is only allocated for what has arrived.
+const LENGTH_MAX: usize = i32::MAX as usize;
 
 /// Reads the next command. `None` at the end of the input.
 ///
@@ -17,7 +20,7 @@ pub fn read_command<R: BufRead>(reader: &mut Reader<R>) -> Result<Option<Vec<Vec
             // A comment, such as a timestamp.
             b'#' => drop(read_line(reader)?),
             b'*' => {
-                let count = read_number(reader, RESP_ARGUMENTS_MAX)?;
+                let count = read_number(reader)?;
                 let mut words = Vec::new();
                 for _ in 0..count {
                     words.push(read_word(reader)?);
@@ -38,16 +41,16 @@ fn read_word<R: BufRead>(reader: &mut Reader<R>) -> Result<Vec<u8>, ReadError> {
     if reader.byte()? != b'$' {
         return Err(reader.error("an argument does not start with $"));
     }
-    let length = read_number(reader, RESP_SKIPPED_ARGUMENT_BYTES_MAX)?;
+    let length = read_number(reader)?;
     let word = reader.take(length as u64)?;
     if reader.array()? == *b"\r\n" { Ok(word) } else { Err(reader.error("an argument has a wrong length")) }
 }
 
-/// A number up to a limit, which ends its line.
-fn read_number<R: BufRead>(reader: &mut Reader<R>, max: usize) -> Result<usize, ReadError> {
+/// A length, which ends its line.
+fn read_number<R: BufRead>(reader: &mut Reader<R>) -> Result<usize, ReadError> {
     let line = read_line(reader)?;
     let number = parse_i64(&line).and_then(|number| usize::try_from(number).ok());
-    number.filter(|number| *number <= max).ok_or_else(|| reader.error("a length is not valid"))
+    number.filter(|number| *number <= LENGTH_MAX).ok_or_else(|| reader.error("a length is not valid"))
 }
 
 /// The longest line that is stored: a comment can be longer.
@@ -86,5 +89,13 @@ mod tests {
         {
             assert!(read_command(&mut Reader::new(invalid)).is_err(), "{}", invalid.escape_ascii());
         }
+    }
+
+    #[test]
+    fn a_command_can_have_more_arguments_than_a_node_accepts() {
+        let count = crate::util::limits::RESP_ARGUMENTS_MAX + 1;
+        let input = format!("*{count}\r\n{}", "$0\r\n\r\n".repeat(count));
+        let command = read_command(&mut Reader::new(input.as_bytes())).expect("a valid command");
+        assert_eq!(command.map(|words| words.len()), Some(count));
     }
 }

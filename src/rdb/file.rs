@@ -4,7 +4,8 @@ use std::io::BufRead;
 
 use super::OPCODE_FUNCTION;
 use super::encoding::{ReadError, Reader, Summed};
-use super::value::{Dialect, Part, read_value, skip_module_values};
+use super::module::{self, ModuleData};
+use super::value::{Dialect, Part, read_value};
 use crate::util::limits::{KEY_BYTES_MAX, SCRIPT_BYTES_MAX};
 
 /// A record of a file.
@@ -25,7 +26,7 @@ pub enum Record {
     Information(Vec<u8>, Vec<u8>),
     /// The approximate number of keys in the next database.
     Keys(u64),
-    /// A module has stored data that belongs to no key.
+    /// A module has stored data that belongs to no key. See [`FileReader::take_module_data`].
     ModuleData,
 }
 
@@ -37,6 +38,8 @@ pub struct FileReader<R> {
     database: u64,
     /// The type of the value that follows.
     value_type: u8,
+    /// What was skipped, and not returned by `take_module_data` yet.
+    module_data: Option<ModuleData>,
 }
 
 /// The longest text about a file that is not skipped.
@@ -69,7 +72,7 @@ impl<R: BufRead> FileReader<R> {
             let is_compressed = header.starts_with(b"VCS");
             reader.error(if is_compressed { "the file is compressed" } else { "this is not an RDB file" })
         })?;
-        Ok(FileReader { reader, version, dialect, database: 0, value_type: 0 })
+        Ok(FileReader { reader, version, dialect, database: 0, value_type: 0, module_data: None })
     }
 
     /// The number of bytes that were read.
@@ -115,8 +118,7 @@ impl<R: BufRead> FileReader<R> {
                 249 => drop(self.reader.byte()?),
                 248 => drop(self.reader.length()?),
                 247 => {
-                    (0..3).try_for_each(|_| self.reader.length().map(drop))?;
-                    skip_module_values(&mut self.reader)?;
+                    self.module_data = module::read_data(&mut self.reader)?;
                     return Ok(Some(Record::ModuleData));
                 }
                 OPCODE_FUNCTION => {
@@ -145,11 +147,19 @@ impl<R: BufRead> FileReader<R> {
         read_value(&mut self.reader, self.value_type, self.dialect, give)
     }
 
+    /// The data of a module that [`FileReader::next_record`] has just skipped, unless it was empty.
+    pub fn take_module_data(&mut self) -> Option<ModuleData> {
+        self.module_data.take()
+    }
+
     /// Data that modules have stored with the next key.
     fn skip_module_data(&mut self) -> Result<(), ReadError> {
         for _ in 0..self.reader.length()? {
             self.reader.skip(4)?;
-            skip_module_values(&mut self.reader)?;
+            if module::skip_values(&mut self.reader)?.has_content {
+                self.module_data =
+                    Some(ModuleData { type_name: "key metadata".to_owned(), search_index: None });
+            }
         }
         Ok(())
     }

@@ -10,13 +10,14 @@
 //!
 //! # Known limitations
 //!
-//! * Values of modules are skipped, and later types than those of Redis 8.6 and Valkey 9.0 are errors.
+//! * Values of modules and arrays are skipped. Later types than those of Redis 8.8 and Valkey 9.1 are errors.
 
 mod append_only;
 mod encoder;
 pub mod encoding;
 mod file;
 mod file_writer;
+mod module;
 mod packed;
 mod stream;
 mod value;
@@ -26,8 +27,9 @@ pub use encoder::write_value;
 pub use encoding::{ReadError, Reader};
 pub use file::{FileReader, Record};
 pub use file_writer::FileWriter;
+pub use module::ModuleData;
 pub use stream::{Consumer, Entry, Group, PendingEntry, StreamInfo};
-pub use value::{Dialect, Part, read_value};
+pub use value::{Dialect, Part, read_payload, read_value, read_value_v5};
 
 /// The opcode before the text of a library of functions.
 pub const OPCODE_FUNCTION: u8 = 245;

@@ -71,6 +71,14 @@ pub struct PendingEntry {
 /// The types of streams, which differ in what follows the entries.
 pub(super) const TYPES: [u8; 5] = [15, 19, 21, 26, 27];
 
+/// What a reader does with pending entries that have no consumer, because XNACK has released them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unowned {
+    /// Gives them to a consumer with an empty name, which is also how Redis shows them.
+    Keep,
+    Drop,
+}
+
 /// An entry was deleted, but its listpack still contains it.
 const FLAG_DELETED: i64 = 1;
 
@@ -96,6 +104,7 @@ pub(super) fn id_bytes(id: StreamId) -> [u8; 16] {
 pub(super) fn read<R: BufRead>(
     reader: &mut Reader<R>,
     value_type: u8,
+    unowned: Unowned,
     give: Give<'_>,
 ) -> Result<Skipped, ReadError> {
     let (mut skipped, mut entries) = (None, 0);
@@ -123,7 +132,7 @@ pub(super) fn read<R: BufRead>(
     }
     give(Part::Stream(info));
     for _ in 0..reader.length()? {
-        if let Some(group) = read_group(reader, value_type, &mut skipped)? {
+        if let Some(group) = read_group(reader, value_type, unowned, &mut skipped)? {
             give(Part::Group(group));
         }
     }
@@ -177,6 +186,7 @@ fn read_entries(first: StreamId, packed: &[u8], give: &mut dyn FnMut(Entry)) -> 
 fn read_group<R: BufRead>(
     reader: &mut Reader<R>,
     value_type: u8,
+    unowned: Unowned,
     skipped: &mut Skipped,
 ) -> Result<Option<Group>, ReadError> {
     let name = bounded_string(reader, skipped)?;
@@ -210,10 +220,18 @@ fn read_group<R: BufRead>(
         consumers.extend(name.map(|name| Consumer { name, seen_at, active_at, pending }));
     }
     if value_type >= 27 {
-        // Entries without a consumer.
+        // The order of the entries without a consumer. They are those that remain in `deliveries`.
         for _ in 0..reader.length()? {
             reader.skip(16)?;
         }
+    }
+    if unowned == Unowned::Keep && !deliveries.is_empty() {
+        let named = consumers.iter().position(|consumer| consumer.name.is_empty());
+        let new = || Consumer { name: Vec::new(), seen_at: 0, active_at: None, pending: Vec::new() };
+        let mut consumer = named.map_or_else(new, |at| consumers.remove(at));
+        deliveries.extend(consumer.pending.iter().map(|entry| (entry.id, *entry)));
+        consumer.pending = deliveries.into_values().collect();
+        consumers.insert(0, consumer);
     }
     let entries_read = Some(entries_read).filter(|count| *count != UNKNOWN);
     Ok(name.map(|name| Group { name, last_delivered_id, entries_read, consumers }))

@@ -5,9 +5,10 @@
 use std::borrow::Cow;
 use std::io::BufRead;
 
-use super::encoding::{ReadError, Reader};
+use super::encoding::{self, ReadError, Reader};
+use super::module;
 use super::packed::{Damaged, Element, Form, Packed};
-use super::stream::{self, Entry, Group, StreamInfo};
+use super::stream::{self, Entry, Group, StreamInfo, Unowned};
 use crate::resp::number::parse_i64;
 use crate::util::limits::VALUE_BYTES_MAX;
 
@@ -113,10 +114,43 @@ pub fn read_value<R: BufRead>(
         (20, _) => packed(reader, text, Form::Listpack, packed_member, give)?,
         (7, _) => return read_module(reader).map(Some),
         (6, _) => return Err(reader.error(RELEASE_CANDIDATE)),
-        _ if stream::TYPES.contains(&value_type) => return stream::read(reader, value_type, give),
+        (28, Dialect::Redis) => return skip_array(reader).map(Some),
+        _ if stream::TYPES.contains(&value_type) => {
+            return stream::read(reader, value_type, Unowned::Keep, give);
+        }
         _ => return Err(reader.error(format!("the type {value_type} of a value is unknown"))),
     }
     Ok(skipped)
+}
+
+/// Like [`read_value`], but drops the pending entries of a stream that have no consumer, as RESTORE does up
+/// to cluster version 5.
+///
+/// # Errors
+///
+/// See [`read_value`].
+pub fn read_value_v5<R: BufRead>(
+    reader: &mut Reader<R>,
+    value_type: u8,
+    dialect: Dialect,
+    give: &mut dyn FnMut(Part<'_>),
+) -> Result<Option<String>, ReadError> {
+    if stream::TYPES.contains(&value_type) {
+        return stream::read(reader, value_type, Unowned::Drop, give);
+    }
+    read_value(reader, value_type, dialect, give)
+}
+
+/// Reads the value in a payload of DUMP, and passes on its parts.
+///
+/// # Errors
+///
+/// The reason if the payload is damaged, or if its value cannot be represented.
+pub fn read_payload(payload: &[u8], give: &mut dyn FnMut(Part<'_>)) -> Result<(), String> {
+    let (content, dialect) = encoding::open(payload).ok_or("the checksum of the payload is wrong")?;
+    let mut reader = Reader::new(content);
+    let read = reader.byte().and_then(|value_type| read_value(&mut reader, value_type, dialect, give));
+    read.map_err(|error| error.to_string())?.map_or(Ok(()), Err)
 }
 
 /// Reads a string of a value. If it is too long, skips it, and notes the reason.
@@ -313,29 +347,26 @@ fn quicklist<R: BufRead>(
 
 /// Skips a value of a module. Returns the reason, which names the module.
 fn read_module<R: BufRead>(reader: &mut Reader<R>) -> Result<String, ReadError> {
-    let name = module_name(reader.length()?);
-    skip_module_values(reader)?;
+    let name = module::type_name(reader.length()?);
+    module::skip_values(reader)?;
     Ok(format!("the value has the type {name} of a module"))
 }
 
-/// The name of the type that a module has registered: nine characters of six bits. The rest is its version.
-fn module_name(id: u64) -> String {
-    const CHARACTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let character =
-        |at: u32| char::from(CHARACTERS[usize::from((id >> (10 + 6 * at)).to_le_bytes()[0] & 63)]);
-    (0..9).rev().map(character).collect()
-}
-
-/// Skips what a module has written: values with their types, up to type 0.
-pub(super) fn skip_module_values<R: BufRead>(reader: &mut Reader<R>) -> Result<(), ReadError> {
-    loop {
+/// Skips an array of Redis 8.8. Returns the reason.
+fn skip_array<R: BufRead>(reader: &mut Reader<R>) -> Result<String, ReadError> {
+    let count = reader.length()?;
+    // The index at which the next element is inserted, if there is one.
+    if reader.length()? != 0 {
+        reader.length()?;
+    }
+    for _ in 0..count {
+        // The index of the element, and its form: a long string, an integer, a double, or a short string.
+        reader.length()?;
         match reader.length()? {
-            0 => return Ok(()),
-            1 | 2 => drop(reader.length()?),
-            3 => reader.skip(4)?,
-            4 => reader.skip(8)?,
-            5 => drop(reader.string(0)?),
-            _ => return Err(reader.error("the data of a module has an unknown form")),
+            0 | 3 => drop(reader.string(0)?),
+            1 | 2 => reader.skip(8)?,
+            _ => return Err(reader.error("an element of an array has an unknown form")),
         }
     }
+    Ok("keys of type array are not supported".to_owned())
 }

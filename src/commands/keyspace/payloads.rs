@@ -4,11 +4,11 @@ use super::expiry::{TimeBase, Unit, expiry_time};
 use crate::commands::arguments::{Arguments, to_integer, to_option};
 use crate::commands::error::CommandError;
 use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::rdb::{self, Part, Reader, encoding, read_value, write_value};
+use crate::rdb::{self, Part, Reader, encoding, read_value, read_value_v5, write_value};
 use crate::store::stream::StreamId;
 use crate::store::{
-    Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Object, Score, Set, SortedSet, Stream, Value,
-    WallClock,
+    ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Object, Score, Set, SortedSet,
+    Stream, Value, WallClock,
 };
 use crate::util::limits::RESTORED_BYTES_MAX;
 use crate::util::portable::counted_size;
@@ -160,6 +160,7 @@ fn decode(store: &Keyspace, payload: &[u8]) -> Result<Object, CommandError> {
         opened.ok_or_else(|| CommandError::new("DUMP payload version or checksum are wrong"))?;
     let mut builder = ObjectBuilder::new(store);
     let mut reader = Reader::new(content);
+    let read_value = if store.version() >= ClusterVersion::V6 { read_value } else { read_value_v5 };
     let skipped = reader
         .byte()
         .and_then(|value_type| read_value(&mut reader, value_type, dialect, &mut |part| builder.add(&part)));

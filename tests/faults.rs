@@ -12,8 +12,10 @@ mod faults {
     mod nodes;
 
     mod control_group;
+    mod documented_commands;
     mod figures;
     mod grpc_client;
+    mod follower;
     mod load;
     mod network;
     mod random_commands;
@@ -43,6 +45,7 @@ mod faults {
     mod idle;
     mod import;
     mod import_config;
+    mod import_losses;
     mod large_commands;
     mod large_replies;
     mod large_values;
@@ -53,6 +56,7 @@ mod faults {
     mod packet_loss;
     mod pauses;
     mod peer_port;
+    mod random_imports;
     mod random_values;
     mod recovery;
     mod redis_files;
@@ -60,6 +64,7 @@ mod faults {
     mod signals;
     mod small_memory;
     mod subscribers;
+    mod switch;
     mod tls;
     mod untrusted_text;
     mod upgrades;

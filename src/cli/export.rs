@@ -96,7 +96,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
         Failure { code, message: format!("the export of {name} has failed: {message}") }
     })?;
     eprintln!("{report}");
-    Ok(if report.skipped.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
+    Ok(if report.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 
 /// Converts a snapshot to an RDB file, and passes the file to `write` in chunks. `version` is that of the RDB
@@ -122,7 +122,7 @@ fn convert(
             if writer.key(database, name, expires_at, |give| visit(keys, entry.value(), give)) {
                 report.copied += 1;
             } else {
-                report.skip("some fields expire, which needs --redis 7.4".to_owned(), 1, Some(name));
+                report.skip("some fields expire, which needs --redis 7.4", 1, Some(name));
             }
         });
         read.map_err(|_| Failure::damaged("the data is not valid; is this program as new as the nodes?"))?;

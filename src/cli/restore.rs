@@ -46,7 +46,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
         Some((store, report)) => {
             restore_redis(store, &data, id)?;
             eprintln!("{report}");
-            !report.skipped.is_empty()
+            !report.is_complete()
         }
         None => {
             restore_backup(&file, &data, id)?;

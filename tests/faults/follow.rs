@@ -3,10 +3,8 @@
 //! `FOLLOW_SEED` chooses other random commands, and `REDIS_SERVER` another program than `redis-server`.
 //! Valkey does not tell its replicas about consumers without entries, so there, streams can differ.
 
-use std::fs::File;
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -15,6 +13,7 @@ use quorate::util::prng::Prng;
 
 use super::backup::program;
 use super::client::{Client, Reply};
+use super::follower::{Follower, await_follower};
 use super::import::{assert_same, content, fill};
 use super::nodes::{Nodes, wait_until};
 use super::random_commands::{DATABASES, random_command};
@@ -23,44 +22,6 @@ use super::redis::Redis;
 const CLIENTS: u64 = 50;
 
 const CLUSTER: &str = "unix:c1,unix:c2,unix:c3";
-
-/// A process that copies changes. It is killed in the end.
-struct Follower(Child);
-
-impl Follower {
-    fn start(nodes: &Nodes, from: &str) -> Follower {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        command.args(["import", "--from", from, "--follow", "--connect", CLUSTER]);
-        let log = File::options().create(true).append(true).open(nodes.folder.join("follower"));
-        command.current_dir(&nodes.folder).stdin(Stdio::null()).stderr(log.expect("a new file"));
-        Follower(command.spawn().expect("the binary starts"))
-    }
-}
-
-impl Follower {
-    /// Waits until it has ended. All changes must have been copied.
-    fn finish(mut self) {
-        wait_until("the cluster no longer follows", || self.0.try_wait().expect("a child").is_some());
-        assert!(self.0.wait().expect("a child").success(), "everything was copied");
-    }
-}
-
-/// Waits until a follower has printed a text.
-fn await_follower(nodes: &Nodes, text: &str) {
-    let log = nodes.folder.join("follower");
-    wait_until(text, || std::fs::read_to_string(&log).is_ok_and(|log| log.contains(text)));
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-        if thread::panicking() {
-            eprintln!("the test failed while a cluster followed Redis; see the file follower");
-        }
-    }
-}
 
 /// Commands whose effect a server sends to its replicas, many in another form. A change that is lost or
 /// doubled makes a difference. Commands between MULTI and EXEC are a transaction.
@@ -290,14 +251,14 @@ fn no_change_is_lost_or_doubled_while_a_cluster_follows_redis() {
         await_follower(&nodes, "; following unix:redis");
         let follower = disturb(&mut nodes, "unix:redis", &mut source, follower);
         switch_and_compare(&nodes, "unix:redis", &mut source, is_over, DATABASES.len());
-        follower.finish();
+        assert_eq!(follower.finish(&nodes).0, Some(0));
     });
     let log = std::fs::read_to_string(nodes.folder.join("follower")).expect("a follower has run");
     assert_eq!(log.matches("; following").count(), 1, "there was one snapshot");
 }
 
 /// A port that is free now.
-fn free_port() -> String {
+pub(super) fn free_port() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.local_addr().expect("it listens").port().to_string()
 }
@@ -353,7 +314,7 @@ fn a_cluster_follows_redis_behind_sentinel() {
         assert_eq!(sentinel.run(&name), expected);
         assert_eq!(sentinel.run(&["SENTINEL", "REMOVE", "main"]), Reply::ok());
         switch_and_compare(&nodes, &from, &mut source, is_over, DATABASES.len());
-        follower.finish();
+        assert_eq!(follower.finish(&nodes).0, Some(0));
     });
 }
 
@@ -365,9 +326,7 @@ fn only_one_of_two_processes_follows() {
     let mut source = redis.client();
     fill(&mut source);
     let mut followers = [(); 2].map(|()| Follower::start(&nodes, "unix:redis"));
-    wait_until("one has ended", || {
-        followers.iter_mut().any(|follower| follower.0.try_wait().expect("a child").is_some())
-    });
+    wait_until("one has ended", || followers.iter_mut().any(Follower::has_ended));
     switch_and_compare(&nodes, "unix:redis", &mut source, &AtomicBool::new(false), 1);
 }
 

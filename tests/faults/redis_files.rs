@@ -7,15 +7,14 @@ use std::fs;
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value as Json;
 
 use super::backup::{program, succeed};
 use super::client::Reply;
-use super::nodes::{Nodes, wait_until};
+use super::follower::Follower;
+use super::nodes::Nodes;
 use content::{assert_same, described, expected, read, sorted};
 
 /// Removes keys and fields that have expired from a description.
@@ -64,8 +63,8 @@ fn public_files_are_imported_and_exported() {
     }
 }
 
-/// Plays a server that has recorded what it once sent to a replica.
-fn replay(listener: &UnixListener, recorded: &[u8]) {
+/// Plays a server that has recorded what it once sent to a replica, until the replica has acknowledged all.
+fn replay(listener: UnixListener, recorded: &[u8]) {
     let find = |part: &[u8]| recorded.windows(part.len()).position(|bytes| bytes == part);
     let start = find(b"+OK\r\n").expect("the reply to REPLCONF");
     let sync = find(b"FULLRESYNC").expect("the reply to PSYNC");
@@ -82,7 +81,10 @@ fn replay(listener: &UnixListener, recorded: &[u8]) {
             size + line.len() + 2 + String::from_utf8_lossy(line).parse::<usize>().expect("a number")
         }
     };
+    // The recording has no reply to INFO, which comes first, on a connection of its own.
+    drop(listener.accept().expect("a client"));
     let (mut replica, _) = listener.accept().expect("a replica");
+    drop(listener);
     let await_text = |stream: &mut UnixStream, text: &str| {
         let (mut received, mut buffer) = (Vec::new(), [0; 1000]);
         while !String::from_utf8_lossy(&received).contains(text) {
@@ -94,19 +96,7 @@ fn replay(listener: &UnixListener, recorded: &[u8]) {
     replica.write_all(&recorded[start..changes]).expect("a connection");
     await_text(&mut replica, "ACK");
     replica.write_all(&recorded[changes..]).expect("a connection");
-    // The switch.
-    let (mut client, _) = listener.accept().expect("a client");
-    await_text(&mut client, "LIST");
-    client.write_all(b"$0\r\n\r\n").expect("a connection");
-    await_text(&mut client, "EXEC");
-    let info = format!("master_repl_offset:{}\r\n", offset + recorded.len() - changes);
-    let replies = format!("+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n${}\r\n{info}\r\n", info.len());
-    client.write_all(replies.as_bytes()).expect("a connection");
-    await_text(&mut client, "PAUSE");
-    client.write_all(b"+OK\r\n").expect("a connection");
-    while client.read(&mut [0; 100]).is_ok_and(|count| count > 0) {}
-    replica.write_all(b"*1\r\n$4\r\nPING\r\n").expect("a connection");
-    while replica.read(&mut [0; 100]).is_ok_and(|count| count > 0) {}
+    await_text(&mut replica, &format!("\n{}\r", offset + recorded.len() - changes));
 }
 
 #[test]
@@ -115,20 +105,13 @@ fn recorded_replication_is_followed() {
     for (path, description) in described("bin") {
         let recorded = fs::read(&path).expect("a readable file");
         let listener = UnixListener::bind(nodes.folder.join("source")).expect("a free path");
-        let server = thread::spawn(move || replay(&listener, &recorded));
-        let from = ["import", "--from", "unix:source", "--connect", "unix:c1"];
-        let mut follower = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        follower.args(from).arg("--follow").current_dir(&nodes.folder).stdin(Stdio::null());
-        let mut follower = follower.spawn().expect("the binary starts");
+        let follower = Follower::start(&nodes, "unix:source");
+        replay(listener, &recorded);
+        drop(follower);
+        // A recording cannot be compared with the cluster, so only the last step of the switch runs.
         let mut client = nodes.client(1);
-        let progress = ["GET", "quorate-import:follow"];
-        wait_until("the snapshot is loaded", || match client.run(&progress) {
-            Reply::Bulk(text) => !text.starts_with(b"loading"),
-            _ => false,
-        });
-        succeed(&nodes, &[&from[..], &["--switch"]].concat());
-        server.join().expect("the server ends");
-        assert!(follower.wait().expect("a child").success());
+        client.run(&["SET", "quorate-import:follow", "switched"]);
+        succeed(&nodes, &["import", "--from", "unix:source", "--connect", "unix:c1", "--switch"]);
         check(&nodes, &path, &description);
         client.run(&["FLUSHALL"]);
         fs::remove_file(nodes.folder.join("source")).expect("a socket");

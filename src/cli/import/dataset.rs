@@ -1,15 +1,17 @@
 //! Executes the commands of an append-only file in memory. The result is then copied like an RDB file.
 //!
 //! So the import can be repeated, although commands such as INCR would have another result the second time,
-//! and the file is checked completely before the cluster changes. The clock of this store stands at 0: no key
-//! expires before the last command, which may extend its time.
+//! and the file is checked completely before the cluster changes. The clock of this store stands still, and
+//! all expiry times are later: no key expires before the last command, which may extend its time.
 //!
 //! Known limitation: the whole data set must fit into the memory of this process.
 
 use super::super::Failure;
-use super::Report;
+use super::expiry::Expiries;
 use super::loader::KeySink;
-use super::parts::divide_keys;
+use super::report::Origin;
+use super::translate::{Translator, applies_to_all_databases};
+use super::{Report, words};
 use crate::commands::{self, Batch, CommandError, ObjectBuilder, Update, visit};
 use crate::rdb::Part;
 use crate::runtime::Clock;
@@ -18,6 +20,9 @@ use crate::store::{ClusterTime, Database, Expiry, Key, Store, SupportedVersions,
 /// Keys in memory.
 pub(super) struct Dataset {
     store: Store,
+    /// The Unix time in milliseconds at which the import has begun. Keys that have expired get this time,
+    /// and the clock of the store stands just before it.
+    now: u64,
     /// The database that the commands have selected.
     database: u64,
     /// The commands since MULTI.
@@ -29,11 +34,20 @@ pub(super) struct Dataset {
 }
 
 impl Dataset {
-    pub(super) fn new() -> Dataset {
+    pub(super) fn new(now: u64) -> Dataset {
         let mut store = Store::default();
         store.activate(SupportedVersions::default().latest);
+        store.advance(ClusterTime(now - 1));
         let (database, transaction, parts) = (0, None, Vec::new());
-        Dataset { store, database, transaction, parts, key: (0, Vec::new(), None), report: Report::default() }
+        Dataset {
+            store,
+            now,
+            database,
+            transaction,
+            parts,
+            key: (0, Vec::new(), None),
+            report: Report::default(),
+        }
     }
 
     /// A file begins, in the first database.
@@ -52,46 +66,48 @@ impl Dataset {
             (b"multi", _) => self.transaction = Some(Vec::new()),
             (b"exec", transaction) => {
                 let commands = transaction.take().unwrap_or_default();
-                commands.into_iter().for_each(|words| self.execute_divided(words));
+                commands.into_iter().for_each(|words| self.execute_now(words));
             }
             (_, Some(commands)) => commands.push(words),
-            (_, None) => self.execute_divided(words),
+            (_, None) => self.execute_now(words),
         }
     }
 
-    /// Executes a command at once. A `DEL`, `UNLINK` or `MSET` with more keys than quorate permits in one
-    /// command is executed as several commands.
-    fn execute_divided(&mut self, words: Vec<Vec<u8>>) {
-        divide_keys(words).iter().for_each(|words| self.execute_now(words));
+    fn expiries(&self) -> Expiries {
+        Expiries::NotBefore(self.now)
     }
 
-    /// Executes one command without queuing or dividing it. A failure is added to the report, and loading
-    /// continues.
-    fn execute_now(&mut self, words: &[Vec<u8>]) {
+    /// Executes a command without queuing it. A failure is added to the report, and loading continues.
+    fn execute_now(&mut self, words: Vec<Vec<u8>>) {
         if words[0].eq_ignore_ascii_case(b"select") {
             let number = words.get(1).and_then(|number| std::str::from_utf8(number).ok()?.parse().ok());
             self.database = number.unwrap_or(u64::MAX);
             return;
         }
-        if let Err(CommandError(error)) = self.try_execute(words) {
-            let name = String::from_utf8_lossy(&words[0]).to_uppercase();
-            let key = words.get(1).map(Vec::as_slice);
-            self.report.skip(format!("the command {name} has failed: {error}"), 1, key);
+        let origin = Origin::of(&words);
+        let translated = Translator { expiries: self.expiries(), now: self.now }.translate(words);
+        let executed = translated.and_then(|commands| {
+            let executed = commands.iter().try_for_each(|words| self.try_execute(words));
+            executed.map_err(|CommandError(error)| error.to_string())
+        });
+        if let Err(error) = executed {
+            self.report.skip_command(&origin, &error);
         }
     }
 
-    /// Applies a write to the selected database as a node would: encoded as a log entry, here with time 0.
+    /// Applies a write to the selected database as a node would: encoded as a log entry.
     fn try_execute(&mut self, words: &[Vec<u8>]) -> Result<(), CommandError> {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let command = commands::find(&words)?;
         let mut batch = Batch::default();
-        batch.select(commands::to_database(self.database.to_string().as_bytes())?);
-        if !command.is_write() {
-            // PUBLISH and similar commands have no effect on keys.
-            return Ok(());
+        if !applies_to_all_databases(words[0]) {
+            batch.select(commands::to_database(self.database.to_string().as_bytes())?);
+        }
+        if !command.uses_store() {
+            return Err(CommandError::new("it does not belong in an append-only file"));
         }
         batch.push(command, command.arguments(&words))?;
-        let entry = Update::encode(ClusterTime(0), None, &batch);
+        let entry = Update::encode(self.store.clock(), None, &batch);
         let update = Update::decode(&entry).expect("it was just encoded");
         match commands::apply(&mut self.store, &update).pop() {
             Some(Value::Error(error)) => Err(CommandError(error)),
@@ -110,12 +126,19 @@ impl Dataset {
         for library in self.store.scripts().libraries().values() {
             sink.function(&library.code)?;
         }
+        // The clock of the cluster can be behind, so what has expired gets a time long ago.
+        let real_time = |time: u64| if time <= self.now { 1 } else { time };
         for database in Database::all() {
             let keys = self.store.databases().get(database);
             for (key, entry) in keys.walk(std::ops::Bound::Unbounded) {
-                let expires_at = entry.expires_at().map(|time| time.0);
+                let expires_at = entry.expires_at().map(|time| real_time(time.0));
                 sink.begin_key(database.number().into(), key.as_bytes().to_vec(), expires_at);
-                visit(keys, entry.value(), &mut |part| sink.add(part.clone()));
+                visit(keys, entry.value(), &mut |part| match part.clone() {
+                    Part::Field(field, value, time) => {
+                        sink.add(Part::Field(field, value, time.map(real_time)));
+                    }
+                    other => sink.add(other),
+                });
                 sink.end_key(None)?;
                 sink.report().show_progress(clock);
             }
@@ -123,10 +146,10 @@ impl Dataset {
         Ok(())
     }
 
-    /// Returns the store and the report, for `quorate restore`. Advances the clock of the store from 0 to
-    /// `now`, so that expiry times take effect.
-    pub(super) fn into_store(mut self, now: ClusterTime) -> (Store, Report) {
-        self.store.advance(now);
+    /// Returns the store and the report, for `quorate restore`. Advances the clock of the store, so
+    /// that expiry times take effect.
+    pub(super) fn into_store(mut self) -> (Store, Report) {
+        self.store.advance(ClusterTime(self.now));
         (self.store, self.report)
     }
 }
@@ -134,11 +157,11 @@ impl Dataset {
 impl KeySink for Dataset {
     fn begin_key(&mut self, database: u64, name: Vec<u8>, expires_at: Option<u64>) {
         self.parts.clear();
-        self.key = (database, name, expires_at);
+        self.key = (database, name, expires_at.map(|time| self.expiries().time(time)));
     }
 
     fn add(&mut self, part: Part<'_>) {
-        self.parts.push(part.into_owned());
+        self.parts.push(self.expiries().part(part).into_owned());
     }
 
     fn end_key(&mut self, skipped: Option<String>) -> Result<(), Failure> {
@@ -146,27 +169,30 @@ impl KeySink for Dataset {
         let parts = std::mem::take(&mut self.parts);
         let Some(database) = Database::new(number) else {
             let reason = format!("database {number} does not exist in the cluster");
-            self.report.skip(reason, 1, Some(&name));
+            self.report.skip(&reason, 1, Some(&name));
             return Ok(());
         };
         let mut builder = ObjectBuilder::new(self.store.databases().get(database));
         parts.iter().for_each(|part| builder.add(part));
         let value = builder.finish();
         match (skipped, value) {
-            (Some(reason), _) => self.report.skip(reason, 1, Some(&name)),
+            (Some(reason), _) => self.report.skip(&reason, 1, Some(&name)),
             (None, Some(value)) => {
                 let expiry = expires_at.map_or(Expiry::Never, |time| Expiry::At(ClusterTime(time)));
                 self.store.databases_mut().change(database, |keys| keys.put(Key::new(&name), value, expiry));
             }
             // Redis does not load empty collections either.
             (None, None) if parts.is_empty() => {}
-            (None, None) => self.report.skip("the value is not valid".to_owned(), 1, Some(&name)),
+            (None, None) => self.report.skip("the value is not valid", 1, Some(&name)),
         }
         Ok(())
     }
 
     fn function(&mut self, code: &[u8]) -> Result<(), Failure> {
-        self.execute_now(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", code].map(<[u8]>::to_vec));
+        if let Err(CommandError(error)) = self.try_execute(&words(&[b"FUNCTION", b"LOAD", b"REPLACE", code]))
+        {
+            self.report.omit(&format!("functions: {error}"));
+        }
         Ok(())
     }
 

@@ -8,7 +8,8 @@ use super::super::{Failure, show_progress};
 use super::Report;
 use super::dataset::Dataset;
 use super::loader::KeySink;
-use crate::rdb::{FileReader, Part, ReadError, Reader, Record, read_command};
+use super::report::{printable, short_name};
+use crate::rdb::{FileReader, ModuleData, Part, ReadError, Reader, Record, read_command};
 use crate::resp::words_of;
 use crate::runtime::Clock;
 use crate::util::limits::KEY_BYTES_MAX;
@@ -230,14 +231,18 @@ pub(super) fn copy_records<R: BufRead>(
             }
             Record::Key { name: None, .. } => {
                 reader.value(&mut |_| {}).map_err(failure)?;
-                sink.report().skip(format!("the name has more than {KEY_BYTES_MAX} bytes"), 1, None);
+                sink.report().skip(&format!("the name has more than {KEY_BYTES_MAX} bytes"), 1, None);
             }
             Record::Function(Some(code)) => sink.function(&code)?,
-            Record::Function(None) => {
-                sink.report().skip("a library of functions is too long".to_owned(), 1, None);
-            }
+            Record::Function(None) => sink.report().omit("functions: a library is too long"),
             Record::Information(name, text) => sink.information(&name, &text),
             Record::Keys(_) | Record::ModuleData => {}
+        }
+        if let Some(ModuleData { type_name, search_index }) = reader.take_module_data() {
+            sink.report().omit(&match search_index {
+                Some(name) => format!("the search indexes of a module, such as {:?}", short_name(&name)),
+                None => format!("data of a module ({type_name}), such as search indexes"),
+            });
         }
         progress(sink.report(), reader.position());
     }
@@ -327,9 +332,10 @@ pub(super) fn copy(
     copy_records(&name, &mut reader, sink, |report, _| report.show_progress(clock))
 }
 
-/// Loads files into memory: an RDB file, or all commands of append-only files.
-pub(super) fn load(files: &Files) -> Result<Dataset, Failure> {
-    let mut dataset = Dataset::new();
+/// Loads files into memory: an RDB file, or all commands of append-only files. `now` is the Unix time in
+/// milliseconds.
+pub(super) fn load(files: &Files, now: u64) -> Result<Dataset, Failure> {
+    let mut dataset = Dataset::new(now);
     let paths = match files {
         Files::Rdb(path) => std::slice::from_ref(path),
         Files::AppendOnly(paths) => paths,
@@ -345,6 +351,8 @@ pub(super) fn load(files: &Files) -> Result<Dataset, Failure> {
 /// data set (`is_last`) may end with an incomplete command, as after a crash of the server.
 fn load_file(path: &Path, is_last: bool, dataset: &mut Dataset) -> Result<(), Failure> {
     let Input { name, mut file, bytes } = Input::open(path)?;
+    // It can come from a manifest.
+    let name = printable(&name);
     let mut progress = checking(bytes);
     dataset.begin_file();
     let mut offset = 0;

@@ -5,72 +5,45 @@
 //! key has not changed since the last one. So after a lost connection or a change of leader, a repeated
 //! transaction cannot take effect twice, and another process can continue.
 //!
-//! `switch` ends this by changing the key. The process that follows then ends, because its next transaction
-//! fails.
+//! The key also lists what could not be copied, so `switch` knows it, and a restart does not forget it.
+//! `switch` ends following by changing the key.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use super::super::access::Access;
 use super::super::client::{Reply, encode};
 use super::super::{EXIT_FAILED, Failure, show_progress};
-use super::delayed_expiry::{self, delay};
+use super::changes::{Change, Changes, transaction_length};
+use super::connection::Server;
 use super::file::Input;
 use super::loader::{KeySink, Loader};
-use super::parts::divide_keys;
-use super::replication::{Link, Offset, Start};
+use super::progress::{Details, PROGRESS_KEY, Position, Progress, Stage};
+use super::receiver::{may_receive_later, receive, receive_later};
+use super::replication::{Link, Offset, Request, Start};
+use super::report::{Origin, printable};
 use super::spool::{Spool, temporary_file};
-use super::target::{Target, may_repeat};
-use super::{ATTEMPTS_MAX, RETRY_INTERVAL, Report, Words, file, words};
+use super::syntax::field;
+use super::target::{TAKEN_OVER, Target, may_repeat};
+use super::translate::always_succeeds;
+use super::{ATTEMPTS_MAX, RETRY_INTERVAL, Report, Words, file, topology, words};
 use crate::net::Address;
-use crate::rdb::{Reader, read_command};
 use crate::runtime::{Clock, arbitrary_seed};
-use crate::store::Database;
-
-/// This key contains how far the cluster has got: the id of the history, the offset, and the database that
-/// the source has selected. While a snapshot is loaded, it begins with [`LOADING`].
-pub(super) const PROGRESS_KEY: &[u8] = b"quorate-import:follow";
-
-const LOADING: &str = "loading";
-
-/// The content of this key when the cluster no longer follows, until all expiry times are restored.
-pub(super) const SWITCHED: &str = "switched";
-
-/// Maximum number of commands in a transaction.
-const COMMANDS_MAX: usize = 1_000;
-
-/// When the commands of a transaction have reached this size, it gets no more, in bytes.
-const COMMAND_BYTES: usize = 1 << 20;
 
 /// How long to wait before the next attempt to connect to the source.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How far the cluster has got.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Progress {
-    pub(super) offset: Offset,
-    /// The database of the next command.
-    database: u64,
-    /// How many commands after the offset were already executed, because a transaction of the source was
-    /// divided.
-    done: usize,
-}
+/// How often a process tries to take over the progress from another one.
+const FIRST_ATTEMPTS_MAX: u32 = 3;
 
-impl Progress {
-    fn encode(&self) -> String {
-        format!("{} {} {} {}", self.offset.id, self.offset.bytes, self.database, self.done)
-    }
-
-    pub(super) fn decode(text: &str) -> Option<Progress> {
-        let [id, bytes, database, done] = text.split(' ').collect::<Vec<_>>()[..] else { return None };
-        let offset = Offset { id: id.to_owned(), bytes: bytes.parse().ok()? };
-        Some(Progress { offset, database: database.parse().ok()?, done: done.parse().ok()? })
-    }
-}
+/// For each reason why keys were not copied, the progress has this number of names. Each transaction writes
+/// them.
+const STORED_NAMES_MAX: usize = 10;
 
 /// Why following has ended.
 enum End {
@@ -92,25 +65,38 @@ struct Follower {
     target: Target,
     /// The revision of the key with the progress.
     revision: i64,
+    /// Whether this process has written that key.
+    has_written: bool,
     /// Whether the source has accepted a connection, so that later failures can be temporary.
     was_connected: bool,
-    report: Report,
+    /// Whether a snapshot must come on the same connection as the changes, because some were lost otherwise.
+    uses_one_connection: bool,
+    /// What the next transaction stores in the progress.
+    details: Details,
+    /// Whether the cluster has these details already.
+    are_details_stored: bool,
 }
 
 /// Follows a server until `--switch` is called, or until the process is stopped.
 pub(super) fn follow(from: Address, access: Access, mut target: Target) -> Result<ExitCode, Failure> {
     target.check_is_quorate()?;
-    let mut follower =
-        Follower { from, access, target, revision: 0, was_connected: false, report: Report::default() };
+    let details =
+        Details { process: arbitrary_seed(), source: topology::identify(&from), ..Details::default() };
+    let mut follower = Follower {
+        from,
+        access,
+        target,
+        revision: 0,
+        has_written: false,
+        was_connected: false,
+        uses_one_connection: false,
+        details,
+        are_details_stored: true,
+    };
     let end = follower.run();
     show_progress("");
     match end {
-        End::Replaced => {
-            eprintln!("the cluster no longer follows {}", follower.from);
-            eprintln!("{}", follower.report);
-            let is_complete = follower.report.skipped.is_empty();
-            Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
-        }
+        End::Replaced => follower.finish(),
         End::Failed(failure) => Err(failure),
     }
 }
@@ -118,57 +104,119 @@ pub(super) fn follow(from: Address, access: Access, mut target: Target) -> Resul
 impl Follower {
     /// Follows the source, and connects again after each lost connection, until following ends.
     fn run(&mut self) -> End {
-        let mut last_reason = String::new();
+        let (mut last_reason, mut attempts) = (String::new(), 1);
         loop {
             match self.follow_once() {
                 Ok(reason) => {
                     show_progress("");
                     if reason != last_reason {
-                        eprintln!("{}: {reason}; connecting again", self.from);
+                        eprintln!("{}: {}; connecting again", self.from, printable(&reason));
                     }
                     last_reason = reason;
                     thread::sleep(RECONNECT_INTERVAL);
                 }
+                // The last transaction of a process that was killed can take effect after the start.
+                Err(End::Replaced) if !self.has_written && attempts < FIRST_ATTEMPTS_MAX => attempts += 1,
                 Err(end) => return end,
             }
         }
     }
 
+    /// Finds out why the progress has changed. Only a switch without losses is a success.
+    fn finish(&mut self) -> Result<ExitCode, Failure> {
+        let reason = match Progress::read(&mut self.target)? {
+            (revision, Some(mut switched @ Progress { stage: Stage::Switched, .. })) => {
+                // `switch` deletes the key when this process has seen it, or after some seconds.
+                switched.details.process = self.details.process;
+                switched.replace(revision, &mut self.target)?;
+                let losses = switched.details.losses;
+                eprintln!("the cluster no longer follows {}{}", self.from, losses.describe_losses());
+                return Ok(if losses.is_complete() {
+                    ExitCode::SUCCESS
+                } else {
+                    ExitCode::from(EXIT_FAILED)
+                });
+            }
+            (_, Some(_)) => TAKEN_OVER,
+            (_, None) => {
+                "the key with the progress was deleted; unless --switch has succeeded, the copy is lost"
+            }
+        };
+        eprintln!("stopped following {}: {reason}{}", self.from, self.details.losses.describe_losses());
+        Ok(ExitCode::from(EXIT_FAILED))
+    }
+
     /// Connects, and applies changes until the connection is lost. Returns the reason.
     fn follow_once(&mut self) -> Result<String, End> {
         let progress = self.read_progress()?;
-        let offset = progress.as_ref().map(|progress| &progress.offset);
-        let (mut link, start) = match Link::open(&self.from, &self.access, offset) {
+        let position = match &progress {
+            Some(Progress { stage: Stage::Following(position), .. }) => Some(position.clone()),
+            _ => None,
+        };
+        let offset = position.as_ref().map(|position| &position.offset);
+        let source = if self.uses_one_connection { None } else { inspect(self.from.clone(), &self.access) };
+        let source = source.filter(|(_, info)| may_receive_later(info, offset)).map(|(source, _)| source);
+        let request = if source.is_some() { Request::Snapshot } else { Request::Changes(offset) };
+        let (link, start) = match Link::open(&self.from, &self.access, request) {
             Ok(opened) => opened,
             Err(error) => return self.connection_failure(&error).map_err(End::Failed),
         };
         self.was_connected = true;
-        let (progress, spool) = match (start, progress) {
-            (Start::Continue(id), Some(mut progress)) => {
-                progress.offset.id = id.unwrap_or(progress.offset.id);
-                let spool = self.receive(link, progress.offset.bytes)?;
-                (progress, spool)
+        let (position, spool) = match (start, position) {
+            (Start::Continue(id), Some(mut position)) => {
+                position.offset.id = id.unwrap_or(position.offset.id);
+                self.execute(&[], &Stage::Following(position.clone()))?;
+                let spool = receive(link, position.offset.bytes).map_err(|error| cannot_spool(&error))?;
+                (position, spool)
             }
             (Start::Continue(_), None) => {
                 return Err(Failure::io(format!("{} has sent no snapshot", self.from)).into());
             }
             (Start::Snapshot(offset), _) => {
-                self.begin_loading()?;
-                let snapshot = match self.receive_snapshot(&mut link) {
-                    Ok(snapshot) => snapshot,
+                self.check_source(progress.as_ref(), &offset)?;
+                let source = source.filter(|_| link.has_only_snapshot);
+                match self.copy_snapshot(link, offset, source)? {
+                    Ok(copied) => copied,
                     Err(error) => return Ok(error.to_string()),
-                };
-                let spool = self.receive(link, offset.bytes)?;
-                let database = self.load(&snapshot)?;
-                let progress = Progress { offset, database, done: 0 };
-                self.execute(Vec::new(), &progress.encode())?;
-                eprintln!("{}; following {}", self.report, self.from);
-                (progress, spool)
+                }
             }
         };
-        let end = self.apply_changes(&spool, progress);
+        let end = self.apply_changes(&spool, position);
         spool.abandon();
         end
+    }
+
+    /// A snapshot replaces everything in the cluster. Checks that the cluster is no copy of another server.
+    /// `offset` is that of the snapshot.
+    fn check_source(&self, progress: Option<&Progress>, offset: &Offset) -> Result<(), Failure> {
+        let Some(progress) = progress else { return Ok(()) };
+        // A replica that has become the primary remembers the id that it had before.
+        let was_replica = || {
+            inspect(self.from.clone(), &self.access)
+                .is_some_and(|(_, info)| field(&info, "master_replid2") == progress.history())
+        };
+        let followed = &progress.details.source;
+        if *followed == self.details.source || progress.history() == Some(&offset.id) || was_replica() {
+            eprintln!("{} sends a new snapshot, which replaces the keys of the cluster", self.from);
+            return Ok(());
+        }
+        let text = format!(
+            "the cluster is a copy of another server, and can follow only one: {followed}. If nobody \
+             needs its keys, stop the other --follow, and delete them with 'quorate cli FLUSHALL'"
+        );
+        Err(Failure::usage_of("import", text))
+    }
+
+    /// Says early what `switch` will report about a Redis Cluster. The changes do not wait for this.
+    fn warn_about_other_masters(&self) {
+        let (from, access) = (self.from.clone(), self.access.clone());
+        thread::spawn(move || {
+            if let Some((mut source, info)) = inspect(from, &access)
+                && let Ok(Some(missing)) = topology::other_masters(&mut source, &info)
+            {
+                eprintln!("--switch will fail, because the cluster does not get {missing}");
+            }
+        });
     }
 
     /// Decides whether to connect again after this error. `Ok` contains the reason to print before the next
@@ -189,50 +237,39 @@ impl Follower {
         Err(Failure::io(format!("cannot follow {}: {text}{hint}", self.from)))
     }
 
-    /// How far the cluster has got. `None` if it is empty, or has only a part of a snapshot.
+    /// How far the cluster has got. `None` if it is empty.
     fn read_progress(&mut self) -> Result<Option<Progress>, End> {
-        match &self.stored_progress()? {
-            (Reply::Integer(revision), value) if !value.is_error() => {
-                // Another process follows the same source, or the switch is complete.
-                if self.revision > 0 && self.revision != *revision {
-                    return Err(End::Replaced);
-                }
-                self.revision = *revision;
-                match value.text() {
-                    Some(text) if text.starts_with(LOADING) => Ok(None),
-                    Some(text) if text == SWITCHED => {
-                        let text = "the cluster no longer follows another server, but '--switch' was \
-                                    interrupted; repeat it";
-                        Err(Failure::usage_of("import", text).into())
-                    }
-                    Some(text) => Ok(Progress::decode(&text)),
-                    None => self.check_empty().map(|()| None),
-                }
-            }
-            (revision, value) => {
-                let reply = if revision.is_error() { revision } else { value };
-                Err(self.target.unexpected(reply).into())
-            }
+        let (revision, progress) = Progress::read(&mut self.target)?;
+        let is_first = !self.has_written;
+        if !is_first && self.revision != revision {
+            return Err(End::Replaced);
         }
-    }
-
-    /// The revision and the value of the key with the progress, from the same moment.
-    fn stored_progress(&mut self) -> Result<(Reply, Reply), Failure> {
-        let mut revision = self.target.run(0, &[b"REVISION", PROGRESS_KEY])?;
-        loop {
-            let value = self.target.run(0, &[b"GET", PROGRESS_KEY])?;
-            let later = self.target.run(0, &[b"REVISION", PROGRESS_KEY])?;
-            // A transaction whose connection was lost can still be executed now.
-            if std::mem::replace(&mut revision, later.clone()) == later {
-                return Ok((revision, value));
+        self.revision = revision;
+        match &progress {
+            None => self.check_empty()?,
+            Some(Progress { stage: Stage::Switched, .. }) => {
+                let text = "the cluster no longer follows another server, but '--switch' was \
+                            interrupted; repeat it";
+                return Err(Failure::usage_of("import", text).into());
             }
+            Some(Progress { details, .. }) if is_first => {
+                self.details.losses = details.losses.clone();
+                self.details.last_change = details.last_change;
+                self.details.may_differ = details.may_differ || details.is_unconfirmed;
+                if !details.losses.is_complete() {
+                    eprintln!("the copy is incomplete:{}", details.losses.describe_losses());
+                }
+            }
+            Some(_) => {}
         }
+        Ok(progress)
     }
 
     /// Following replaces everything in the cluster, so it must not contain other keys.
     fn check_empty(&mut self) -> Result<(), End> {
         let keyspace = self.target.run(0, &[&b"INFO"[..], b"keyspace"])?;
-        if keyspace.text().is_some_and(|text| text.lines().any(|line| line.starts_with("db"))) {
+        let keyspace = keyspace.text().ok_or_else(|| self.target.unexpected(&keyspace))?;
+        if keyspace.lines().any(|line| line.starts_with("db")) {
             let text = "the cluster contains keys, and --follow makes it a copy of the other server. If \
                         nobody needs the keys, delete them with 'quorate cli FLUSHALL'";
             return Err(Failure::usage_of("import", text).into());
@@ -240,11 +277,13 @@ impl Follower {
         Ok(())
     }
 
-    /// Deletes everything, before a snapshot is loaded.
-    fn begin_loading(&mut self) -> Result<(), End> {
-        let commands = [words(&[b"FLUSHALL"]), words(&[b"FUNCTION", b"FLUSH"])];
-        // Another process that follows has another number.
-        self.execute(commands.iter().collect(), &format!("{LOADING} {:016x}", arbitrary_seed()))
+    /// Deletes everything, before the snapshot with this offset is loaded.
+    fn begin_loading(&mut self, offset: &Offset) -> Result<(), End> {
+        self.details.losses = Report::default();
+        let commands = [words(&[b"FLUSHALL"]), words(&[b"FUNCTION", b"FLUSH"])].map(Change::new);
+        self.execute(&commands.each_ref(), &Stage::Loading(offset.id.clone()))?;
+        (self.details.may_differ, self.details.last_change) = (false, offset.bytes);
+        Ok(())
     }
 
     /// Stores the snapshot of the source in a temporary file, because `load` reads it twice: to check it, and
@@ -260,41 +299,83 @@ impl Follower {
         Ok(snapshot)
     }
 
-    /// Starts a thread that writes the changes from `link` to the returned spool. `applied` is the
-    /// replication offset at which these changes begin.
-    fn receive(&self, mut link: Link, applied: u64) -> Result<Arc<Spool>, End> {
-        let cannot_store = |error| Failure::io(format!("cannot create a temporary file: {error}"));
-        let spool = Arc::new(Spool::create(applied).map_err(cannot_store)?);
-        let shared = Arc::clone(&spool);
-        thread::spawn(move || {
-            let error = receive_all(&mut link, &shared);
-            shared.end(error.map_or_else(|error| error.to_string(), |()| "no longer needed".to_owned()));
+    /// Copies the snapshot with this offset, while the later changes are received: from `link`, or on another
+    /// connection to `source` if the link has only the snapshot. The inner error is the reason why a
+    /// connection was lost.
+    fn copy_snapshot(
+        &mut self,
+        mut link: Link,
+        mut offset: Offset,
+        source: Option<Server>,
+    ) -> Result<io::Result<(Position, Arc<Spool>)>, End> {
+        let (access, is_loaded) = (self.access.clone(), AtomicBool::new(false));
+        let mut spool = None;
+        let (loaded, later) = thread::scope(|scope| {
+            let later =
+                source.map(|source| scope.spawn(|| receive_later(source, &access, &offset, &is_loaded)));
+            let load = || -> Result<io::Result<_>, End> {
+                self.begin_loading(&offset)?;
+                let snapshot = match self.receive_snapshot(&mut link) {
+                    Ok(snapshot) => snapshot,
+                    Err(error) => return Ok(Err(error)),
+                };
+                if later.is_none() {
+                    spool = Some(receive(link, 0).map_err(|error| cannot_spool(&error))?);
+                }
+                Ok(Ok(self.load(&snapshot)?))
+            };
+            let loaded = load();
+            is_loaded.store(true, Ordering::Relaxed);
+            (loaded, later.map(|later| later.join().expect("a connection does not panic")))
         });
-        Ok(spool)
+        let (spool, id) = match (later, spool) {
+            (Some(Ok(received)), _) => received,
+            (None, Some(spool)) => (spool, None),
+            (later, _) => {
+                self.uses_one_connection |= later.is_some();
+                let error = io::Error::other("the changes since the snapshot are no longer available");
+                return Ok(loaded?.and(Err(error)));
+            }
+        };
+        if !matches!(loaded, Ok(Ok(_))) {
+            spool.abandon();
+        }
+        let (report, database) = match loaded? {
+            Ok(loaded) => loaded,
+            Err(error) => return Ok(Err(error)),
+        };
+        offset.id = id.unwrap_or(offset.id);
+        let position = Position { offset, database, done: 0 };
+        self.details.losses.merge(report.losses(usize::MAX));
+        self.execute(&[], &Stage::Following(position.clone()))?;
+        spool.set_applied(position.offset.bytes, true);
+        self.warn_about_other_masters();
+        eprintln!("{report}; following {}", self.from);
+        Ok(Ok((position, spool)))
     }
 
-    /// Loads a snapshot. Returns the database that the source has selected.
-    fn load(&mut self, snapshot: &File) -> Result<u64, End> {
+    /// Loads a snapshot. Returns what was copied, and the database that the source has selected.
+    fn load(&mut self, snapshot: &File) -> Result<(Report, u64), End> {
         let open = || Input::of_file("the snapshot".to_owned(), snapshot);
         let summary = file::check(open()?)?;
         // If another process has begun to follow, it has deleted everything, and must not get older values.
         let target = self.target.another().with_condition(PROGRESS_KEY, self.revision);
-        let mut loader = Loader::start(target, false)?.with_expiry_delay(delayed_expiry::DELAY);
+        let mut loader = Loader::start(target, false)?.with_expiry_delay();
         loader.report().total = summary.keys;
         let copied = file::copy(open()?, &mut loader, &Clock::start());
         let (report, finished) = loader.finish();
-        self.report = report;
         finished.and(copied)?;
         show_progress("");
-        Ok(summary.database)
+        Ok((report, summary.database))
     }
 
     /// Applies changes until the connection is lost. Returns the reason.
-    fn apply_changes(&mut self, spool: &Spool, mut progress: Progress) -> Result<String, End> {
+    fn apply_changes(&mut self, spool: &Spool, mut position: Position) -> Result<String, End> {
         let mut pending = Vec::new();
         loop {
-            let Changes { commands, bytes, is_asked, database, ignored } =
-                Changes::read(&pending, progress.database).map_err(|error| {
+            let now = Clock::start().present().wall.0;
+            let Changes { commands, bytes, changed_bytes, is_asked, database } =
+                Changes::read(&pending, position.database, now).map_err(|error| {
                     Failure::damaged(format!("{} has sent invalid data: {error}", self.from))
                 })?;
             if bytes == 0 {
@@ -303,8 +384,9 @@ impl Follower {
                 let enough = 2 * pending.len();
                 loop {
                     match spool.read() {
+                        Ok(bytes) if bytes.is_empty() => self.check_while_idle(&position)?,
                         Ok(bytes) => pending.extend(bytes),
-                        Err(reason) => return Ok(reason),
+                        Err(reason) => return self.check_while_idle(&position).map(|()| reason),
                     }
                     if pending.len() >= enough || spool.unread() == 0 {
                         break;
@@ -312,34 +394,41 @@ impl Follower {
                 }
                 continue;
             }
-            if ignored > 0 {
-                let reason = "changes of databases that do not exist in the cluster".to_owned();
-                self.report.skip(reason, ignored, None);
-            }
-            let offset = Offset { bytes: progress.offset.bytes + bytes as u64, ..progress.offset.clone() };
-            let done = progress.done.saturating_sub(commands.len());
-            progress = self.apply(&commands, &progress, Progress { offset, database, done })?;
+            let after = |bytes: usize| position.offset.bytes + bytes as u64;
+            self.details.last_change = changed_bytes.map_or(self.details.last_change, after);
+            let offset = Offset { bytes: after(bytes), ..position.offset.clone() };
+            let done = position.done.saturating_sub(commands.len());
+            position = self.apply(&commands, &position, Position { offset, database, done })?;
             pending.drain(..bytes);
-            spool.set_applied(progress.offset.bytes, is_asked);
+            spool.set_applied(position.offset.bytes, is_asked);
             let behind = spool.unread() + pending.len() as u64;
             show_progress(&format!("following {}: {behind} bytes behind", self.from));
         }
     }
 
-    /// Executes changes of the source, and stores the progress after them. A transaction of the source can be
+    /// Stores the results of the last transaction, if that is necessary. Fails if another process has changed
+    /// the progress.
+    fn check_while_idle(&mut self, position: &Position) -> Result<(), End> {
+        if !self.are_details_stored {
+            return self.execute(&[], &Stage::Following(position.clone()));
+        }
+        if Progress::read(&mut self.target)?.0 == self.revision { Ok(()) } else { Err(End::Replaced) }
+    }
+
+    /// Executes changes of the source, and stores the position after them. A transaction of the source can be
     /// larger than the cluster permits, so it may be divided.
-    fn apply(&mut self, commands: &[Words], before: &Progress, after: Progress) -> Result<Progress, End> {
+    fn apply(&mut self, commands: &[Change], before: &Position, after: Position) -> Result<Position, End> {
         let mut done = before.done.min(commands.len());
-        let last_select = |commands: &[Words]| commands.iter().rfind(|words| words[0] == b"SELECT").cloned();
-        let mut selected = last_select(&commands[..done]).or_else(|| select(before.database));
+        let last_select = |commands: &[Change]| commands.iter().rfind(|change| change.is_select()).cloned();
+        let mut selected = last_select(&commands[..done]).or_else(|| Change::select(before.database));
         loop {
             let end = done + transaction_length(&commands[done..]);
-            let part = selected.iter().chain(&commands[done..end]).collect();
+            let part: Vec<&Change> = selected.iter().chain(&commands[done..end]).collect();
             if end == commands.len() {
-                self.execute(part, &after.encode())?;
+                self.execute(&part, &Stage::Following(after.clone()))?;
                 return Ok(after);
             }
-            self.execute(part, &Progress { done: end, ..before.clone() }.encode())?;
+            self.execute(&part, &Stage::Following(Position { done: end, ..before.clone() }))?;
             selected = last_select(&commands[done..end]).or(selected);
             done = end;
         }
@@ -347,26 +436,30 @@ impl Follower {
 
     /// Executes commands in a transaction that also sets the progress. Commands that the cluster refuses are
     /// left out, and reported.
-    fn execute(&mut self, mut commands: Vec<&Words>, progress: &str) -> Result<(), End> {
+    fn execute(&mut self, changes: &[&Change], stage: &Stage) -> Result<(), End> {
+        let mut commands = Vec::new();
+        for Change { origin, words, may_differ } in changes {
+            self.details.may_differ |= may_differ;
+            match words {
+                Ok(words) => commands.push((origin, words)),
+                Err(reason) => self.note_loss(origin, reason),
+            }
+        }
         for _ in 0..ATTEMPTS_MAX {
-            let revision = self.revision.to_string();
-            let mut requests =
-                [encode(&["MULTI"]), encode(&[b"EXPECT", PROGRESS_KEY, revision.as_bytes()])].concat();
-            commands.iter().for_each(|words| requests.extend(encode(words)));
-            requests.extend(encode(&["SELECT", "0"]));
-            requests.extend(encode(&[b"SET", PROGRESS_KEY, progress.as_bytes()]));
-            requests.extend(encode(&[b"REVISION", PROGRESS_KEY]));
-            requests.extend(encode(&["EXEC"]));
-            let mut replies = self.target.exchange(0, &requests, commands.len() + 6)?;
-            let result = replies.pop().expect("EXEC has a reply");
-            let results = match result {
+            let is_unconfirmed = !commands.iter().all(|(_, words)| always_succeeds(words));
+            let losses = self.details.losses.losses(STORED_NAMES_MAX);
+            let details = Details { losses, is_unconfirmed, ..self.details.clone() };
+            let progress = Progress { stage: stage.clone(), details };
+            let mut replies = self.send(&commands, &progress)?;
+            self.are_details_stored = !is_unconfirmed;
+            let results = match replies.pop().expect("EXEC has a reply") {
                 Reply::Array(results) => results,
                 // The transaction was executed before the connection was lost, or another process has changed
                 // the progress.
-                Reply::Nil => return self.check_progress(progress),
+                Reply::Nil => return if self.was_executed(&progress)? { Ok(()) } else { Err(End::Replaced) },
                 error if may_repeat(&error) || replies.iter().any(may_repeat) => {
                     thread::sleep(RETRY_INTERVAL);
-                    if self.check_progress(progress).is_ok() {
+                    if self.was_executed(&progress)? {
                         return Ok(());
                     }
                     continue;
@@ -383,195 +476,67 @@ impl Follower {
                     continue;
                 }
             };
-            let Some(Reply::Integer(revision)) = results.last() else {
-                return Err(self.target.unexpected(&Reply::Nil).into());
+            let [.., Reply::Status(_), Reply::Integer(revision)] = &results[..] else {
+                let error = results.iter().rfind(|reply| reply.is_error());
+                return Err(self.target.unexpected(error.unwrap_or(&Reply::Nil)).into());
             };
-            self.revision = *revision;
+            (self.revision, self.has_written) = (*revision, true);
             // EXPECT and SELECT have results, too, but not necessarily.
-            let offset = results.len().saturating_sub(commands.len() + 3);
-            self.note_errors(&commands, &results[offset..]);
-            return Ok(());
+            let results = &results[results.len().saturating_sub(commands.len() + 3)..];
+            self.note_errors(&commands, results);
+            return if results.iter().any(Reply::is_error) { self.execute(&[], stage) } else { Ok(()) };
         }
         Err(Failure::io(format!("{} does not accept writes", self.target.address())).into())
     }
 
-    /// Checks whether the transaction that sets the progress to `expected` was executed. If so, remembers the
-    /// new revision of the key. Any other progress gives `End::Replaced`.
-    fn check_progress(&mut self, expected: &str) -> Result<(), End> {
-        match &self.stored_progress()? {
-            (Reply::Integer(revision), value) if value.text().as_deref() == Some(expected) => {
-                self.revision = *revision;
-                Ok(())
-            }
-            _ => Err(End::Replaced),
-        }
+    /// Sends a transaction with these commands and the progress. Returns all replies, up to that to EXEC.
+    fn send(&mut self, commands: &[(&Origin, &Words)], progress: &Progress) -> Result<Vec<Reply>, Failure> {
+        let revision = self.revision.to_string();
+        let mut requests =
+            [encode(&["MULTI"]), encode(&[b"EXPECT", PROGRESS_KEY, revision.as_bytes()])].concat();
+        commands.iter().for_each(|(_, words)| requests.extend(encode(words)));
+        requests.extend(encode(&["SELECT", "0"]));
+        requests.extend(encode(&[b"SET", PROGRESS_KEY, progress.encode().as_bytes()]));
+        requests.extend(encode(&[b"REVISION", PROGRESS_KEY]));
+        requests.extend(encode(&["EXEC"]));
+        self.target.exchange(0, &requests, commands.len() + 6)
     }
 
-    /// Adds the commands that have failed to the report.
-    fn note_errors(&mut self, commands: &[&Words], replies: &[Reply]) {
-        for (command, error) in
-            commands.iter().zip(replies).filter_map(|(words, reply)| Some((words, reply.error()?)))
-        {
-            let name = String::from_utf8_lossy(&command[0]).to_uppercase();
-            let reason = format!("the command {name} has failed: {}", String::from_utf8_lossy(error));
-            show_progress("");
-            let key = command.get(1).map(Vec::as_slice);
-            eprintln!("{}: {reason}", key.map(String::from_utf8_lossy).unwrap_or_default());
-            self.report.skip(reason, 1, key);
+    /// Whether the transaction that sets this progress was executed, although its results are lost. If so,
+    /// remembers the new revision of the key.
+    fn was_executed(&mut self, expected: &Progress) -> Result<bool, Failure> {
+        let (revision, progress) = Progress::read(&mut self.target)?;
+        let was_executed = progress.as_ref() == Some(expected);
+        if was_executed {
+            (self.revision, self.has_written) = (revision, true);
+            self.details.may_differ |= expected.details.is_unconfirmed;
         }
+        Ok(was_executed)
     }
-}
 
-/// How many of these commands the next transaction can have: at least one, if there are any.
-fn transaction_length(commands: &[Words]) -> usize {
-    let mut bytes = 0;
-    let fits = |words: &&Words| {
-        let is_first = bytes == 0;
-        let visits_all_keys =
-            [&b"flushall"[..], b"flushdb", b"swapdb"].iter().any(|name| words[0].eq_ignore_ascii_case(name));
-        // The cluster permits only 64 of these commands in a transaction.
-        bytes += if visits_all_keys { COMMAND_BYTES / 32 } else { words.iter().map(Vec::len).sum() };
-        is_first || bytes <= COMMAND_BYTES
-    };
-    commands.iter().take(COMMANDS_MAX).take_while(fits).count()
-}
-
-/// Writes changes to the spool until the connection is lost or they are no longer needed. Acknowledges the
-/// applied offset to the source once per second, and when the source asks for it.
-fn receive_all(link: &mut Link, spool: &Spool) -> io::Result<()> {
-    let clock = Clock::start();
-    let mut last = None;
-    loop {
-        let (applied, is_asked) = spool.applied();
-        let second = clock.now().0 / 1_000_000;
-        if is_asked || last != Some(second) {
-            link.acknowledge(applied)?;
-            last = Some(second);
-        }
-        if !spool.write(&link.receive()?)? {
-            return Ok(());
-        }
-    }
-}
-
-/// Complete commands at the beginning of the changes that were received.
-struct Changes {
-    /// The commands for the cluster.
-    commands: Vec<Words>,
-    /// The size of all commands, in bytes.
-    bytes: usize,
-    /// Whether the source has asked for the offset.
-    is_asked: bool,
-    /// The database that is selected afterwards.
-    database: u64,
-    /// The number of commands for databases that the cluster does not have.
-    ignored: u64,
-}
-
-/// The command that selects a database. `None` if the cluster does not have it.
-fn select(database: u64) -> Option<Words> {
-    Database::new(database).map(|_| words(&[b"SELECT", database.to_string().as_bytes()]))
-}
-
-impl Changes {
-    /// Converts the complete commands at the start of `input` to commands for the cluster. Leaves out a
-    /// transaction whose `EXEC` has not arrived. `database` is the one that is selected at the start.
-    fn read(input: &[u8], database: u64) -> Result<Changes, crate::rdb::ReadError> {
-        let now = Clock::start().present().wall.0;
-        let mut reader = Reader::new(input);
-        // The number of commands up to the end of the last transaction, and whether another one has begun.
-        let (mut complete, mut is_in_transaction) = (0, false);
-        let mut commands = Vec::new();
-        let mut changes = Changes { commands: Vec::new(), bytes: 0, is_asked: false, database, ignored: 0 };
-        let (mut selected, mut ignored) = (database, 0);
-        while commands.len() < COMMANDS_MAX || is_in_transaction {
-            let command = match read_command(&mut reader) {
-                Ok(Some(command)) => command,
-                Ok(None) => break,
-                // The rest has not arrived yet.
-                Err(_) if reader.is_at_end()? => break,
-                Err(error) => return Err(error),
-            };
-            match &*command[0].to_ascii_lowercase() {
-                b"multi" => is_in_transaction = true,
-                b"exec" => is_in_transaction = false,
-                // Messages are for the clients of the source.
-                b"ping" | b"publish" | b"spublish" => {}
-                b"replconf" => changes.is_asked = true,
-                b"select" => {
-                    let number =
-                        command.get(1).and_then(|number| std::str::from_utf8(number).ok()?.parse().ok());
-                    selected = number.ok_or_else(|| reader.error("SELECT without a database"))?;
-                    commands.extend(select(selected));
-                }
-                _ if Database::new(selected).is_none() => ignored += 1,
-                b"swapdb" => {
-                    // The key with the progress must stay in its database.
-                    let databases = command[1..].to_vec();
-                    commands.push(command);
-                    for database in databases {
-                        commands.extend([words(&[b"SELECT", &database]), words(&[b"DEL", PROGRESS_KEY])]);
-                    }
-                    commands.extend(select(selected));
-                }
-                _ => commands.extend(divide_keys(delay(command, now))),
-            }
-            if !is_in_transaction {
-                changes.bytes = usize::try_from(reader.position()).expect("it is in memory");
-                (changes.database, changes.ignored) = (selected, ignored);
-                complete = commands.len();
+    /// Reports the commands that have failed.
+    fn note_errors(&mut self, commands: &[(&Origin, &Words)], replies: &[Reply]) {
+        for ((origin, _), reply) in commands.iter().zip(replies) {
+            if let Some(error) = reply.error() {
+                self.note_loss(origin, &String::from_utf8_lossy(error));
             }
         }
-        commands.truncate(complete);
-        Ok(Changes { commands, ..changes })
+    }
+
+    fn note_loss(&mut self, origin: &Origin, reason: &str) {
+        show_progress("");
+        eprintln!("{}", self.details.losses.skip_command(origin, reason));
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn cannot_spool(error: &io::Error) -> Failure {
+    Failure::io(format!("cannot create a temporary file: {error}"))
+}
 
-    fn encoded(commands: &[&str]) -> Vec<u8> {
-        let encode = |text: &&str| super::super::super::client::encode(&text.split(' ').collect::<Vec<_>>());
-        commands.iter().flat_map(encode).collect()
-    }
-
-    #[test]
-    fn only_complete_commands_and_transactions_are_applied() {
-        let input =
-            encoded(&["SELECT 3", "SET a 1", "PING", "MULTI", "SET b 2", "SELECT 4", "SET c 3", "EXEC"]);
-        let complete = encoded(&["SELECT 3", "SET a 1", "PING"]).len();
-        let texts = |changes: &Changes| {
-            let text = |words: &Words| String::from_utf8(words.join(&b' ')).expect("text");
-            changes.commands.iter().map(text).collect::<Vec<_>>()
-        };
-        for cut in [complete, complete + 5, input.len() - 1] {
-            let changes = Changes::read(&input[..cut], 0).expect("valid commands");
-            assert_eq!((changes.bytes, changes.database), (complete, 3));
-            assert_eq!(texts(&changes), ["SELECT 3", "SET a 1"]);
-        }
-        let changes = Changes::read(&input, 0).expect("valid commands");
-        assert_eq!((changes.bytes, changes.database), (input.len(), 4));
-        assert_eq!(texts(&changes)[2..], ["SET b 2", "SELECT 4", "SET c 3"]);
-        assert_eq!(Changes::read(&input[..4], 0).expect("an incomplete command").bytes, 0);
-        assert!(Changes::read(b"garbage\r\n", 0).is_err());
-    }
-
-    #[test]
-    fn transactions_have_a_limited_length() {
-        let length = |command: &[&[u8]]| transaction_length(&vec![words(command); 2_000]);
-        assert_eq!(length(&[b"INCR", b"a"]), COMMANDS_MAX);
-        assert_eq!(length(&[b"SET", b"a", &vec![b'x'; COMMAND_BYTES / 2]]), 1);
-        assert_eq!(length(&[b"SET", b"a", &vec![b'x'; COMMAND_BYTES * 2]]), 1);
-        assert_eq!(length(&[b"swapdb", b"0", b"1"]), 32);
-        assert_eq!(transaction_length(&[]), 0);
-    }
-
-    #[test]
-    fn the_progress_is_restored() {
-        let offset = Offset { id: "abc".to_owned(), bytes: 7 };
-        let progress = Progress { offset, database: 2, done: 3 };
-        assert_eq!(Progress::decode(&progress.encode()), Some(progress));
-        assert_eq!(Progress::decode(LOADING), None);
-    }
+/// A connection to the source for ordinary commands, and its reply to INFO. `None` if the source refuses: a
+/// replica needs no permission for that.
+fn inspect(address: Address, access: &Access) -> Option<(Server, String)> {
+    let mut source = Server::connect(address, access).ok()?;
+    let info = source.request(&[b"INFO"]).ok()?.text()?;
+    Some((source, info))
 }

@@ -6,6 +6,8 @@
 //! A large collection is written in parts to a temporary key, which is renamed when it is complete. These
 //! commands are repeated with `ONCE` if a connection is lost, so no part is added twice.
 
+use std::fs::File;
+use std::io::{self, BufReader, Seek, Write};
 use std::ops::Range;
 use std::thread::{self, JoinHandle};
 
@@ -13,13 +15,15 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 
 use super::super::Failure;
 use super::super::client::{Reply, encode};
-use super::parts::commands;
+use super::expiry::Expiries;
+use super::parts::{commands, empty_stream, payload};
+use super::spool::temporary_file;
 use super::target::{Target, may_repeat};
 use super::{
     ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, NO_SUCH_KEY, RETRY_INTERVAL, Report, Words, temporary_key,
     write_failure,
 };
-use crate::rdb::{Consumer, Part, encoding, write_value};
+use crate::rdb::{Consumer, Part, Reader, read_command};
 use crate::resp::{Protocol, ReplyWriter};
 use crate::runtime::arbitrary_seed;
 use crate::store::Database;
@@ -121,8 +125,8 @@ impl Batch {
                     Reply::Nil => report.kept += 1,
                     Reply::Error(error) if error.starts_with(b"BUSYKEY") => report.kept += 1,
                     Reply::Error(error) => {
-                        let reason = String::from_utf8_lossy(&error).into_owned();
-                        report.skip(reason, 1, Some(&self.requests[key.name]));
+                        let reason = String::from_utf8_lossy(&error);
+                        report.skip(&reason, 1, Some(&self.requests[key.name]));
                     }
                     _ => report.copied += 1,
                 }
@@ -148,6 +152,10 @@ struct PartialKey {
     bytes: usize,
     /// Whether the temporary key has some parts.
     has_temporary_key: bool,
+    /// The commands for the entries of a large stream, which are written after its groups.
+    entries: Option<File>,
+    /// Whether a pending entry of a stream could not be created.
+    has_lost_pending: bool,
     /// Whether the cluster had the key already, and it was not replaced.
     is_kept: bool,
     /// Why the key cannot be copied.
@@ -166,8 +174,7 @@ pub(super) struct Loader {
     keeps_existing: bool,
     /// See [`STREAM_BYTES_MAX`]. A payload must not be longer than the longest value of the cluster.
     stream_bytes_max: usize,
-    /// Keys expire later by this number of milliseconds.
-    expiry_delay: u64,
+    expiries: Expiries,
     /// Distinguishes the tokens of `ONCE` from those of other imports, and the number of the next one.
     run: u64,
     next_token: u64,
@@ -206,7 +213,7 @@ impl Loader {
             key: PartialKey::default(),
             keeps_existing,
             stream_bytes_max,
-            expiry_delay: 0,
+            expiries: Expiries::Unchanged,
             run: arbitrary_seed(),
             next_token: 0,
             report: Report::default(),
@@ -214,11 +221,10 @@ impl Loader {
         })
     }
 
-    /// Adds this time to the expiry time of every key. With `--follow`, no key may expire in the cluster
+    /// Delays the expiry times of all keys and fields. With `--follow`, nothing may expire in the cluster
     /// before the source deletes it.
-    pub(super) fn with_expiry_delay(mut self, milliseconds: u64) -> Loader {
-        self.expiry_delay = milliseconds;
-        self
+    pub(super) fn with_expiry_delay(self) -> Loader {
+        Loader { expiries: Expiries::Delayed, ..self }
     }
 
     /// Waits until all keys are written. Returns what was copied, also after a failure.
@@ -249,6 +255,10 @@ impl Loader {
         if self.failure.is_some() || self.key.error.is_some() {
             return None;
         }
+        if let Err(failure) = self.target.check_condition() {
+            self.failure = Some(failure);
+            return None;
+        }
         let mut requests = Vec::new();
         for words in commands {
             let token = format!("import:{:016x}:{}", self.run, self.next_token);
@@ -262,6 +272,7 @@ impl Loader {
                 Ok(mut replies) => {
                     let error = replies.iter().find_map(Reply::error);
                     self.key.error = error.map(|error| String::from_utf8_lossy(error).into_owned());
+                    self.key.has_lost_pending |= replies.contains(&Reply::Array(Vec::new()));
                     return replies.pop();
                 }
                 Err(failure) => {
@@ -274,21 +285,69 @@ impl Loader {
         None
     }
 
-    /// Adds the parts to the temporary key.
-    fn write_parts(&mut self) {
-        let temporary = temporary_key(&self.key.name);
+    /// Executes commands for the temporary key. First deletes what an earlier import has left.
+    fn write_temporary(&mut self, commands: impl Iterator<Item = Words>) {
         if !std::mem::replace(&mut self.key.has_temporary_key, true) {
-            self.once(&[vec![b"DEL", &temporary]]);
+            self.once(&[vec![b"DEL", &temporary_key(&self.key.name)]]);
         }
-        let parts = std::mem::take(&mut self.key.parts);
-        self.key.bytes = 0;
-        let mut commands = commands(&parts, &temporary).peekable();
+        let mut commands = commands.peekable();
         while commands.peek().is_some() {
-            let some: Vec<Words> = commands.by_ref().take(COMMANDS_MAX).collect();
+            let (mut some, mut bytes) = (Vec::new(), 0);
+            while some.len() < COMMANDS_MAX
+                && bytes < PAYLOAD_BYTES_MAX
+                && let Some(command) = commands.next()
+            {
+                bytes += command.iter().map(Vec::len).sum::<usize>();
+                some.push(command);
+            }
             let some: Vec<Vec<&[u8]>> =
                 some.iter().map(|words| words.iter().map(Vec::as_slice).collect()).collect();
             self.once(&some);
         }
+    }
+
+    /// Adds the parts to the temporary key.
+    fn write_parts(&mut self) {
+        let parts = std::mem::take(&mut self.key.parts);
+        self.key.bytes = 0;
+        self.write_temporary(commands(&parts, &temporary_key(&self.key.name)));
+    }
+
+    /// Moves the entries of a stream from memory to a temporary file.
+    fn store_entries(&mut self) -> io::Result<()> {
+        let parts = std::mem::take(&mut self.key.parts);
+        self.key.bytes = 0;
+        let file = match &mut self.key.entries {
+            Some(file) => file,
+            None => self.key.entries.insert(temporary_file()?),
+        };
+        let temporary = temporary_key(&self.key.name);
+        file.write_all(&commands(&parts, &temporary).flat_map(|words| encode(&words)).collect::<Vec<_>>())
+    }
+
+    /// Writes a stream that is too large for one payload to the temporary key: its groups, and then its
+    /// entries. If the groups are too large, too, commands add them after the entries.
+    fn write_stream(&mut self) {
+        let Some(end) = self.key.parts.iter().position(|part| matches!(part, Part::Stream(_))) else {
+            return;
+        };
+        let (temporary, groups) = (temporary_key(&self.key.name), self.key.parts.split_off(end + 1));
+        let mut create = empty_stream(&temporary, &groups);
+        if create.iter().any(|word| word.len() > self.stream_bytes_max) {
+            create = empty_stream(&temporary, &[]);
+            self.key.parts.extend(groups);
+        }
+        self.write_temporary([create].into_iter());
+        if let Some(mut file) = self.key.entries.take() {
+            let mut error = file.rewind().err().map(|error| error.to_string());
+            let mut reader = Reader::new(BufReader::new(file));
+            let next = || read_command(&mut reader).map_err(|read| error = Some(read.to_string())).ok()?;
+            self.write_temporary(std::iter::from_fn(next));
+            if let Some(error) = error {
+                self.failure = Some(Failure::io(format!("cannot read a temporary file: {error}")));
+            }
+        }
+        self.write_parts();
     }
 
     /// Gives the temporary key its final name.
@@ -321,9 +380,7 @@ impl Loader {
             arguments.extend(self.keeps_existing.then_some(&b"NX"[..]));
             return self.push(b"SET", &name, &arguments);
         }
-        let mut payload = Vec::new();
-        let version = write_value(|give| parts.iter().for_each(give), &mut payload);
-        let payload = encoding::seal(payload, version);
+        let payload = payload(&parts.iter());
         let mut arguments = vec![time.unwrap_or(b"0"), &payload, b"ABSTTL"];
         arguments.extend((!self.keeps_existing).then_some(&b"REPLACE"[..]));
         self.push(b"RESTORE", &name, &arguments)
@@ -358,7 +415,7 @@ impl KeySink for Loader {
         let number = u8::try_from(database).ok().filter(|number| usize::from(*number) < Database::COUNT);
         let error = number.is_none().then(|| format!("database {database} does not exist in the cluster"));
         let database = number.unwrap_or(self.key.database);
-        let expires_at = expires_at.map(|time| time.saturating_add(self.expiry_delay));
+        let expires_at = expires_at.map(|time| self.expiries.time(time));
         self.key = PartialKey { database, name, expires_at, error, ..PartialKey::default() };
     }
 
@@ -379,23 +436,26 @@ impl KeySink for Loader {
             }
             Part::String(_) | Part::Stream(_) => 0,
         };
-        let (parts_max, bytes_max) = match &part {
-            Part::String(_) => (usize::MAX, usize::MAX),
-            // A payload also has pending entries that were deleted, so it is better than commands.
-            Part::Entry(_) | Part::Stream(_) | Part::Group(_) if !self.key.has_temporary_key => {
-                (usize::MAX, self.stream_bytes_max)
+        self.key.parts.push(self.expiries.part(part).into_owned());
+        match self.key.parts.last() {
+            Some(Part::Entry(_)) if self.key.bytes >= self.stream_bytes_max => {
+                if let Err(error) = self.store_entries() {
+                    self.key.error = Some(format!("cannot write a temporary file: {error}"));
+                }
             }
-            _ => (ELEMENTS_PER_COMMAND_MAX, PAYLOAD_BYTES_MAX),
-        };
-        self.key.parts.push(part.into_owned());
-        if self.key.parts.len() >= parts_max || self.key.bytes >= bytes_max {
-            self.write_parts();
+            Some(Part::String(_) | Part::Entry(_) | Part::Stream(_) | Part::Group(_)) => {}
+            _ if self.key.parts.len() < ELEMENTS_PER_COMMAND_MAX && self.key.bytes < PAYLOAD_BYTES_MAX => {}
+            _ => self.write_parts(),
         }
     }
 
     fn end_key(&mut self, skipped: Option<String>) -> Result<(), Failure> {
         self.report.visited += 1;
         self.key.error = skipped.or(self.key.error.take());
+        let is_large_stream = self.key.entries.is_some() || self.key.bytes >= self.stream_bytes_max;
+        if is_large_stream && self.key.error.is_none() {
+            self.write_stream();
+        }
         if !self.key.has_temporary_key && self.key.error.is_none() {
             // Redis does not load empty collections either.
             return if self.key.parts.is_empty() { Ok(()) } else { self.write_whole() };
@@ -414,8 +474,12 @@ impl KeySink for Loader {
             let temporary = temporary_key(&self.key.name);
             self.once(&[vec![b"DEL", &temporary]]);
         }
+        if self.key.has_lost_pending {
+            let reason = "the stream lacks the pending entries whose entries were deleted";
+            self.report.skip(reason, 1, Some(&self.key.name));
+        }
         match error {
-            Some(error) => self.report.skip(error, 1, Some(&self.key.name)),
+            Some(error) => self.report.skip(&error, 1, Some(&self.key.name)),
             None if self.key.is_kept => self.report.kept += 1,
             None => self.report.copied += 1,
         }
@@ -425,6 +489,7 @@ impl KeySink for Loader {
     fn function(&mut self, code: &[u8]) -> Result<(), Failure> {
         let option: &[&[u8]] = if self.keeps_existing { &[] } else { &[b"REPLACE"] };
         let load = [&[b"FUNCTION", &b"LOAD"[..]], option, &[code]].concat();
+        self.target.check_condition()?;
         let reply = self.target.run(0, &load)?;
         self.report.add_function(&reply, self.keeps_existing);
         Ok(())

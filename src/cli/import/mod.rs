@@ -1,7 +1,7 @@
 //! `quorate import`: copies the keys of Redis or Valkey into a cluster.
 //!
 //! A file is read by `file`, and `loader` writes its keys. `server` copies a running server. `follow` also
-//! copies its later changes, until `switch`.
+//! copies its later changes, until `switch`, which checks the result with `comparison`.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -11,18 +11,28 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ring::digest;
 
+mod changes;
+mod comparison;
+mod connection;
+mod content;
 mod dataset;
 mod delayed_expiry;
+mod expiry;
 mod file;
 mod follow;
 mod loader;
 mod parts;
+mod progress;
+mod receiver;
 mod replication;
 mod report;
 mod server;
 mod spool;
 mod switch;
+mod syntax;
 mod target;
+mod topology;
+mod translate;
 
 use super::access::AccessOptions;
 use super::client::{ADDRESS_DEFAULT, Reply, parse_addresses};
@@ -34,7 +44,8 @@ use crate::store::{ClusterTime, Store};
 use dataset::Dataset;
 use file::{Files, Input};
 use loader::{KeySink, Loader};
-use report::number_of_keys;
+use report::{number_of_keys, printable};
+use switch::SwitchOptions;
 use target::Target;
 
 pub(super) use report::Report;
@@ -66,7 +77,10 @@ Options:
   --follow           copy everything and then every later change, as a replica of the server. The
                      cluster must be empty. docs/migration.md describes the steps
   --switch           end --follow, which runs in another process: stop all writes to the server, and
-                     wait until the cluster has the last changes
+                     wait until the cluster has the last changes. Then compare both sides. If
+                     anything is missing or differs, list it, and let the server continue
+  --compare-all      with --switch: compare all keys, not at most 100,000 of each database
+  --force            with --switch: switch although something is missing or differs
   --keep-existing    replace no keys: copy only those that the cluster does not have
   --connect ADDRESS  a node of the cluster (default: tcp:127.0.0.1:6379). With FILE, several nodes
                      can be given, separated by commas: if one fails, the next one is used
@@ -78,7 +92,7 @@ Options:
                      file with the password; or set QUORATE_PASSWORD
   --help             show this text
 
-Exit codes: 0 everything was copied, 1 some keys could not be copied, 64 invalid arguments,
+Exit codes: 0 everything was copied, 1 something is missing or differs, 64 invalid arguments,
 65 the file is damaged, 74 a connection has failed
 ";
 
@@ -100,6 +114,9 @@ const TEMPORARY_ERRORS: [&[u8]; 6] =
 
 /// The reply to RENAME if the temporary key has expired or was evicted.
 const NO_SUCH_KEY: &[u8] = b"ERR no such key";
+
+/// The command whose reply contains the number of evicted keys.
+const STATISTICS: &[&[u8]] = &[b"INFO", b"stats"];
 
 /// A command with its arguments.
 type Words = Vec<Vec<u8>>;
@@ -132,7 +149,7 @@ enum Source {
     /// A server and its later changes.
     Changes(Address),
     /// The last changes of a server that the cluster follows.
-    LastChanges(Address),
+    LastChanges(Address, SwitchOptions),
 }
 
 struct ImportOptions {
@@ -144,8 +161,16 @@ struct ImportOptions {
 }
 
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let ImportOptions { source, from_access, to, to_access, keeps_existing } =
-        ImportOptions::parse(arguments)?;
+    import(ImportOptions::parse(arguments)?).map_err(as_one_line)
+}
+
+/// The message of a failure can quote a server or a file.
+fn as_one_line(Failure { code, message }: Failure) -> Failure {
+    Failure { code, message: printable(&message) }
+}
+
+fn import(options: ImportOptions) -> Result<ExitCode, Failure> {
+    let ImportOptions { source, from_access, to, to_access, keeps_existing } = options;
     let access = to_access.read(&to)?;
     let (report, result) = match source {
         Source::File(path) => import_file(&super::path(&path), Target::new(to, access), keeps_existing)?,
@@ -154,9 +179,9 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
             let from_access = from_access.read_for_source(&from)?;
             return follow::follow(from, from_access, Target::new(to, access));
         }
-        Source::LastChanges(from) => {
+        Source::LastChanges(from, options) => {
             let from_access = from_access.read_for_source(&from)?;
-            return switch::switch(from, &from_access, Target::new(to, access));
+            return switch::switch(from, &from_access, Target::new(to, access), options);
         }
     };
     show_progress("");
@@ -165,7 +190,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
         return Err(extended(failure, &format!("; copied before: {copied}. The import can be repeated")));
     }
     eprintln!("{report}");
-    Ok(if report.skipped.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
+    Ok(if report.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 
 /// Loads a file of Redis into memory, for `quorate restore`. Keys expire from `now` on. Returns the store,
@@ -174,9 +199,9 @@ pub(super) fn load(path: &Path, now: ClusterTime) -> Result<Option<(Store, Repor
     if file::is_backup(path) {
         return Ok(None);
     }
-    let mut dataset = file::load(&Files::find(path)?)?;
+    let mut dataset = Files::find(path).and_then(|files| file::load(&files, now.0)).map_err(as_one_line)?;
     dataset.report().copied = dataset.keys();
-    Ok(Some(dataset.into_store(now)))
+    Ok(Some(dataset.into_store()))
 }
 
 /// What was copied, and why the import has ended early.
@@ -193,19 +218,23 @@ fn import_file(path: &Path, mut target: Target, keeps_existing: bool) -> Result<
             files = Files::AppendOnly(vec![path.clone()]);
         }
     }
-    let dataset = if matches!(files, Files::AppendOnly(_)) { Some(file::load(&files)?) } else { None };
+    let now = Clock::start().present().wall.0;
+    let dataset = if matches!(files, Files::AppendOnly(_)) { Some(file::load(&files, now)?) } else { None };
     target.check_is_quorate()?;
     let clock = Clock::start();
-    let mut loader = Loader::start(target, keeps_existing)?;
+    let statistics = target.run(0, STATISTICS)?;
+    let mut loader = Loader::start(target.another(), keeps_existing)?;
     loader.report().total = dataset.as_ref().map_or(keys, Dataset::keys);
     let copied = match (&files, dataset) {
         (Files::Rdb(path), _) => Input::open(path).and_then(|input| file::copy(input, &mut loader, &clock)),
         (_, Some(mut dataset)) => dataset.copy_to(&mut loader, &clock),
         (Files::AppendOnly(_), None) => unreachable!("these files were loaded"),
     };
-    let (report, finished) = loader.finish();
+    let (mut report, finished) = loader.finish();
     // If the connections have failed, they know the reason.
-    Ok((report, finished.and(copied)))
+    let later = finished.and(copied).and_then(|()| target.run(0, STATISTICS));
+    let result = later.map(|later| report.add_evictions(&statistics, &later));
+    Ok((report, result))
 }
 
 /// Adds a text to the message of a failure. Removes the period at its end, which some errors of Redis have.
@@ -221,6 +250,7 @@ impl ImportOptions {
         let (mut from, mut file, mut keeps_existing) = (None, None, false);
         let (mut to, mut follows, mut switches) = (ADDRESS_DEFAULT.to_owned(), false, false);
         let (mut from_access, mut to_access) = (AccessOptions::default(), AccessOptions::default());
+        let mut switch = SwitchOptions::default();
         let mut parser = lexopt::Parser::from_args(arguments);
         while let Some(argument) = parser.next().map_err(wrong)? {
             match argument {
@@ -229,6 +259,8 @@ impl ImportOptions {
                 Long("keep-existing") => keeps_existing = true,
                 Long("follow") => follows = true,
                 Long("switch") => switches = true,
+                Long("compare-all") => switch.compares_all = true,
+                Long("force") => switch.is_forced = true,
                 Long(name) => {
                     let name = name.to_owned();
                     let known = match name.strip_prefix("from-") {
@@ -243,6 +275,9 @@ impl ImportOptions {
                 other => return Err(wrong(other.unexpected())),
             }
         }
+        if !switches && switch != SwitchOptions::default() {
+            return Err(usage("--compare-all and --force need --switch".to_owned()));
+        }
         let source = match (file, from) {
             (Some(file), None) if !follows && !switches => Source::File(file),
             (None, Some(from)) => {
@@ -254,7 +289,7 @@ impl ImportOptions {
                             "--keep-existing is not possible with --follow and --switch".to_owned(),
                         ));
                     }
-                    (_, true) => Source::LastChanges(from),
+                    (_, true) => Source::LastChanges(from, switch),
                     (true, false) => Source::Changes(from),
                 }
             }
@@ -273,6 +308,17 @@ impl ImportOptions {
 
 fn words(words: &[&[u8]]) -> Words {
     words.iter().map(|word| word.to_vec()).collect()
+}
+
+/// Splits the reply to SCAN or HSCAN into the next cursor, which is `None` at the end, and the elements. The
+/// error is a reply that is not valid.
+fn scan_page(reply: Reply) -> Result<(Option<Vec<u8>>, Words), Reply> {
+    let Reply::Array(parts) = reply else { return Err(reply) };
+    let Ok([Reply::Bulk(cursor), Reply::Array(elements)]) = <[Reply; 2]>::try_from(parts) else {
+        return Err(Reply::Nil);
+    };
+    let bytes = |element| if let Reply::Bulk(bytes) = element { Ok(bytes) } else { Err(element) };
+    Ok(((cursor != b"0").then_some(cursor), elements.into_iter().map(bytes).collect::<Result<_, _>>()?))
 }
 
 /// The key to which a collection is written first. It contains a hash of the final key, so it is unique and

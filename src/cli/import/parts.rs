@@ -1,10 +1,9 @@
-//! Divides values and commands that are too large for one command.
+//! The commands that write a value in parts, because it can be too large for one command.
 
 use std::iter;
 
-use super::Words;
-use crate::rdb::{Consumer, Group, Part, PendingEntry, StreamInfo};
-use crate::util::limits::KEYS_PER_COMMAND_MAX;
+use super::{Words, words};
+use crate::rdb::{Consumer, Group, Part, PendingEntry, StreamInfo, encoding, write_value};
 
 /// A command for a key.
 fn command(name: &str, key: &[u8], arguments: &[&dyn ToString]) -> Words {
@@ -67,7 +66,8 @@ fn more_commands<'a>(part: &'a Part<'_>, key: &'a [u8]) -> Box<dyn Iterator<Item
     Box::new(iter::once(words))
 }
 
-/// The commands that add a consumer group to a stream. Pending entries that were deleted are left out.
+/// The commands that add a consumer group to a stream. For a pending entry that was deleted, XCLAIM
+/// does nothing, and returns an empty array.
 fn group_commands<'a>(group: &'a Group, key: &'a [u8]) -> impl Iterator<Item = Words> + use<'a> {
     let xgroup = |subcommand: &[u8], arguments: &[&[u8]]| {
         let head: [&[u8]; 4] = [b"XGROUP", subcommand, key, &group.name];
@@ -88,16 +88,32 @@ fn group_commands<'a>(group: &'a Group, key: &'a [u8]) -> impl Iterator<Item = W
     iter::once(create).chain(group.consumers.iter().flat_map(add_consumer))
 }
 
-/// Divides a command with more keys than the cluster permits.
-pub(super) fn divide_keys(command: Words) -> Vec<Words> {
-    let words_per_key = match &*command[0].to_ascii_lowercase() {
-        b"del" | b"unlink" => 1,
-        b"mset" => 2,
-        _ => 0,
-    };
-    if command.len() - 1 <= words_per_key * KEYS_PER_COMMAND_MAX || words_per_key == 0 {
-        return vec![command];
+/// The commands that replace a key by a value, without an expiry time.
+pub(super) fn value_commands(key: &[u8], parts: &[Part<'_>]) -> Vec<Words> {
+    if let [Part::String(value)] = parts {
+        return vec![words(&[b"SET", key, value])];
     }
-    let parts = command[1..].chunks(words_per_key * KEYS_PER_COMMAND_MAX);
-    parts.map(|keys| [&command[..1], keys].concat()).collect()
+    let mut all = vec![words(&[b"DEL", key])];
+    match parts.iter().position(|part| matches!(part, Part::Stream(_))) {
+        Some(end) => {
+            all.push(empty_stream(key, &parts[end + 1..]));
+            all.extend(commands(&parts[..=end], key));
+        }
+        None => all.extend(commands(parts, key)),
+    }
+    all
+}
+
+/// The payload for RESTORE with this value.
+pub(super) fn payload<'a>(parts: &(impl Iterator<Item = &'a Part<'a>> + Clone)) -> Vec<u8> {
+    let mut payload = Vec::new();
+    let version = write_value(|give| parts.clone().for_each(give), &mut payload);
+    encoding::seal(payload, version)
+}
+
+/// The command that creates a stream with these groups and without entries, which can then be added. No
+/// other command can create a pending entry whose entry was deleted.
+pub(super) fn empty_stream(key: &[u8], groups: &[Part<'_>]) -> Words {
+    let info = Part::Stream(StreamInfo::default());
+    words(&[b"RESTORE", key, b"0", &payload(&iter::once(&info).chain(groups))])
 }

@@ -32,6 +32,15 @@ pub(super) struct Offset {
     pub(super) bytes: u64,
 }
 
+/// What a replica asks for.
+#[derive(Clone, Copy)]
+pub(super) enum Request<'a> {
+    /// The changes after the offset that it has. Without one, or if the server lacks them, a snapshot first.
+    Changes(Option<&'a Offset>),
+    /// Only a snapshot. A server before Redis 6.2 also sends the later changes.
+    Snapshot,
+}
+
 /// What the server sends next.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Start {
@@ -46,6 +55,8 @@ pub(super) struct Link {
     socket: Box<dyn Socket>,
     /// Bytes that were received and not returned yet.
     buffer: Vec<u8>,
+    /// Whether the connection ends after the snapshot.
+    pub(super) has_only_snapshot: bool,
 }
 
 /// An error that the server has sent.
@@ -54,7 +65,7 @@ fn refused(line: &[u8]) -> io::Error {
 }
 
 impl Link {
-    /// Connects as a replica. `known` is what the caller has already.
+    /// Connects as a replica.
     ///
     /// # Errors
     ///
@@ -62,10 +73,10 @@ impl Link {
     pub(super) fn open(
         address: &Address,
         access: &Access,
-        known: Option<&Offset>,
+        request: Request<'_>,
     ) -> io::Result<(Link, Start)> {
         let socket = Client::connect(address, access, Some(READ_TIMEOUT))?.into_stream();
-        let mut link = Link { socket, buffer: Vec::new() };
+        let mut link = Link { socket, buffer: Vec::new(), has_only_snapshot: false };
         // Without a listening port, Sentinel cannot promote this replica.
         for words in [&["PING"][..], &["REPLCONF", "capa", "eof", "capa", "psync2"]] {
             link.socket.write_all(&encode(words))?;
@@ -73,14 +84,11 @@ impl Link {
         }
         // Valkey sends hashes with fields that expire only to replicas of this version. Redis refuses the
         // option.
-        link.socket.write_all(&encode(&["REPLCONF", "version", "9.1.0"]))?;
-        match link.reply() {
-            Err(error) if error.kind() != ErrorKind::Other => return Err(error),
-            _ => {}
-        }
-        let (id, offset) = match known {
-            Some(known) => (known.id.as_str(), (known.bytes + 1).to_string()),
-            None => ("?", "-1".to_owned()),
+        link.try_option("version", "9.1.0")?;
+        link.has_only_snapshot = matches!(request, Request::Snapshot) && link.try_option("rdb-only", "1")?;
+        let (id, offset) = match request {
+            Request::Changes(Some(known)) => (known.id.as_str(), (known.bytes + 1).to_string()),
+            _ => ("?", "-1".to_owned()),
         };
         link.socket.write_all(&encode(&["PSYNC", id, &offset]))?;
         let reply = link.reply()?;
@@ -95,6 +103,15 @@ impl Link {
             _ => return Err(invalid("an unknown reply to PSYNC")),
         };
         Ok((link, start))
+    }
+
+    /// Sets an option that not every server has. Returns whether this one has accepted it.
+    fn try_option(&mut self, name: &str, value: &str) -> io::Result<bool> {
+        self.socket.write_all(&encode(&["REPLCONF", name, value]))?;
+        match self.reply() {
+            Err(error) if error.kind() != ErrorKind::Other => Err(error),
+            reply => Ok(reply.is_ok()),
+        }
     }
 
     /// Reads what has arrived. Returns `false` if nothing has arrived for some time.

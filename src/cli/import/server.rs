@@ -13,15 +13,20 @@ use std::collections::BTreeMap;
 use std::thread;
 
 use super::super::access::{Access, AccessOptions};
-use super::super::client::{Client, Reply};
+use super::super::client::Reply;
 use super::super::status::parse_database;
 use super::super::{Failure, show_progress};
+use super::connection::Server;
+use super::loader::{KeySink, Loader};
 use super::report::Report;
+use super::target::Target;
+use super::topology::other_masters;
 use super::{
-    ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, Imported, NO_SUCH_KEY, RETRY_INTERVAL, TIMEOUT, Words,
-    check_is_quorate, extended, is_temporary, temporary_key, unexpected, words, write_failure,
+    ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, Imported, NO_SUCH_KEY, RETRY_INTERVAL, STATISTICS, Words,
+    extended, is_temporary, scan_page, temporary_key, words, write_failure,
 };
 use crate::net::Address;
+use crate::rdb::read_payload;
 use crate::runtime::Clock;
 
 /// Number of keys that are copied together.
@@ -84,103 +89,6 @@ impl ClusterClock {
     }
 }
 
-/// A connection and its address, for errors.
-pub(super) struct Server {
-    pub(super) address: Address,
-    client: Client,
-    is_source: bool,
-    /// Whether the keys of this server are not replaced (`--keep-existing`).
-    keeps_existing: bool,
-}
-
-impl Server {
-    /// Connects to a server, which counts as the source. For the target, the caller then clears `is_source`.
-    pub(super) fn connect(address: Address, access: &Access) -> Result<Server, Failure> {
-        match Client::connect(&address, access, Some(TIMEOUT)) {
-            Ok(client) => Ok(Server { address, client, is_source: true, keeps_existing: false }),
-            Err(error) => Err(Failure::io(format!("cannot connect to {address}: {error}"))),
-        }
-    }
-
-    /// Sends requests in a pipeline, and returns their replies.
-    pub(super) fn run(&mut self, requests: &[Words]) -> Result<Vec<Reply>, Failure> {
-        let replies = self.client.pipeline(requests);
-        replies
-            .map_err(|error| Failure::io(format!("the connection to {} has failed: {error}", self.address)))
-    }
-
-    fn check_is_quorate(&mut self) -> Result<(), Failure> {
-        let info = self.run(&[words(&[b"INFO"])])?.remove(0);
-        check_is_quorate(&self.address, &info)
-    }
-
-    /// The clock of this server: Unix time in milliseconds.
-    fn time(&mut self) -> Result<u64, Failure> {
-        let reply = self.run(&[words(&[b"TIME"])])?.remove(0);
-        let number = |reply: &Reply| reply.text().and_then(|text| text.parse::<u64>().ok());
-        match &reply {
-            Reply::Array(parts) if parts.len() == 2 => number(&parts[0])
-                .zip(number(&parts[1]))
-                .map(|(seconds, micros)| seconds * 1_000 + micros / 1_000),
-            _ => None,
-        }
-        .ok_or_else(|| self.unexpected(&reply))
-    }
-
-    /// Sends requests in a pipeline, and repeats all of them after a temporary error.
-    fn run_with_retries(&mut self, requests: &[Words]) -> Result<Vec<Reply>, Failure> {
-        let mut attempts = 1;
-        loop {
-            let replies = self.run(requests)?;
-            let Some(error) = replies.iter().find(|reply| reply.is_error()) else { return Ok(replies) };
-            if attempts == ATTEMPTS_MAX || !matches!(error, Reply::Error(error) if is_temporary(error)) {
-                return Err(self.unexpected(error));
-            }
-            attempts += 1;
-            thread::sleep(RETRY_INTERVAL);
-        }
-    }
-
-    /// Removes the keys that this server has from `keys`, and deletes their temporary keys, which an
-    /// interrupted import may have left. Returns how many keys were removed.
-    fn remove_existing(&mut self, keys: &mut Words) -> Result<u64, Failure> {
-        let requests: Vec<Words> = keys.iter().map(|key| words(&[b"EXISTS", key])).collect();
-        let mut replies = self.run_with_retries(&requests)?.into_iter();
-        let existing = keys.extract_if(.., |_| replies.next() == Some(Reply::Integer(1)));
-        let deletions: Vec<Words> = existing.map(|key| words(&[b"DEL", &temporary_key(&key)])).collect();
-        self.run_with_retries(&deletions)?;
-        Ok(deletions.len() as u64)
-    }
-
-    /// Executes the commands for several keys in one pipeline. Returns a result for each key: the first error
-    /// reply to its commands, if there is one.
-    fn run_for_keys(&mut self, commands: Vec<Vec<Words>>) -> Result<Vec<Result<(), Vec<u8>>>, Failure> {
-        let command_counts: Vec<usize> = commands.iter().map(Vec::len).collect();
-        let mut replies = self.run(&commands.into_iter().flatten().collect::<Vec<_>>())?.into_iter();
-        let mut results = Vec::new();
-        for command_count in command_counts {
-            let mut result = Ok(());
-            for reply in replies.by_ref().take(command_count) {
-                if let Reply::Error(error) = reply {
-                    // `and` keeps the first error.
-                    result = result.and(Err(error));
-                }
-            }
-            results.push(result);
-        }
-        Ok(results)
-    }
-
-    /// The failure of the import after a reply that is an error, or has the wrong type.
-    pub(super) fn unexpected(&self, reply: &Reply) -> Failure {
-        unexpected(
-            &self.address,
-            reply,
-            if self.is_source { "--from-password-file" } else { "--password-file" },
-        )
-    }
-}
-
 /// Converts a time that a server has sent. It is only negative if something has expired.
 fn to_milliseconds(time: i64) -> u64 {
     u64::try_from(time).unwrap_or(0)
@@ -204,7 +112,10 @@ pub(super) fn import_server(
     target.keeps_existing = keeps_existing;
     let clock = ClusterClock::start(&mut target)?;
     let mut report = Report::default();
-    let result = copy_all(&mut source, &mut target, clock, &mut report);
+    let statistics = target.request(STATISTICS)?;
+    let copied = copy_all(&mut source, &mut target, to_access, clock, &mut report);
+    let later = copied.and_then(|()| target.request(STATISTICS));
+    let result = later.map(|later| report.add_evictions(&statistics, &later));
     Ok((report, result))
 }
 
@@ -212,6 +123,7 @@ pub(super) fn import_server(
 fn copy_all(
     source: &mut Server,
     target: &mut Server,
+    access: &Access,
     clock: ClusterClock,
     report: &mut Report,
 ) -> Result<(), Failure> {
@@ -222,9 +134,10 @@ fn copy_all(
     report.total = databases.iter().map(|(_, keys)| keys).sum();
     for (database, keys) in databases {
         let select = [words(&[b"SELECT", database.as_bytes()])];
+        let number = database.parse().map_err(|_| source.unexpected(&Reply::Nil))?;
         if let Reply::Error(error) = target.run(&select)?.remove(0) {
             let reason = format!("database {database}: {}", String::from_utf8_lossy(&error));
-            report.skip(reason, keys, None);
+            report.skip(&reason, keys, None);
             report.visited += keys;
             continue;
         }
@@ -232,57 +145,71 @@ fn copy_all(
         if selected.is_error() {
             return Err(source.unexpected(&selected));
         }
-        copy_database(source, target, clock, report)?;
+        let streams = copy_database(source, target, clock, report)?;
+        if !streams.is_empty() {
+            let nodes = Target::new(vec![target.address.clone()], access.clone());
+            copy_streams(source, Loader::start(nodes, target.keeps_existing)?, (number, streams), report)?;
+        }
     }
-    copy_functions(source, target, report)
+    copy_functions(source, target, report)?;
+    let info = source.request(&[b"INFO"])?.text().unwrap_or_default();
+    if let Some(others) = other_masters(source, &info)? {
+        show_progress("");
+        eprintln!("import from each master: this import does not copy {others}");
+    }
+    source.report_search_indexes(report)
 }
 
-/// Copies the libraries of functions, which Redis has from version 7 on.
+/// Copies the libraries of functions.
 fn copy_functions(source: &mut Server, target: &mut Server, report: &mut Report) -> Result<(), Failure> {
-    let listed = source.run(&[words(&[b"FUNCTION", b"LIST", b"WITHCODE"])])?.remove(0);
-    let libraries = match listed {
-        Reply::Array(libraries) => libraries,
-        Reply::Error(error) if error.starts_with(b"ERR unknown command") => return Ok(()),
-        Reply::Error(error) => {
-            // The keys were copied, and the user may have no permission for more.
-            eprintln!("functions were not copied: {}", String::from_utf8_lossy(&error));
-            return Ok(());
-        }
-        other => return Err(source.unexpected(&other)),
-    };
-    for library in libraries {
-        let Reply::Array(fields) = library else { return Err(source.unexpected(&library)) };
-        let code = fields
-            .as_chunks::<2>()
-            .0
-            .iter()
-            .find(|[name, _]| name.text().is_some_and(|name| name == "library_code"));
-        let Some([_, Reply::Bulk(code)]) = code else { return Err(source.unexpected(&Reply::Nil)) };
+    for code in source.libraries(report)? {
         let option: &[&[u8]] = if target.keeps_existing { &[] } else { &[b"REPLACE"] };
-        let load = [&[b"FUNCTION", &b"LOAD"[..]], option, &[code]].concat();
-        report.add_function(&target.run(&[words(&load)])?.remove(0), target.keeps_existing);
+        let load = [&[b"FUNCTION", &b"LOAD"[..]], option, &[&code]].concat();
+        report.add_function(&target.request(&load)?, target.keeps_existing);
     }
     Ok(())
 }
 
-/// Copies the database that is selected on both servers.
+/// The name of a stream, and when it expires.
+type StreamKey = (Vec<u8>, Option<u64>);
+
+/// Copies streams of the selected database like the values in a file. Only a payload of DUMP has all of a
+/// stream.
+fn copy_streams(
+    source: &mut Server,
+    mut loader: Loader,
+    (database, streams): (u64, Vec<StreamKey>),
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let copied = streams.into_iter().try_for_each(|(key, expires_at)| {
+        let dumped = source.request(&[b"DUMP", &key])?;
+        loader.begin_key(database, key, expires_at);
+        let skipped = match dumped {
+            Reply::Bulk(payload) => read_payload(&payload, &mut |part| loader.add(part)).err(),
+            // The key has expired or was deleted since its type was read.
+            Reply::Nil => None,
+            Reply::Error(error) => Some(format!("streams need DUMP: {}", String::from_utf8_lossy(&error))),
+            other => return Err(source.unexpected(&other)),
+        };
+        loader.end_key(skipped)
+    });
+    let (written, finished) = loader.finish();
+    report.merge(written);
+    finished.and(copied)
+}
+
+/// Copies the database that is selected on both servers. Returns its streams, which remain to be copied.
 fn copy_database(
     source: &mut Server,
     target: &mut Server,
     clock: ClusterClock,
     report: &mut Report,
-) -> Result<(), Failure> {
-    let mut cursor = b"0".to_vec();
+) -> Result<Vec<StreamKey>, Failure> {
+    let (mut cursor, mut streams) = (b"0".to_vec(), Vec::new());
     loop {
         let count = GROUP_LENGTH.to_string();
         let scanned = source.run(&[words(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])])?.remove(0);
-        let Reply::Array(mut cursor_and_keys) = scanned else { return Err(source.unexpected(&scanned)) };
-        let keys = cursor_and_keys.pop();
-        let (Some(Reply::Array(keys)), Some(Reply::Bulk(next_cursor))) = (keys, cursor_and_keys.pop()) else {
-            return Err(source.unexpected(&Reply::Nil));
-        };
-        let bytes = |key| if let Reply::Bulk(key) = key { Some(key) } else { None };
-        let mut keys: Words = keys.into_iter().filter_map(bytes).collect();
+        let (next_cursor, mut keys) = scan_page(scanned).map_err(|reply| source.unexpected(&reply))?;
         if target.keeps_existing {
             let kept = target.remove_existing(&mut keys)?;
             report.kept += kept;
@@ -290,23 +217,23 @@ fn copy_database(
         }
         // A reply can have more keys than requested.
         for group in keys.chunks(GROUP_LENGTH) {
-            copy_group(source, target, clock, group, report)?;
+            copy_group(source, target, clock, group, &mut streams, report)?;
             report.visited += group.len() as u64;
             show_progress(&report.progress(clock.local.now()));
         }
-        if next_cursor == b"0" {
-            return Ok(());
-        }
+        let Some(next_cursor) = next_cursor else { return Ok(streams) };
         cursor = next_cursor;
     }
 }
 
 /// Copies keys in three steps: reads their types and times to live, then their values, and writes them.
+/// Streams are only added to `streams`.
 fn copy_group(
     source: &mut Server,
     target: &mut Server,
     clock: ClusterClock,
     keys: &[Vec<u8>],
+    streams: &mut Vec<StreamKey>,
     report: &mut Report,
 ) -> Result<(), Failure> {
     // The times to live count from here, so that no copy expires later than the original.
@@ -322,16 +249,17 @@ fn copy_group(
         if name == "none" || *ttl == -2 || *ttl == 0 {
             continue;
         }
+        // -1: the key never expires.
+        let expires_at = u64::try_from(*ttl).ok().map(|ttl| read_at.saturating_add(ttl));
         match TYPES.iter().find(|kind| kind.name == name) {
             Some(kind) => {
                 let (command, options) = kind.read.split_first().expect("a command has a name");
                 let options = options.iter().map(|word| word.as_bytes());
                 reads.push(words(&[command.as_bytes(), key].into_iter().chain(options).collect::<Vec<_>>()));
-                // -1: the key never expires.
-                let expires_at = u64::try_from(*ttl).ok().map(|ttl| read_at.saturating_add(ttl));
                 found.push((key, kind, expires_at));
             }
-            None => report.skip(format!("keys of type {name} are not supported"), 1, Some(key)),
+            None if name == "stream" => streams.push((key.clone(), expires_at)),
+            None => report.skip(&format!("keys of type {name} are not supported"), 1, Some(key)),
         }
     }
     let (mut writes, values) = (Vec::new(), source.run(&reads)?);
@@ -345,7 +273,7 @@ fn copy_group(
             (Reply::Nil, _) => {}
             (Reply::Array(elements), _) if elements.is_empty() => {}
             (Reply::Error(error), _) | (_, Err(error)) => {
-                report.skip(String::from_utf8_lossy(&error).into_owned(), 1, Some(key));
+                report.skip(&String::from_utf8_lossy(&error), 1, Some(key));
             }
             (value, Ok(field_expiries)) => {
                 let fields = if let Reply::Array(elements) = &value { elements.len() / 2 } else { 0 };
@@ -528,7 +456,7 @@ fn write(
                     last_error = error;
                     return true;
                 }
-                Err(error) => report.skip(String::from_utf8_lossy(&error).into_owned(), 1, Some(write.key)),
+                Err(error) => report.skip(&String::from_utf8_lossy(&error), 1, Some(write.key)),
             }
             false
         });

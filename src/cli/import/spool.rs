@@ -17,6 +17,9 @@ const FILE_BYTES: u64 = 64 << 20;
 /// Maximum number of bytes that are read at once.
 const READ_BYTES_MAX: u64 = 1 << 20;
 
+/// How long a read waits for changes.
+const IDLE_TIME: Duration = Duration::from_millis(200);
+
 /// Creates a file without a name, which disappears with this process. Only its owner can read it meanwhile,
 /// because it contains keys.
 pub(super) fn temporary_file() -> io::Result<File> {
@@ -49,7 +52,7 @@ pub(super) struct Spool {
 }
 
 impl Spool {
-    /// An empty spool. `applied` is the offset at which it starts.
+    /// An empty spool. `applied` is the offset up to which the cluster has stored changes.
     pub(super) fn create(applied: u64) -> io::Result<Spool> {
         let state = Mutex::new(SpoolState { applied, ..SpoolState::default() });
         Ok(Spool { file: temporary_file()?, state, changed: Condvar::new() })
@@ -79,14 +82,14 @@ impl Spool {
         self.changed.notify_all();
     }
 
-    /// The next changes. Waits until there are some, but not longer than a second.
+    /// The next changes. Waits until there are some, but not longer than [`IDLE_TIME`].
     ///
     /// # Errors
     ///
     /// The reason if no more will follow.
     pub(super) fn read(&self) -> Result<Vec<u8>, String> {
         let is_idle = |state: &mut SpoolState| state.read == state.written && state.end.is_none();
-        let waited = self.changed.wait_timeout_while(self.state(), Duration::from_secs(1), is_idle);
+        let waited = self.changed.wait_timeout_while(self.state(), IDLE_TIME, is_idle);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         let count = (state.written - state.read).min(READ_BYTES_MAX);
         if let Some(end) = state.end.clone().filter(|_| count == 0) {

@@ -1,135 +1,266 @@
 //! `quorate import --switch`: the clients of a server can use the cluster that follows it.
 //!
-//! The server stops all writes, and the cluster gets the last changes. If this fails, or if this process is
-//! killed, the server continues after a minute. When the cluster has everything, the server must not accept
-//! writes again, because they would be lost. So the pause is then extended, until the server is stopped.
+//! The server stops all writes, the cluster gets the last changes, and both are compared. If this fails, the
+//! server continues; if this process is killed, it does so after a minute. When the cluster has everything,
+//! the server must not accept writes again, because they would be lost. So the pause is then extended, until
+//! the server is stopped.
 
 use std::process::ExitCode;
 use std::thread;
 
 use super::super::access::Access;
 use super::super::client::Reply;
-use super::super::{Failure, show_progress};
-use super::delayed_expiry;
-use super::follow::{PROGRESS_KEY, Progress, SWITCHED};
-use super::server::Server;
+use super::super::{EXIT_FAILED, Failure, show_progress};
+use super::comparison::Comparison;
+use super::connection::Server;
+use super::progress::{Details, PROGRESS_KEY, Progress, Stage};
+use super::replication::Offset;
+use super::syntax::field;
 use super::target::Target;
-use super::{RETRY_INTERVAL, words};
+use super::{RETRY_INTERVAL, Report, delayed_expiry, extended, topology, words};
 use crate::net::Address;
 use crate::runtime::Clock;
 
 /// How long the server stops writes while the cluster gets the last changes, in milliseconds.
-const PAUSE_MILLISECONDS: u64 = 60_000;
-
-/// After this number of seconds, the switch is given up.
-const SWITCH_SECONDS_MAX: u64 = 50;
+const PAUSE_MILLISECONDS: &[u8] = b"60000";
 
 /// How long the server stops writes after the switch, in milliseconds: 30 days.
-const LAST_PAUSE_MILLISECONDS: u64 = 30 * 86_400_000;
+const LAST_PAUSE_MILLISECONDS: &[u8] = b"2592000000";
+
+/// How long to wait for the cluster to catch up, in seconds.
+const CATCH_UP_SECONDS_MAX: u64 = 50;
+
+/// How long to wait for a step that `--follow` takes at once if it runs, in seconds.
+const FOLLOW_SECONDS_MAX: u64 = 5;
+
+/// The options that only `--switch` has.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct SwitchOptions {
+    pub(super) compares_all: bool,
+    pub(super) is_forced: bool,
+}
+
+/// The state of the source when it has stopped its writes.
+struct Pause {
+    /// Its reply to INFO.
+    info: String,
+    /// The offset after the last write.
+    offset: Offset,
+    /// Before version 6.2, a server stops all commands, and the pause cannot be changed.
+    only_writes: bool,
+}
 
 /// Ends following: the clients of the server can then use the cluster.
-pub(super) fn switch(from: Address, access: &Access, mut target: Target) -> Result<ExitCode, Failure> {
+pub(super) fn switch(
+    from: Address,
+    access: &Access,
+    mut target: Target,
+    options: SwitchOptions,
+) -> Result<ExitCode, Failure> {
     target.check_is_quorate()?;
-    // A switch that was interrupted continues with its last step.
-    if target.run(0, &[b"GET", PROGRESS_KEY])?.text().as_deref() != Some(SWITCHED) {
-        stop_following(Server::connect(from, access)?, &mut target)?;
-    }
-    delayed_expiry::restore(&mut target)?;
-    let deleted = target.run(0, &[b"DEL", PROGRESS_KEY])?;
-    if deleted.is_error() {
-        return Err(target.unexpected(&deleted));
-    }
-    eprintln!("all keys have their expiry times again");
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Stops the writes of the source, waits until the cluster has all changes, and ends the process that copies
-/// them.
-fn stop_following(mut source: Server, target: &mut Target) -> Result<(), Failure> {
-    check_sentinel(&mut source)?;
-    let (offset, only_writes) = pause(&mut source)?;
-    let completed = wait_until_complete(offset, target);
-    show_progress("");
-    if let Err(failure) = completed {
-        if only_writes {
-            // If this fails, too, the pause ends by itself.
-            let _ = source.run(&[words(&[b"CLIENT", b"UNPAUSE"])]);
+    let (switched, has_follower) = match read_progress(&mut target)?.1 {
+        // A switch that was interrupted continues with its last step.
+        progress @ Progress { stage: Stage::Switched, .. } => (progress, false),
+        _ => {
+            let mut switch = Switch { source: Server::connect(from, access)?, target: &mut target, options };
+            let Some(switched) = switch.stop_following()? else { return Ok(ExitCode::from(EXIT_FAILED)) };
+            switched
         }
-        return Err(failure);
+    };
+    delayed_expiry::restore(&mut target)?;
+    // The process that follows learns from the key that it has succeeded, and confirms this.
+    let clock = Clock::start();
+    while has_follower && seconds(&clock) < FOLLOW_SECONDS_MAX && read_progress(&mut target)?.1 == switched {
+        thread::sleep(RETRY_INTERVAL);
     }
-    let address = &source.address;
-    eprintln!(
-        "the cluster has all changes of {address}, and no longer follows it. Now connect the clients to it"
-    );
-    let pause = LAST_PAUSE_MILLISECONDS.to_string();
-    let pause = words(&[b"CLIENT", b"PAUSE", pause.as_bytes(), b"WRITE"]);
-    if only_writes && matches!(source.run(&[pause]).as_deref(), Ok([Reply::Status(_)])) {
-        eprintln!("{} accepts no writes until it is stopped, or until 'CLIENT UNPAUSE'", source.address);
-    } else {
-        eprintln!("stop {} within a minute: then it accepts writes again", source.address);
-    }
-    Ok(())
+    target.run_all_or_fail(0, &[words(&[b"DEL", PROGRESS_KEY])])?;
+    let losses = &switched.details.losses;
+    eprintln!("all keys have their expiry times again{}", losses.describe_losses());
+    Ok(if losses.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 
-/// Sentinel would replace a server that stops writes, and clients would continue with another one.
-fn check_sentinel(source: &mut Server) -> Result<(), Failure> {
-    // Without permission for this command, nothing is known about Sentinel.
-    let clients = source.run(&[words(&[b"CLIENT", b"LIST"])])?.remove(0);
-    if clients.text().is_some_and(|clients| clients.contains(" name=sentinel-")) {
-        let text = "Sentinel watches the server, and would replace it during the switch. First run this on \
-                    each Sentinel: redis-cli -p 26379 SENTINEL REMOVE NAME";
-        return Err(Failure::usage_of("import", text));
-    }
-    Ok(())
+fn seconds(clock: &Clock) -> u64 {
+    clock.now().0 / 1_000_000
 }
 
-/// Stops the writes of the source for a minute. Returns the offset after the last one, and whether only
-/// writes are stopped. Before version 6.2, a server stops all commands, so the pause cannot be changed.
-fn pause(source: &mut Server) -> Result<(u64, bool), Failure> {
-    let milliseconds = PAUSE_MILLISECONDS.to_string();
-    let pause = words(&[b"CLIENT", b"PAUSE", milliseconds.as_bytes()]);
+/// The revision and the value of the key with the progress, which must exist.
+fn read_progress(target: &mut Target) -> Result<(i64, Progress), Failure> {
+    let (revision, progress) = Progress::read(target)?;
+    let text = "the cluster does not follow another server; start 'quorate import --from ADDRESS --follow'";
+    Ok((revision, progress.ok_or_else(|| Failure::usage_of("import", text))?))
+}
+
+/// The steps up to the moment from which the cluster no longer follows.
+struct Switch<'a> {
+    source: Server,
+    target: &'a mut Target,
+    options: SwitchOptions,
+}
+
+impl Switch<'_> {
+    /// Returns the new progress, and whether a process may still follow. `None` if something is missing, so
+    /// that nothing has changed.
+    fn stop_following(&mut self) -> Result<Option<(Progress, bool)>, Failure> {
+        topology::check_sentinel(&mut self.source)?;
+        let info = self.await_snapshot()?;
+        let mut losses = Report::default();
+        topology::other_masters(&mut self.source, &info)?.iter().for_each(|text| losses.omit(text));
+        let pause = pause(&mut self.source)?;
+        let verified = self.verify(&pause, &mut losses);
+        show_progress("");
+        let address = self.source.address.clone();
+        if verified.is_err() || !losses.is_complete() && !self.options.is_forced {
+            let resume = [&b"CLIENT"[..], b"UNPAUSE"];
+            let has_resumed =
+                pause.only_writes && self.source.request(&resume).is_ok_and(|reply| !reply.is_error());
+            let when = if has_resumed { "" } else { " within a minute" };
+            let outcome = format!("Nothing has changed, and {address} accepts writes again{when}");
+            verified.map_err(|failure| extended(failure, &format!(". {outcome}")))?;
+            eprintln!("the cluster is not a complete copy of {address}:{}", losses.describe_losses());
+            eprintln!("{outcome}. To switch anyway, add --force");
+            return Ok(None);
+        }
+        let is_stopped = pause.only_writes && pause_writes(&mut self.source, LAST_PAUSE_MILLISECONDS).is_ok();
+        let switched = Progress { stage: Stage::Switched, details: Details { losses, ..Details::default() } };
+        self.store(&switched).map_err(|failure| extended(failure, ". Repeat --switch"))?;
+        let has =
+            if switched.details.losses.is_complete() { "has all changes" } else { "is an incomplete copy" };
+        eprintln!("the cluster {has} of {address}, and no longer follows it. Now connect the clients to it");
+        if is_stopped {
+            eprintln!("{address} accepts no writes until it is stopped, or until 'CLIENT UNPAUSE'");
+        } else {
+            eprintln!("stop {address} within a minute: then it accepts writes again");
+        }
+        // The process can also follow a replica of this server.
+        Ok(Some((switched, field(&pause.info, "connected_slaves") != Some("0"))))
+    }
+
+    /// Waits until the cluster has a snapshot of the source, which must be a primary. Returns the reply of
+    /// the source to INFO.
+    fn await_snapshot(&mut self) -> Result<String, Failure> {
+        let clock = Clock::start();
+        loop {
+            let info = self.source.request(&[b"INFO"])?;
+            let info = info.text().ok_or_else(|| self.source.unexpected(&info))?;
+            topology::check_is_primary(&self.source.address, &info)?;
+            let id = offset_of(&info).ok_or_else(|| self.source.unexpected(&Reply::Nil))?.id;
+            let progress = read_progress(self.target)?.1;
+            // After a restart of the source, its id changes, and its offset can begin again.
+            if progress.history() != Some(&id) && seconds(&clock) >= FOLLOW_SECONDS_MAX {
+                let (address, followed) = (&self.source.address, &progress.details.source);
+                let text = format!(
+                    "the cluster does not have the data of {address}: it has copied another server, or \
+                     this one before a restart ({followed}). Start --follow, and wait for 'following'"
+                );
+                return Err(Failure::usage_of("import", text));
+            }
+            if progress.history() == Some(&id) && matches!(progress.stage, Stage::Following(_)) {
+                return Ok(info);
+            }
+            if seconds(&clock) >= CATCH_UP_SECONDS_MAX {
+                return Err(Failure::io("the cluster has not loaded the snapshot yet; try again later"));
+            }
+            thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Waits for the last changes, and adds everything that is missing or differs to `losses`.
+    fn verify(&mut self, first: &Pause, losses: &mut Report) -> Result<(), Failure> {
+        topology::check_is_primary(&self.source.address, &first.info)?;
+        let mut details = self.catch_up(&first.offset)?;
+        let mut comparison = Comparison {
+            source: &mut self.source,
+            target: self.target,
+            report: losses,
+            is_complete: self.options.compares_all || details.may_differ || details.is_unconfirmed,
+            extend_pause: |source| pause_writes(source, PAUSE_MILLISECONDS),
+        };
+        let compared =
+            if first.only_writes { comparison.run(&first.info) } else { comparison.count(&first.info) }?;
+        if first.only_writes {
+            let second = pause(&mut self.source)?;
+            details = self.catch_up(&second.offset)?;
+            if second.offset.id != first.offset.id || details.last_change > first.offset.bytes {
+                return Err(Failure::io("the server has accepted writes during its pause; try again"));
+            }
+        }
+        losses.merge(details.losses);
+        show_progress("");
+        eprintln!("{compared}");
+        Ok(())
+    }
+
+    /// Waits until the cluster has all changes up to this offset.
+    fn catch_up(&mut self, offset: &Offset) -> Result<Details, Failure> {
+        let (clock, mut caught_up) = (Clock::start(), None);
+        loop {
+            let Progress { stage, details } = read_progress(self.target)?.1;
+            let reached = match stage {
+                Stage::Following(position) if position.offset.id == offset.id => Some(position.offset.bytes),
+                _ => None,
+            };
+            if reached >= Some(offset.bytes) {
+                let since = caught_up.get_or_insert_with(Clock::start);
+                if !details.is_unconfirmed || seconds(since) >= FOLLOW_SECONDS_MAX {
+                    return Ok(details);
+                }
+            } else if seconds(&clock) >= CATCH_UP_SECONDS_MAX {
+                let text = "the cluster is too far behind, or 'quorate import --follow' does not run; \
+                            try again later";
+                return Err(Failure::io(text));
+            }
+            show_progress(&format!("{} bytes behind", offset.bytes.saturating_sub(reached.unwrap_or(0))));
+            thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Replaces the progress, which ends the process that follows.
+    fn store(&mut self, switched: &Progress) -> Result<(), Failure> {
+        loop {
+            match read_progress(self.target)? {
+                (_, Progress { stage: Stage::Switched, .. }) => return Ok(()),
+                (_, Progress { stage: Stage::Loading(_), .. }) => {
+                    return Err(Failure::io(
+                        "the server accepts no writes, but --follow loads a new snapshot",
+                    ));
+                }
+                // A ping of the source can change the revision.
+                (revision, _) if switched.replace(revision, self.target)? => return Ok(()),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// The position of a server in its history of changes. `info` is its reply to INFO.
+fn offset_of(info: &str) -> Option<Offset> {
+    // Before Redis 4, the id of the process is also that of the history.
+    let id = field(info, "master_replid").or_else(|| field(info, "run_id"))?;
+    Some(Offset { id: id.to_owned(), bytes: field(info, "master_repl_offset")?.parse().ok()? })
+}
+
+/// Extends the pause of a source that can stop only writes.
+fn pause_writes(source: &mut Server, milliseconds: &[u8]) -> Result<(), Failure> {
+    match source.request(&[b"CLIENT", b"PAUSE", milliseconds, b"WRITE"])? {
+        Reply::Status(_) => Ok(()),
+        other => Err(source.unexpected(&other)),
+    }
+}
+
+/// Stops the writes of the source for a minute.
+fn pause(source: &mut Server) -> Result<Pause, Failure> {
+    let pause = words(&[b"CLIENT", b"PAUSE", PAUSE_MILLISECONDS]);
     let writes = [&pause[..], &words(&[b"WRITE"])].concat();
     let mut last_reply = Reply::Nil;
     for (pause, only_writes) in [(writes, true), (pause, false)] {
-        let info = words(&[b"INFO", b"replication"]);
-        let replies = source.run(&[words(&[b"MULTI"]), pause, info, words(&[b"EXEC"])])?;
+        let replies = source.run(&[words(&[b"MULTI"]), pause, words(&[b"INFO"]), words(&[b"EXEC"])])?;
         last_reply = replies.into_iter().next_back().expect("EXEC has a reply");
         let Reply::Array(results) = &last_reply else { break };
-        let offset = results.last().and_then(Reply::text).and_then(|info| {
-            let offset = info.lines().find_map(|line| line.strip_prefix("master_repl_offset:"));
-            offset?.trim().parse().ok()
-        });
-        match (&results[0], offset) {
-            (Reply::Status(_), Some(offset)) => return Ok((offset, only_writes)),
-            (error, _) => last_reply = error.clone(),
+        let info = results.last().and_then(Reply::text).unwrap_or_default();
+        match (results.first(), offset_of(&info)) {
+            (Some(Reply::Status(_)), Some(offset)) => return Ok(Pause { info, offset, only_writes }),
+            (error, _) => last_reply = error.cloned().unwrap_or(Reply::Nil),
         }
     }
     Err(source.unexpected(&last_reply))
-}
-
-/// Waits until the cluster has all changes up to this offset, and ends the process that copies them.
-fn wait_until_complete(offset: u64, target: &mut Target) -> Result<(), Failure> {
-    let clock = Clock::start();
-    loop {
-        let value = target.run(0, &[b"GET", PROGRESS_KEY])?;
-        let Some(text) = value.text() else {
-            let text =
-                "the cluster does not follow another server; start 'quorate import --from ADDRESS --follow'";
-            return Err(Failure::usage_of("import", text));
-        };
-        let progress = Progress::decode(&text);
-        if progress.as_ref().is_some_and(|progress| progress.offset.bytes >= offset) {
-            break;
-        }
-        if clock.now().0 / 1_000_000 >= SWITCH_SECONDS_MAX {
-            let text = "the cluster is too far behind, or 'quorate import --follow' does not run; try again \
-                        later. Nothing has changed";
-            return Err(Failure::io(text));
-        }
-        let behind = progress.map_or(offset, |progress| offset - progress.offset.bytes);
-        show_progress(&format!("{behind} bytes behind"));
-        thread::sleep(RETRY_INTERVAL);
-    }
-    let ended = target.run(0, &[&b"SET"[..], PROGRESS_KEY, SWITCHED.as_bytes()])?;
-    if ended.is_error() { Err(target.unexpected(&ended)) } else { Ok(()) }
 }

@@ -6,10 +6,17 @@ use std::thread;
 use super::super::access::Access;
 use super::super::client::{Client, Reply, encode};
 use super::super::{Failure, show_progress};
+use super::report::printable;
 use super::{
     ATTEMPTS_MAX, NO_SUCH_KEY, RETRY_INTERVAL, TIMEOUT, Words, check_is_quorate, is_temporary, unexpected,
 };
 use crate::net::Address;
+
+/// The failure when the condition of a connection is not met.
+pub(super) const TAKEN_OVER: &str = "another process has begun to copy to this cluster";
+
+/// Requests with long replies are sent in groups of this size, in bytes, which the connection can buffer.
+const PIPELINE_BYTES: usize = 32 << 10;
 
 /// A connection to one of several nodes. All requests can be repeated, because a lost connection does not say
 /// whether they were executed.
@@ -59,6 +66,16 @@ impl Target {
         Target { condition: Some((key, revision)), ..self }
     }
 
+    /// Fails if the condition is no longer met. For commands that cannot be a part of a transaction.
+    pub(super) fn check_condition(&mut self) -> Result<(), Failure> {
+        let Some((key, revision)) = self.condition else { return Ok(()) };
+        match self.run(0, &[b"REVISION", key])? {
+            Reply::Integer(found) if found == revision => Ok(()),
+            Reply::Integer(_) => Err(Failure::io(TAKEN_OVER)),
+            other => Err(self.unexpected(&other)),
+        }
+    }
+
     /// Like [`Target::exchange`], but nothing is executed if the condition is not met.
     pub(super) fn execute_batch(
         &mut self,
@@ -84,7 +101,7 @@ impl Target {
         };
         match replies.pop().expect("EXEC has a reply") {
             Reply::Array(results) => Ok(of_requests(results)),
-            Reply::Nil => Err(Failure::io("another process has begun to copy to this cluster")),
+            Reply::Nil => Err(Failure::io(TAKEN_OVER)),
             error if may_repeat(&error) => Ok(vec![error; count]),
             error => {
                 let queued = of_requests(replies);
@@ -116,7 +133,7 @@ impl Target {
                     return Err(Failure::io(format!("the connection to {address} has failed: {error}")));
                 }
                 Err(error) => {
-                    show_progress(&format!("{}: {error}; trying again", self.addresses[0]));
+                    show_progress(&printable(&format!("{}: {error}; trying again", self.addresses[0])));
                     self.client = None;
                     self.addresses.rotate_left(1);
                     attempts += 1;
@@ -159,10 +176,54 @@ impl Target {
         Ok(self.exchange(database, &request, 1)?.remove(0))
     }
 
-    /// Executes commands with short replies in a pipeline. Repeats them after a lost connection.
+    /// Executes commands in a transaction in database 0. Repeats it after a lost connection or a temporary
+    /// error. Returns the reply to EXEC, or the error with which a command was refused.
+    pub(super) fn transaction(&mut self, commands: &[&[&[u8]]]) -> Result<Reply, Failure> {
+        let queued = commands.iter().flat_map(|words| encode(words));
+        let requests: Vec<u8> =
+            encode(&["MULTI"]).into_iter().chain(queued).chain(encode(&["EXEC"])).collect();
+        let mut attempts = 1;
+        loop {
+            let mut replies = self.exchange(0, &requests, commands.len() + 2)?;
+            if attempts == ATTEMPTS_MAX || !replies.iter().any(may_repeat) {
+                let at = replies.iter().position(Reply::is_error).unwrap_or(commands.len() + 1);
+                return Ok(replies.swap_remove(at));
+            }
+            attempts += 1;
+            thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Executes commands in a pipeline. Repeats them after a lost connection or a temporary error.
     pub(super) fn run_all(&mut self, database: u8, requests: &[Words]) -> Result<Vec<Reply>, Failure> {
-        let encoded: Vec<u8> = requests.iter().flat_map(|words| encode(words)).collect();
-        self.exchange(database, &encoded, requests.len())
+        let (mut replies, mut unsent) = (Vec::new(), Vec::new());
+        for (count, request) in (1..).zip(requests) {
+            unsent.extend(encode(request));
+            if unsent.len() >= PIPELINE_BYTES || count == requests.len() {
+                replies.extend(self.exchange(
+                    database,
+                    &std::mem::take(&mut unsent),
+                    count - replies.len(),
+                )?);
+            }
+        }
+        for (reply, request) in replies.iter_mut().zip(requests).filter(|(reply, _)| may_repeat(reply)) {
+            *reply = self.run(database, request)?;
+        }
+        Ok(replies)
+    }
+
+    /// Like [`Target::run_all`], but an error reply is a failure.
+    pub(super) fn run_all_or_fail(
+        &mut self,
+        database: u8,
+        requests: &[Words],
+    ) -> Result<Vec<Reply>, Failure> {
+        let replies = self.run_all(database, requests)?;
+        match replies.iter().find(|reply| reply.is_error()) {
+            Some(error) => Err(self.unexpected(error)),
+            None => Ok(replies),
+        }
     }
 
     /// The failure after a reply that is an error, or has the wrong type.

@@ -16,7 +16,8 @@ from .command_options import EXIT_FAILED, EXIT_PASSED, Parser
 DESCRIPTION = """\
 Runs all checks and tests: formatting, clippy, documentation, cargo test, simulated clusters, the
 tests of the Python tools, and real Redis clients. Stops at the first failure. Programs that some
-tests need are installed with apt-get (as root); without them, these tests are skipped.
+tests need are installed with apt-get (as root) and micromamba; without them, these tests are
+skipped.
 """
 
 
@@ -70,6 +71,8 @@ FORMATTING = Step("formatting", ["cargo", "fmt", "--check"])
 
 STEPS = (
     FORMATTING,
+    Step("installing Redis 8 and Valkey", [sys.executable, "-B", "-m", "developer.servers"],
+         (("PYTHONPATH", "tests"),), is_background=True),
     Step("clippy",
          ["cargo", "clippy", "--all-targets", "--all-features", "--locked", "--", "-D", "warnings"],
          is_background=True),
@@ -84,7 +87,8 @@ STEPS = (
     Step("simulated clusters",
          [sys.executable, "-B", "run.py", "sim", "--seeds", "1500", "--first", "0", "--jobs", "2"],
          BINARIES, is_background=True),
-    Step("other tests in Rust", TESTS + ["--no-fail-fast"], TEST_THREADS, has_processes=True),
+    Step("other tests in Rust", TESTS + ["--no-fail-fast"], TEST_THREADS, has_processes=True,
+         needs="installing Redis 8 and Valkey"),
     unit_tests("tests of the course simulator", "tests/course/simulator"),
     unit_tests("tests of run.py itself", "tests/developer"),
     unit_tests("tests of run.py cluster", "tests/cluster"),

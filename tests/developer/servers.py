@@ -1,0 +1,45 @@
+"""Installs newer servers than Debian has from conda-forge, for the tests of `quorate import`.
+
+Run it with `PYTHONPATH=tests python3 -m developer.servers`. Without the servers, their tests are
+skipped, so a failure is only reported.
+"""
+
+import os
+import shutil
+import subprocess
+from typing import Dict
+
+from . import build
+
+# tests/faults/redis.rs looks for the programs here.
+FOLDER = os.path.join(build.REPOSITORY, "target", "servers")
+# Each package contains a program with its name.
+VERSIONS: Dict[str, str] = {"redis-server": "8.8", "valkey-server": "9.1"}
+TIMEOUT = 300.0
+
+
+def install(package: str, version: str) -> str:
+    """Installs a server if it is missing. Returns the reason if that is not possible, or ""."""
+    prefix = os.path.join(FOLDER, "%s-%s" % (package, version))
+    if os.path.exists(os.path.join(prefix, "bin", package)):
+        return ""
+    if shutil.which("micromamba") is None:
+        return "micromamba is not installed"
+    command = ["micromamba", "create", "--yes", "--quiet", "--prefix", prefix,
+               "--override-channels", "--channel", "conda-forge", "%s=%s" % (package, version)]
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, timeout=TIMEOUT, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return str(error)
+    return "" if done.returncode == 0 else "micromamba has failed with status %d" % done.returncode
+
+
+def main() -> None:
+    for package, version in VERSIONS.items():
+        reason = install(package, version)
+        if reason:
+            print("the tests with %s %s will be skipped: %s" % (package, version, reason))
+
+
+if __name__ == "__main__":
+    main()

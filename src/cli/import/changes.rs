@@ -3,9 +3,9 @@
 use super::expiry::Expiries;
 use super::progress::PROGRESS_KEY;
 use super::report::Origin;
+use super::requests::{Words, words};
 use super::syntax::{is_one_of, number};
 use super::translate::{Translator, applies_to_all_databases, may_differ};
-use super::{Words, words};
 use crate::rdb::{ReadError, Reader, read_command};
 use crate::store::Database;
 

@@ -11,8 +11,8 @@ use super::connection::{Server, library_codes};
 use super::content::{Content, has_expired, is_same_expiry};
 use super::progress::PROGRESS_KEY;
 use super::report::{Report, number_of_keys, short_name};
+use super::requests::{Words, scan_page, words};
 use super::target::Target;
-use super::{Words, scan_page, words};
 use crate::store::Database;
 
 /// The sample of a database ends with this number of keys, or when their values have this size, in bytes.

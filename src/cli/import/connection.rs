@@ -6,11 +6,11 @@ use super::super::Failure;
 use super::super::access::Access;
 use super::super::client::{Client, Reply};
 use super::report::{Report, short_name};
-use super::syntax::field;
-use super::{
+use super::requests::{
     ATTEMPTS_MAX, RETRY_INTERVAL, TIMEOUT, Words, check_is_quorate, is_temporary, temporary_key, unexpected,
     words,
 };
+use super::syntax::field;
 use crate::net::Address;
 
 /// A connection and its address, for errors.

@@ -7,11 +7,12 @@
 //! Known limitation: the whole data set must fit into the memory of this process.
 
 use super::super::Failure;
+use super::Report;
 use super::expiry::Expiries;
 use super::loader::KeySink;
 use super::report::Origin;
+use super::requests::words;
 use super::translate::{Translator, applies_to_all_databases};
-use super::{Report, words};
 use crate::commands::{self, Batch, CommandError, ObjectBuilder, Update, visit};
 use crate::rdb::Part;
 use crate::runtime::Clock;

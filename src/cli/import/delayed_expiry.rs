@@ -5,8 +5,8 @@
 use super::super::Failure;
 use super::super::client::Reply;
 use super::expiry::{DELAY, DELAYED_END};
+use super::requests::{Words, scan_page, words};
 use super::target::Target;
-use super::{Words, scan_page, words};
 use crate::store::Database;
 
 /// Number of keys or fields whose times are checked together.

@@ -4,7 +4,7 @@
 //! its time. So both the cluster that follows a server and the store that executes an append-only file get
 //! other times than the source has.
 
-use super::Words;
+use super::requests::Words;
 use super::syntax::{is_one_of, number};
 use crate::rdb::Part;
 

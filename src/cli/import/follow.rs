@@ -27,11 +27,12 @@ use super::progress::{Details, PROGRESS_KEY, Position, Progress, Stage};
 use super::receiver::{may_receive_later, receive, receive_later};
 use super::replication::{Link, Offset, Request, Start};
 use super::report::{Origin, printable};
+use super::requests::{ATTEMPTS_MAX, RETRY_INTERVAL, Words, words};
 use super::spool::{Spool, temporary_file};
 use super::syntax::field;
 use super::target::{TAKEN_OVER, Target, may_repeat};
 use super::translate::always_succeeds;
-use super::{ATTEMPTS_MAX, RETRY_INTERVAL, Report, Words, file, topology, words};
+use super::{Report, file, topology};
 use crate::net::Address;
 use crate::runtime::{Clock, arbitrary_seed};
 

@@ -15,14 +15,14 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 
 use super::super::Failure;
 use super::super::client::{Reply, encode};
+use super::Report;
 use super::expiry::Expiries;
 use super::parts::{commands, empty_stream, payload};
+use super::requests::{
+    ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, NO_SUCH_KEY, RETRY_INTERVAL, Words, temporary_key, write_failure,
+};
 use super::spool::temporary_file;
 use super::target::{Target, may_repeat};
-use super::{
-    ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, NO_SUCH_KEY, RETRY_INTERVAL, Report, Words, temporary_key,
-    write_failure,
-};
 use crate::rdb::{Consumer, Part, Reader, read_command};
 use crate::resp::{Protocol, ReplyWriter};
 use crate::runtime::arbitrary_seed;

@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use super::{Words, words};
+use super::requests::{Words, words};
 use crate::rdb::{Consumer, Group, Part, PendingEntry, StreamInfo, encoding, write_value};
 
 /// A command for a key.

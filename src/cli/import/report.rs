@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::super::client::Reply;
-use super::super::show_progress;
+use super::super::{Failure, show_progress};
 use super::syntax::{field, is_one_of};
 use crate::raft::Instant;
 use crate::runtime::Clock;
@@ -36,6 +36,9 @@ pub(in crate::cli) struct Report {
     /// What was not copied and is no key, such as functions and search indexes.
     omitted: BTreeSet<String>,
 }
+
+/// What was copied, and why the import has ended early.
+pub(super) type Imported = (Report, Result<(), Failure>);
 
 /// How the report names a command of the source, which the cluster may get in another form.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -18,13 +18,13 @@ use super::super::status::parse_database;
 use super::super::{Failure, show_progress};
 use super::connection::Server;
 use super::loader::{KeySink, Loader};
-use super::report::Report;
+use super::report::{Imported, Report};
+use super::requests::{
+    ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, NO_SUCH_KEY, RETRY_INTERVAL, STATISTICS, Words, extended,
+    is_temporary, scan_page, temporary_key, words, write_failure,
+};
 use super::target::Target;
 use super::topology::other_masters;
-use super::{
-    ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, Imported, NO_SUCH_KEY, RETRY_INTERVAL, STATISTICS, Words,
-    extended, is_temporary, scan_page, temporary_key, words, write_failure,
-};
 use crate::net::Address;
 use crate::rdb::read_payload;
 use crate::runtime::Clock;

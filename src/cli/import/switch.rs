@@ -15,9 +15,10 @@ use super::comparison::Comparison;
 use super::connection::Server;
 use super::progress::{Details, PROGRESS_KEY, Progress, Stage};
 use super::replication::Offset;
+use super::requests::{RETRY_INTERVAL, extended, words};
 use super::syntax::field;
 use super::target::Target;
-use super::{RETRY_INTERVAL, Report, delayed_expiry, extended, topology, words};
+use super::{Report, delayed_expiry, topology};
 use crate::net::Address;
 use crate::runtime::Clock;
 

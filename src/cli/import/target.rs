@@ -7,7 +7,7 @@ use super::super::access::Access;
 use super::super::client::{Client, Reply, encode};
 use super::super::{Failure, show_progress};
 use super::report::printable;
-use super::{
+use super::requests::{
     ATTEMPTS_MAX, NO_SUCH_KEY, RETRY_INTERVAL, TIMEOUT, Words, check_is_quorate, is_temporary, unexpected,
 };
 use crate::net::Address;

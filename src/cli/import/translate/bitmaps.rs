@@ -1,7 +1,7 @@
 //! The operations of BITOP that Redis 8.2 has added, as combinations of AND, OR and XOR.
 
+use super::super::requests::{Words, temporary_key, words};
 use super::super::syntax::{Run, is_one_of};
-use super::super::{Words, temporary_key, words};
 
 /// `BITOP DIFF | DIFF1 | ANDOR | ONE destination key ...`
 pub(super) fn combine(command: &Words) -> Option<Vec<Words>> {

@@ -1,7 +1,7 @@
 //! Commands for the fields of hashes, from Redis 8 and Valkey 9.
 
+use super::super::requests::{ELEMENTS_PER_COMMAND_MAX, Words, words};
 use super::super::syntax::{Run, counted_list, is_one_of};
-use super::super::{ELEMENTS_PER_COMMAND_MAX, Words, words};
 use super::Translator;
 
 /// Sets fields without changing their expiry times, which HSET removes.

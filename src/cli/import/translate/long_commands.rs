@@ -1,7 +1,7 @@
 //! Divides commands with more keys or elements than the cluster permits in one command.
 
+use super::super::requests::{Words, words};
 use super::super::syntax::{Run, is_one_of, number};
-use super::super::{Words, words};
 use crate::util::limits::KEYS_PER_COMMAND_MAX;
 
 /// A command gets no further elements when they have reached this size, in bytes.

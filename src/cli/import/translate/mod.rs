@@ -11,8 +11,8 @@ mod streams;
 
 use super::expiry::Expiries;
 use super::parts::value_commands;
+use super::requests::{Words, words};
 use super::syntax::is_one_of;
-use super::{Words, words};
 use crate::rdb::read_payload;
 
 /// Translates commands.

@@ -1,7 +1,7 @@
 //! Commands and options for streams, from Redis 8.2 on. Those that depend on consumer groups become scripts.
 
+use super::super::requests::{Words, words};
 use super::super::syntax::{Run, counted_list, is_one_of};
-use super::super::{Words, words};
 
 /// Maximum number of ids for one call of a script.
 const IDS_MAX: usize = 100;

@@ -108,6 +108,16 @@ fn georadius_stores_its_result_in_an_append_only_file() {
 }
 
 #[test]
+fn a_sort_with_an_unknown_result_in_an_append_only_file_is_reported() {
+    let nodes = Nodes::new("import-sort", 1).started();
+    for (weights, expected) in [("MSET w:a y w:b x", 0), ("MSET w:a x w:b x", 1)] {
+        let commands = [weights, "RPUSH list b a a", "SORT list BY w:* ALPHA STORE sorted"];
+        let (code, text) = import_commands(&nodes, &commands);
+        assert_eq!((code, text.contains("\"sorted\": SORT")), (Some(expected), expected == 1), "{text}");
+    }
+}
+
+#[test]
 fn relative_expiry_times_in_an_append_only_file_count_from_the_import() {
     let nodes = Nodes::new("import-relative", 1).started();
     let commands = [

@@ -20,8 +20,8 @@ use super::redis::{Redis, Release};
 /// The number of commands between two restarts.
 const COMMANDS_PER_ROUND: usize = 1_000;
 
-/// Commands and options that quorate lacks and cannot translate.
-const NOT_COPIED: [&str; 11] = [
+/// Commands and options that quorate lacks and cannot translate. With `BY`, SORT can have another result.
+const NOT_COPIED: [&str; 12] = [
     "ardel",
     "ardelrange",
     "arinsert",
@@ -33,6 +33,7 @@ const NOT_COPIED: [&str; 11] = [
     "xidmprecord",
     "BYPOLYGON",
     "AGGREGATE",
+    "BY",
 ];
 
 /// A description of each key and library, by its database and name.

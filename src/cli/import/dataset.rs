@@ -12,6 +12,7 @@ use super::expiry::Expiries;
 use super::loader::KeySink;
 use super::report::Origin;
 use super::requests::words;
+use super::syntax::is_one_of;
 use super::translate::{Translator, applies_to_all_databases};
 use crate::commands::{self, Batch, CommandError, ObjectBuilder, Update, visit};
 use crate::rdb::Part;
@@ -85,10 +86,14 @@ impl Dataset {
             self.database = number.unwrap_or(u64::MAX);
             return;
         }
+        if let Some(key) = self.sorts_equal_weights(&words) {
+            let reason = "SORT has stored elements with equal weights, which can have another order in Redis";
+            self.report.skip(reason, 1, Some(key));
+        }
         let origin = Origin::of(&words);
         let translated = Translator { expiries: self.expiries(), now: self.now }.translate(words);
         let executed = translated.and_then(|commands| {
-            let executed = commands.iter().try_for_each(|words| self.try_execute(words));
+            let executed = commands.iter().try_for_each(|words| self.try_execute(words).map(drop));
             executed.map_err(|CommandError(error)| error.to_string())
         });
         if let Err(error) = executed {
@@ -96,8 +101,24 @@ impl Dataset {
         }
     }
 
+    /// The destination of `SORT key BY pattern ALPHA STORE destination`, if different elements have equal
+    /// weights. Redis leaves their order to chance.
+    fn sorts_equal_weights<'a>(&mut self, command: &'a [Vec<u8>]) -> Option<&'a [u8]> {
+        let options = command.get(2..).filter(|_| is_one_of(&command[0], &["sort"]))?;
+        let position = |name: &str| options.iter().rposition(|word| is_one_of(word, &[name]));
+        let (pattern, destination) =
+            (options.get(position("by")? + 1)?, options.get(position("store")? + 1)?);
+        if position("alpha").is_none() || !pattern.contains(&b'*') {
+            return None;
+        }
+        let read = words(&[b"SORT", &command[1], b"BY", pattern, b"ALPHA", b"GET", pattern, b"GET", b"#"]);
+        let Ok(Value::Array(sorted)) = self.try_execute(&read) else { return None };
+        let is_tie = |pairs: &[[Value; 2]]| pairs[0][0] == pairs[1][0] && pairs[0][1] != pairs[1][1];
+        sorted.as_chunks::<2>().0.windows(2).any(is_tie).then_some(destination)
+    }
+
     /// Applies a write to the selected database as a node would: encoded as a log entry.
-    fn try_execute(&mut self, words: &[Vec<u8>]) -> Result<(), CommandError> {
+    fn try_execute(&mut self, words: &[Vec<u8>]) -> Result<Value, CommandError> {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let command = commands::find(&words)?;
         let mut batch = Batch::default();
@@ -112,7 +133,7 @@ impl Dataset {
         let update = Update::decode(&entry).expect("it was just encoded");
         match commands::apply(&mut self.store, &update).pop() {
             Some(Value::Error(error)) => Err(CommandError(error)),
-            _ => Ok(()),
+            reply => Ok(reply.unwrap_or(Value::Nil)),
         }
     }
 

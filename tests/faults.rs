@@ -14,8 +14,8 @@ mod faults {
     mod control_group;
     mod documented_commands;
     mod figures;
-    mod grpc_client;
     mod follower;
+    mod grpc_client;
     mod load;
     mod network;
     mod random_commands;

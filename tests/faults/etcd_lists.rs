@@ -84,6 +84,20 @@ fn a_list_of_70_megabytes_shows_one_revision_and_needs_little_memory() {
 }
 
 #[test]
+fn a_transaction_reads_the_present_keys_at_revision_minus_one_in_every_cluster_version() {
+    for version in [5, 6] {
+        let mut nodes = nodes(&format!("etcd-minus-one-{version}"), 1);
+        nodes.set_release(1, version);
+        let nodes = nodes.started();
+        let mut connection = connect(&nodes, 1);
+        connection.done("/v3/kv/put", &json!({"key": "YQ=="}));
+        let read = json!({"request_range": {"key": "YQ==", "revision": -1}});
+        let txn = json!({"success": [read, {"request_txn": {"success": [read]}}]});
+        assert_eq!(connection.done("/v3/kv/txn", &txn)["responses"][0]["response_range"]["count"], "1");
+    }
+}
+
+#[test]
 fn a_large_list_in_json_has_the_keys_of_small_ones() {
     let nodes = nodes("etcd-large-json", 1).started();
     let mut connection = connect(&nodes, 1);

@@ -6,17 +6,21 @@ use crate::commands::etcd::{
     Comparison, DeleteRequest, EtcdError, EtcdRequest, Operand, Operation, PutRequest, RangeRequest,
     SortTarget, Txn, check,
 };
-use crate::store::Bytes;
 use crate::store::etcd::{KeyRange, LeaseId, RangeEnd};
+use crate::store::{Bytes, ClusterVersion};
 
 /// Translates a request to this path below `/v3`. `None`: the path is not that of a request which the cluster
 /// executes as one command.
-pub(super) fn request(path: &str, fields: Fields<'_>) -> Option<Result<EtcdRequest, Failure>> {
+pub(super) fn request(
+    path: &str,
+    fields: Fields<'_>,
+    cluster: ClusterVersion,
+) -> Option<Result<EtcdRequest, Failure>> {
     let request = match path {
         "/kv/range" => range(fields).map(Operation::Range).map(EtcdRequest::Keys),
         "/kv/put" => put(fields).map(Operation::Put).map(EtcdRequest::Keys),
         "/kv/deleterange" => delete(fields).map(Operation::Delete).map(EtcdRequest::Keys),
-        "/kv/txn" => txn(fields).map(Operation::Txn).map(EtcdRequest::Keys),
+        "/kv/txn" => txn(fields, cluster).map(Operation::Txn).map(EtcdRequest::Keys),
         "/kv/compaction" => fields.at_least_zero(("revision", 1)).map(EtcdRequest::Compact),
         "/lease/grant" => grant(fields),
         "/lease/keepalive" => existing_lease(fields).map(EtcdRequest::KeepAlive),
@@ -117,9 +121,10 @@ fn delete(fields: Fields<'_>) -> Result<DeleteRequest, Failure> {
     Ok(DeleteRequest { range: key_range(fields, 1, 2)?, prev_kv: fields.flag(("prev_kv", 3))? })
 }
 
-fn txn(fields: Fields<'_>) -> Result<Txn, Failure> {
-    let operations =
-        |field| fields.messages(field)?.into_iter().map(operation).collect::<Result<Vec<_>, _>>();
+fn txn(fields: Fields<'_>, cluster: ClusterVersion) -> Result<Txn, Failure> {
+    let operations = |field| -> Result<Vec<_>, Failure> {
+        fields.messages(field)?.into_iter().map(|inner| operation(inner, cluster)).collect()
+    };
     Ok(Txn {
         compare: fields.messages(("compare", 1))?.into_iter().map(comparison).collect::<Result<_, _>>()?,
         success: operations(("success", 2))?,
@@ -128,16 +133,20 @@ fn txn(fields: Fields<'_>) -> Result<Txn, Failure> {
 }
 
 /// An operation of a transaction: a message with one field, which says which operation it is.
-fn operation(fields: Fields<'_>) -> Result<Operation, Failure> {
+fn operation(fields: Fields<'_>, cluster: ClusterVersion) -> Result<Operation, Failure> {
     Ok(if let Some(inner) = fields.message(("request_range", 1))? {
-        let revision = inner.number(("revision", 4))?.cast_unsigned();
-        Operation::Range(RangeRequest { revision, ..range(inner)? })
+        let mut request = range(inner)?;
+        // Earlier versions would take a negative revision for a future one, so they get 0.
+        if cluster >= ClusterVersion::V6 {
+            request.revision = inner.number(("revision", 4))?.cast_unsigned();
+        }
+        Operation::Range(request)
     } else if let Some(inner) = fields.message(("request_put", 2))? {
         Operation::Put(put(inner)?)
     } else if let Some(inner) = fields.message(("request_delete_range", 3))? {
         Operation::Delete(delete(inner)?)
     } else if let Some(inner) = fields.message(("request_txn", 4))? {
-        Operation::Txn(txn(inner)?)
+        Operation::Txn(txn(inner, cluster)?)
     } else {
         // The reply of etcd to an empty operation.
         return Err(EtcdError::KeyNotFound.into());

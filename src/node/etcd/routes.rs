@@ -135,9 +135,10 @@ impl Node {
         if let Some(answer) = self.answer_other_service(path, first, form, &user) {
             return answer;
         }
-        let Some(translated) = requests::request(path, first) else { return Ok(not_found()) };
+        let cluster = self.group.replica.store().version();
+        let Some(translated) = requests::request(path, first, cluster) else { return Ok(not_found()) };
         if path == "/lease/keepalive" {
-            let all = requests.iter().filter_map(|fields| requests::request(path, *fields));
+            let all = requests.iter().filter_map(|fields| requests::request(path, *fields, cluster));
             let batch = self.etcd_batch(&all.collect::<Result<Vec<_>, _>>()?, user.as_ref())?;
             return Ok(Answer::Execute(batch, Kind::Stream));
         }

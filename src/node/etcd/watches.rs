@@ -338,7 +338,7 @@ pub(super) mod tests {
     /// Executes a request of the etcd API that changes the store.
     pub(in crate::node::etcd) fn request(store: &mut Store, path: &str, body: &Value) {
         let request: EtcdRequest =
-            requests::request(path, fields(body)).expect("a path").expect("a valid request");
+            requests::request(path, fields(body), store.version()).expect("a path").expect("a valid request");
         let mut batch = Batch::default();
         command(&request, false, &mut batch).expect("it is short");
         let entry = Update::encode(ClusterTime(0), None, &batch);

@@ -83,6 +83,51 @@ fn a_list_of_70_megabytes_shows_one_revision_and_needs_little_memory() {
     assert_eq!(nodes.leader(), leader);
 }
 
+/// Sets 20,000 small keys, which follow the large ones.
+fn set_small_keys(nodes: &Nodes) {
+    for thousand in 0..20 {
+        let keys: Vec<String> = (0..1_000).map(|index| format!("t/{thousand}/{index}")).collect();
+        let pairs = keys.iter().flat_map(|key| [key, "v"]);
+        assert_eq!(run(nodes, 1, &["MSET"].into_iter().chain(pairs).collect::<Vec<_>>()), Reply::ok());
+    }
+}
+
+/// A node with eight large keys and many small ones, a connection to it, and its revision.
+fn large_and_small_keys(name: &str) -> (Nodes, GrpcConnection, u64) {
+    let nodes = nodes(name, 1).started();
+    (0..8).for_each(|index| create(&nodes, &key(index), 750_000));
+    set_small_keys(&nodes);
+    let mut connection = GrpcConnection::open(port(&nodes, 1));
+    let revision = number(list(&connection.call(RANGE, &[(1, Bytes(b"a"))]), 1)[0], 3);
+    (nodes, connection, revision)
+}
+
+#[test]
+fn many_large_lists_at_an_old_revision_are_all_answered() {
+    let (nodes, mut connection, revision) = large_and_small_keys("etcd-old-lists");
+    set_small_keys(&nodes);
+    let request = encode(&[(1, Bytes(b"s/")), (2, Bytes(b"u")), (3, Number(3)), (4, Number(revision))]);
+    for stream in connection.begin_together(RANGE, &request, 30) {
+        let response = connection.message(stream);
+        assert_eq!((list(&response, 2).len(), number(&response, 4)), (3, 20_008));
+    }
+}
+
+#[test]
+fn changes_of_other_keys_do_not_end_large_lists() {
+    let (nodes, mut connection, _) = large_and_small_keys("etcd-other-keys");
+    let mut slow: Vec<_> = (0..30).map(|_| GrpcConnection::open(port(&nodes, 1))).collect();
+    for slow in &mut slow {
+        let stream = slow.begin(RANGE, &[encode(&[(1, Bytes(b"s/")), (2, Bytes(b"s0"))])]);
+        slow.await_bytes(stream, 1);
+    }
+    let deleted = connection.call("/etcdserverpb.KV/DeleteRange", &[(1, Bytes(b"t/")), (2, Bytes(b"t0"))]);
+    assert_eq!(number(&deleted, 2), 20_000);
+    for mut slow in slow {
+        assert_eq!(list(&slow.message(1), 2).len(), 8);
+    }
+}
+
 #[test]
 fn a_transaction_reads_the_present_keys_at_revision_minus_one_in_every_cluster_version() {
     for version in [5, 6] {

@@ -10,6 +10,9 @@ use crate::store::Keyspace;
 use crate::store::etcd::{EtcdKeys, KeyVersion, KeysAtRevision};
 use crate::util::limits::ETCD_LIST_KEYS_MAX;
 
+/// A copy of a key with its metadata has at least this many bytes.
+const COPY_BYTES_MIN: usize = 32;
+
 /// The keys that a Range request returns. They stay the same while the store changes.
 #[derive(Debug)]
 pub struct Selection {
@@ -23,6 +26,9 @@ pub struct Selection {
     selected: Vec<usize>,
     /// Whether the limit has excluded keys.
     has_more: bool,
+    /// The selected keys are copied if `keys` needs more bytes than this. `None`: the selection is not
+    /// complete, or they were copied.
+    copy_above: Option<usize>,
 }
 
 impl Selection {
@@ -50,13 +56,30 @@ impl Selection {
             unvisited: Some(unvisited),
             selected: Vec::new(),
             has_more: false,
+            copy_above: None,
         })
     }
 
     /// See [`KeysAtRevision::follow`]. Must be called before other functions if the store may have changed.
     #[must_use]
     pub fn follow(&mut self, etcd: &EtcdKeys) -> bool {
-        self.keys.follow(etcd)
+        let is_complete = self.keys.follow(etcd);
+        self.release_others();
+        is_complete
+    }
+
+    /// Keeps only the selected keys, as soon as that needs less memory. At first all keys share their memory
+    /// with the store, but each change of any key makes that less so.
+    fn release_others(&mut self) {
+        if self.copy_above.take_if(|bytes| *bytes < self.keys.size()).is_none() {
+            return;
+        }
+        let bytes = self.keys.size_of_copy(&self.selected);
+        if bytes < self.keys.size() {
+            self.keys.keep_only(&mut self.selected);
+        } else {
+            self.copy_above = Some(bytes);
+        }
     }
 
     /// Visits up to `keys_max` further keys. Returns whether the selection is complete.
@@ -79,6 +102,9 @@ impl Selection {
         self.has_more = self.selected.len() > self.request.limit();
         self.selected.truncate(self.request.limit());
         self.selected.shrink_to_fit();
+        // The exact size of a copy takes time to find out, and most selections never need it.
+        self.copy_above = Some(self.selected.len() * COPY_BYTES_MIN);
+        self.release_others();
         Ok(true)
     }
 

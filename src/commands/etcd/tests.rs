@@ -394,10 +394,34 @@ fn select(
             break;
         }
     }
+    for _ in 0..8 {
+        change(cluster);
+        assert!(selection.follow(cluster.space().etcd().expect("it was enabled")));
+    }
     let found = (0..).map_while(|place| selection.get(cluster.space(), place));
     let keys = found.map(|(key, version, value)| KeyValue { key: key.into(), value: value.into(), version });
     let (has_more, count) = (selection.has_more(), selection.count());
     EtcdResponse::Range { keys: keys.collect(), has_more, count, revision }
+}
+
+#[test]
+fn a_complete_selection_holds_only_the_old_values_of_its_own_keys() {
+    let (mut cluster, value) = (Cluster::default(), "v".repeat(10_000));
+    let rewrite = |cluster: &mut Cluster| {
+        (10..60).for_each(|key| drop(cluster.put(&key.to_string(), &value, None).expect("no lease")));
+        cluster.space().etcd().expect("it was enabled").revision()
+    };
+    rewrite(&mut cluster);
+    let request = RangeRequest { limit: 2, ..range("1", RangeEnd::Unbounded) };
+    let mut selection =
+        Selection::new(cluster.space().etcd().expect("it was enabled"), request).expect("now");
+    assert_eq!(selection.advance(cluster.space(), 100), Ok(true));
+    let revision = rewrite(&mut cluster);
+    assert!(selection.follow(cluster.space().etcd().expect("it was enabled")));
+    assert!(selection.size() < 1_000, "the history has the values: {}", selection.size());
+    cluster.request(&EtcdRequest::Compact(revision)).expect("a known revision");
+    assert!(selection.follow(cluster.space().etcd().expect("it was enabled")));
+    assert_eq!(selection.size() / value.len(), 4, "two changes, each with two values");
 }
 
 #[test]

@@ -72,6 +72,8 @@ impl Node {
         self.close_stalled(now);
         let must_notify = self.etcd.notify_at.take_if(|time| *time <= now).is_some();
         let may_be_late = self.etcd_lists.large_deadline.take_if(|time| *time <= now).is_some();
+        // A long turn counts as a pause, after which other clients wait. Another one would prolong that.
+        let has_admitted = !self.is_resuming() && self.etcd_lists.large.admit(now);
         if self.etcd.watching.is_empty() {
             return;
         }
@@ -79,7 +81,8 @@ impl Node {
         let delivered = Revisions { store: self.etcd_keys().map_or(0, EtcdKeys::revision), users };
         // The changes no longer arrive at this node.
         let must_end_all = self.is_removed || is_cut_off;
-        if self.etcd.delivered == delivered && !must_end_all && !must_notify && !may_be_late {
+        if self.etcd.delivered == delivered && !must_end_all && !must_notify && !may_be_late && !has_admitted
+        {
             return;
         }
         // Many watchers make a node busy, so that it does not spin before it sleeps.

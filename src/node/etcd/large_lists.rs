@@ -5,11 +5,9 @@
 //! returns its revision. When this node has applied that revision, it answers from its own store, in three
 //! phases that can each take many turns:
 //!
-//! 1. It selects the keys. Later changes do not affect them; see [`Selection`].
+//! 1. It selects the keys, when [`ListQueue`] admits it. Later changes do not affect them; see [`Selection`].
 //! 2. It adds up their sizes, because a response begins with its length.
 //! 3. It writes them, a part whenever the client has read the previous one.
-
-use std::rc::Rc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -17,6 +15,7 @@ use serde_json::Value as Json;
 
 use super::calls::Reply;
 use super::failure::{Failure, UNAVAILABLE};
+use super::list_queue::{ListQueue, Ticket};
 use super::message::{Encoding, Object};
 use super::responses;
 use crate::commands::etcd::{EtcdError, RangeRequest, Selection};
@@ -38,22 +37,21 @@ const SHARE_BYTES_MAX: usize = 256 << 10;
 /// Visiting a key takes about as long as writing this many bytes.
 const BYTES_PER_VISIT: usize = 256;
 
+/// How many keys are visited in one step of a selection. Only one list selects at a time.
+const SELECTION_KEYS: usize = 4_096;
+
 /// How long a list waits until this node has applied the revision of the leader.
 const CATCH_UP_MAX: Span = Span::milliseconds(5_000);
-
-/// Counts the large lists in progress: each of them has a copy.
-#[derive(Clone, Debug, Default)]
-pub(super) struct ListCounter(Rc<()>);
 
 /// A large list in progress.
 #[derive(Debug)]
 pub(super) struct LargeList {
     request: RangeRequest,
-    /// The revision that this node has to apply first, and the latest time for that.
-    awaited: (u64, Instant),
-    /// `None` until this node has applied that revision.
+    /// The revision that this node has to apply first, and the latest time for that. `None`: it has.
+    awaited: Option<(u64, Instant)>,
+    /// `None` until the list is admitted.
     response: Option<Response>,
-    counter: ListCounter,
+    ticket: Ticket,
 }
 
 /// A response in progress.
@@ -75,17 +73,12 @@ enum Phase {
 
 impl LargeList {
     /// A list that begins when this node has applied `revision`.
-    pub(super) fn new(
-        now: Instant,
-        request: RangeRequest,
-        revision: u64,
-        counter: &ListCounter,
-    ) -> LargeList {
+    pub(super) fn new(now: Instant, request: RangeRequest, revision: u64, queue: &ListQueue) -> LargeList {
         LargeList {
             request,
-            awaited: (revision, now + CATCH_UP_MAX),
+            awaited: Some((revision, now + CATCH_UP_MAX)),
             response: None,
-            counter: counter.clone(),
+            ticket: queue.ticket(),
         }
     }
 
@@ -96,12 +89,13 @@ impl LargeList {
 
     /// When the list fails, if it still waits for this node to catch up.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.response.is_none().then_some(self.awaited.1)
+        self.awaited.map(|(_, time)| time)
     }
 
     /// Whether keys must be visited before the client gets something.
     pub(super) fn is_visiting(&self) -> bool {
-        self.response.as_ref().is_some_and(|response| !matches!(response.phase, Phase::Writing(..)))
+        let is_measuring = |response: &Response| matches!(response.phase, Phase::Measuring(..));
+        self.ticket.is_admitted() || self.response.as_ref().is_some_and(is_measuring)
     }
 
     /// Does the next step. Must be called in every turn in which the keys change. `header` returns the header
@@ -112,9 +106,14 @@ impl LargeList {
         header: impl FnOnce(u64) -> Object,
         reply: &mut Reply<'_>,
     ) -> Result<(), Failure> {
+        self.awaited.take_if(|(revision, _)| *revision <= etcd.revision());
         let response = match &mut self.response {
             Some(response) => response,
-            None if etcd.revision() < self.awaited.0 => return Ok(()),
+            None if self.awaited.is_some() => return Ok(()),
+            None if !self.ticket.is_admitted() => {
+                self.ticket.wait();
+                return Ok(());
+            }
             None => {
                 let selection = Selection::new(etcd, self.request.clone())?;
                 let header = header(etcd.revision());
@@ -127,12 +126,11 @@ impl LargeList {
                 "etcdserver: too many keys have changed during the request",
             ));
         }
-        // One copy of the counter belongs to the node.
-        let lists = (Rc::strong_count(&self.counter.0) - 1).max(1);
-        let share = (OUTPUT_BYTES / lists).clamp(SHARE_BYTES_MIN, SHARE_BYTES_MAX);
+        let share = (OUTPUT_BYTES / self.ticket.lists()).clamp(SHARE_BYTES_MIN, SHARE_BYTES_MAX);
         match response.phase {
             Phase::Selecting => {
-                if response.selection.advance(space, share / BYTES_PER_VISIT)? {
+                if response.selection.advance(space, SELECTION_KEYS)? {
+                    self.ticket.leave();
                     response.phase = Phase::Measuring(0, 0);
                 }
             }
@@ -146,6 +144,7 @@ impl LargeList {
                 }
             }
         }
+        self.ticket.hold(response.selection.size());
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::calls::{Call, Kind};
 use super::connections::{Connection, ConnectionState, EtcdConnections};
-use super::large_lists::ListCounter;
+use super::list_queue::ListQueue;
 use crate::commands;
 use crate::commands::etcd::RangeRequest;
 use crate::http2::StreamId;
@@ -32,7 +32,7 @@ const FEW_KEYS: usize = 16;
 const SMALL_BYTES: usize = 256 << 10;
 
 /// If lists wait, clients that read nothing for this time are disconnected.
-const STALL_MAX: Span = Span::milliseconds(10_000);
+pub(super) const STALL_MAX: Span = Span::milliseconds(10_000);
 
 /// A list that waits: its connection, and its stream with HTTP/2.
 pub(super) type Place = (ConnectionId, Option<StreamId>);
@@ -57,7 +57,7 @@ pub(in crate::node) struct Lists {
     /// When to look for clients that read nothing.
     deadline: Option<Instant>,
     /// The large lists in progress.
-    pub(super) large: ListCounter,
+    pub(super) large: ListQueue,
     /// When the first large list fails that waits for this node to catch up.
     pub(super) large_deadline: Option<Instant>,
 }
@@ -65,7 +65,7 @@ pub(in crate::node) struct Lists {
 impl Lists {
     /// When the lists need a turn if no event occurs before.
     pub(in crate::node) fn deadline(&self) -> Option<Instant> {
-        self.deadline.into_iter().chain(self.large_deadline).min()
+        self.deadline.into_iter().chain(self.large_deadline).chain(self.large.deadline()).min()
     }
 
     /// Queues a postponed list, and starts the timer for clients that read nothing. `bytes` is the memory

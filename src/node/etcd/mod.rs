@@ -17,6 +17,7 @@
 //! | `outcomes` | the responses to requests that the cluster has executed |
 //! | `lists` | reads with large responses, of which few are executed at a time |
 //! | `large_lists` | the largest responses, which are written while the client reads them |
+//! | `list_queue` | the order in which these select their keys |
 //! | `delivery` | changes for the clients that wait for them |
 //! | `grpc` | what gRPC adds to HTTP/2 |
 //! | `message`, `json` | the fields of messages in both encodings |
@@ -43,6 +44,7 @@ mod failure;
 mod grpc;
 mod json;
 mod large_lists;
+mod list_queue;
 mod lists;
 mod locks;
 mod message;
@@ -129,7 +131,7 @@ impl Node {
 
     /// Whether there is work for etcd clients now, even if no event occurs.
     pub(super) fn has_etcd_work(&self) -> bool {
-        self.etcd.has_work() || self.can_continue_lists()
+        self.etcd.has_work() || self.can_continue_lists() || self.etcd_lists.large.has_work()
     }
 
     /// Handles the next requests of a connection with HTTP/1.1.

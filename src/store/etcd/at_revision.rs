@@ -12,6 +12,9 @@ use crate::store::object::OrderedMap;
 /// The approximate size of a key with its metadata, in bytes.
 const KEY_BYTES: usize = 128;
 
+/// The approximate size of a key's metadata in a map, in bytes.
+const METADATA_BYTES: usize = 48;
+
 /// The keys at a revision. Their values are in the store; only those that have changed since are kept here.
 #[derive(Debug)]
 pub struct KeysAtRevision {
@@ -30,6 +33,8 @@ pub struct KeysAtRevision {
     change_count: usize,
     /// The revision up to which `changed` is complete.
     noted: u64,
+    /// After [`KeysAtRevision::keep_only`]: the size of `keys`, which then shares no memory, in bytes.
+    copied_bytes: Option<usize>,
 }
 
 impl KeysAtRevision {
@@ -49,6 +54,7 @@ impl KeysAtRevision {
             unshared_bytes: 0,
             change_count: 0,
             noted: revision,
+            copied_bytes: None,
         };
         // Undo the later changes, the latest first.
         for change in etcd.history.since(revision + 1).rev().filter(|change| new.range.contains(&change.key))
@@ -79,7 +85,35 @@ impl KeysAtRevision {
 
     /// The approximate size of the old keys and values that the store no longer has, in bytes.
     pub fn size(&self) -> usize {
-        self.unshared_bytes + self.change_count.min(self.keys.len()) * KEY_BYTES
+        self.unshared_bytes + self.copied_bytes.unwrap_or(self.change_count.min(self.keys.len()) * KEY_BYTES)
+    }
+
+    /// The approximate size of a copy of the keys at these positions, without their values, in bytes.
+    pub fn size_of_copy(&self, positions: &[usize]) -> usize {
+        positions.iter().map(|position| self.key(*position).0.len() + METADATA_BYTES).sum()
+    }
+
+    /// Copies the keys at these positions and forgets all others, whose changes then need no memory. Replaces
+    /// the positions by the new ones.
+    pub fn keep_only(&mut self, positions: &mut [usize]) {
+        self.copied_bytes = Some(self.size_of_copy(positions));
+        let mut ordered: Vec<&mut usize> = positions.iter_mut().collect();
+        ordered.sort_unstable();
+        let mut keys = OrderedMap::default();
+        for position in ordered {
+            let (key, version) = self.key(*position);
+            *position = keys.len();
+            keys.insert(key, &version.encode());
+        }
+        self.changed.retain(|key, _| keys.get(key).is_some());
+        self.keys = keys;
+        let first_shared = self.shared.front().map_or(u64::MAX, |(revision, _)| *revision);
+        let sizes = self.changed.values().map(|change| (change.revision, change.size()));
+        let (mut shared, unshared): (Vec<_>, Vec<_>) =
+            sizes.partition(|(revision, _)| *revision >= first_shared);
+        shared.sort_unstable();
+        self.shared = shared.into();
+        self.unshared_bytes = unshared.iter().map(|(_, bytes)| bytes).sum();
     }
 
     /// Keeps the old values of the keys that have changed since the last call. Must be called before
@@ -105,7 +139,8 @@ impl KeysAtRevision {
         self.change_count += changes.len() - first;
         for change in changes.range(first..).filter(|change| self.range.contains(&change.key)) {
             let is_old = |old: &KeyValue| old.version.mod_revision <= self.revision;
-            if change.old.as_ref().is_some_and(is_old) && !self.changed.contains_key(&change.key) {
+            let is_kept = self.copied_bytes.is_none() || self.keys.get(&change.key).is_some();
+            if is_kept && change.old.as_ref().is_some_and(is_old) && !self.changed.contains_key(&change.key) {
                 self.shared.push_back((change.revision, change.size()));
                 self.changed.insert(change.key.clone(), Arc::clone(change));
             }

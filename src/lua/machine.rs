@@ -171,8 +171,8 @@ impl Machine {
     }
 
     /// From now on, scripts get the results and the step counts of cluster version 5, in which they can
-    /// change the metatable of the global variables. Such a change remains for later scripts, unless it refers
-    /// to an object that the script has created.
+    /// change the metatable of the global variables. Such a change remains for later scripts, unless it
+    /// refers to an object that the script has created.
     pub fn use_version_5(&mut self) {
         self.is_version_5 = true;
         self.heap.writable = self.heap.tables.get(self.globals.0).metatable;

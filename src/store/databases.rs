@@ -159,8 +159,8 @@ impl Databases {
     /// and expiry times, and ends the recording. Returns `false` if all keys of a database were deleted or
     /// replaced meanwhile: then nothing is restored.
     ///
-    /// For WATCH, this is a change of these keys, too: they get a new revision. Clients of the etcd API notice
-    /// nothing, from cluster version 6 on.
+    /// For WATCH, this is a change of these keys, too: they get a new revision. Clients of the etcd API
+    /// notice nothing, from cluster version 6 on.
     pub fn undo(&mut self) -> bool {
         if !self.spaces.iter().all(|space| space.old_entries.is_complete()) {
             self.forget_old_entries();

@@ -406,8 +406,8 @@ pub const SNAPSHOT_BLOCK_BYTES: usize = 256 << 10;
 /// the largest element is a stored reply.
 pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 96 << 20;
 
-/// Maximum size of the replies to a log entry that a node can store in a snapshot and send to another node, in
-/// bytes. Only scripts in cluster version 5 can have longer ones.
+/// Maximum size of the replies to a log entry that a node can store in a snapshot and send to another node,
+/// in bytes. Only scripts in cluster version 5 can have longer ones.
 pub const STORABLE_REPLY_BYTES_MAX: usize = SNAPSHOT_BLOCK_BYTES_MAX - SNAPSHOT_BLOCK_BYTES - (64 << 10);
 
 /// Maximum size of the membership in a snapshot, in bytes.

@@ -1,7 +1,7 @@
 //! Scripts and libraries: the compiler and the interpreter of Lua.
 //!
-//! An input consists of texts, with `SEPARATOR` between them. Three stores execute them, and must get the same
-//! replies, step counts and data: one whose interpreter also executes everything as a read, one that is
+//! An input consists of texts, with `SEPARATOR` between them. Three stores execute them, and must get the
+//! same replies, step counts and data: one whose interpreter also executes everything as a read, one that is
 //! restored from a snapshot before each command, and one that collects garbage after every allocation.
 
 use quorate::commands::{self, Batch, Update};

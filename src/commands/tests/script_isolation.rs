@@ -138,8 +138,8 @@ fn a_script_that_returns_the_error_for_long_replies_is_not_executed_twice() {
 #[test]
 fn long_strings_and_large_tables_count_wherever_they_are_used() {
     let mut shell = Shell::with_scripts();
-    let values = "local s, t, flags = ('x'):rep(1e6), ('x'):rep(1e6), {} for i = 1, 4e4 do flags[i] = 'no-writes' end \
-                  local with_key = {[t] = 1} ";
+    let values = "local s, t, flags = ('x'):rep(1e6), ('x'):rep(1e6), {} \
+                  for i = 1, 4e4 do flags[i] = 'no-writes' end local with_key = {[t] = 1} ";
     let mut steps = |code: &str| {
         let before = shell.store.interpreter().steps();
         assert_eq!(shell.eval(&format!("{values} {code} return 1")), "1", "{code}");
@@ -184,7 +184,8 @@ fn in_version_5_only_log_entries_change_the_metatable_of_the_globals() {
 #[test]
 fn a_library_with_random_numbers_from_version_5_keeps_its_functions() {
     let mut shell = Shell::with_version(ClusterVersion::V5);
-    let code = "#!lua name=lib\nredis.register_function('f' .. math.random(1e6), function() return math.random(1e6) end)";
+    let code = "#!lua name=lib\n\
+                redis.register_function('f' .. math.random(1e6), function() return math.random(1e6) end)";
     shell.log(&["function", "load", code]);
     shell.store.activate(ClusterVersion::V6);
     let name = shell.store.scripts().libraries()["lib"].functions[0].name.to_string();

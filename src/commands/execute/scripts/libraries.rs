@@ -182,7 +182,7 @@ fn registered_functions(
     let refusal = |text: &str| CommandError::new(&format!("Error registering functions: {text}"));
     if !is_version_5 {
         store.interpreter().count_steps(steps - machine.steps());
-        // Each call executes the library again, and must find the same functions. Redis has these errors, too.
+        // Each call executes the library again, and must find the same functions. Redis refuses these, too.
         let has_used_random = machine.replace_seed(LOADING_SEED) != LOADING_SEED;
         let forbidden =
             [(has_used_random, "math", "math.random"), (host.has_checked_permission, "acl_check_cmd", "it")];

@@ -46,7 +46,7 @@ impl Registry {
                 machine.keep(callback);
             }
         }
-        // Many functions can have the same long description. Beyond the limit, the library is rejected anyway.
+        // Many functions can have the same long description. Beyond the limit, the library is rejected.
         let description = description.filter(|_| self.description_bytes <= FUNCTIONS_BYTES_MAX);
         self.description_bytes += description.as_ref().map_or(0, Vec::len);
         self.functions.push(LibraryFunction { name, description: description.map(Into::into), flags });
@@ -92,8 +92,8 @@ impl Registered {
                             }
                         }
                         (b"flags", _) => {
-                            let text = "flags argument to redis.register_function must be a table representing \
-                                    function flags";
+                            let text = "flags argument to redis.register_function must be a table \
+                                        representing function flags";
                             return Err(Error::new(text));
                         }
                         _ => return Err(Error::new("unknown argument given to redis.register_function")),

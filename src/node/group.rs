@@ -486,7 +486,6 @@ impl Group {
 
     /// Submits the requests that wait for a leader, if there is one now.
     pub(super) fn submit_queue(&mut self, now: Now, peers: &mut Peers) {
-        self.pending.end_pause(now.monotonic);
         if !self.pending.queue.is_empty() && self.leader(now.monotonic, peers).is_some() {
             for (number, batch) in self.pending.take_queue() {
                 self.submit(now, number, batch, peers);

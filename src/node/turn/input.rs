@@ -28,6 +28,7 @@ impl Node {
         }
         self.set_first_password(now);
         self.check_up_to_date(now);
+        self.group.pending.end_pause(now.monotonic);
         if !self.is_resuming() {
             self.group.submit_queue(now, &mut self.peers);
         }

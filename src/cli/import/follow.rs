@@ -202,8 +202,8 @@ impl Follower {
             return Ok(());
         }
         let text = format!(
-            "the cluster is a copy of another server, and can follow only one: {followed}. If nobody \
-             needs its keys, stop the other --follow, and delete them with 'quorate cli FLUSHALL'"
+            "the cluster is a copy of another server, and can follow only one: {followed}. If its keys \
+             are not needed, stop the other --follow, and delete them with 'quorate cli FLUSHALL'"
         );
         Err(Failure::usage_of("import", text))
     }

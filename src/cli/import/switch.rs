@@ -59,9 +59,9 @@ pub(super) fn switch(
     options: SwitchOptions,
 ) -> Result<ExitCode, Failure> {
     target.check_is_quorate()?;
-    let (switched, has_follower) = match read_progress(&mut target)?.1 {
+    let switched = match read_progress(&mut target)?.1 {
         // A switch that was interrupted continues with its last step.
-        progress @ Progress { stage: Stage::Switched, .. } => (progress, false),
+        progress @ Progress { stage: Stage::Switched, .. } => progress,
         _ => {
             let mut switch = Switch { source: Server::connect(from, access)?, target: &mut target, options };
             let Some(switched) = switch.stop_following()? else { return Ok(ExitCode::from(EXIT_FAILED)) };
@@ -69,9 +69,10 @@ pub(super) fn switch(
         }
     };
     delayed_expiry::restore(&mut target)?;
-    // The process that follows learns from the key that it has succeeded, and confirms this.
+    // The process that follows learns from the key that it has succeeded, and confirms this. It may be
+    // connecting again just now, so the number of replicas of the source does not say whether it runs.
     let clock = Clock::start();
-    while has_follower && seconds(&clock) < FOLLOW_SECONDS_MAX && read_progress(&mut target)?.1 == switched {
+    while seconds(&clock) < FOLLOW_SECONDS_MAX && read_progress(&mut target)?.1 == switched {
         thread::sleep(RETRY_INTERVAL);
     }
     target.run_all_or_fail(0, &[words(&[b"DEL", PROGRESS_KEY])])?;
@@ -99,9 +100,8 @@ struct Switch<'a> {
 }
 
 impl Switch<'_> {
-    /// Returns the new progress, and whether a process may still follow. `None` if something is missing, so
-    /// that nothing has changed.
-    fn stop_following(&mut self) -> Result<Option<(Progress, bool)>, Failure> {
+    /// Returns the new progress. `None` if something is missing, so that nothing has changed.
+    fn stop_following(&mut self) -> Result<Option<Progress>, Failure> {
         topology::check_sentinel(&mut self.source)?;
         let info = self.await_snapshot()?;
         let mut losses = Report::default();
@@ -132,8 +132,7 @@ impl Switch<'_> {
         } else {
             eprintln!("stop {address} within a minute: then it accepts writes again");
         }
-        // The process can also follow a replica of this server.
-        Ok(Some((switched, field(&pause.info, "connected_slaves") != Some("0"))))
+        Ok(Some(switched))
     }
 
     /// Waits until the cluster has a snapshot of the source, which must be a primary. Returns the reply of

@@ -18,6 +18,19 @@ const NEWER_COMMANDS: &str = "@array arcount ardel ardelrange arget argetrange a
     cluster|migrateslots cluster|migration cluster|slot-stats cluster|syncslots commandlog hgetdel hgetex \
     hotkeys hsetex increx trimslots xidmprecord xnack";
 
+/// The rules that forbid what a command of Redis does here: copying all data, or changing the members.
+fn counterpart_denials(command: &[u8]) -> Vec<Rule> {
+    let rules: &[&str] = match &command.to_ascii_lowercase()[..] {
+        b"sync" | b"psync" => &["-raft.backup"],
+        b"replicaof" | b"slaveof" | b"cluster" => {
+            &["-raft.add", "-raft.promote", "-raft.remove", "-raft.transfer"]
+        }
+        b"failover" => &["-raft.transfer"],
+        _ => &[],
+    };
+    rules.iter().map(|rule| rule.as_bytes().to_vec()).collect()
+}
+
 /// Converts the rules of users.
 struct UserConverter<'a> {
     /// Whether new users and selectors may use all channels (setting `acl-pubsub-default`).
@@ -70,17 +83,19 @@ fn forbid_renamed(source: &Source, output: &mut Output) -> Result<Vec<Rule>, Fai
         let rule = [b"-", &name.to_ascii_lowercase()[..]].concat();
         // The new name is not shown, because it is often a secret.
         let shown = name.escape_ascii();
+        let mut denials = counterpart_denials(name);
+        denials.extend(commands::find_name(&rule[1..]).map(|_| rule.clone()));
         if check_rule(&rule).is_err() && !is_newer_command(name) {
             output.problem(directive, &format!("rename-command: the command {shown} is unknown"));
-        } else if commands::find_name(&rule[1..]).is_none() {
+        } else if denials.is_empty() {
             output.note(&format!("not needed, because the command does not exist: rename-command {shown}"));
         } else if !name.eq_ignore_ascii_case(new_name) {
             let text = format!(
-                "rename-command is not supported. The commands below forbid {shown} for all users, but ACL \
-                 SETUSER can allow it again"
+                "rename-command is not supported. The commands below forbid {shown} or its counterpart for \
+                 all users, but ACL SETUSER can allow it again"
             );
             output.problem(directive, &text);
-            rules.push(rule);
+            rules.extend(denials);
         }
     }
     Ok(rules)
@@ -128,7 +143,10 @@ impl UserConverter<'_> {
                 // Rules for commands that do not exist here allow and forbid nothing, unless they are
                 // misspelt.
                 [b'+' | b'-', ..] => match check_rule(rule) {
-                    Ok(()) => converted.push(rule.clone()),
+                    Ok(()) => {
+                        converted.push(rule.clone());
+                        converted.extend(rule.strip_prefix(b"-").into_iter().flat_map(counterpart_denials));
+                    }
                     Err(_) if is_newer_command(&rule[1..]) => {}
                     Err(reason) => problems.push(format!("{reason}; it is left out")),
                 },

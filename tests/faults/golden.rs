@@ -61,8 +61,21 @@ fn a_cluster_with_version_5_opens_with_all_its_data() {
 /// The first build with streams.
 #[test]
 fn a_cluster_with_streams_opens_with_all_its_data() {
-    let mut nodes = Nodes::new("golden-streams", 3);
-    unpack("version-5-streams.tar.gz", &nodes);
+    check_streams("version-5-streams");
+}
+
+#[test]
+fn a_cluster_with_version_6_opens_with_all_its_data() {
+    let nodes = check_streams("version-6");
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["FCALL", "answer", "0"]), Reply::Integer(42));
+    assert_eq!(client.run(&["GET", "after-snapshot"]), Reply::bulk("yes"));
+}
+
+/// Starts the cluster in an archive, and checks its stream on all nodes.
+fn check_streams(archive: &str) -> Nodes {
+    let mut nodes = Nodes::new(archive, 3);
+    unpack(&format!("{archive}.tar.gz"), &nodes);
     (1..=3).for_each(|id| nodes.start(id, &[]));
     for id in 1..=3 {
         nodes.await_ready(id);
@@ -78,6 +91,7 @@ fn a_cluster_with_streams_opens_with_all_its_data() {
             vec![Reply::Integer(1), Reply::bulk("1-1"), Reply::bulk("1-1"), Reply::Array(vec![consumer])];
         assert_eq!(client.run(&["XPENDING", "events", "workers"]), Reply::Array(pending));
     }
+    nodes
 }
 
 #[test]

@@ -281,3 +281,15 @@ fn the_offset_of_a_snapshot_is_acknowledged_when_the_cluster_has_it() {
     execute(&mut cluster, &["CLIENT UNPAUSE"]);
     wait_until("the snapshot is acknowledged", || acknowledged(&mut link) == "1000");
 }
+
+/// The numbers of keys are equal in the end, so a sample would not be enough.
+#[test]
+fn all_keys_are_compared_if_the_cluster_evicts_keys() {
+    let commands = ["RPUSH jobs a b c", "EXPIRE jobs 100000", "SETRANGE filler 1500000 x"];
+    let Some(mut moving) = Move::start(Release::Redis7, &[], &commands) else { return };
+    execute(&mut moving.cluster, &["CONFIG SET maxmemory 1mb maxmemory-policy volatile-ttl"]);
+    wait_until("the list is evicted", || moving.cluster.run(&["EXISTS", "jobs"]) == Reply::Integer(0));
+    execute(&mut moving.cluster, &["CONFIG SET maxmemory 0"]);
+    execute(&mut moving.source, &["RPUSH jobs d"]);
+    assert_refused(&moving.nodes, "unix:redis", 1, &["\"jobs\": the cluster has another value"]);
+}

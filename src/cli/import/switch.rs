@@ -51,6 +51,30 @@ struct Pause {
     only_writes: bool,
 }
 
+/// Whether the cluster has evicted keys. A later command can create such a key again, with a part of its
+/// value, so the numbers of keys do not show it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Eviction {
+    Impossible,
+    /// None is counted, but a node forgets that number when it restarts.
+    Possible,
+    Happened,
+}
+
+impl Eviction {
+    fn read(target: &mut Target) -> Result<Eviction, Failure> {
+        let info = target.run(0, &[b"INFO"])?.text().unwrap_or_default();
+        let has = |name, value| field(&info, name) == Some(value);
+        Ok(if field(&info, "evicted_keys").is_some_and(|count| count != "0") {
+            Eviction::Happened
+        } else if has("maxmemory", "0") || has("maxmemory_policy", "noeviction") {
+            Eviction::Impossible
+        } else {
+            Eviction::Possible
+        })
+    }
+}
+
 /// Ends following: the clients of the server can then use the cluster.
 pub(super) fn switch(
     from: Address,
@@ -168,11 +192,16 @@ impl Switch<'_> {
     fn verify(&mut self, first: &Pause, losses: &mut Report) -> Result<(), Failure> {
         topology::check_is_primary(&self.source.address, &first.info)?;
         let mut details = self.catch_up(&first.offset)?;
+        let eviction = Eviction::read(self.target)?;
+        if eviction == Eviction::Happened && !first.only_writes {
+            losses.omit("the cluster has evicted keys, because of maxmemory");
+        }
+        let may_differ = details.may_differ || details.is_unconfirmed;
         let mut comparison = Comparison {
             source: &mut self.source,
             target: self.target,
             report: losses,
-            is_complete: self.options.compares_all || details.may_differ || details.is_unconfirmed,
+            is_complete: self.options.compares_all || may_differ || eviction != Eviction::Impossible,
             extend_pause: |source| pause_writes(source, PAUSE_MILLISECONDS),
         };
         let compared =

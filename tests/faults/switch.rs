@@ -293,3 +293,47 @@ fn all_keys_are_compared_if_the_cluster_evicts_keys() {
     execute(&mut moving.source, &["RPUSH jobs d"]);
     assert_refused(&moving.nodes, "unix:redis", 1, &["\"jobs\": the cluster has another value"]);
 }
+
+/// The permissions that a replica needs, and those to stop the writes.
+const REPLICATION_RULES: &str = "+psync +replconf +ping +info +client +multi +exec";
+
+/// Switches as a user of the source who has these rules in addition to those for replication.
+fn switch_with_rules(moving: &mut Move, rules: &str, options: &[&str]) -> (Option<i32>, String) {
+    let user = format!("ACL SETUSER mover reset on >secret {REPLICATION_RULES} {rules}");
+    execute(&mut moving.source, &[user.trim_end()]);
+    fs::write(moving.nodes.folder.join("password"), "secret").expect("a new file");
+    let access = ["--from-user", "mover", "--from-password-file", "password"];
+    switch(&moving.nodes, "unix:redis", &[&access, options].concat())
+}
+
+#[test]
+fn a_user_who_may_read_can_switch() {
+    for release in [Release::Redis7, Release::Redis8, Release::Valkey9] {
+        let commands = ["SET key 1 EX 100000", "XADD stream 1-1 a b"];
+        let Some(mut moving) = Move::start(release, &[], &commands) else { continue };
+        let library = "#!lua name=lib\nredis.register_function('answer', function() return 42 end)";
+        assert_eq!(moving.source.run(&["FUNCTION", "LOAD", library]), Reply::bulk("lib"));
+        await_copy(&moving.nodes, &mut moving.source);
+        execute(&mut moving.cluster, &["FUNCTION FLUSH"]);
+        let (code, text) = switch_with_rules(&mut moving, "~* +@read", &[]);
+        assert!(code == Some(1) && text.contains("not copied: functions"), "{release:?} {code:?}: {text}");
+        assert_eq!(moving.cluster.run(&["FUNCTION", "LOAD", library]), Reply::bulk("lib"));
+        let (code, text) = switch_with_rules(&mut moving, "~* +@read", &[]);
+        assert!(code == Some(0) && text.contains("compared 2 of 2 keys"), "{release:?} {code:?}: {text}");
+    }
+}
+
+#[test]
+fn a_user_who_may_not_compare_learns_the_rules_and_can_force_the_switch() {
+    let commands = ["SET key 1 EX 100000", "SELECT 1", "SET other 1"];
+    let Some(mut moving) = Move::start(Release::Redis7, &[], &commands) else { return };
+    let line = "\nnot compared: the user of the source needs the ACL rules '~* +@read +select'";
+    for rules in ["", "+@read +select", "~* +@read", "~* +@read +select -dump", "~* +@read +select -exists"] {
+        let (code, text) = switch_with_rules(&mut moving, rules, &[]);
+        assert!(code == Some(1) && text.contains(line), "{rules}: {code:?}: {text}");
+        assert!(text.contains("accepts writes again.") && !text.contains("not copied"), "{rules}: {text}");
+    }
+    let (code, text) = switch_with_rules(&mut moving, "", &["--force"]);
+    assert!(code == Some(1) && text.contains(line) && text.contains("no longer follows"), "{code:?}: {text}");
+    assert_eq!(moving.cluster.run(&["KEYS", "*"]), Reply::Array(vec![Reply::bulk("key")]));
+}

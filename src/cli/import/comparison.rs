@@ -12,6 +12,7 @@ use super::content::{Content, has_expired, is_same_expiry};
 use super::progress::PROGRESS_KEY;
 use super::report::{Report, number_of_keys, short_name};
 use super::requests::{Words, scan_page, words};
+use super::syntax::field;
 use super::target::Target;
 use crate::store::Database;
 
@@ -35,9 +36,25 @@ const LENGTH_COMMANDS: [(&str, &[u8]); 6] = [
     ("stream", b"XLEN"),
 ];
 
+/// What the user of the source needs for the comparison, in addition to the rules for replication.
+const ACL_RULES: &str = "~* +@read +select";
+
 const MISSING: &str = "missing in the cluster";
 
 const OTHER_VALUE: &str = "the cluster has another value";
+
+/// Why a comparison has ended early.
+enum Stop {
+    /// The source has replied to a read with this error.
+    Refused(Vec<u8>),
+    Failed(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop::Failed(failure)
+    }
+}
 
 /// A comparison, which adds the differences to a report.
 pub(super) struct Comparison<'a> {
@@ -82,8 +99,37 @@ impl Comparison<'_> {
     }
 
     /// Compares keys and functions. `info` is the reply of the source to INFO. Returns a text that says how
-    /// much was compared.
+    /// much was compared. If the source refuses a read, the report says so.
     pub(super) fn run(&mut self, info: &str) -> Result<String, Failure> {
+        match self.compare(info) {
+            Ok(compared) => Ok(compared),
+            Err(Stop::Failed(failure)) => Err(failure),
+            Err(Stop::Refused(error)) => {
+                let error = String::from_utf8_lossy(&error);
+                self.report.add_not_compared(&if error.starts_with("NOPERM") {
+                    format!("the user of the source needs the ACL rules '{ACL_RULES}': {error}")
+                } else {
+                    format!("the source has replied: {error}")
+                });
+                Ok("the source has refused the comparison".to_owned())
+            }
+        }
+    }
+
+    /// Sends requests to the source, none of which may fail.
+    fn read_all(&mut self, requests: &[Words]) -> Result<Vec<Reply>, Stop> {
+        let replies = self.source.run(requests)?;
+        match replies.iter().find_map(Reply::error) {
+            Some(error) => Err(Stop::Refused(error.to_vec())),
+            None => Ok(replies),
+        }
+    }
+
+    fn read(&mut self, request: &[&[u8]]) -> Result<Reply, Stop> {
+        Ok(self.read_all(&[words(request)])?.remove(0))
+    }
+
+    fn compare(&mut self, info: &str) -> Result<String, Stop> {
         let (mut compared, mut total) = (0, 0);
         for (number, keys) in key_counts(info) {
             let Some(database) = self.database(number, keys) else { continue };
@@ -91,21 +137,23 @@ impl Comparison<'_> {
             if keys == 0 && self.count_keys(database)? == 0 {
                 continue;
             }
-            let selected = self.source.request(&[b"SELECT", number.to_string().as_bytes()])?;
-            if selected.is_error() && keys > 0 {
-                return Err(self.source.unexpected(&selected));
-            }
+            // Database 0 is the first one, and needs no permission for SELECT.
+            let is_selected = number == 0
+                || match self.read(&[b"SELECT", number.to_string().as_bytes()]) {
+                    Err(Stop::Refused(_)) if keys == 0 => false,
+                    selected => selected.map(|_| true)?,
+                };
             let sample = if keys == 0 { None } else { self.compare_values(database)? };
             // The numbers also count keys that have expired, so they only decide if the names cannot.
             if keys == 0 || sample.is_some() {
                 self.compare_count(database, keys)?;
             }
-            if !selected.is_error() && !self.find_additional_keys(database)? && sample.is_none() {
+            if is_selected && !self.find_additional_keys(database)? && sample.is_none() {
                 self.compare_count(database, keys)?;
             }
             (compared, total) = (compared + sample.unwrap_or(keys).min(keys), total + keys);
         }
-        self.compare_functions()?;
+        self.compare_functions(info)?;
         self.source.report_search_indexes(self.report)?;
         Ok(format!("compared {compared} of {}", number_of_keys(total)))
     }
@@ -140,13 +188,13 @@ impl Comparison<'_> {
 
     /// Compares the keys of the source with their copies. Returns the size of the sample, or `None` if all
     /// keys were compared.
-    fn compare_values(&mut self, database: u8) -> Result<Option<u64>, Failure> {
+    fn compare_values(&mut self, database: u8) -> Result<Option<u64>, Stop> {
         let (mut cursor, mut count, mut total_bytes) = (Some(b"0".to_vec()), 0, 0);
         while let Some(position) = cursor {
             if !self.is_complete && (count >= SAMPLE_KEYS || total_bytes >= SAMPLE_BYTES) {
                 return Ok(Some(count));
             }
-            let scanned = self.source.request(&[b"SCAN", &position, b"COUNT", GROUP_LENGTH])?;
+            let scanned = self.read(&[b"SCAN", &position, b"COUNT", GROUP_LENGTH])?;
             let (next, keys) = scan_page(scanned).map_err(|reply| self.source.unexpected(&reply))?;
             let sizes = self.source.run(&for_each(&[b"MEMORY", b"USAGE"], &keys))?;
             (cursor, count) = (next, count + keys.len() as u64);
@@ -172,25 +220,22 @@ impl Comparison<'_> {
     }
 
     /// The expiry times of keys of the source. `now` is its Unix time in milliseconds.
-    fn expiry_times(&mut self, keys: &[Vec<u8>], now: u64) -> Result<Vec<Option<u64>>, Failure> {
+    fn expiry_times(&mut self, keys: &[Vec<u8>], now: u64) -> Result<Vec<Option<u64>>, Stop> {
         let times = self.source.run(&for_each(&[b"PEXPIRETIME"], keys))?;
         if !times.iter().any(Reply::is_error) {
             return Ok(times.iter().map(to_time).collect());
         }
         // Redis has that command from version 7 on.
-        let ttls = self.source.run(&for_each(&[b"PTTL"], keys))?;
-        match ttls.iter().find(|ttl| ttl.is_error()) {
-            Some(error) => Err(self.source.unexpected(error)),
-            None => Ok(ttls.iter().map(|ttl| to_time(ttl).map(|ttl| now.saturating_add(ttl))).collect()),
-        }
+        let ttls = self.read_all(&for_each(&[b"PTTL"], keys))?;
+        Ok(ttls.iter().map(|ttl| to_time(ttl).map(|ttl| now.saturating_add(ttl))).collect())
     }
 
     /// Compares the values and expiry times of keys.
-    fn compare_group(&mut self, database: u8, keys: &[Vec<u8>]) -> Result<(), Failure> {
+    fn compare_group(&mut self, database: u8, keys: &[Vec<u8>]) -> Result<(), Stop> {
         (self.extend_pause)(self.source)?;
         let before = self.source.time()?;
         let times = self.expiry_times(keys, before)?;
-        let payloads = self.source.run(&for_each(&[b"DUMP"], keys))?;
+        let payloads = self.read_all(&for_each(&[b"DUMP"], keys))?;
         let now = self.source.time()?;
         let copied_times = self.target.run_all(database, &for_each(&[b"PEXPIRETIME"], keys))?;
         let copies = self.target.run_all(database, &for_each(&[b"DUMP"], keys))?;
@@ -207,10 +252,10 @@ impl Comparison<'_> {
                     }
                 }
                 (_, Reply::Nil) => Some(MISSING.to_owned()),
-                (Reply::Error(error), _) | (_, Reply::Error(error)) => {
+                (_, Reply::Error(error)) => {
                     Some(format!("they cannot be compared: {}", String::from_utf8_lossy(error)))
                 }
-                (other, _) => return Err(self.source.unexpected(other)),
+                (other, _) => return Err(self.source.unexpected(other).into()),
             };
             difference.into_iter().for_each(|reason| self.report.skip(&reason, 1, Some(key)));
         }
@@ -218,16 +263,16 @@ impl Comparison<'_> {
     }
 
     /// Compares the type, the length and the expiry time of a large value.
-    fn compare_length(&mut self, database: u8, key: &[u8]) -> Result<(), Failure> {
+    fn compare_length(&mut self, database: u8, key: &[u8]) -> Result<(), Stop> {
         let now = self.source.time()?;
         let time = self.expiry_times(&[key.to_vec()], now)?[0];
-        let kind = self.source.request(&[b"TYPE", key])?.text().unwrap_or_default();
+        let kind = self.read(&[b"TYPE", key])?.text().unwrap_or_default();
         let command = LENGTH_COMMANDS.iter().find(|(name, _)| *name == kind).map(|(_, command)| *command);
         let is_equal = match command {
             Some(command) => {
                 let copied_time = to_time(&self.target.run(database, &[b"PEXPIRETIME", key])?);
                 is_same_expiry(time, copied_time)
-                    && self.source.request(&[command, key])? == self.target.run(database, &[command, key])?
+                    && self.read(&[command, key])? == self.target.run(database, &[command, key])?
             }
             None => false,
         };
@@ -238,7 +283,7 @@ impl Comparison<'_> {
     }
 
     /// Reports the keys that only the cluster has. Returns whether all keys were checked.
-    fn find_additional_keys(&mut self, database: u8) -> Result<bool, Failure> {
+    fn find_additional_keys(&mut self, database: u8) -> Result<bool, Stop> {
         let (mut cursor, mut count) = (Some(b"0".to_vec()), 0);
         while let Some(position) = cursor {
             if !self.is_complete && count >= SAMPLE_KEYS {
@@ -248,7 +293,7 @@ impl Comparison<'_> {
             let (next, mut keys) = scan_page(scanned).map_err(|reply| self.target.unexpected(&reply))?;
             (cursor, count) = (next, count + keys.len() as u64);
             keys.retain(|key| database != 0 || key != PROGRESS_KEY);
-            let mut found = self.source.run(&for_each(&[b"EXISTS"], &keys))?.into_iter();
+            let mut found = self.read_all(&for_each(&[b"EXISTS"], &keys))?.into_iter();
             keys.retain(|_| found.next() != Some(Reply::Integer(1)));
             let times = self.target.run_all_or_fail(database, &for_each(&[b"PEXPIRETIME"], &keys))?;
             let now = self.source.time()?;
@@ -260,10 +305,23 @@ impl Comparison<'_> {
         Ok(true)
     }
 
-    fn compare_functions(&mut self) -> Result<(), Failure> {
-        let libraries = self.source.libraries(self.report)?;
+    /// Compares the code of the libraries, or only their number if the source does not show it. `info` is
+    /// its reply to INFO.
+    fn compare_functions(&mut self, info: &str) -> Result<(), Failure> {
         let listed = self.target.run(0, &[&b"FUNCTION"[..], b"LIST", b"WITHCODE"])?;
         let copies = library_codes(&listed).ok_or_else(|| self.target.unexpected(&listed))?;
+        let listed = self.source.request(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
+        if listed.is_error() {
+            // Redis has functions from version 7 on.
+            let (expected, found) = (field(info, "number_of_libraries").unwrap_or("0"), copies.len());
+            if expected != found.to_string() {
+                let text =
+                    format!("functions: {expected} libraries in the source, and {found} in the cluster");
+                self.report.omit(&text);
+            }
+            return Ok(());
+        }
+        let libraries = library_codes(&listed).ok_or_else(|| self.source.unexpected(&listed))?;
         for (one, other, side) in [(&libraries, &copies, "source"), (&copies, &libraries, "cluster")] {
             for code in one.iter().filter(|code| !other.contains(code)) {
                 // The first line contains the name.

@@ -85,6 +85,12 @@ impl Server {
     /// The clock of this server: Unix time in milliseconds.
     pub(super) fn time(&mut self) -> Result<u64, Failure> {
         let reply = self.run(&[words(&[b"TIME"])])?.remove(0);
+        if reply.is_error() {
+            // From version 6.2 on, INFO has the time, too.
+            let info = self.request(&[b"INFO", b"server"])?.text().unwrap_or_default();
+            let micros = field(&info, "server_time_usec").and_then(|text| text.parse::<u64>().ok());
+            return micros.map(|micros| micros / 1_000).ok_or_else(|| self.unexpected(&reply));
+        }
         let number = |reply: &Reply| reply.text().and_then(|text| text.parse::<u64>().ok());
         match &reply {
             Reply::Array(parts) if parts.len() == 2 => number(&parts[0])

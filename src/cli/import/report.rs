@@ -21,6 +21,9 @@ const NAMES_MAX: usize = 100;
 /// Maximum length of a reason, in characters.
 const REASON_LENGTH_MAX: usize = 200;
 
+/// The beginning of an entry about data that may have been copied, but could not be checked.
+const NOT_COMPARED: &str = "not compared: ";
+
 /// What was copied, and what was not.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in crate::cli) struct Report {
@@ -76,6 +79,16 @@ impl Report {
         self.omitted.insert(what.chars().take(REASON_LENGTH_MAX).collect());
     }
 
+    /// Adds the reason why the copy could not be compared with the source.
+    pub(super) fn add_not_compared(&mut self, reason: &str) {
+        self.omit(&format!("{NOT_COMPARED}{reason}"));
+    }
+
+    /// Whether something is known to be missing or to differ.
+    pub(super) fn has_known_losses(&self) -> bool {
+        !self.skipped.is_empty() || self.omitted.iter().any(|what| !what.starts_with(NOT_COMPARED))
+    }
+
     /// Reports if the cluster has evicted keys between two replies to `INFO stats`.
     pub(super) fn add_evictions(&mut self, before: &Reply, after: &Reply) {
         let count = |info: &Reply| field(&info.text()?, "evicted_keys")?.parse::<u64>().ok();
@@ -111,7 +124,8 @@ impl Report {
             format!("{}{such_as}{}: {reason}", number_of_keys(*count), names.join(", "))
         });
         let lines = keys.chain(self.omitted.iter().cloned());
-        lines.map(|line| format!("\nnot copied: {}", printable(&line))).collect()
+        let label = |line: &str| if line.starts_with(NOT_COMPARED) { "" } else { "not copied: " };
+        lines.map(|line| format!("\n{}{}", label(&line), printable(&line))).collect()
     }
 
     /// How far the import is, and an estimate of the remaining time, if all keys take equally long. `now` is

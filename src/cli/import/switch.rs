@@ -141,15 +141,19 @@ impl Switch<'_> {
             let when = if has_resumed { "" } else { " within a minute" };
             let outcome = format!("Nothing has changed, and {address} accepts writes again{when}");
             verified.map_err(|failure| extended(failure, &format!(". {outcome}")))?;
-            eprintln!("the cluster is not a complete copy of {address}:{}", losses.describe_losses());
+            let is_not = if losses.has_known_losses() { "is not" } else { "may not be" };
+            eprintln!("the cluster {is_not} a complete copy of {address}:{}", losses.describe_losses());
             eprintln!("{outcome}. To switch anyway, add --force");
             return Ok(None);
         }
         let is_stopped = pause.only_writes && pause_writes(&mut self.source, LAST_PAUSE_MILLISECONDS).is_ok();
         let switched = Progress { stage: Stage::Switched, details: Details { losses, ..Details::default() } };
         self.store(&switched).map_err(|failure| extended(failure, ". Repeat --switch"))?;
-        let has =
-            if switched.details.losses.is_complete() { "has all changes" } else { "is an incomplete copy" };
+        let has = match &switched.details.losses {
+            losses if losses.is_complete() => "has all changes",
+            losses if losses.has_known_losses() => "is an incomplete copy",
+            _ => "may be an incomplete copy",
+        };
         eprintln!("the cluster {has} of {address}, and no longer follows it. Now connect the clients to it");
         if is_stopped {
             eprintln!("{address} accepts no writes until it is stopped, or until 'CLIENT UNPAUSE'");

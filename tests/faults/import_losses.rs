@@ -7,7 +7,8 @@ use quorate::rdb::encoding::{write_length, write_string};
 use super::backup::{program, succeed};
 use super::client::{Client, Reply, command};
 use super::documented_commands::elements;
-use super::follower::{await_copy, await_follower, log, switch};
+use super::follow::free_port;
+use super::follower::{SOURCE_OPTIONS, await_copy, await_follower, log, switch};
 use super::import::{assert_same, content, fill};
 use super::nodes::{Nodes, wait_until};
 use super::redis::{Redis, Release};
@@ -210,6 +211,31 @@ fn functions_that_cannot_be_read_are_a_failure() {
     assert_eq!(source.run(&["FUNCTION", "LOAD", library]), Reply::bulk("lib"));
     let (code, text) = program(&nodes, &import);
     assert!(code == Some(1) && text.contains("not copied: functions: NOPERM"), "{code:?}: {text}");
+}
+
+#[test]
+fn a_replica_without_a_link_to_its_primary_is_reported() {
+    let nodes = Nodes::new("import-replica", 1).started();
+    let (port, folder) = (free_port(), nodes.folder.join("primary"));
+    fs::create_dir(&folder).expect("a new folder");
+    let options = ["--bind", "127.0.0.1", "--port", &port];
+    let Some(server) = Redis::start_in(&folder, &[&SOURCE_OPTIONS[..], &options].concat()) else { return };
+    let mut primary = server.client();
+    execute(&mut primary, &["SET key 1", "CONFIG SET requirepass secret"]);
+    let redis =
+        Redis::start(&nodes, &["--replicaof", &format!("127.0.0.1 {port}")]).expect("it is installed");
+    let mut replica = redis.client();
+    let mut check = |link: &str, expected: i32| {
+        let status = format!("master_link_status:{link}");
+        wait_until(&status, || reply(&mut replica, "INFO replication").contains(&status));
+        let (code, text) = program(&nodes, &["import", "--from", "unix:redis", "--connect", "unix:c1"]);
+        assert_eq!((code, text.contains("link is down")), (Some(expected), expected == 1), "{text}");
+    };
+    check("down", 1);
+    assert_eq!(primary.run(&["CONFIG", "SET", "requirepass", ""]), Reply::ok());
+    check("up", 0);
+    execute(&mut primary, &["CONFIG SET requirepass secret", "CLIENT KILL TYPE replica"]);
+    check("down", 1);
 }
 
 #[test]

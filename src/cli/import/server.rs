@@ -23,6 +23,7 @@ use super::requests::{
     ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, NO_SUCH_KEY, RETRY_INTERVAL, STATISTICS, Words, extended,
     is_temporary, scan_page, temporary_key, words, write_failure,
 };
+use super::syntax::field;
 use super::target::Target;
 use super::topology::other_masters;
 use crate::net::Address;
@@ -127,9 +128,10 @@ fn copy_all(
     clock: ClusterClock,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let keyspace = source.run(&[words(&[b"INFO", b"keyspace"])])?.remove(0);
-    let keyspace = keyspace.text().ok_or_else(|| source.unexpected(&keyspace))?;
-    let fields = keyspace.lines().filter_map(|line| line.split_once(':'));
+    let info = source.request(&[b"INFO"])?;
+    let info = info.text().ok_or_else(|| source.unexpected(&info))?;
+    report_broken_link(&info, report);
+    let fields = info.lines().filter_map(|line| line.split_once(':'));
     let databases: Vec<_> = fields.filter_map(|(name, text)| parse_database(name, text)).collect();
     report.total = databases.iter().map(|(_, keys)| keys).sum();
     for (database, keys) in databases {
@@ -153,11 +155,22 @@ fn copy_all(
     }
     copy_functions(source, target, report)?;
     let info = source.request(&[b"INFO"])?.text().unwrap_or_default();
+    report_broken_link(&info, report);
     if let Some(others) = other_masters(source, &info)? {
         show_progress("");
         eprintln!("import from each master: this import does not copy {others}");
     }
     source.report_search_indexes(report)
+}
+
+/// A replica without a link to its primary has old data, or none. `info` is the reply of the source to INFO.
+fn report_broken_link(info: &str, report: &mut Report) {
+    if field(info, "master_link_status") == Some("down") {
+        report.omit(
+            "what only the primary has: the source is a replica whose link is down. Import from the primary, \
+             or wait for master_link_status:up",
+        );
+    }
 }
 
 /// Copies the libraries of functions.

@@ -295,6 +295,17 @@ fn a_server_that_may_have_search_indexes_is_reported() {
     assert!(code == Some(1) && text.contains("not copied: search indexes"), "{code:?}: {text}");
 }
 
+/// The server has no search module, so LOLWUT gets the name of its command.
+#[test]
+fn a_server_without_search_indexes_need_not_permit_to_list_them() {
+    let options = ["--rename-command", "LOLWUT", "FT._LIST"];
+    let Some(mut moving) = Move::start(Release::Redis7, &options, &["SET key 1"]) else { return };
+    execute(&mut moving.source, &["ACL SETUSER default -lolwut"]);
+    assert!(moving.source.run(&["FT._LIST"]).is_error("NOPERM"));
+    moving.assert_switches();
+    succeed(&moving.nodes, &["import", "--from", "unix:redis", "--connect", "unix:c1"]);
+}
+
 #[test]
 fn arrays_in_a_file_are_reported_and_the_other_keys_are_copied() {
     let nodes = Nodes::new("import-arrays", 1).started();

@@ -154,7 +154,10 @@ impl Comparison<'_> {
             (compared, total) = (compared + sample.unwrap_or(keys).min(keys), total + keys);
         }
         self.compare_functions(info)?;
-        self.source.report_search_indexes(self.report)?;
+        // `--follow` reports indexes, except in builds up to 06f8c339.
+        if let Some(count @ 1..) = self.source.count_search_indexes()? {
+            self.report.omit(&format!("search indexes: the source has {count}"));
+        }
         Ok(format!("compared {compared} of {}", number_of_keys(total)))
     }
 

@@ -64,6 +64,8 @@ impl Server {
     pub(super) fn report_search_indexes(&mut self, report: &mut Report) -> Result<(), Failure> {
         match self.request(&[b"FT._LIST"])? {
             Reply::Error(error) if error.starts_with(b"ERR unknown command") => {}
+            Reply::Error(error)
+                if error.starts_with(b"NOPERM") && self.count_search_indexes()? == Some(0) => {}
             Reply::Error(error) => {
                 report.omit(&format!("search indexes: {}", String::from_utf8_lossy(&error)));
             }
@@ -75,6 +77,11 @@ impl Server {
             other => return Err(self.unexpected(&other)),
         }
         Ok(())
+    }
+
+    /// The number of search indexes according to INFO. `None` if it is unknown.
+    pub(super) fn count_search_indexes(&mut self) -> Result<Option<u64>, Failure> {
+        Ok(self.request(&[b"INFO", b"modules"])?.text().and_then(|info| search_index_count(&info)))
     }
 
     pub(super) fn check_is_quorate(&mut self) -> Result<(), Failure> {
@@ -158,6 +165,15 @@ impl Server {
     }
 }
 
+/// The number of search indexes in the reply to `INFO modules`. `None` if a search module does not show it.
+fn search_index_count(info: &str) -> Option<u64> {
+    match field(info, "search_number_of_indexes") {
+        Some(count) => count.parse().ok(),
+        None if info.contains("module:name=search") || info.contains("module:name=ft,") => None,
+        None => Some(0),
+    }
+}
+
 /// The source code in the reply to `FUNCTION LIST WITHCODE`. `None` if the reply is not valid.
 pub(super) fn library_codes(listed: &Reply) -> Option<Words> {
     let Reply::Array(libraries) = listed else { return None };
@@ -169,4 +185,16 @@ pub(super) fn library_codes(listed: &Reply) -> Option<Words> {
         })
     };
     libraries.iter().map(code).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_search_module_without_a_count_leaves_the_indexes_unknown() {
+        let module = "module:name=search,ver=80000\r\n";
+        let counted = format!("{module}search_number_of_indexes:2\r\n");
+        assert_eq!(["# Modules\r\n", module, &counted].map(search_index_count), [Some(0), None, Some(2)]);
+    }
 }

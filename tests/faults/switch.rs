@@ -291,7 +291,8 @@ fn all_keys_are_compared_if_the_cluster_evicts_keys() {
     wait_until("the list is evicted", || moving.cluster.run(&["EXISTS", "jobs"]) == Reply::Integer(0));
     execute(&mut moving.cluster, &["CONFIG SET maxmemory 0"]);
     execute(&mut moving.source, &["RPUSH jobs d"]);
-    assert_refused(&moving.nodes, "unix:redis", 1, &["\"jobs\": the cluster has another value"]);
+    let parts = ["all keys will be compared", "has evicted keys", "\"jobs\": the cluster has another value"];
+    assert_refused(&moving.nodes, "unix:redis", 1, &parts);
 }
 
 /// The permissions that a replica needs, and those to stop the writes.
@@ -336,4 +337,34 @@ fn a_user_who_may_not_compare_learns_the_rules_and_can_force_the_switch() {
     let (code, text) = switch_with_rules(&mut moving, "", &["--force"]);
     assert!(code == Some(1) && text.contains(line) && text.contains("no longer follows"), "{code:?}: {text}");
     assert_eq!(moving.cluster.run(&["KEYS", "*"]), Reply::Array(vec![Reply::bulk("key")]));
+}
+
+/// The user may not stop the writes, so all that the switch prints comes before the pause.
+#[test]
+fn a_comparison_of_all_keys_is_announced_before_the_pause() {
+    let Some(mut moving) = Move::start(Release::Redis7, &[], &["SET key 1"]) else { return };
+    let check = |moving: &mut Move, reason: Option<&str>| {
+        let (code, text) = switch_with_rules(moving, "-client|pause", &[]);
+        assert_eq!(
+            (code, text.contains("all keys will be compared")),
+            (Some(74), reason.is_some()),
+            "{text}"
+        );
+        assert!(reason.is_none_or(|reason| text.contains(reason)), "{text}");
+    };
+    check(&mut moving, None);
+    execute(&mut moving.cluster, &["CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru"]);
+    check(&mut moving, Some("has a memory limit"));
+    execute(&mut moving.cluster, &["CONFIG SET maxmemory-policy noeviction"]);
+    check(&mut moving, None);
+    // The process ends before it has stored the result of its last transaction.
+    drop(moving.follower);
+    let key = "quorate-import:follow";
+    let progress = text(&moving.cluster.run(&["GET", key]));
+    let progress = progress.replace("\"is_unconfirmed\":false", "\"is_unconfirmed\":true");
+    assert_eq!(moving.cluster.run(&["SET", key, &progress]), Reply::ok());
+    moving.follower = Follower::start(&moving.nodes, "unix:redis");
+    execute(&mut moving.source, &["SET key 2"]);
+    await_copy(&moving.nodes, &mut moving.source);
+    check(&mut moving, Some("--follow was interrupted"));
 }

@@ -130,6 +130,11 @@ impl Switch<'_> {
         let info = self.await_snapshot()?;
         let mut losses = Report::default();
         topology::other_masters(&mut self.source, &info)?.iter().for_each(|text| losses.omit(text));
+        if can_compare_values(&info) {
+            let may_differ = read_progress(self.target)?.1.details.may_differ;
+            let eviction = Eviction::read(self.target)?;
+            self.choose_comparison(may_differ, eviction);
+        }
         let pause = pause(&mut self.source)?;
         let verified = self.verify(&pause, &mut losses);
         show_progress("");
@@ -192,20 +197,39 @@ impl Switch<'_> {
         }
     }
 
+    /// Decides to compare all keys if a sample is not enough, and says why: writes then wait longer.
+    fn choose_comparison(&mut self, may_differ: bool, eviction: Eviction) {
+        let reason = match eviction {
+            _ if self.options.compares_all => return,
+            Eviction::Happened => "the cluster has evicted keys",
+            Eviction::Possible => "the cluster has a memory limit, and may have evicted keys",
+            Eviction::Impossible if may_differ => {
+                "--follow was interrupted before it knew the result of a command, or a command such as SORT \
+                 may have had another result in the cluster"
+            }
+            Eviction::Impossible => return,
+        };
+        self.options.compares_all = true;
+        show_progress("");
+        eprintln!("all keys will be compared while writes are stopped, because {reason}");
+    }
+
     /// Waits for the last changes, and adds everything that is missing or differs to `losses`.
     fn verify(&mut self, first: &Pause, losses: &mut Report) -> Result<(), Failure> {
         topology::check_is_primary(&self.source.address, &first.info)?;
         let mut details = self.catch_up(&first.offset)?;
         let eviction = Eviction::read(self.target)?;
-        if eviction == Eviction::Happened && !first.only_writes {
+        if first.only_writes {
+            // The last changes can add a reason.
+            self.choose_comparison(details.may_differ || details.is_unconfirmed, eviction);
+        } else if eviction == Eviction::Happened {
             losses.omit("the cluster has evicted keys, because of maxmemory");
         }
-        let may_differ = details.may_differ || details.is_unconfirmed;
         let mut comparison = Comparison {
             source: &mut self.source,
             target: self.target,
             report: losses,
-            is_complete: self.options.compares_all || may_differ || eviction != Eviction::Impossible,
+            is_complete: self.options.compares_all,
             extend_pause: |source| pause_writes(source, PAUSE_MILLISECONDS),
         };
         let compared =
@@ -263,6 +287,12 @@ impl Switch<'_> {
             }
         }
     }
+}
+
+/// From version 6.2 on, a server executes reads during its pause. `info` is its reply to INFO.
+fn can_compare_values(info: &str) -> bool {
+    let version = field(info, "redis_version").unwrap_or_default();
+    version.split('.').map_while(|number| number.parse::<u32>().ok()).ge([6, 2])
 }
 
 /// The position of a server in its history of changes. `info` is its reply to INFO.

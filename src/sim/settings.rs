@@ -211,6 +211,8 @@ impl Settings {
         let default_size = match bug {
             None => random_size,
             Some(Bug::ConfirmWithAnyReply) => 3,
+            // The old leader and one of its followers must be a minority.
+            Some(Bug::UnconfirmedReadIndex) => 5,
             Some(_) => random_size.clamp(3, 5),
         };
         let nodes = nodes.unwrap_or(default_size);
@@ -548,7 +550,7 @@ impl Settings {
         }
     }
 
-    /// Like [`Settings::tune_for_bug`], for bugs that cause stale reads at a deposed leader.
+    /// Like [`Settings::tune_for_bug`], for bugs that need a deposed leader, such as stale reads.
     fn tune_for_stale_reads(&mut self, bug: Option<Bug>, is_bug_disabled: bool) {
         let (disk, clients) = (&mut self.disk, &mut self.clients);
         match bug {
@@ -577,6 +579,17 @@ impl Settings {
                 (self.injected_faults, self.heal_weight) = (vec![Fault::Pause, Fault::Isolate], 1);
                 self.fault_gap = ELECTION_TIMEOUT.times(4);
                 (clients.count, clients.reads, clients.gap) = (8, 600, Span(20_000));
+            }
+            Some(Bug::AcceptStaleTerm) => {
+                (self.injected_faults, self.heal_weight) = (vec![Fault::Isolate], 1);
+                self.fault_gap = ELECTION_TIMEOUT.times(2);
+                (clients.count, clients.reads, clients.gap) = (8, 100, Span(20_000));
+            }
+            Some(Bug::UnconfirmedReadIndex) => {
+                (self.injected_faults, self.heal_weight) =
+                    (vec![Fault::Partition, Fault::TransferLeadership], 3);
+                self.fault_gap = ELECTION_TIMEOUT.divided(2);
+                (clients.count, clients.reads, clients.gap) = (8, 500, Span(20_000));
             }
             Some(Bug::ConfirmWithAnyReply) => {
                 self.config.transport = Transport::Datagram;

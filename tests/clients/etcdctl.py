@@ -26,7 +26,6 @@ STREAM_SECONDS = 1.5
 
 # What always differs, and the word that replaces it.
 VARYING = [
-    (re.compile(r"\b[0-9a-f]{14,16}\b"), "ID"),
     (re.compile(r"took = \S+"), "took = TIME"),
     (re.compile(r"remaining\(\d+s\)"), "remaining(TIME)"),
     (re.compile(r"\b127\.0\.0\.1:\d+"), "ADDRESS"),
@@ -34,6 +33,8 @@ VARYING = [
                 r":-?\d+"), r'"\1":N'),
     (re.compile(r"compacted revision \d+"), "compacted revision N"),
     (re.compile(r'"(\w*(?:ID|Revision|Term|Lease))" : \d+'), r'"\1" : N'),
+    # This follows the patterns for decimal ids, which can have the same length.
+    (re.compile(r"\b[0-9a-f]{14,16}\b"), "ID"),
     (re.compile(r'"(took|Took)"( ?: ?)\S+?(,|}|$)', re.M), r'"\1"\2TIME\3'),
 ]
 

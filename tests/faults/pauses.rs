@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::client::{Client, Reply, command, read_reply};
-use super::grpc_client::{DATA, END_STREAM, RST_STREAM, SETTINGS, frame, head};
+use super::grpc_client::{DATA, END_STREAM, PREFACE, RST_STREAM, SETTINGS, frame, head};
 use super::nodes::{Nodes, TIMEOUT, wait_until};
 use super::tls::certificates::{Authority, Purpose};
 use super::{etcd, tls};
@@ -136,7 +136,7 @@ fn requests_of_etcd_clients_that_have_left_are_discarded() {
     open.done("/v3/kv/put", &json!({"key": "YQ=="}));
     // A call of gRPC that puts a key with one letter.
     let put = |key: u8| {
-        let start = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat();
+        let start = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
         let message = frame(DATA, END_STREAM, 1, &[0, 0, 0, 0, 3, 0x0a, 1, key]);
         [start, head(1, "/etcdserverpb.KV/Put"), message].concat()
     };

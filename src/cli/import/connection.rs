@@ -85,13 +85,13 @@ impl Server {
     }
 
     pub(super) fn check_is_quorate(&mut self) -> Result<(), Failure> {
-        let info = self.run(&[words(&[b"INFO"])])?.remove(0);
+        let info = self.request(&[b"INFO"])?;
         check_is_quorate(&self.address, &info)
     }
 
     /// The clock of this server: Unix time in milliseconds.
     pub(super) fn time(&mut self) -> Result<u64, Failure> {
-        let reply = self.run(&[words(&[b"TIME"])])?.remove(0);
+        let reply = self.request(&[b"TIME"])?;
         if reply.is_error() {
             // From version 6.2 on, INFO has the time, too.
             let info = self.request(&[b"INFO", b"server"])?.text().unwrap_or_default();

@@ -12,7 +12,7 @@ use super::expiry::Expiries;
 use super::loader::KeySink;
 use super::report::Origin;
 use super::requests::words;
-use super::syntax::is_one_of;
+use super::syntax::{is_one_of, number};
 use super::translate::{Translator, applies_to_all_databases};
 use crate::commands::{self, Batch, CommandError, ObjectBuilder, Update, visit};
 use crate::rdb::Part;
@@ -82,7 +82,7 @@ impl Dataset {
     /// Executes a command without queuing it. A failure is added to the report, and loading continues.
     fn execute_now(&mut self, words: Vec<Vec<u8>>) {
         if words[0].eq_ignore_ascii_case(b"select") {
-            let number = words.get(1).and_then(|number| std::str::from_utf8(number).ok()?.parse().ok());
+            let number = words.get(1).and_then(|word| number(word));
             self.database = number.unwrap_or(u64::MAX);
             return;
         }

@@ -9,6 +9,7 @@ use super::Report;
 use super::dataset::Dataset;
 use super::loader::KeySink;
 use super::report::{printable, short_name};
+use super::syntax::number;
 use crate::rdb::{FileReader, ModuleData, Part, ReadError, Reader, Record, read_command};
 use crate::resp::words_of;
 use crate::runtime::Clock;
@@ -279,7 +280,7 @@ impl KeySink for Summary {
     fn information(&mut self, name: &[u8], text: &[u8]) {
         if name == b"repl-stream-db" {
             // -1: none was selected.
-            self.database = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
+            self.database = number(text).unwrap_or(0);
         }
     }
 

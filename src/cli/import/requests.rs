@@ -8,6 +8,7 @@ use ring::digest;
 
 use super::super::Failure;
 use super::super::client::Reply;
+use super::syntax::field;
 use crate::net::Address;
 
 /// How long a server may take to reply.
@@ -49,7 +50,7 @@ pub(super) fn unexpected(address: &Address, reply: &Reply, option: &str) -> Fail
 /// Checks that the target of the import is a node of quorate. Without `--connect`, the target has the default
 /// address, at which the source may listen. `info` is the reply to INFO.
 pub(super) fn check_is_quorate(address: &Address, info: &Reply) -> Result<(), Failure> {
-    if info.text().is_some_and(|info| !info.lines().any(|line| line.starts_with("term:"))) {
+    if info.text().is_some_and(|info| field(&info, "term").is_none()) {
         let message = format!("{address} is not a node of quorate; set --connect");
         return Err(Failure::usage_of("import", message));
     }

@@ -135,15 +135,15 @@ fn copy_all(
     let databases: Vec<_> = fields.filter_map(|(name, text)| parse_database(name, text)).collect();
     report.total = databases.iter().map(|(_, keys)| keys).sum();
     for (database, keys) in databases {
-        let select = [words(&[b"SELECT", database.as_bytes()])];
+        let select = [b"SELECT", database.as_bytes()];
         let number = database.parse().map_err(|_| source.unexpected(&Reply::Nil))?;
-        if let Reply::Error(error) = target.run(&select)?.remove(0) {
+        if let Reply::Error(error) = target.request(&select)? {
             let reason = format!("database {database}: {}", String::from_utf8_lossy(&error));
             report.skip(&reason, keys, None);
             report.visited += keys;
             continue;
         }
-        let selected = source.run(&select)?.remove(0);
+        let selected = source.request(&select)?;
         if selected.is_error() {
             return Err(source.unexpected(&selected));
         }
@@ -221,7 +221,7 @@ fn copy_database(
     let (mut cursor, mut streams) = (b"0".to_vec(), Vec::new());
     loop {
         let count = GROUP_LENGTH.to_string();
-        let scanned = source.run(&[words(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])])?.remove(0);
+        let scanned = source.request(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])?;
         let (next_cursor, mut keys) = scan_page(scanned).map_err(|reply| source.unexpected(&reply))?;
         if target.keeps_existing {
             let kept = target.remove_existing(&mut keys)?;

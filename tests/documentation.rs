@@ -32,22 +32,22 @@ fn citations(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn every_cited_rule_is_defined() {
-    let rules = read("docs/raft.md");
+    let rules = read("docs/internals/raft.md");
     let defined: BTreeSet<&str> =
         rules.lines().filter_map(|line| line.split('|').nth(1)).map(str::trim).collect();
     let code = sources(Path::new("src")) + &sources(Path::new("tests"));
     let cited = citations(&code);
     assert!(cited.len() > 40, "the citations are found: {cited:?}");
     let undefined: Vec<_> = cited.difference(&defined).collect();
-    assert!(undefined.is_empty(), "docs/raft.md does not define {undefined:?}");
+    assert!(undefined.is_empty(), "docs/internals/raft.md does not define {undefined:?}");
 }
 
 #[test]
 fn the_simulator_names_invariants_as_the_documentation_does() {
-    let rules = read("docs/raft.md");
+    let rules = read("docs/internals/raft.md");
     for (id, sentence) in quorate::sim::INVARIANTS {
         let row = format!("| {id} | {sentence} |");
-        assert!(rules.replace('`', "").contains(&row), "docs/raft.md lacks: {row}");
+        assert!(rules.replace('`', "").contains(&row), "docs/internals/raft.md lacks: {row}");
     }
 }
 
@@ -99,7 +99,7 @@ fn the_path_of_a_set_names_functions_that_exist() {
 /// The names in the second column of the table that maps the paper to the code.
 #[test]
 fn every_function_that_the_documentation_names_exists() {
-    let rules = read("docs/raft.md");
+    let rules = read("docs/internals/raft.md");
     let rows = rules
         .lines()
         .skip_while(|line| !line.starts_with("| Figure 2"))
@@ -111,7 +111,7 @@ fn every_function_that_the_documentation_names_exists() {
     let mut count = 0;
     for name in names {
         count += 1;
-        assert_exists("docs/raft.md", name, &code);
+        assert_exists("docs/internals/raft.md", name, &code);
     }
     assert!(count >= 15, "the table is found");
 }

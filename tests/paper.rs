@@ -1,4 +1,4 @@
-//! Tests of one consensus core for each rule of the paper's Figure 2 and of `docs/raft.md`.
+//! Tests of one consensus core for each rule of the paper's Figure 2 and of `docs/internals/raft.md`.
 //!
 //! Each test plays all peers and the disk of the node. Its name starts with the rule that it tests, and it
 //! fails if the rule is broken.

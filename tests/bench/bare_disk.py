@@ -8,7 +8,7 @@ from typing import Any
 
 from .measurement import median
 
-# A record with one entry, a key of 16 bytes and a value of 32: see docs/disk-format.md.
+# A record with one entry, a key of 16 bytes and a value of 32: see docs/internals/disk-format.md.
 RECORD_BYTES = 128
 FILE_BYTES = 1 << 20
 

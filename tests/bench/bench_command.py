@@ -71,7 +71,7 @@ def parser() -> Parser:
     made.add_argument("--from", metavar="FILE", dest="source", default=None,
                       help="print the results in a FILE written by --json, without measuring")
     made.add_argument("--gate", action="store_true",
-                      help="fail if a result exceeds its limit (see docs/benchmarks.md)")
+                      help="fail if a result exceeds its limit (see docs/measurements/benchmarks.md)")
     made.add_argument("--write-docs", action="store_true",
                       help="update the tables and the chart in the folder docs")
     return made

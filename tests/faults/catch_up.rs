@@ -12,7 +12,7 @@ use super::nodes::{Nodes, wait_for};
 const LONG: Duration = Duration::from_secs(120);
 
 #[test]
-#[ignore = "writes 200 MB three times: half a minute or more; docs/testing.md has the command"]
+#[ignore = "writes 200 MB three times: half a minute or more; docs/internals/testing.md has the command"]
 fn a_follower_catches_up_with_a_snapshot_during_writes() {
     let mut nodes =
         Nodes::new("catch-up", 3).with_long_timeouts().with(&["--snapshot-bytes", "16m"]).started();
@@ -118,7 +118,7 @@ fn a_follower_catches_up_over_an_unstable_link() {
 }
 
 #[test]
-#[ignore = "sends 270 MB at 200 Mbit/s: half a minute; docs/testing.md has the command"]
+#[ignore = "sends 270 MB at 200 Mbit/s: half a minute; docs/internals/testing.md has the command"]
 fn a_follower_catches_up_with_200_mb_over_an_unstable_link() {
     BadLink { snapshot_bytes: 32 << 20, bytes_per_second: 25_000_000, cut: Duration::from_millis(700) }
         .play("bad-link-long");

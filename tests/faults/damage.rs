@@ -11,7 +11,7 @@ use super::nodes::{Nodes, wait_until};
 
 const KEYS: usize = 30;
 
-/// The size of a segment's header; see `docs/disk-format.md`.
+/// The size of a segment's header; see `docs/internals/disk-format.md`.
 const HEADER_BYTES: usize = 64;
 
 /// A single node with some keys, each in a record of its own, after SIGKILL.

@@ -31,7 +31,7 @@ fn a_stalled_append_does_not_delay_heartbeats() {
 
 /// For measurements: `cargo test --release --test faults packet_loss -- --ignored --nocapture`.
 #[test]
-#[ignore = "it measures, and takes half a minute; docs/testing.md has the command"]
+#[ignore = "it measures, and takes half a minute; docs/internals/testing.md has the command"]
 fn writes_with_a_fifth_of_all_packets_lost() {
     let Some(network) = Network::new() else { return };
     let nodes = Nodes::new("loss", 3).in_network(network.option()).started();

@@ -32,7 +32,7 @@ fn a_node_with_100000_keys_survives_kills_in_64_mib() {
 }
 
 #[test]
-#[ignore = "takes a minute; docs/testing.md has the command"]
+#[ignore = "takes a minute; docs/internals/testing.md has the command"]
 fn a_node_with_100000_keys_survives_20_kills_in_64_mib() {
     survives(20);
 }

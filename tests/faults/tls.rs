@@ -418,7 +418,7 @@ fn certificates_change_under_load_without_a_failed_request() {
 }
 
 #[test]
-#[ignore = "takes minutes; docs/testing.md has the command"]
+#[ignore = "takes minutes; docs/internals/testing.md has the command"]
 fn certificates_change_a_hundred_times_without_a_failed_request() {
     reload("tls-reloads", 6, 100);
 }

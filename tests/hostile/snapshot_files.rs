@@ -1,6 +1,6 @@
 //! Snapshot files: any bytes, and blocks with valid checksums and invalid contents.
 //!
-//! The format is implemented here again, following `docs/disk-format.md` and not the code.
+//! The format is implemented here again, following `docs/internals/disk-format.md` and not the code.
 
 use std::mem;
 

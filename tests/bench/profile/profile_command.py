@@ -36,7 +36,7 @@ flame graph for each thread to DIR/LOAD, for example leader-node.svg.
 
 EPILOG = """\
 Options after -- are passed to each 'quorate serve': ./run.py profile set-64 -- --leases
-docs/profiling.md explains how to read the flame graphs.
+docs/internals/profiling.md explains how to read the flame graphs.
 
 exit status: 0 success, 1 the build failed, 64 invalid arguments, or perf is missing or not
 permitted

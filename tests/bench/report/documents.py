@@ -1,10 +1,10 @@
-"""Updates the generated parts of the pages in docs, which are between two HTML comments."""
+"""Updates the generated parts of the pages of measurements, between two HTML comments."""
 
 import os
 
 from developer import build
 
-FOLDER = os.path.join(build.REPOSITORY, "docs")
+FOLDER = os.path.join(build.REPOSITORY, "docs", "measurements")
 PICTURE = os.path.join(FOLDER, "benchmarks.svg")
 # The page of each part.
 PAGES = {"comparison": "benchmarks.md", "limits": "benchmarks.md", "small": "small-machines.md",

@@ -15,7 +15,7 @@ from developer.command_options import (
 from . import build_size, compare, limited, loads, pauses, scaling, variants
 from .progress import Progress
 from .report import comparison, documents, picture, targets
-from .report.table import Table
+from .report.table import Table, mebibytes
 from .results import Results
 
 DIRECTORY = os.path.join("data", "bench")
@@ -71,9 +71,9 @@ def parser() -> Parser:
     made.add_argument("--from", metavar="FILE", dest="source", default=None,
                       help="print the results in a FILE written by --json, without measuring")
     made.add_argument("--gate", action="store_true",
-                      help="fail if a result exceeds its limit (see docs/measurements/benchmarks.md)")
+                      help="fail if a result exceeds its limit (see docs/internals/profiling.md)")
     made.add_argument("--write-docs", action="store_true",
-                      help="update the tables and the chart in the folder docs")
+                      help="update the tables and the chart in docs/measurements")
     return made
 
 
@@ -143,6 +143,8 @@ def run_compare(options: argparse.Namespace) -> bool:
     results = read(options.source) if options.source is not None else in_temporary_directory(
         options, lambda home, progress: compare.measure(options, home, progress))
     tables, notes = comparison.tables(results), comparison.notes(results)
+    if results.binary:
+        notes.append("Size of the stripped binary: %s MiB." % mebibytes(results.binary["stripped"]))
     judged, missed = targets.judge(results)
     for table in tables:
         print("\n%s" % table.text())
@@ -152,7 +154,6 @@ def run_compare(options: argparse.Namespace) -> bool:
         print("\n%s" % judged.text())
     if options.write_docs:
         documents.put("comparison", markdown(tables, notes))
-        documents.put("limits", judged.markdown())
         picture.write(documents.PICTURE, results)
     return not results.failures() and not (options.gate and missed)
 
@@ -198,7 +199,7 @@ def run_scaling(options: argparse.Namespace) -> bool:
     notes = too_much or ["All costs are within their limits."]
     print("\n" + "\n".join(notes))
     if options.write_docs:
-        documents.put("scaling", markdown(tables, ["* " + note for note in notes]))
+        documents.put("scaling", markdown(tables, []))
     return not (options.gate and too_much)
 
 

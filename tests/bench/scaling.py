@@ -103,12 +103,12 @@ def show(dimension: Dimension, results: Results) -> "tuple[Table, List[str]]":
     """Returns a table with a row for each step, and the steps that are too expensive or failed."""
     unit = "byte" if dimension.cost is per_byte else "SET"
     table = Table(dimension.name, "per second", "p99 ms", "CPU s/million",
-                  "CPU per %s / first row" % unit, "ratio limit", "MiB per node")
+                  "CPU per %s / first row" % unit, "MiB per node")
     first, too_much = None, []
     for step in dimension.steps:
         cell = results.cells.get((step.load.name, step.system))
         if not cell:
-            table.add(step.title, "failed", *["-"] * 5)
+            table.add(step.title, "failed", *["-"] * 4)
             too_much.append("%s: not measured" % step.title)
             continue
         cpu = cell.median("cpu")
@@ -119,6 +119,5 @@ def show(dimension: Dimension, results: Results) -> "tuple[Table, List[str]]":
                 step.title, cost / first))
         memory = results.footprints[step.system].loaded_bytes
         table.add(step.title, rate(cell.median("rate")), milliseconds(cell.median("p99")),
-                  figure(cpu), figure(cost / first), "%.2f" % dimension.growth_max,
-                  mebibytes(max(memory)))
+                  figure(cpu), figure(cost / first), mebibytes(max(memory)))
     return table, too_much

@@ -57,6 +57,9 @@ def is_measured(variant: Variant, load: Load) -> bool:
         return load.is_read
     if variant.route is Route.WAIT:
         return not load.is_read
+    if variant.route is Route.TLS:
+        # Each measurement opens new connections. With many clients, it would measure handshakes.
+        return load.is_alone
     if variant is QUORATE_ALL:
         return not load.is_alone
     return True

@@ -7,7 +7,7 @@ from ..bare_disk import RECORD_BYTES
 from ..loads import LOADS, Load
 from ..measurement import median
 from ..results import Results
-from ..variants import BY_NAME, QUORATE
+from ..variants import BY_NAME, QUORATE, is_measured
 from .table import Table, figure, mebibytes, milliseconds, rate, ratio
 
 REASON_MAX = 150
@@ -23,7 +23,9 @@ def loads(results: Results) -> Table:
                   "p99 ms", "p99.9 ms", "CPU s/million", "of the leader", "bytes/request",
                   "syncs/request")
     for load in LOADS:
-        rows = [name for wanted, name in results.cells if wanted == load.name]
+        # Saved results can contain combinations that are not measured.
+        rows = [name for wanted, name in results.cells
+                if wanted == load.name and is_measured(BY_NAME[name], load)]
         if not rows:
             continue
         table.heading(load.title + (
@@ -102,9 +104,6 @@ def notes(results: Results) -> List[str]:
         lines.append("A write of %d bytes and fdatasync on the same disk takes %.3f ms (p50), or"
                      " %.3f ms while three processes do this at the same time." % (
                          RECORD_BYTES, bare, median(results.bare_disk_three)))
-    if results.binary:
-        lines.append("Size of the stripped binary: %s MiB." % mebibytes(
-            results.binary["stripped"]))
     lines += ["Skipped: %s" % _in_short(what) for what in results.left_out]
     return lines + _failures(results)
 

@@ -7,8 +7,8 @@ from developer import build
 FOLDER = os.path.join(build.REPOSITORY, "docs", "measurements")
 PICTURE = os.path.join(FOLDER, "benchmarks.svg")
 # The page of each part.
-PAGES = {"comparison": "benchmarks.md", "limits": "benchmarks.md", "small": "small-machines.md",
-         "scaling": "scaling.md", "pauses": "scaling.md"}
+PAGES = {"comparison": "benchmarks.md", "small": "small-machines.md", "scaling": "scaling.md",
+         "pauses": "scaling.md"}
 
 
 class NoMarks(Exception):

@@ -45,6 +45,13 @@ def results() -> Results:
 
 
 class Comparison(unittest.TestCase):
+    def test_tls_is_compared_with_one_client_only(self):
+        found = results()
+        for load in loads.LOADS:
+            found.cells[load.name, "quorate-tls"] = measurement(sample(100))
+        self.assertEqual(comparison.loads(found).text().count("TLS"),
+                         sum(load.is_alone for load in loads.LOADS))
+
     def test_ratios_are_of_medians(self):
         text = comparison.loads(results()).text()
         self.assertRegex(text, r"Redis, appendfsync always +100 +100 to 100 +2\.00")

@@ -2,8 +2,8 @@
 //!
 //! A scenario runs several seeds with only the faults that caused the original bug. No invariant may be
 //! violated, and the counters must show that the situation occurred. If an injected bug is similar to the
-//! original one, it must be found. The table in `docs/internals/simulator.md` assigns the scenarios to known bugs, and
-//! names the tests for other bugs.
+//! original one, it must be found. The table in `docs/internals/simulator.md` assigns the scenarios to known
+//! bugs, and names the tests for other bugs.
 
 use std::panic::{self, AssertUnwindSafe};
 

@@ -2,7 +2,8 @@
 //!
 //! The node must open what it wrote. It may refuse to start (D7) without changing the files. It may use an
 //! older snapshot and more of the log, with the same result. It may remove the last record and report this,
-//! because a torn write looks the same (`docs/internals/disk-format.md`). Anything else is undetected damage (D6).
+//! because a torn write looks the same (`docs/internals/disk-format.md`). Anything else is undetected
+//! damage (D6).
 
 use std::collections::BTreeMap;
 use std::slice;

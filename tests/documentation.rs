@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use quorate::commands;
+use quorate::util::limits;
+use quorate::{commands, raft};
 
 /// All Rust sources below a folder, as one text.
 fn sources(folder: &Path) -> String {
@@ -114,4 +115,72 @@ fn every_function_that_the_documentation_names_exists() {
         assert_exists("docs/internals/raft.md", name, &code);
     }
     assert!(count >= 15, "the table is found");
+}
+
+/// Rows of docs/limits.md, with the limits that their values state, in this order.
+const LIMITS: &[(&str, &[usize])] = &[
+    ("members", &[raft::MEMBERS_MAX, raft::VOTERS_MAX]),
+    ("nodes in `peers` of a new cluster", &[limits::REPLICAS_MAX]),
+    ("client connections of a node", &[limits::CLIENT_CONNECTIONS_MAX]),
+    ("HTTP connections of a node", &[limits::HTTP_CONNECTIONS_MAX]),
+    ("rules of all users", &[limits::USERS_BYTES_MAX]),
+    ("key", &[limits::KEY_BYTES_MAX]),
+    ("value", &[limits::VALUE_BYTES_MAX]),
+    ("request, beyond `value-bytes-max`", &[limits::REQUEST_ROOM_BYTES]),
+    ("argument that disconnects the client", &[limits::RESP_SKIPPED_ARGUMENT_BYTES_MAX]),
+    ("keys of a command, commands of a transaction", &[limits::KEYS_PER_COMMAND_MAX]),
+    ("reply", &[limits::REPLY_BYTES_MAX]),
+    ("keys in the store for `KEYS`", &[limits::KEYS_VISITED_MAX]),
+    ("pattern of `KEYS` and `SCAN`", &[limits::PATTERN_BYTES_MAX]),
+    ("elements of a `RESTORE` payload", &[limits::RESTORED_BYTES_MAX]),
+    ("buffers that all connections share", &[limits::CLIENTS_BYTES_MAX]),
+    ("subscriptions of a node", &[limits::SUBSCRIPTIONS_BYTES_MAX]),
+    ("keys that a node tracks for caches", &[limits::TRACKED_BYTES_MAX]),
+    ("blocked commands", &[limits::BLOCKING_COMMAND_BYTES_MAX, limits::BLOCKED_BYTES_MAX]),
+    ("token of `ONCE`", &[limits::TOKEN_BYTES_MAX]),
+    ("replies to `ONCE` per user", &[limits::REPLIES_PER_CLIENT_MAX, limits::REPLY_BYTES_PER_CLIENT_MAX]),
+    ("replies to `ONCE` in all", &[limits::CLIENT_SESSIONS_MAX, limits::STORED_REPLY_BYTES_MAX]),
+    ("steps of a script", &[limits::SCRIPT_STEPS_MAX]),
+    ("memory of a script", &[limits::SCRIPT_MEMORY_BYTES_MAX]),
+    ("levels of tables in its reply", &[limits::REPLY_DEPTH_MAX]),
+    ("text of an error that it throws", &[limits::SCRIPT_ERROR_BYTES_MAX]),
+    ("length of a script or library", &[limits::SCRIPT_BYTES_MAX]),
+    ("stored scripts", &[limits::SCRIPTS_BYTES_MAX, limits::UNSHARED_SCRIPTS_MAX]),
+    ("stored functions", &[limits::FUNCTIONS_BYTES_MAX]),
+    ("request", &[limits::ETCD_REQUEST_BYTES_MAX]),
+    ("response to a `Range`", &[limits::ETCD_LIST_BYTES_MAX, limits::ETCD_LIST_KEYS_MAX]),
+    ("other responses", &[limits::ETCD_RESPONSE_BYTES_MAX]),
+    ("levels of nested transactions", &[limits::LIST_DEPTH_MAX - 1]),
+    ("history", &[limits::ETCD_HISTORY_CHANGES_MAX, limits::ETCD_HISTORY_BYTES_MAX]),
+    ("further history of the last 15 minutes", &[limits::ETCD_RECENT_HISTORY_BYTES_MAX]),
+    ("leases", &[limits::ETCD_LEASES_MAX]),
+    ("keys in a snapshot", &[limits::ETCD_SNAPSHOT_KEYS_MAX]),
+    ("buffers of all etcd connections", &[limits::ETCD_BUFFERS_BYTES_MAX]),
+    ("key and value", &[limits::COURSE_KEY_BYTES_MAX, limits::COURSE_VALUE_BYTES_MAX]),
+];
+
+/// The numbers in a text such as `10,000 changes and 1.5 MiB`. Sizes are converted to bytes.
+fn numbers(text: &str) -> Vec<usize> {
+    let text = text.replace(',', "");
+    let words: Vec<&str> = text.split_whitespace().chain([""]).collect();
+    let number = |pair: &[&str]| {
+        let unit = match pair[1] {
+            "KiB" => 1 << 10,
+            "MiB" => 1 << 20,
+            _ => 1,
+        };
+        let (whole, half) = pair[0].strip_suffix(".5").map_or((pair[0], 0), |whole| (whole, unit / 2));
+        Some(whole.parse::<usize>().ok()? * unit + half)
+    };
+    words.windows(2).filter_map(number).collect()
+}
+
+#[test]
+fn the_table_of_limits_has_the_values_of_the_code() {
+    let page = read("docs/limits.md");
+    for (name, expected) in LIMITS {
+        let start = format!("| {name} |");
+        let value = page.lines().find_map(|line| line.strip_prefix(&start)?.split('|').next());
+        assert_eq!(value.map(numbers).as_deref(), Some(*expected), "docs/limits.md: {name}");
+    }
 }

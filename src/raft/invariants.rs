@@ -5,7 +5,7 @@
 
 use super::node::{Raft, Role};
 
-/// Panics if an invariant is violated. `docs/raft.md` defines the numbers.
+/// Panics if an invariant is violated. `docs/internals/raft.md` defines the numbers.
 pub(super) fn check(raft: &Raft) {
     let last = raft.log.last();
     assert!(raft.log.start().index <= raft.applied, "only applied entries are discarded (S12)");

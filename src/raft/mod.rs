@@ -2,8 +2,8 @@
 //!
 //! Terms are those of the paper (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm",
 //! extended version, 2014) and of Ongaro's thesis; comments cite their sections by number, as in "5.4.2".
-//! `docs/raft.md` defines the rules and invariants that comments cite, such as R3 and S8, and maps the
-//! paper's Figure 2 to functions.
+//! `docs/internals/raft.md` defines the rules and invariants that comments cite, such as R3 and S8, and maps
+//! the paper's Figure 2 to functions.
 //!
 //! [`Raft`] has no clock, sockets, files, threads or source of randomness. The caller passes the time, a
 //! random seed and events, and performs the resulting I/O. One iteration of the caller's event loop is:

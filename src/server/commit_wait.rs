@@ -4,7 +4,7 @@
 //! The followers write at the same time as the leader, so their replies arrive a round trip after its own
 //! write has ended. Without the wait, the leader would have begun its next write by then, and the replies
 //! would lie in their sockets until that has ended. So a commit would take two syncs, and the clients would
-//! form three batches instead of two. docs/profiling.md shows the effect.
+//! form three batches instead of two. docs/internals/profiling.md has the reasons.
 //!
 //! The wait pays if a round trip is shorter than half a sync, so that is its limit. The system may round the
 //! limit up: Linux by 50 µs. With a slower network, or slower disks on the followers, most waits end without

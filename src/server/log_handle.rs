@@ -3,8 +3,8 @@
 //! A disk blocks its caller, so the log has a thread of its own. But with many clients that send small
 //! requests, waking the log thread for every batch, and the node thread for every report, costs more than it
 //! gains. If the node thread writes a batch itself, the requests that arrive meanwhile form the next batch.
-//! docs/profiling.md has the measurements. So the node thread writes a batch itself, at the end of its turn,
-//! if
+//! docs/internals/profiling.md has the reasons. So the node thread writes a batch itself, at the end of its
+//! turn, if
 //!
 //! * recent batches had many entries. A few clients are served faster by two threads that check for each
 //!   other's messages before they sleep (see `spin`);

@@ -3,7 +3,7 @@
 //! If a single client waits for each reply before it sends the next request, events follow each other within
 //! microseconds: for example, the report of the log and the answer of a follower. Sleeping and waking up
 //! costs more than that. So a thread checks a few times before it sleeps, and yields the processor in
-//! between. docs/profiling.md shows the effect.
+//! between. docs/internals/profiling.md has the reasons.
 //!
 //! With many clients, spinning wastes CPU time that other threads need. Also, a thread that yields may not
 //! run again for milliseconds, while a sleeping thread is woken immediately. So a thread spins only while it

@@ -7,7 +7,7 @@
 //! of earlier builds have no checksum. They are accepted, and get one at the next start.
 //!
 //! A file is written under another name, synced and renamed, so after a power failure either the old or the
-//! new one exists. `docs/disk-format.md` describes the format.
+//! new one exists. `docs/internals/disk-format.md` describes the format.
 
 use std::collections::BTreeMap;
 use std::error::Error;

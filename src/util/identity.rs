@@ -1,5 +1,5 @@
 //! Identifies clusters and data directories, so that a node that lost its data cannot vote as the same member
-//! (R18 in `docs/raft.md`).
+//! (R18 in `docs/internals/raft.md`).
 
 use serde::{Deserialize, Serialize};
 

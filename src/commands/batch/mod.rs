@@ -348,7 +348,7 @@ impl From<Commands<'_>> for Batch {
         let mut batch = Batch::for_client(commands.user, commands.origin);
         batch.select(commands.database);
         batch.bytes.extend_from_slice(commands.bytes);
-        // Malformed commands are ignored: no correct leader writes them (rule R27 in docs/raft.md).
+        // Malformed commands are ignored: no correct leader writes them (rule R27 in docs/internals/raft.md).
         Batch::try_from(batch.bytes).unwrap_or_default()
     }
 }
@@ -361,7 +361,7 @@ impl fmt::Debug for Batch {
 
 impl<'a> Commands<'a> {
     /// The commands encoded in `bytes`. They end before the first malformed one. No correct leader writes
-    /// such a command (rule R27 in docs/raft.md), and all nodes ignore it.
+    /// such a command (rule R27 in docs/internals/raft.md), and all nodes ignore it.
     pub(super) fn new(bytes: &'a [u8]) -> Commands<'a> {
         Commands::read(bytes).unwrap_or_default()
     }

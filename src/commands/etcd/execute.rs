@@ -30,7 +30,7 @@ pub(super) fn read(space: &Keyspace, request: &EtcdRequest, mut room: Room) -> E
     let result = match request {
         EtcdRequest::Keys(Operation::Range(request)) => range::read(space, etcd, request, &mut room),
         EtcdRequest::Leases => Ok(EtcdResponse::Leases(etcd.leases().ids().collect())),
-        // No correct node sends another request as a read (rule R27 in docs/raft.md).
+        // No correct node sends another request as a read (rule R27 in docs/internals/raft.md).
         _ => Err(EtcdError::NotEnabled),
     };
     EtcdReply { revision: etcd.revision(), result }
@@ -47,7 +47,7 @@ pub(super) fn lease_request(
     let no_leases = Leases::default();
     let (revision, leases) = space.etcd().map_or((1, &no_leases), |etcd| (etcd.revision(), etcd.leases()));
     let (EtcdRequest::KeepAlive(id) | EtcdRequest::TimeToLive(id, _)) = request else {
-        // No correct node sends another request with this command (rule R27 in docs/raft.md).
+        // No correct node sends another request with this command (rule R27 in docs/internals/raft.md).
         return Some(EtcdReply { revision, result: Err(EtcdError::NotEnabled) });
     };
     // A new leader does not know the renewals of its predecessor. So until it has renewed all leases, it does

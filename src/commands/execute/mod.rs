@@ -156,7 +156,7 @@ fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value
         rest = commands;
     }
     // All commands were executed. Malformed bytes after them are ignored: no correct leader writes them (rule
-    // R27 in docs/raft.md).
+    // R27 in docs/internals/raft.md).
     (replies, commands)
 }
 

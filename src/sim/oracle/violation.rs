@@ -14,8 +14,8 @@ pub struct Violation {
     pub detail: String,
 }
 
-/// The ids and texts of the invariants that the simulator checks, as in docs/raft.md. That page also has a
-/// few that the simulator does not check.
+/// The ids and texts of the invariants that the simulator checks, as in docs/internals/raft.md. That page
+/// also has a few that the simulator does not check.
 pub const INVARIANTS: &[(&str, &str)] = &[
     ("S1", "A term has at most one leader."),
     ("S2", "A node votes at most once per term, across restarts."),

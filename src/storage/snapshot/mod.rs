@@ -29,7 +29,7 @@
 //! or an invalid transfer ends the attempt, and its file is deleted. A failed sync is never repeated, since
 //! it could report success without writing anything.
 //!
-//! `docs/disk-format.md` describes the format. All file access goes through
+//! `docs/internals/disk-format.md` describes the format. All file access goes through
 //! [`Disk`](crate::storage::disk::Disk). The calls can block for a long time, so [`Snapshots`] should have a
 //! thread of its own.
 //!

@@ -55,7 +55,7 @@
 //! A full disk that prevents the creation of a segment is reported before anything is written. Every other
 //! error is final: the writer rejects all further calls, and the process should exit with status 74 (D5).
 //!
-//! `docs/disk-format.md` describes the format. All file access goes through
+//! `docs/internals/disk-format.md` describes the format. All file access goes through
 //! [`Disk`](crate::storage::disk::Disk).
 //!
 //! # Known limitations

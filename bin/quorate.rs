@@ -1,4 +1,4 @@
-//! The program. All code is in the library; see `quorate::cli`.
+//! The program. All code is in the crates under `src/`.
 
 use std::process::ExitCode;
 
@@ -7,5 +7,5 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    quorate::cli::main(std::env::args_os().skip(1))
+    quorate_cli::main(std::env::args_os().skip(1))
 }

@@ -20,9 +20,10 @@ mkdir -p "$out" "$stage"
 program=$stage/quorate
 static=$stage/quorate-static
 built=${CARGO_TARGET_DIR:-target}/release/quorate
-cargo rustc --release --locked --bin quorate -- -C target-feature=+crt-static
+only_quorate="--release --locked --package quorate --no-default-features --bin quorate"
+cargo rustc $only_quorate -- -C target-feature=+crt-static
 install "$built" "$static"
-cargo build --release --locked --bin quorate
+cargo build $only_quorate
 install "$built" "$program"
 
 # Everything under share/. The pages, alerts and dashboard have the same places as in the repository, because

@@ -88,13 +88,19 @@ fn assert_exists(file: &str, name: &str, code: &str) {
 
 #[test]
 fn the_path_of_a_set_names_functions_that_exist() {
-    let map = read("src/lib.rs");
-    let steps = map.lines().skip_while(|line| !line.contains("# The path of a SET"));
-    let steps = steps.take_while(|line| line.starts_with("//!")).collect::<Vec<_>>().join("\n");
+    const FILE: &str = "docs/internals/architecture.md";
+    let page = read(FILE);
+    let steps = page
+        .split(
+            "
+## ",
+        )
+        .find(|part| part.starts_with("The path of a SET"))
+        .expect("a section");
     let names: Vec<&str> = steps.split('`').skip(1).step_by(2).filter(|name| name.contains("::")).collect();
     assert!(names.len() >= 15, "the path is found: {names:?}");
     let code = sources(Path::new("src"));
-    names.iter().for_each(|name| assert_exists("src/lib.rs", name, &code));
+    names.iter().for_each(|name| assert_exists(FILE, name, &code));
 }
 
 /// The names in the second column of the table that maps the paper to the code.

@@ -1,39 +1,15 @@
-//! Opens the data directory, and formats it at the first start. `quorate bootstrap` does only this.
-//!
-//! The file `identity` is written once, when the directory is formatted. It contains the incarnation (a
-//! random id of the directory), the cluster id, and the founders, which are the initial voters of the
-//! cluster. Later starts do not change the file. They only use the addresses in `--peers`, and
-//! [`check_peers`] rejects node ids in `--peers` that contradict the stored members.
-//!
-//! A directory is formatted only with `--bootstrap` or `--join`, because a node that has lost its disk must
-//! not start again with its old id and an empty disk (R18). The first start formats the directory last, after
-//! all steps that may fail, such as listening. So after an error, the same command can be repeated.
+//! `quorate bootstrap`: creates the data directory of a node of a new cluster.
 
-use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
 use std::process::ExitCode;
 
-use log::{LevelFilter, info, warn};
-use signal_hook::iterator::Signals;
+use log::LevelFilter;
+use quorate_console::{Failure, show, start_log};
+use quorate_server::data_directory;
+use quorate_server::settings::{self, Action};
 
-use super::serve::{
-    LOG_DIRECTORY, SNAPSHOT_DIRECTORY, check, listen, listen_on, load_certificates, lock_failure,
-    read_first_password, wal_failure,
-};
-use super::settings::{self, Action, Settings};
-use super::{Failure, ownership, password, recover, show, start_log};
-use crate::net::Address;
-use crate::raft::NodeId;
-use crate::runtime::arbitrary_seed;
-use crate::server::{self, Certificates, Listeners};
-use crate::storage::disk::{Directory, sync_directories_above};
-use crate::storage::node_files::{FileError, IDENTITY, NodeFiles, NodeIdentity};
-use crate::storage::wal;
-use crate::util::identity::{ClusterId, Incarnation};
-use crate::util::tree::collect_tree;
+use crate::serve;
 
-pub(super) const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 quorate bootstrap: create the data directory of a node of a new cluster
 
 Usage: quorate bootstrap [--config FILE] [OPTIONS]
@@ -53,220 +29,13 @@ and the ids of its nodes are stored.
 Exit codes: 0 success, 64 invalid settings, or the directory exists already, 74 input/output error
 ";
 
-pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let mut settings = match settings::read(arguments, std::env::vars_os())? {
+pub(crate) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
+    let settings = match settings::read(arguments, std::env::vars_os())? {
         Action::Serve(settings) => *settings,
-        Action::Check(settings, text) => return check(&settings, &text),
+        Action::Check(settings, text) => return serve::check(&settings, &text),
     };
-    (settings.bootstrap, settings.join) = (true, false);
-    // Do not listen on Unix sockets: their directories may exist only while the service runs.
-    for addresses in [&mut settings.client, &mut settings.peer, &mut settings.http, &mut settings.etcd] {
-        addresses.retain(|address| !matches!(address, Address::Unix(_)));
-    }
-    start_log(&settings.id.to_string(), LevelFilter::Warn)?;
-    let mut signals =
-        server::catch_signals().map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
-    let secret = password::read_peer_secret(&settings)?;
-    // The password and the certificates are not used here. This only reports errors in them.
-    read_first_password(&settings)?;
-    load_certificates(&settings)?;
-    let opened = open(&settings, &secret, (&mut Listeners::default(), &mut None), &mut signals)?;
-    let Opened { node, .. } = opened.filter(|opened| opened.is_new).ok_or_else(|| {
-        Failure::usage_of("bootstrap", format!("{} contains a node already", settings.data))
-    })?;
-    let founders = node_list(&collect_tree(&node.founders));
-    ownership::give_to_owner(Path::new(&settings.data))?;
-    show(&format!("{} is ready for node {} of a new cluster of {founders}\n", settings.data, settings.id))
-}
-
-/// A data directory that belongs to this node.
-pub(super) struct Opened {
-    pub(super) files: NodeFiles<Directory>,
-    pub(super) node: NodeIdentity,
-    /// Whether this start formatted the directory.
-    pub(super) is_new: bool,
-}
-
-/// Opens the data directory. If it is not formatted, and `--bootstrap` or `--join` is set, opens the
-/// listeners and then formats the directory. The listeners come first for two reasons: with `--join`, the
-/// cluster must reach this node to add it; and if listening fails, the same command can be repeated. Returns
-/// `None` if a signal arrived while the node waited to be added to a cluster.
-pub(super) fn open(
-    settings: &Settings,
-    secret: &[u8],
-    (listeners, certificates): (&mut Listeners, &mut Option<Certificates>),
-    signals: &mut Signals,
-) -> Result<Option<Opened>, Failure> {
-    let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
-    let cannot_open = |error| Failure::io(format!("cannot open {}: {error}", data.display()));
-    let is_formatted = data.join(IDENTITY).try_exists().map_err(cannot_open)?;
-    if recover::is_interrupted(data) {
-        let directory = &settings.data;
-        let message =
-            format!("a recovery of {directory} was interrupted; run 'quorate recover' again to complete it");
-        return Err(Failure::usage_of("recover", message));
-    }
-    // With `--join`: the id of the cluster that has added this node.
-    let mut joined_cluster = None;
-    if !is_formatted {
-        if !settings.bootstrap && !settings.join {
-            return Err(Failure::usage_of("serve", not_formatted(data)));
-        }
-        *listeners = listen(settings, listeners.tls.take())?;
-        if !settings.bootstrap {
-            info!(
-                "waiting to be added to a cluster; run RAFT.ADD {} ADDRESS on one of its nodes; ADDRESS is \
-                 where they reach the --peer port of this node",
-                id.0
-            );
-            // While the node waits, clients get a connection error instead of no reply.
-            listeners.clients.clear();
-            listeners.http.clear();
-            listeners.etcd.clear();
-            joined_cluster = server::wait_for_cluster(listeners, certificates, id, secret, signals)
-                .map_err(|error| Failure::io(format!("cannot wait for the cluster: {error}")))?;
-            if joined_cluster.is_none() {
-                return Ok(None);
-            }
-            listeners.clients = listen_on(&settings.client)?;
-            listeners.http = listen_on(&settings.http)?;
-            listeners.etcd = listen_on(&settings.etcd)?;
-        }
-        ownership::create_private_directory(data).map_err(cannot_open)?;
-    }
-    let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
-    if let Some(node) = files.read_identity(id).map_err(|error| file_failure(data, &error))? {
-        check_cluster(settings, &node)?;
-        return Ok(Some(Opened { files, node, is_new: false }));
-    }
-    let (cluster, founders) = match joined_cluster {
-        Some(cluster) => (cluster, Vec::new()),
-        None => {
-            let founders: Vec<NodeId> = settings.peers.iter().map(|(id, _)| *id).collect();
-            (cluster_id(&settings.cluster, &founders), founders)
-        }
-    };
-    let identity = wal::Identity { cluster, node: id, incarnation: Incarnation(arbitrary_seed()) };
-    let node = NodeIdentity { identity, founders };
-    format(data, &mut files, &node)?;
-    Ok(Some(Opened { files, node, is_new: true }))
-}
-
-/// The error message for a start with an unformatted directory, but without `--bootstrap` or `--join`.
-fn not_formatted(data: &Path) -> String {
-    format!(
-        "{} contains no node. If this node has run before, its disk is missing: do not start it. For the \
-         first start, use --bootstrap to create a cluster, or --join to join an existing one",
-        data.display()
-    )
-}
-
-pub(super) fn file_failure(data: &Path, error: &FileError) -> Failure {
-    let message = format!("{}: {error}", data.display());
-    match error {
-        FileError::Damaged { .. } => Failure::damaged(message),
-        FileError::Failed { .. } => Failure::io(message),
-    }
-}
-
-/// The id of a new cluster. All founders compute the same id from the same settings, without exchanging
-/// messages.
-fn cluster_id(name: &str, founders: &[NodeId]) -> ClusterId {
-    let ids: Vec<u16> = founders.iter().map(|id| id.0).collect();
-    ClusterId(xxhash_rust::xxh3::xxh3_64(format!("{name} {ids:?}").as_bytes()))
-}
-
-/// Checks that the name of the cluster has not changed since the directory was formatted.
-fn check_cluster(settings: &Settings, node: &NodeIdentity) -> Result<(), Failure> {
-    let NodeIdentity { identity, founders } = node;
-    let Settings { data, cluster, .. } = settings;
-    // A node that has joined a cluster does not store the founders, so it cannot compute the cluster id.
-    if founders.is_empty() || cluster_id(cluster, founders) == identity.cluster {
-        return Ok(());
-    }
-    Err(Failure::usage(format!(
-        "{data} belongs to a cluster with a different name than {cluster:?}; see --cluster"
-    )))
-}
-
-/// Compares `--peers` with the members of an existing directory. Rejects contradictions that would lead to
-/// several clusters where one was intended.
-pub(super) fn check_peers(
-    settings: &Settings,
-    founders: &[NodeId],
-    members: &[NodeId],
-) -> Result<(), Failure> {
-    let founders: BTreeSet<NodeId> = collect_tree(founders);
-    let members: BTreeSet<NodeId> = collect_tree(members);
-    let in_peers: BTreeSet<NodeId> = collect_tree(settings.peers.iter().map(|(id, _)| *id));
-    let data = &settings.data;
-    // A node that has just joined may not know the members yet. Then there is nothing to compare with.
-    if members.is_empty() {
-        return Ok(());
-    }
-    let is_unknown = |id: &&NodeId| !founders.contains(id) && !members.contains(id);
-    let unknown: BTreeSet<NodeId> = collect_tree(in_peers.iter().filter(is_unknown).copied());
-    if settings.bootstrap && in_peers != founders && in_peers != members {
-        let message = format!(
-            "--bootstrap is for a new cluster, but {data} belongs to a cluster of {}, and --peers names {}. \
-             To start this node, omit --bootstrap; use RAFT.ADD and RAFT.REMOVE to change the members. For a \
-             new cluster, use an empty directory",
-            node_list(&members),
-            node_list(&in_peers)
-        );
-        // With empty directories and the same settings, the unknown nodes would create a second cluster if
-        // they are a majority of it.
-        if unknown.len() > in_peers.len() / 2 {
-            return Err(Failure::usage(message));
-        }
-        warn!("{message}. This node continues as a member of its cluster");
-        return Ok(());
-    }
-    if unknown.is_empty() {
-        return Ok(());
-    }
-    if founders.len() == 1 && members == founders {
-        return Err(Failure::usage(format!(
-            "--peers names {}, but {data} belongs to a cluster with a single member, {}, because it was \
-             bootstrapped without --peers. Nodes that were bootstrapped like that are separate clusters. To \
-             make one cluster, keep this directory and start this node without the others in --peers; start \
-             the others with empty directories and --join, and add them with RAFT.ADD (see \
-             docs/membership.md)",
-            node_list(&unknown),
-            node_list(&members)
-        )));
-    }
-    warn!(
-        "--peers names {}, but the members of the cluster are {}. To add a node, start it with --join and \
-         use RAFT.ADD",
-        node_list(&unknown),
-        node_list(&members)
-    );
-    Ok(())
-}
-
-/// `node 1` or `nodes 1, 2`.
-fn node_list(ids: &BTreeSet<NodeId>) -> String {
-    let ids: Vec<String> = ids.iter().map(|id| id.0.to_string()).collect();
-    let noun = if ids.len() == 1 { "node" } else { "nodes" };
-    format!("{noun} {}", ids.join(", "))
-}
-
-/// Creates the log, and marks the directory as formatted.
-pub(super) fn format(
-    data: &Path,
-    files: &mut NodeFiles<Directory>,
-    node: &NodeIdentity,
-) -> Result<(), Failure> {
-    let cannot_create =
-        |error| Failure::io(format!("cannot create a directory in {}: {error}", data.display()));
-    for name in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY] {
-        fs::create_dir_all(data.join(name)).map_err(cannot_create)?;
-    }
-    // The data directory may be new. If it were missing after a power failure, the node could vote again.
-    sync_directories_above(data).map_err(cannot_create)?;
-    let disk = Directory::open(&data.join(LOG_DIRECTORY)).map_err(|error| lock_failure(&error))?;
-    drop(wal::create(disk, node.identity, wal::LogSizes::default()).map_err(|error| wal_failure(&error))?);
-    // The identity marks the directory as formatted, so it is written last.
-    files.write_identity(node).map_err(|error| file_failure(data, &error))
+    let (data, id) = (settings.data.clone(), settings.id);
+    start_log(&id.to_string(), LevelFilter::Warn)?;
+    let founders = data_directory::bootstrap(settings)?;
+    show(&format!("{data} is ready for node {id} of a new cluster of {founders}\n"))
 }

@@ -4,15 +4,14 @@ use std::env;
 use std::process::ExitCode;
 
 use log::LevelFilter;
+use quorate_console::{Failure, start_log};
+use quorate_course::{Adapter, Arguments, Link, Urgency, raft_config};
+use quorate_raft::Recovered;
+use quorate_replica::Replica;
+use quorate_runtime::{Clock, Placement, arbitrary_seed};
+use quorate_store::Store;
 
-use super::{Failure, start_log};
-use crate::course::{self, Adapter, Arguments, Link, Urgency, raft_config};
-use crate::raft::Recovered;
-use crate::replica::Replica;
-use crate::runtime::{Clock, Placement, arbitrary_seed};
-use crate::store::Store;
-
-pub(super) const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 quorate course: run one replica under a simulator of the networks course
 
 Usage: quorate course [PORT] ID OTHER-ID...
@@ -39,7 +38,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     }
     let config = raft_config(arguments.id, &arguments.voters);
     let replica = Replica::new(config, Recovered::default(), Store::default(), clock.now(), arbitrary_seed());
-    course::run(placement, replica, adapter, link, clock).map_err(unreachable)?;
+    quorate_course::run(placement, replica, adapter, link, clock).map_err(unreachable)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,18 +1,24 @@
 //! `quorate restore`: creates a new cluster from a backup, or from a file of Redis.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs::{
+    File, {self},
+};
+use std::io::{
+    Read, {self},
+};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use super::{EXIT_FAILED, Failure, import, new_cluster, ownership, show_progress, wrong_argument};
-use crate::raft::{Index, NodeId, Position, Term};
-use crate::runtime::Clock;
-use crate::storage::snapshot::{SnapshotStream, StreamError};
-use crate::store::{ClusterTime, Store};
-use crate::util::limits::SNAPSHOT_BLOCK_BYTES;
+use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
+use quorate_console::{EXIT_FAILED, Failure, ownership, show_progress, wrong_argument};
+use quorate_migrate::import;
+use quorate_raft::{Index, NodeId, Position, Term};
+use quorate_runtime::Clock;
+use quorate_server::data_directory::new_cluster;
+use quorate_storage::snapshot::{SnapshotStream, StreamError};
+use quorate_store::{ClusterTime, Store};
 
-pub(super) const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 quorate restore: create a new cluster from a backup, or from a file of Redis or Valkey
 
 Usage: quorate restore FILE --data DIR [--id N]
@@ -155,7 +161,9 @@ fn remove(data: &Path, existed: bool) {
         let _ = fs::remove_dir_all(data);
         return;
     }
-    for name in [super::serve::LOG_DIRECTORY, super::serve::SNAPSHOT_DIRECTORY] {
+    for name in
+        [quorate_server::data_directory::LOG_DIRECTORY, quorate_server::data_directory::SNAPSHOT_DIRECTORY]
+    {
         let _ = fs::remove_dir_all(data.join(name));
     }
 }

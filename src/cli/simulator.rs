@@ -7,11 +7,11 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::Failure;
+use quorate_console::Failure;
 
 const SIMULATOR: &str = "quorate-sim";
 
-pub(super) const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 quorate sim: start quorate-sim, which tests clusters in a simulator
 
 Usage: quorate sim [OPTIONS]

@@ -2,12 +2,13 @@
 
 use std::ops::Deref;
 
-use super::error::CommandError;
-use crate::resp::number::parse_i64;
-use crate::store::{Bytes, Database, Key};
-use crate::util::limits::{
+use quorate_base::limits::{
     KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, PATTERN_BYTES_MAX, REPLY_BYTES_MAX, VALUE_BYTES_MAX,
 };
+use quorate_store::{Bytes, Database, Key};
+use quorate_wire::resp::number::parse_i64;
+
+use super::error::CommandError;
 
 /// Up to this number of words are stored without an allocation. Most requests have no more.
 const INLINE_WORDS: usize = 4;
@@ -38,7 +39,6 @@ impl<'a> Words<'a> {
 
 impl<'a> Deref for Words<'a> {
     type Target = [&'a [u8]];
-    #[inline]
     fn deref(&self) -> &[&'a [u8]] {
         match self {
             Words::Few(words, count) => &words[..*count],
@@ -65,7 +65,6 @@ impl<'a> Arguments<'a> {
     }
 
     /// The key at `index`.
-    #[inline]
     pub(super) fn key(&self, index: usize) -> Result<Key, CommandError> {
         to_key(self[index])
     }
@@ -81,7 +80,6 @@ impl<'a> Arguments<'a> {
     }
 
     /// The value at `index`.
-    #[inline]
     pub(super) fn value(&self, index: usize) -> Result<&'a [u8], CommandError> {
         check_value(self.words[index])
     }
@@ -99,7 +97,6 @@ impl<'a> Arguments<'a> {
 
 impl<'a> Deref for Arguments<'a> {
     type Target = [&'a [u8]];
-    #[inline]
     fn deref(&self) -> &[&'a [u8]] {
         self.words
     }
@@ -110,7 +107,6 @@ impl<'a> Deref for Arguments<'a> {
 /// # Errors
 ///
 /// If the key is too long.
-#[inline]
 pub fn to_key(word: &[u8]) -> Result<Key, CommandError> {
     if word.len() > KEY_BYTES_MAX {
         return Err(CommandError::new("key exceeds maximum allowed size"));
@@ -124,7 +120,6 @@ pub(super) fn to_keys(words: &[&[u8]]) -> Result<Vec<Key>, CommandError> {
     words.iter().copied().map(to_key).collect()
 }
 
-#[inline]
 fn check_value(word: &[u8]) -> Result<&[u8], CommandError> {
     if word.len() > VALUE_BYTES_MAX { Err(CommandError::value_too_long()) } else { Ok(word) }
 }

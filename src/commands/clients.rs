@@ -1,10 +1,11 @@
 //! CLIENT PAUSE, CLIENT REPLY, CLIENT SETINFO and MONITOR.
 
+use quorate_base::time::Span;
+use quorate_wire::resp::number::parse_i64;
+
 use super::connection::is_valid_name;
 use super::context::{Call, Pause, ReplyMode};
 use super::spec::{Command, Keys, Run, commands};
-use crate::raft::Span;
-use crate::resp::number::parse_i64;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "monitor" 1 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,

@@ -14,17 +14,18 @@
 //! that has not been connected since this node was started. Such a replica appears only in CLUSTER NODES and
 //! CLUSTER REPLICAS, as 127.0.0.1 with port 0.
 
+use quorate_raft::NodeId;
+use quorate_store::{ClusterVersion, Keyspace, Store, Value};
+use quorate_wire::resp::ReplyWriter;
+use quorate_wire::resp::errors::REMOVED;
+use quorate_wire::resp::hash_slot::{SLOTS, hash_slot};
+
 use super::arguments::Arguments;
 use super::context::{Call, Member, NodeInfo};
 use super::error::CommandError;
 use super::keyspace::scan;
 use super::spec::{Command, Keys, Outcome, Run, Special, commands};
 use super::subcommands::{container, help};
-use crate::raft::NodeId;
-use crate::resp::ReplyWriter;
-use crate::resp::hash_slot::{SLOTS, hash_slot};
-use crate::store::{ClusterVersion, Keyspace, Store, Value};
-use crate::util::sort::sort_few;
 
 /// The id that CLUSTER MYSHARDID returns: there is one shard, and no node has this id.
 const SHARD: NodeId = NodeId(u16::MAX);
@@ -181,10 +182,6 @@ fn get_keys_in_slot(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     Ok(Value::Array(keys))
 }
 
-/// The reply of a node that does not belong to the cluster any more.
-pub const REMOVED: &str =
-    "CLUSTERDOWN nothing was done: this node was removed from its cluster; use another one";
-
 /// The node that is reported as the owner of all hash slots: the leader, or this node if there is none.
 fn owner(node: &NodeInfo) -> NodeId {
     node.leader().map_or(node.id, |leader| leader.id)
@@ -260,7 +257,7 @@ fn owner_first(node: &NodeInfo) -> Vec<&Member> {
     let owner = owner(node);
     let is_listed = |member: &&Member| member.id == owner || member.is_reachable();
     let mut members: Vec<&Member> = node.members.iter().filter(is_listed).collect();
-    sort_few(&mut members, |member| (member.id != owner, member.id));
+    members.sort_by_key(|member| (member.id != owner, member.id));
     members
 }
 

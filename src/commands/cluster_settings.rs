@@ -1,11 +1,12 @@
 //! CONFIG SET for the settings that hold for the whole cluster. They are changed through the log.
 
+use quorate_store::{Setting, Store, Value};
+
 use super::arguments::Arguments;
 use super::context::NodeInfo;
 use super::error::CommandError;
 use super::settings;
 use super::spec::{Command, Keys, Outcome, Run, commands};
-use crate::store::{Setting, Store, Value};
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "_config" -3 [WRITE INTERNAL VERSION_4] [] Keys::None,

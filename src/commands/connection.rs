@@ -4,14 +4,14 @@
 
 use std::fmt;
 
+use quorate_wire::resp::number::parse_i64;
+use quorate_wire::resp::{Protocol, ReplyWriter};
+
 use super::clients;
-use super::context::tracking;
-use super::context::{Call, ClientState};
+use super::context::{Call, ClientState, tracking};
 use super::error::CommandError;
 use super::spec::{Command, Keys, Run, Special, commands};
 use super::subcommands::{container, help};
-use crate::resp::number::parse_i64;
-use crate::resp::{Protocol, ReplyWriter};
 
 const INVALID_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 

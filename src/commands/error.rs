@@ -1,6 +1,6 @@
 //! The error replies of commands. If Redis has the same error, the text is that of Redis.
 
-use crate::store::{Value, WrongType};
+use quorate_store::{Value, WrongType};
 
 /// The text of an error reply: a code, a space, and a sentence.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,11 +5,12 @@
 
 use std::ops::Add;
 
+use quorate_store::Store;
+
 use super::etcd;
 use super::invocation::Invocation;
 use super::keyspace::work;
 use super::spec::{Flags, Run};
-use crate::store::Store;
 
 /// The memory for a key or an element in addition to its bytes, for each argument of a command.
 const BYTES_PER_ARGUMENT: usize = 48;
@@ -74,9 +75,10 @@ fn of_command(store: &Store, invocation: &Invocation<'_>) -> Growth {
 
 #[cfg(test)]
 mod tests {
+    use quorate_store::{ClusterTime, SupportedVersions};
+
     use super::*;
-    use crate::commands::{Batch, Update, apply, transaction};
-    use crate::store::{ClusterTime, SupportedVersions};
+    use crate::{Batch, Update, apply, transaction};
 
     #[test]
     fn short_commands_that_need_much_memory_are_recognized() {

@@ -5,12 +5,13 @@
 
 use std::fmt::Write;
 
+use quorate_base::hexadecimal;
+use quorate_base::histogram::Histogram;
+
 use super::connection::REDIS_VERSION;
 use super::context::statistics::UnsuccessfulCalls;
 use super::context::subscriptions::Kind;
 use super::context::{Call, Member, NodeInfo, ProcessInfo};
-use crate::util::hexadecimal;
-use crate::util::histogram::Histogram;
 
 /// A section of the reply.
 struct Section {
@@ -283,9 +284,10 @@ fn raft(node: &NodeInfo) -> String {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::{NodeId, Status};
+
     use super::*;
-    use crate::commands::Link;
-    use crate::raft::{NodeId, Status};
+    use crate::Link;
 
     #[test]
     fn the_leader_lists_the_members_to_which_it_is_not_connected() {

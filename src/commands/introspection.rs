@@ -8,6 +8,9 @@
 //!
 //! Missing: the command tips in COMMAND INFO, and the descriptions of arguments in COMMAND DOCS.
 
+use quorate_wire::resp::ReplyWriter;
+use quorate_wire::resp::number::matches_ignoring_case;
+
 use super::arguments::{Words, to_pattern};
 use super::context::Call;
 use super::error::CommandError;
@@ -16,8 +19,6 @@ use super::spec::{
 };
 use super::subcommands::help;
 use super::table::{COMMANDS as TABLE, find_any_arity, find_name};
-use crate::resp::ReplyWriter;
-use crate::resp::number::matches_ignoring_case;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "command" -1 [LOADING STALE CONTAINER] [CONNECTION] Keys::None,

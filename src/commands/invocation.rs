@@ -1,9 +1,10 @@
 //! A command with everything that its execution depends on.
 
+use quorate_base::limits::REPLY_BYTES_MAX;
+use quorate_store::{Database, Origin, UserId};
+
 use super::arguments::{Arguments, Words};
 use super::spec::Command;
-use crate::store::{Database, Origin, UserId};
-use crate::util::limits::REPLY_BYTES_MAX;
 
 /// One command of a batch.
 #[derive(Clone)]
@@ -22,7 +23,7 @@ pub struct Invocation<'a> {
     pub(super) reply_bytes_max: usize,
     /// Whether the memory limit was exceeded when the leader appended the command. Only set for scripts and
     /// the commands after them: the leader itself rejects other commands that may need more memory.
-    pub(crate) is_memory_full: bool,
+    pub is_memory_full: bool,
     /// Whether a script executes the command.
     pub(super) is_in_script: bool,
     pub(super) words: Words<'a>,
@@ -30,7 +31,6 @@ pub struct Invocation<'a> {
 
 impl<'a> Invocation<'a> {
     /// A command of a script, which runs as the user of the script.
-    #[inline]
     pub(super) fn in_script(
         script: &Invocation<'a>,
         command: &'static Command,
@@ -46,7 +46,6 @@ impl<'a> Invocation<'a> {
 
 impl Invocation<'_> {
     /// The arguments.
-    #[inline]
     pub fn arguments(&self) -> Arguments<'_> {
         let mut arguments = Arguments::new(self.command.name, &self.words);
         arguments.reply_bytes_max = self.reply_bytes_max;

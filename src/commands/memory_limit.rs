@@ -10,10 +10,11 @@
 //! * A command, a transaction or a script is appended as a whole, so it can exceed the limit by its size.
 //! * In a transaction, Redis rejects commands when they are queued. Here EXEC returns the error.
 
+use quorate_store::{Database, Databases, Keyspace, Value};
+
 use super::arguments::Arguments;
 use super::error::CommandError;
 use super::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{Database, Databases, Keyspace, Value};
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "_evict" -2 [WRITE INTERNAL VERSION_4] [] Keys::All(usage::RM_DELETE),

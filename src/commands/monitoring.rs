@@ -14,13 +14,14 @@
 
 use std::collections::VecDeque;
 
+use quorate_base::histogram::Histogram;
+use quorate_wire::resp::number::parse_i64;
+
 use super::context::Call;
 use super::context::slow_log::{LatencyEvents, Samples};
 use super::introspection;
 use super::spec::{Command, Keys, Run, commands};
 use super::subcommands::{container, help};
-use crate::resp::number::parse_i64;
-use crate::util::histogram::Histogram;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "latency" -2 [CONTAINER] [] Keys::None,

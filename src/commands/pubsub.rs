@@ -14,16 +14,17 @@
 //!   subscribers of one node.
 //! * Subscriptions cannot be changed in a transaction.
 
+use quorate_base::limits::KEYS_PER_COMMAND_MAX;
+use quorate_store::Message;
+use quorate_wire::resp::number::matches;
+use quorate_wire::resp::{Protocol, ReplyWriter};
+
 use super::arguments::{to_key, to_pattern};
 use super::context::subscriptions::Kind;
 use super::context::{Call, ClientState};
 use super::error::CommandError;
 use super::spec::{Command, Flags, Keys, Run, commands};
 use super::subcommands::{container, help};
-use crate::resp::number::matches;
-use crate::resp::{Protocol, ReplyWriter};
-use crate::store::Message;
-use crate::util::limits::KEYS_PER_COMMAND_MAX;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "publish" 3 [PUBSUB LOADING STALE FAST VERSION_4] [] Keys::None,
@@ -118,7 +119,6 @@ impl ClientState {
     /// # Errors
     ///
     /// The reply to the command if the client may not send it.
-    #[inline]
     pub fn check_subscriptions(&self, command: &Command) -> Result<(), CommandError> {
         if self.is_limited_to_subscriptions() { check_in_subscription(command) } else { Ok(()) }
     }

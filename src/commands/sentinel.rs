@@ -6,13 +6,14 @@
 //!
 //! During an election there is no master. Client libraries then repeat the command, or ask another node.
 
+use quorate_raft::NodeId;
+use quorate_store::Message;
+use quorate_wire::resp::ReplyWriter;
+
 use super::cluster::node_name;
 use super::context::{Call, Member, NodeInfo};
 use super::spec::{Command, Keys, Run, commands};
 use super::subcommands::{container, help};
-use crate::raft::NodeId;
-use crate::resp::ReplyWriter;
-use crate::store::Message;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "sentinel" -2 [CONTAINER] [] Keys::None,

@@ -1,5 +1,9 @@
 //! The server: its time, role and databases. `settings` has CONFIG GET and CONFIG SET.
 
+use quorate_base::time::Span;
+use quorate_store::{Database, Databases, Keyspace, Value};
+use quorate_wire::resp::number::parse_i64;
+
 use super::arguments::{Arguments, to_integer, to_option};
 use super::connection::REDIS_VERSION;
 use super::context::{Call, Member};
@@ -7,9 +11,6 @@ use super::error::CommandError;
 use super::spec::{Command, Keys, Outcome, Run, Special, commands};
 use super::subcommands::{container, help};
 use super::{info, settings};
-use crate::raft::Span;
-use crate::resp::number::parse_i64;
-use crate::store::{Database, Databases, Keyspace, Value};
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "config" -2 [CONTAINER] [] Keys::None,

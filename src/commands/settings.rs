@@ -1,6 +1,6 @@
 //! CONFIG GET and CONFIG SET, with the names of settings in Redis.
 //!
-//! * [`Setting`](crate::store::Setting): settings of the whole cluster, which `cluster_settings` changes
+//! * [`Setting`](quorate_store::Setting): settings of the whole cluster, which `cluster_settings` changes
 //!   through the log.
 //! * [`TUNABLES`]: settings of this node, until it restarts.
 //! * [`INTERNALS`]: settings that only tune how Redis works inside, such as its encodings. They have no
@@ -11,13 +11,14 @@
 
 use std::ops::RangeInclusive;
 
+use quorate_base::limits::PATTERN_BYTES_MAX;
+use quorate_base::time::Span;
+use quorate_base::units::{ShortSuffix, parse_size};
+use quorate_wire::resp::number::{matches_ignoring_case, parse_i64};
+
 use super::cluster_settings::{check_duplicates, failure};
 use super::context::{Call, NodeInfo};
 use super::error::CommandError;
-use crate::raft::Span;
-use crate::resp::number::{matches_ignoring_case, parse_i64};
-use crate::util::limits::PATTERN_BYTES_MAX;
-use crate::util::units::{ShortSuffix, parse_size};
 
 /// A setting that only tunes how Redis works inside.
 struct Internal {

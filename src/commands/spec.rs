@@ -5,11 +5,12 @@
 //! arguments, to find the keys, and to call the function that executes the command. The rows are in the file
 //! of their family.
 
+use quorate_store::{ClusterVersion, Database, Databases, Keyspace, Store, Users, Value};
+use quorate_wire::resp::number::parse_i64;
+
 use super::arguments::Arguments;
 use super::context::Call;
 use super::error::CommandError;
-use crate::resp::number::parse_i64;
-use crate::store::{ClusterVersion, Database, Databases, Keyspace, Store, Users, Value};
 
 /// The reply of a command, or the error with which it failed.
 pub type Outcome = Result<Value, CommandError>;
@@ -44,7 +45,6 @@ pub struct Command {
 impl Command {
     /// Whether the command may be slow enough to run on a background thread; see `Flags::LARGE`.
     /// Always true for a transaction, which may contain such a command.
-    #[inline]
     pub fn may_be_large(&self) -> bool {
         self.flags.has(Flags::LARGE) || matches!(self.run, Run::Transaction)
     }
@@ -63,7 +63,6 @@ impl Command {
     /// Whether the command may visit all keys of the store, like KEYS and FLUSHALL. It can then take long, so
     /// a client's batch ends with it. This also applies to SWAPDB, although it has the flag `FAST`: after it,
     /// all keys for which clients wait (BLPOP) must be checked.
-    #[inline]
     pub fn visits_all_keys(&self) -> bool {
         let is_fast = self.flags.has(Flags::FAST) && !matches!(self.run, Run::WriteDatabases(_));
         matches!(self.keys, Keys::None) && !is_fast
@@ -213,7 +212,7 @@ impl Flags {
     pub const CONTAINER: Flags = Flags(1 << 17);
     /// Exists only in the log and between nodes; clients cannot use it.
     pub const INTERNAL: Flags = Flags(1 << 18);
-    /// Needs cluster version 4; see [`version`](crate::store::version). Not reported to clients.
+    /// Needs cluster version 4; see [`version`](quorate_store::version). Not reported to clients.
     pub const VERSION_4: Flags = Flags(1 << 20);
     /// Needs cluster version 5. Not reported to clients.
     pub const VERSION_5: Flags = Flags(1 << 21);
@@ -341,18 +340,18 @@ pub type KeyUse = &'static [&'static str];
 pub(super) mod usage {
     use super::KeyUse;
 
-    pub(in crate::commands) const RO: KeyUse = &["RO"];
-    pub(in crate::commands) const RO_ACCESS: KeyUse = &["RO", "access"];
-    pub(in crate::commands) const RW_INSERT: KeyUse = &["RW", "insert"];
-    pub(in crate::commands) const RW_ACCESS_INSERT: KeyUse = &["RW", "access", "insert"];
-    pub(in crate::commands) const RW_UPDATE: KeyUse = &["RW", "update"];
-    pub(in crate::commands) const RW_ACCESS_UPDATE: KeyUse = &["RW", "access", "update"];
-    pub(in crate::commands) const RW_VARIABLE: KeyUse = &["RW", "access", "update", "variable_flags"];
-    pub(in crate::commands) const RW_ACCESS_DELETE: KeyUse = &["RW", "access", "delete"];
-    pub(in crate::commands) const RW_DELETE: KeyUse = &["RW", "delete"];
-    pub(in crate::commands) const OW_UPDATE: KeyUse = &["OW", "update"];
-    pub(in crate::commands) const OW_INSERT: KeyUse = &["OW", "insert"];
-    pub(in crate::commands) const RM_DELETE: KeyUse = &["RM", "delete"];
+    pub(crate) const RO: KeyUse = &["RO"];
+    pub(crate) const RO_ACCESS: KeyUse = &["RO", "access"];
+    pub(crate) const RW_INSERT: KeyUse = &["RW", "insert"];
+    pub(crate) const RW_ACCESS_INSERT: KeyUse = &["RW", "access", "insert"];
+    pub(crate) const RW_UPDATE: KeyUse = &["RW", "update"];
+    pub(crate) const RW_ACCESS_UPDATE: KeyUse = &["RW", "access", "update"];
+    pub(crate) const RW_VARIABLE: KeyUse = &["RW", "access", "update", "variable_flags"];
+    pub(crate) const RW_ACCESS_DELETE: KeyUse = &["RW", "access", "delete"];
+    pub(crate) const RW_DELETE: KeyUse = &["RW", "delete"];
+    pub(crate) const OW_UPDATE: KeyUse = &["OW", "update"];
+    pub(crate) const OW_INSERT: KeyUse = &["OW", "insert"];
+    pub(crate) const RM_DELETE: KeyUse = &["RM", "delete"];
 }
 
 /// Which arguments of a command are keys.
@@ -505,20 +504,17 @@ impl Command {
     }
 
     /// Whether a request may have this number of words.
-    #[inline]
     pub fn accepts(&self, words: usize) -> bool {
         let words = i64::try_from(words).unwrap_or(i64::MAX);
         if self.arity >= 0 { words == self.arity } else { words >= -self.arity }
     }
 
     /// The words of a request after the name. The name of a subcommand has two words, such as CONFIG GET.
-    #[inline]
     pub fn arguments<'w, 'a>(&self, words: &'w [&'a [u8]]) -> &'w [&'a [u8]] {
         &words[self.name_words()..]
     }
 
     /// The number of words in its name.
-    #[inline]
     pub(super) fn name_words(&self) -> usize {
         1 + usize::from(self.is_subcommand())
     }
@@ -530,7 +526,7 @@ impl Command {
     }
 
     /// Like [`Command::find_keys`], for the arguments of a request without the name of the command.
-    pub(crate) fn keys_among<'a>(&self, arguments: &[&'a [u8]]) -> Option<Vec<(&'a [u8], KeyUse)>> {
+    pub fn keys_among<'a>(&self, arguments: &[&'a [u8]]) -> Option<Vec<(&'a [u8], KeyUse)>> {
         // `Keys::find` expects a name before the arguments, but does not use it.
         let name: &[u8] = &[];
         let words: Vec<&[u8]> = std::iter::once(name).chain(arguments.iter().copied()).collect();
@@ -549,7 +545,6 @@ impl Command {
     }
 
     /// Whether it is executed by the state machine.
-    #[inline]
     pub fn uses_store(&self) -> bool {
         !matches!(self.run, Run::Local(_) | Run::Subscription(_) | Run::Special(_))
     }
@@ -563,7 +558,6 @@ impl Command {
     }
 
     /// The cluster version that it needs.
-    #[inline]
     pub(super) fn version(&self) -> ClusterVersion {
         if self.flags.has(Flags::VERSION_6) {
             ClusterVersion::V6
@@ -577,7 +571,6 @@ impl Command {
     }
 
     /// Whether it may change something. Then it usually needs a log entry; see `execute::unchanged`.
-    #[inline]
     pub fn is_write(&self) -> bool {
         match self.run {
             Run::Write(_)
@@ -608,13 +601,13 @@ macro_rules! commands {
         $name:literal $arity:literal [$($flag:ident)*] [$($category:ident)*] $keys:expr,
             $group:literal $since:literal $complexity:literal $summary:literal => $run:expr;
     )*) => {
-        &[$($crate::commands::spec::Command {
+        &[$($crate::spec::Command {
             name: $name,
             arity: $arity,
-            flags: $crate::commands::spec::Flags::of_name($name)
-                $(.union($crate::commands::spec::Flags::$flag))*,
-            explicit_categories: $crate::commands::spec::Categories::NONE
-                $(.union($crate::commands::spec::Categories::$category))*,
+            flags: $crate::spec::Flags::of_name($name)
+                $(.union($crate::spec::Flags::$flag))*,
+            explicit_categories: $crate::spec::Categories::NONE
+                $(.union($crate::spec::Categories::$category))*,
             keys: $keys,
             group: $group,
             since: $since,

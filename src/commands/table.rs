@@ -114,7 +114,6 @@ pub fn find(words: &[&[u8]]) -> Result<&'static Command, CommandError> {
 /// # Errors
 ///
 /// See [`find`].
-#[inline]
 pub fn find_again(last: Option<&'static Command>, words: &[&[u8]]) -> Result<&'static Command, CommandError> {
     // The first word is not enough to find a subcommand, so subcommands and their containers are excluded.
     let is_repeated = |last: &&Command| {
@@ -256,7 +255,6 @@ fn find_row(name: &[u8], subcommand: Option<&[u8]>) -> Option<&'static Command> 
 }
 
 /// Whether `full`, the name in a row, is `name` or, with a subcommand, `name|subcommand`. Ignores case.
-#[inline]
 fn is_named(full: &[u8], name: &[u8], subcommand: Option<&[u8]>) -> bool {
     let Some(subcommand) = subcommand else {
         // Names in rows are in lower case.

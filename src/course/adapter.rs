@@ -12,13 +12,16 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use log::warn;
+use quorate_base::limits::PENDING_REQUESTS_MAX;
+use quorate_base::time::{Instant, Span};
+use quorate_commands::Batch;
+use quorate_raft::NodeId;
+use quorate_replica::{Event, Output, Reply, ReplyTo, Request, Response};
+use quorate_store::ClientId;
 
-use super::envelope::{self, DecodeError, Incoming};
-use crate::commands::Batch;
-use crate::raft::{Instant, NodeId, Span};
-use crate::replica::{Event, Output, Reply, ReplyTo, Request, Response};
-use crate::store::ClientId;
-use crate::util::limits::PENDING_REQUESTS_MAX;
+use super::envelope::{
+    DecodeError, Incoming, {self},
+};
 
 /// The longest delay of a redirect. With this delay, a client is redirected about three times during an
 /// election.
@@ -180,9 +183,10 @@ impl Adapter {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::{Envelope, Message, MessageStamp, Term};
+    use quorate_store::{RequestId, Token};
+
     use super::*;
-    use crate::raft::{Envelope, Message, MessageStamp, Term};
-    use crate::store::{RequestId, Token};
 
     const LEADER: Option<NodeId> = Some(NodeId(2));
 

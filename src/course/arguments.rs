@@ -7,10 +7,10 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use quorate_base::limits::REPLICAS_MAX;
+use quorate_raft::NodeId;
+
 use super::envelope::parse_id;
-use crate::raft::NodeId;
-use crate::util::limits::REPLICAS_MAX;
-use crate::util::sort::sort_few;
 
 /// The parsed arguments.
 #[derive(Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Arguments {
         };
         let id = parse_replica_id(&ids[0])?;
         let mut voters = ids.iter().map(parse_replica_id).collect::<Result<Vec<_>, _>>()?;
-        sort_few(&mut voters, |id| *id);
+        voters.sort_unstable();
         if let Some(equal_ids) = voters.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(format!("replica id {:04X} occurs twice", equal_ids[0].0));
         }
@@ -76,6 +76,7 @@ fn parse_replica_id(word: &String) -> Result<NodeId, String> {
         .ok_or_else(|| format!("{word:?} is not a replica id of four hex digits below FFFF"))
 }
 
+#[allow(clippy::disallowed_methods, reason = "a test needs a real file")]
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,16 +9,15 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use serde::{Deserialize, Serialize};
-
-use crate::commands::Batch;
-use crate::raft::{Envelope, NodeId};
-use crate::replica::{Reply, ReplyTo, Request, Response};
-use crate::store::{ClientId, RequestId, Token, Value};
-use crate::util::codec;
-use crate::util::limits::{
+use quorate_base::codec;
+use quorate_base::limits::{
     COURSE_KEY_BYTES_MAX, COURSE_RAFT_BYTES_MAX, COURSE_VALUE_BYTES_MAX, TOKEN_BYTES_MAX,
 };
+use quorate_commands::Batch;
+use quorate_raft::{Envelope, NodeId};
+use quorate_replica::{Reply, ReplyTo, Request, Response};
+use quorate_store::{ClientId, RequestId, Token, Value};
+use serde::{Deserialize, Serialize};
 
 /// The id FFFF. As a destination, it means all replicas; as a leader, it means that no leader is known.
 const BROADCAST: u16 = 0xFFFF;
@@ -217,8 +216,9 @@ fn json(message: &Outgoing<'_>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::{Message, MessageStamp, Term};
+
     use super::*;
-    use crate::raft::{Message, MessageStamp, Term};
 
     const ME: NodeId = NodeId(1);
 

@@ -4,18 +4,22 @@
 //! blocks if it cannot write. Writes do not block. Messages that do not fit into the socket's buffer are
 //! queued. When the queue is full, messages to replicas are dropped.
 
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
+
 use std::collections::VecDeque;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{
+    ErrorKind, Read, Write, {self},
+};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
+use quorate_base::limits::{COURSE_OUTBOX_MAX, DATAGRAM_BYTES_MAX};
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::adapter::Urgency;
 use super::arguments::SimulatorAddress;
-use crate::util::limits::{COURSE_OUTBOX_MAX, DATAGRAM_BYTES_MAX};
 
 /// A connection to the simulator.
 pub struct Link {

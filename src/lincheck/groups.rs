@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::operation::{Action, Answer, Key, Operation, Outcome};
-use crate::util::tree::collect_tree;
 
 /// Keys that must be checked together, and their operations.
 #[derive(Default)]
@@ -47,7 +46,7 @@ impl Group<'_> {
     /// but the split hides whether operations on several keys were atomic.
     pub(super) fn split(&self) -> Vec<Group<'static>> {
         let mut groups: BTreeMap<&Key, Vec<Cow<'static, Operation>>> =
-            collect_tree(self.keys.iter().map(|key| (key, Vec::new())));
+            self.keys.iter().map(|key| (key, Vec::new())).collect();
         for whole in &self.operations {
             for (key, part) in parts_of(whole) {
                 groups.get_mut(key).expect("a key of this group").push(Cow::Owned(part));

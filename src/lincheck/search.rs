@@ -15,6 +15,8 @@
 //! * An unknown operation is also omitted if the next operation overwrites its effect without reading it.
 //! * Identical unknown operations are used in the order of their invocation.
 
+#![allow(clippy::disallowed_types, reason = "no result depends on the order in these tables")]
+
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 

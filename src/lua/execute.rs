@@ -36,12 +36,10 @@ struct Place<'a> {
 }
 
 impl Place<'_> {
-    #[inline]
     fn register(self, register: Register) -> usize {
         self.base + usize::from(register)
     }
 
-    #[inline]
     fn operand(self, machine: &Machine, operand: Operand) -> Value {
         if operand < FIRST_CONSTANT {
             machine.stack[self.base + usize::from(operand)]
@@ -108,7 +106,6 @@ impl Machine {
 
     /// After a call, the stack ends with the results. Unless the next instruction uses all of them, it must
     /// have all registers of the function again.
-    #[inline]
     fn fill_frame(&mut self) {
         let frame = self.frames.last().expect("a function is running");
         if frame.next == 0 || !frame.awaits_all() {
@@ -319,7 +316,6 @@ impl Machine {
 
     /// Calls the function at position `function` of the stack with `count` arguments, for `results` results.
     /// `at` is the index of the calling instruction. Also charges the long searches in tables; see `execute`.
-    #[inline]
     fn call_from_script(
         &mut self,
         host: &mut dyn Host,
@@ -371,7 +367,6 @@ impl Machine {
         Ok(Next::OtherFrame)
     }
 
-    #[inline]
     fn return_from_script(&mut self, from: usize, count: u8, depth: usize) -> Next {
         let count = if count == ALL { self.stack.len() - from } else { usize::from(count) };
         let Frame { result, wanted, .. } = self.frames.pop().expect("a function is running");
@@ -436,7 +431,6 @@ impl Machine {
     }
 
     /// Adds the step. Returns whether the loop continues.
-    #[inline]
     fn advance_loop(&mut self, from: usize) -> bool {
         let number = |value| if let Value::Number(number) = value { number } else { f64::NAN };
         let (index, limit, step) =

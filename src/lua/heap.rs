@@ -134,14 +134,12 @@ impl Heap {
     }
 
     /// The value of a key, without metatables.
-    #[inline]
     pub fn get(&self, table: TableId, key: Value) -> Value {
         self.tables.get(table.0).get(&self.strings, key)
     }
 
     /// Changes the value of a key, without metatables, and also in a read-only table. The key must not be
     /// `nil` or NaN.
-    #[inline]
     pub fn set(&mut self, table: TableId, key: Value, value: Value) {
         let table = self.tables.get_mut(table.0);
         let before = table.bytes();
@@ -252,7 +250,6 @@ impl Heap {
     }
 
     /// Whether it is time to call [`Heap::collect`].
-    #[inline]
     pub(super) fn needs_collection(&self) -> bool {
         self.bytes >= self.collect_at
             || self.is_eager && self.bytes != self.checked_bytes && self.bytes < EAGER_BYTES_MAX

@@ -307,19 +307,16 @@ impl Machine {
     }
 
     /// The argument at this index; `nil` if there are fewer.
-    #[inline]
     pub fn argument(&self, arguments: Arguments, index: usize) -> Value {
         if index < arguments.count { self.stack[arguments.first + index] } else { Value::Nil }
     }
 
     /// Adds a result of a library function to the stack.
-    #[inline]
     pub fn push(&mut self, value: Value) {
         self.stack.push(value);
     }
 
     /// The only result of a library function.
-    #[inline]
     #[allow(clippy::unnecessary_wraps, reason = "this is how library functions end")]
     pub fn return_one(&mut self, value: Value) -> Result<usize, Error> {
         self.stack.push(value);
@@ -347,7 +344,6 @@ impl Machine {
     /// # Errors
     ///
     /// If the script has exceeded its limit.
-    #[inline]
     pub fn charge(&mut self, steps: usize) -> Result<(), Error> {
         match self.steps.checked_sub(steps) {
             Some(rest) => {
@@ -388,7 +384,6 @@ impl Machine {
     /// Collects garbage if there is much, and checks the memory limit. The interpreter calls this between
     /// instructions. So a library function that calls functions of a script must keep its values in the
     /// stack.
-    #[inline]
     pub(super) fn check_memory(&mut self) -> Result<(), Error> {
         if self.heap.needs_collection() { self.collect_garbage() } else { Ok(()) }
     }
@@ -512,7 +507,6 @@ impl Machine {
     }
 
     /// Moves results to their place, and adjusts their number. They are then the last values in the stack.
-    #[inline]
     pub(super) fn store_results(&mut self, first: usize, count: usize, to: usize, wanted: u8) {
         let count = if wanted == ALL { count } else { count.min(usize::from(wanted)) };
         self.stack.copy_within(first..first + count, to);

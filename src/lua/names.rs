@@ -39,7 +39,6 @@ impl Name {
 }
 
 impl From<Name> for Value {
-    #[inline]
     fn from(name: Name) -> Value {
         Value::String(StringId(name as u32))
     }

@@ -116,6 +116,7 @@ pub fn format_number(number: f64) -> String {
 }
 
 /// `%.*g` with this precision. With `is_alternative` (`#`), zeros at the end remain.
+#[allow(clippy::disallowed_methods, reason = "the powers of ten up to 1e15 are exact")]
 pub fn format_general(number: f64, precision: usize, is_alternative: bool) -> String {
     let precision = precision.max(1);
     let is_short =

@@ -22,7 +22,6 @@ const SLOW_ARITHMETIC_STEPS: usize = 10;
 const NUMBER_BYTES_MAX: usize = 24;
 
 /// The result of an operation with two numbers.
-#[inline]
 pub(super) fn arithmetic(operator: Operator, left: f64, right: f64) -> f64 {
     match operator {
         Operator::Add => left + right,
@@ -45,7 +44,6 @@ impl Machine {
     }
 
     /// The function for an operation with a value; `nil` if there is none.
-    #[inline]
     pub(super) fn metamethod(&self, value: Value, metamethod: Name) -> Value {
         self.metatable(value).map_or(Value::Nil, |metatable| self.heap.get(metatable, metamethod.into()))
     }
@@ -80,7 +78,6 @@ impl Machine {
     }
 
     /// `object[key]`
-    #[inline]
     pub(super) fn index(&mut self, host: &mut dyn Host, object: Value, key: Value) -> Result<Value, Error> {
         // A long key is compared with that of the field.
         self.charge_comparison(key, key)?;
@@ -117,7 +114,6 @@ impl Machine {
     }
 
     /// `object[key] = value`
-    #[inline]
     pub(super) fn set_index(
         &mut self,
         host: &mut dyn Host,
@@ -148,7 +144,6 @@ impl Machine {
     }
 
     /// Checks that scripts can change a table.
-    #[inline]
     pub(super) fn check_writable(&self, table: TableId) -> Result<(), Error> {
         if self.heap.tables.get(table.0).is_readonly {
             return Err(Error::new("Attempt to modify a readonly table"));
@@ -157,7 +152,6 @@ impl Machine {
     }
 
     /// Changes a field without metamethods, if the script may do that.
-    #[inline]
     pub(super) fn raw_set(&mut self, table: TableId, key: Value, value: Value) -> Result<(), Error> {
         self.charge_comparison(key, key)?;
         self.check_writable(table)?;
@@ -239,7 +233,6 @@ impl Machine {
     }
 
     /// Counts the work of comparing long strings.
-    #[inline]
     fn charge_comparison(&mut self, left: Value, right: Value) -> Result<(), Error> {
         let (Value::String(left), Value::String(right)) = (left, right) else { return Ok(()) };
         let (left, right) = (self.heap.strings.bytes(left).len(), self.heap.strings.bytes(right).len());
@@ -252,7 +245,6 @@ impl Machine {
     }
 
     /// `left == right`
-    #[inline]
     pub(super) fn is_equal(&mut self, host: &mut dyn Host, left: Value, right: Value) -> Result<bool, Error> {
         self.charge_comparison(left, right)?;
         if self.heap.strings.is_same(left, right) {

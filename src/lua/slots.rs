@@ -20,7 +20,6 @@ impl<T> Default for Slots<T> {
 }
 
 impl<T: Default> Slots<T> {
-    #[inline]
     pub(super) fn add(&mut self, item: T) -> u32 {
         if let Some(at) = self.free.pop() {
             self.items[at as usize] = item;
@@ -30,12 +29,10 @@ impl<T: Default> Slots<T> {
         u32::try_from(self.items.len() - 1).expect("the memory limit is lower")
     }
 
-    #[inline]
     pub(super) fn get(&self, at: u32) -> &T {
         &self.items[at as usize]
     }
 
-    #[inline]
     pub(super) fn get_mut(&mut self, at: u32) -> &mut T {
         &mut self.items[at as usize]
     }
@@ -56,7 +53,6 @@ impl<T: Default> Slots<T> {
     }
 
     /// Removes all objects that are not permanent.
-    #[inline]
     pub(super) fn clear(&mut self) {
         self.items.truncate(self.permanent);
         self.free.clear();

@@ -1,13 +1,16 @@
 //! The strings in the memory of the interpreter.
 
+#![allow(clippy::disallowed_types, reason = "no result depends on the order in these tables")]
+
 use std::cell::{Cell, OnceCell};
 use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use quorate_base::inline::inline;
+
 use super::slots::{OBJECT_BYTES, Slots};
 use super::value::{StringId, Value};
-use crate::util::inline::inline;
 
 /// The strings.
 #[derive(Debug, Default)]
@@ -46,7 +49,6 @@ impl Default for Text {
 
 impl Deref for Text {
     type Target = [u8];
-    #[inline]
     fn deref(&self) -> &[u8] {
         match self {
             Text::Inline(length, bytes) => &bytes[..usize::from(*length)],
@@ -64,7 +66,6 @@ struct LuaString {
 
 impl Strings {
     /// The bytes of a string.
-    #[inline]
     pub fn bytes(&self, id: StringId) -> &[u8] {
         &self.slots.get(id.0).bytes
     }
@@ -78,14 +79,12 @@ impl Strings {
         }
     }
 
-    #[inline]
     pub(super) fn hash(&self, id: StringId) -> u32 {
         let string = self.slots.get(id.0);
         *string.hash.get_or_init(|| hash_of(&string.bytes))
     }
 
     /// Whether two values are equal, without metatables.
-    #[inline]
     pub(super) fn is_same(&self, one: Value, other: Value) -> bool {
         match (one, other) {
             (Value::String(one), Value::String(other)) => one == other || self.is_same_string(one, other),
@@ -113,7 +112,6 @@ impl Strings {
     }
 
     /// The number of calls of [`Strings::count_visited_node`] since the last call.
-    #[inline]
     pub(super) fn take_visited_nodes(&self) -> usize {
         self.visited_nodes.take()
     }
@@ -203,7 +201,6 @@ impl Strings {
         })
     }
 
-    #[inline]
     fn add_text(&mut self, bytes: Text) -> StringId {
         StringId(self.slots.add(LuaString { bytes, hash: OnceCell::new() }))
     }

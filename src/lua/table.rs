@@ -77,7 +77,6 @@ impl Table {
     }
 
     /// The value of a key.
-    #[inline]
     pub(super) fn get(&self, strings: &Strings, key: Value) -> Value {
         if let Some(index) = self.array_index(key) {
             return self.array[index];
@@ -86,7 +85,6 @@ impl Table {
     }
 
     /// Changes the value of a key. Returns whether the table has grown.
-    #[inline]
     pub(super) fn set(&mut self, strings: &Strings, key: Value, value: Value) -> bool {
         if let Some(index) = self.array_index(key) {
             self.array[index] = value;
@@ -192,7 +190,6 @@ impl Table {
     }
 
     /// The position in the array; `None` if the key is not stored there.
-    #[inline]
     fn array_index(&self, key: Value) -> Option<usize> {
         let Value::Number(number) = key else { return None };
         let index = to_index(number)?;
@@ -200,7 +197,6 @@ impl Table {
     }
 
     /// The node that has this key.
-    #[inline]
     fn find(&self, strings: &Strings, key: Value) -> Option<usize> {
         let mask = self.nodes.len().checked_sub(1)?;
         // Most keys are names, which exist only once, and are in the node where they belong.
@@ -386,7 +382,6 @@ pub(super) fn to_number(index: usize) -> Value {
 }
 
 /// The number as an index, if it is a whole number that is greater than 0.
-#[inline]
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,

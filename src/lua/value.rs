@@ -47,13 +47,11 @@ pub struct CellId(pub(super) u32);
 
 impl Value {
     /// Whether a condition with this value holds: all values but `nil` and `false` do.
-    #[inline]
     pub fn is_truthy(self) -> bool {
         !matches!(self, Value::Nil | Value::Boolean(false))
     }
 
     /// Whether this is `nil`.
-    #[inline]
     pub fn is_nil(self) -> bool {
         matches!(self, Value::Nil)
     }

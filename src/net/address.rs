@@ -1,22 +1,23 @@
 //! Addresses of Unix sockets and TCP ports, and sockets of both types.
 
 use std::borrow::Cow;
-use std::fmt;
-use std::fs;
-use std::io::{self, IoSlice, Read, Write};
+use std::io::{
+    IoSlice, Read, Write, {self},
+};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
+use std::{fmt, fs};
 
 use mio::event::Source;
 use mio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use mio::{Interest, Registry, Token};
+use quorate_base::escape::is_printable;
 
 use super::tls::{TlsAcceptor, TlsConnector, TlsStream};
-use crate::util::escape::is_printable;
 
 /// An address to listen on or to connect to.
 #[derive(Clone, PartialEq, Eq, Debug)]

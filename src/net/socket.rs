@@ -1,6 +1,8 @@
 //! A non-blocking connection, and what the event loop has reported about it.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{
+    ErrorKind, Read, Write, {self},
+};
 use std::mem;
 use std::os::fd::{AsFd, BorrowedFd};
 

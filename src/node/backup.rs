@@ -15,13 +15,15 @@
 //!
 //! Known limitation: only the leader knows the latest permissions, and it checks only the first request.
 
+use quorate_base::limits::BACKUP_READS_MAX;
+use quorate_base::time::{Instant, Span};
+use quorate_raft::{Index, Position, SnapshotId, Term};
+use quorate_replica::RequestNumber;
+use quorate_wire::resp::Request;
+use quorate_wire::resp::number::parse_i64;
+
 use super::pending::BUSY;
-use crate::raft::{Index, Instant, Position, SnapshotId, Span, Term};
-use crate::replica::RequestNumber;
-use crate::resp::Request;
-use crate::resp::number::parse_i64;
-use crate::storage::workers::SnapshotRequest;
-use crate::util::limits::BACKUP_READS_MAX;
+use crate::workers::SnapshotRequest;
 
 /// How long a snapshot is kept after a client has read from it, unless newer ones replace it.
 const IDLE_MAX: Span = Span::milliseconds(60_000);

@@ -18,18 +18,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_base::limits::CLIENT_BATCH_OPERATIONS_MAX;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_raft::NodeId;
+use quorate_replica::{RequestNumber, Response};
+use quorate_store::{BlockingEvent, Value};
+
 use super::buffers::ConnectionId;
 use super::client::ClientBatch;
 use super::first_password::NO_CONNECTION;
 use super::group::Group;
 use super::peers::Peers;
 use super::pending::{Outcome, UNCERTAIN};
-use crate::commands;
-use crate::raft::{Instant, NodeId, Span};
-use crate::replica::{Now, RequestNumber, Response};
-use crate::store::{BlockingEvent, Value};
-use crate::util::limits::CLIENT_BATCH_OPERATIONS_MAX;
-use crate::util::tree::collect_tree;
 
 /// Why a blocked command ends without an element, and thus which reply its client gets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,11 +44,11 @@ pub(crate) enum End {
 
 /// A command, such as BLPOP, that waits for an element.
 #[derive(Debug)]
-pub(crate) struct BlockedRequest {
+pub struct BlockedRequest {
     /// `None` if the client does not need the reply any more.
-    pub(crate) client: Option<ConnectionId>,
+    pub client: Option<ConnectionId>,
     /// Until when the client wants to wait; `u64::MAX` without a timeout.
-    pub(crate) until: Instant,
+    pub until: Instant,
     /// When this node asks the leader (again) to remove the command from the queue.
     next_attempt: Instant,
     /// Why the wait ends; `None` while the client still waits.
@@ -59,8 +59,8 @@ pub(crate) struct BlockedRequest {
 
 /// All commands of this node's clients that wait for an element.
 #[derive(Debug)]
-pub(crate) struct BlockedRequests {
-    pub(crate) requests: BTreeMap<RequestNumber, BlockedRequest>,
+pub struct BlockedRequests {
+    pub requests: BTreeMap<RequestNumber, BlockedRequest>,
     /// All commands, ordered by `next_attempt`.
     timers: BTreeSet<(Instant, RequestNumber)>,
     /// If the leader has not removed a command after this time, this node asks it again.
@@ -197,7 +197,7 @@ impl Group {
         let due = self.blocked.due(now.monotonic, &mut self.pending.outcomes);
         if !due.is_empty() {
             let numbers: Vec<u64> = due.into_iter().map(|number| number.0).collect();
-            let batch = ClientBatch::new(commands::unblocking(self.id().0, &numbers));
+            let batch = ClientBatch::new(quorate_commands::unblocking(self.id().0, &numbers));
             self.request(now, NO_CONNECTION, batch, peers);
         }
         if self.replica.store().blocked().is_empty() || !self.leads() {
@@ -260,8 +260,8 @@ impl Group {
     /// been served, so their clients get the error `UNCERTAIN`.
     fn compare_with_queue(&mut self, now: Instant) {
         let queue = self.replica.store().blocked();
-        let queued: BTreeSet<RequestNumber> = collect_tree(queue.of_node(self.id().0).map(RequestNumber));
-        let known: BTreeSet<RequestNumber> = collect_tree(self.blocked.requests.keys().copied());
+        let queued: BTreeSet<RequestNumber> = queue.of_node(self.id().0).map(RequestNumber).collect();
+        let known: BTreeSet<RequestNumber> = self.blocked.requests.keys().copied().collect();
         for number in known.difference(&queued) {
             let client = self.blocked.take(*number).and_then(|request| request.client);
             self.finish(client, Outcome::Failed(UNCERTAIN.into()));
@@ -278,7 +278,7 @@ fn outcome_of_removal(end: Option<End>, until: Instant, command: &[u8]) -> Outco
         Some(End::Error) => Value::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
         Some(End::Shutdown) => Value::Error("TRYAGAIN nothing was done: this node is shutting down".into()),
         None => {
-            let commands = commands::Batch::try_from(command.to_vec()).unwrap_or_default();
+            let commands = quorate_commands::Batch::try_from(command.to_vec()).unwrap_or_default();
             let batch = ClientBatch { blocks_until: Some(until), ..ClientBatch::new(commands) };
             return Outcome::Partial(Vec::new(), Box::new(batch));
         }
@@ -345,7 +345,7 @@ mod tests {
 
     #[test]
     fn a_client_that_was_removed_without_a_reason_waits_again() {
-        let command = commands::Batch::one(&["blpop", "a", "0"]);
+        let command = quorate_commands::Batch::one(&["blpop", "a", "0"]);
         let Outcome::Partial(values, batch) = outcome_of_removal(None, Instant(5), command.as_bytes()) else {
             panic!("the command is sent again")
         };

@@ -23,7 +23,6 @@ pub(super) enum ConnectionKind {
 const KIND_SHIFT: u32 = usize::BITS - 2;
 
 impl ConnectionId {
-    #[inline]
     pub(super) fn kind(self) -> ConnectionKind {
         use ConnectionKind::{Client, Etcd, Http, Peer};
         [Client, Etcd, Http, Peer][self.0 >> KIND_SHIFT]
@@ -87,7 +86,6 @@ impl Buffers {
     }
 
     /// Input that is not parsed yet.
-    #[inline]
     pub fn input(&self) -> &[u8] {
         &self.input[self.consumed..]
     }
@@ -104,7 +102,6 @@ impl Buffers {
     }
 
     /// The first `count` bytes of the input have been parsed.
-    #[inline]
     pub fn consume(&mut self, count: usize) {
         self.consumed += count;
         assert!(self.consumed <= self.input.len(), "only what was received can be parsed");
@@ -133,13 +130,11 @@ impl Buffers {
     }
 
     /// Input and output at once, to encode replies while a request is parsed.
-    #[inline]
     pub fn both(&mut self) -> (&[u8], &mut Vec<u8>) {
         (&self.input[self.consumed..], &mut self.output)
     }
 
     /// Output that was not sent yet.
-    #[inline]
     pub fn unsent(&self) -> &[u8] {
         &self.output[self.sent..]
     }

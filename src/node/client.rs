@@ -7,24 +7,25 @@
 
 use std::rc::Rc;
 
+use quorate_base::limits::{
+    CLIENT_BATCH_BYTES, CLIENT_BATCH_OPERATIONS_MAX, CLIENT_SHARE_BYTES_MIN, KEY_BYTES_MAX,
+    READ_BYTES_PER_TURN, READ_REPLY_BYTES, REQUEST_ROOM_BYTES,
+};
+use quorate_base::time::{Instant, Now, Span, WallClock};
+use quorate_commands::{
+    AuthenticatedUser, ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand, Statistics,
+    Words,
+};
+use quorate_replica::{AdminRequest, Request, RequestNumber};
+use quorate_store::Value;
+use quorate_wire::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step};
+
 use super::backup::BackupRequest;
 use super::buffers::{Buffers, Received};
 use super::client_memory::Share;
 use super::push_queue::{COMBINED_BYTES_MAX, Frame, PushQueue};
 use super::replica_wait::ReplicaWait;
 use super::session::{Handled, Session};
-use crate::commands::{
-    self, AuthenticatedUser, ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand,
-    Statistics, Words,
-};
-use crate::raft::{Instant, Span};
-use crate::replica::{AdminRequest, Now, Request, RequestNumber};
-use crate::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step};
-use crate::store::{Value, WallClock};
-use crate::util::limits::{
-    CLIENT_BATCH_BYTES, CLIENT_BATCH_OPERATIONS_MAX, CLIENT_SHARE_BYTES_MIN, KEY_BYTES_MAX,
-    READ_BYTES_PER_TURN, READ_REPLY_BYTES, REQUEST_ROOM_BYTES,
-};
 
 /// How much input is discarded after a protocol error, in bytes. Many clients read the error only after they
 /// have sent the whole request, so this is the length of a long value.
@@ -117,9 +118,9 @@ pub(super) enum Permit {
 
 /// Commands of one client that are executed together, or a single request of an administrator.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ClientBatch {
-    /// What the replica gets. [`Client::begin`] sets the limit for the reply.
-    pub(crate) request: Request,
+pub struct ClientBatch {
+    /// What the replica gets. `Client::begin` sets the limit for the reply.
+    pub request: Request,
     pub(crate) admin: Option<Box<Administration>>,
     /// If this is a request for WAIT: its state.
     pub(super) replica_wait: Option<Box<ReplicaWait>>,
@@ -147,7 +148,8 @@ impl From<Request> for ClientBatch {
 }
 
 impl ClientBatch {
-    pub(crate) fn new(commands: commands::Batch) -> ClientBatch {
+    /// A request that only has these commands.
+    pub fn new(commands: quorate_commands::Batch) -> ClientBatch {
         Request::new(commands).into()
     }
 
@@ -167,7 +169,6 @@ impl ClientBatch {
 
     /// Whether no further command may be added. An idempotent request is not batched with other commands,
     /// because its stored reply must not contain theirs. A membership change is not batched either.
-    #[inline]
     fn is_full(&self, bytes_max: usize) -> bool {
         self.request.once.is_some()
             || self.admin.is_some()
@@ -265,7 +266,6 @@ impl Client {
     /// not read its replies, and while messages for a subscriber wait. After the reply to UNSUBSCRIBE, for
     /// example, the client expects no messages. After QUIT or a protocol error, only the rest of a batch that
     /// was executed in part is handled.
-    #[inline]
     pub(super) fn takes_requests(&self) -> bool {
         self.in_progress.is_none()
             && !self.is_blocked
@@ -552,7 +552,6 @@ impl Client {
 
     /// Whether to handle no further requests in this turn: the batch is complete, or other clients would have
     /// to wait for too long.
-    #[inline]
     fn has_handled_enough(&self, batch: &ClientBatch) -> bool {
         let bytes_max =
             if self.permit == Permit::Assigned { CLIENT_BATCH_BYTES } else { self.share.turn_bytes };
@@ -636,7 +635,7 @@ impl Client {
         if let Ok(Step { request: Some(request), .. }) = parser.parse(input, bounds) {
             // `ONCE token command ...` contains another command, which may have a password or be unknown.
             let is_inner_secret =
-                || commands::find(&Words::new(request.iter().skip(2))).ok().is_none_or(has_password);
+                || quorate_commands::find(&Words::new(request.iter().skip(2))).ok().is_none_or(has_password);
             let is_once = first.is_some_and(|command| command.name == "once");
             if !(is_once && is_inner_secret()) {
                 words = SlowCommand::shorten(request.iter());

@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
+use quorate_base::time::{Instant, Span};
+use quorate_commands::Special;
+use quorate_store::Users;
+use quorate_wire::resp::number::parse_i64;
+use quorate_wire::resp::{OwnedRequest, Request};
+
 use super::blocking::End;
 use super::client::Client;
-use crate::commands::Special;
-use crate::raft::{Instant, Span};
-use crate::resp::number::parse_i64;
-use crate::resp::{OwnedRequest, Request};
-use crate::store::Users;
 
 /// A command about client connections.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -15,13 +15,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::buffers::ConnectionId;
-use crate::raft::{Instant, Span};
-use crate::util::limits::{
+use quorate_base::limits::{
     CLIENT_BATCH_BYTES, CLIENT_BATCH_OPERATIONS_MAX, CLIENT_OPERATIONS_MIN, CLIENT_PERMITS_MAX,
     CLIENT_PERMITS_MIN, CLIENT_SHARE_BYTES_MIN, CLIENTS_BYTES_MAX, CLIENTS_BYTES_PER_TURN,
     CLIENTS_OPERATIONS_PER_TURN, LARGE_REQUESTS_BYTES_MAX,
 };
+use quorate_base::time::{Instant, Span};
+
+use super::buffers::ConnectionId;
 
 /// How long a client may keep a permit while others wait for one.
 const PERMIT_TIMEOUT: Span = Span::milliseconds(30_000);

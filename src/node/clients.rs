@@ -4,6 +4,15 @@ use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
+use quorate_base::id_map::IdMap;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::{
+    Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, Tracking,
+};
+use quorate_replica::RequestNumber;
+use quorate_store::Users;
+use quorate_wire::resp::{Bounds, OwnedRequest};
+
 use super::blocking::End;
 use super::buffers::{ConnectionId, Received};
 use super::client::{Client, ClientBatch, Permit, bounds};
@@ -14,14 +23,6 @@ use super::notice::Notice;
 use super::output::{Action, Read};
 use super::pending::Outcome;
 use super::push_queue::{Frame, WaitingBytes};
-use crate::commands::{
-    Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, Tracking,
-};
-use crate::raft::{Instant, Span};
-use crate::replica::{Now, RequestNumber};
-use crate::resp::{Bounds, OwnedRequest};
-use crate::store::Users;
-use crate::util::id_map::IdMap;
 
 /// How often HTTP requests to the Redis port are reported at most.
 const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);

@@ -1,9 +1,9 @@
 //! Compares the wall clock of this machine with the time on which a majority of the voters agrees.
 
+use quorate_base::time::{Instant, Span, WallClock};
+use quorate_replica::AGREEMENT_MS;
+
 use super::notice::Notice;
-use crate::raft::{Instant, Span};
-use crate::replica::AGREEMENT_MS;
-use crate::store::WallClock;
 
 /// How long the clock has to be wrong before this is reported. After all clocks were corrected, for example,
 /// the nodes need a moment to agree on the new time.

@@ -1,12 +1,12 @@
 //! The connections of a node: which part of it owns each, and their input and output.
 
-use crate::commands::Rejection;
-use crate::node::Node;
-use crate::node::buffers::{ConnectionId, ConnectionKind, Received};
-use crate::node::client::Client;
-use crate::node::output::{Action, Read};
-use crate::raft::Instant;
-use crate::replica::Now;
+use quorate_base::time::{Instant, Now};
+use quorate_commands::Rejection;
+
+use crate::Node;
+use crate::buffers::{ConnectionId, ConnectionKind, Received};
+use crate::client::Client;
+use crate::output::{Action, Read};
 
 /// The reply to a client that connects when there are too many.
 const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";

@@ -1,10 +1,10 @@
 //! Encodes the values that commands return as replies of the Redis protocol.
 
-use crate::resp::{Protocol, ReplyWriter};
-use crate::store::Value;
+use quorate_store::Value;
+use quorate_wire::resp::{Protocol, ReplyWriter};
 
 /// Writes a value of the store as a reply.
-pub(crate) fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
+pub fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
     match value {
         Value::Okay => writer.ok(),
         Value::Nil => writer.null(),

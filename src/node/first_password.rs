@@ -7,13 +7,13 @@
 //! With the setting `reset-password`, it replaces a **lost password**. This request always takes effect, so
 //! the node repeats it only until the leader has replied.
 
+use quorate_base::time::{Instant, Span};
+use quorate_store::{PasswordHash, Users, Value};
+
 use super::buffers::ConnectionId;
 use super::client::ClientBatch;
 use super::notice::Notice;
 use super::pending::Outcome;
-use crate::commands;
-use crate::raft::{Instant, Span};
-use crate::store::{PasswordHash, Users, Value};
 
 /// Stands for the client of a request that this node sends for itself, without needing the reply. No
 /// connection has this id.
@@ -64,8 +64,8 @@ impl FirstPassword {
         }
         self.next_attempt = Some(now + RETRY);
         let (client, command) = match self.is_reset {
-            true => (RESETTING_CLIENT, commands::password_reset(&self.hash)),
-            false => (NO_CONNECTION, commands::first_password(&self.hash)),
+            true => (RESETTING_CLIENT, quorate_commands::password_reset(&self.hash)),
+            false => (NO_CONNECTION, quorate_commands::first_password(&self.hash)),
         };
         Some((client, ClientBatch::new(command)))
     }
@@ -84,8 +84,9 @@ impl FirstPassword {
 
 #[cfg(test)]
 mod tests {
+    use quorate_store::{DEFAULT_USER, User};
+
     use super::*;
-    use crate::store::{DEFAULT_USER, User};
 
     const HASH: PasswordHash = PasswordHash([1; 32]);
 

@@ -12,16 +12,18 @@
 //! A node that is too far behind forwards its reads to the leader for a while, like writes. It forwards all
 //! of them if the leader has to know which keys are used, because it evicts the others.
 
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::Run;
+use quorate_raft::{Index, NodeId};
+use quorate_replica::RequestNumber;
+use quorate_store::{ClusterVersion, Database, Value};
+
 use super::buffers::ConnectionId;
 use super::client::ClientBatch;
 use super::group::Group;
 use super::peers::Peers;
 use super::pending::Outcome;
 use super::question_pacing::QuestionPacing;
-use crate::commands::Run;
-use crate::raft::{Index, Instant, NodeId, Span};
-use crate::replica::{Now, RequestNumber};
-use crate::store::{ClusterVersion, Database, Value};
 
 /// Stands for the client of the question, so that the answer is recognized. No connection has this id.
 pub(super) const READING_CLIENT: ConnectionId = ConnectionId(usize::MAX - 2);
@@ -34,10 +36,11 @@ const PAUSE: Span = Span::milliseconds(1_000);
 
 /// The reads of this node's clients, while another node leads.
 #[derive(Debug, Default)]
-pub(crate) struct FollowerReads {
+pub struct FollowerReads {
     /// Reads that have arrived since the present question was sent.
-    pub(crate) waiting: Vec<(RequestNumber, ClientBatch)>,
-    pub(crate) question: Option<Question>,
+    pub waiting: Vec<(RequestNumber, ClientBatch)>,
+    /// The question for the read index that has no answer yet.
+    pub question: Option<Question>,
     /// The answer to the question.
     answer: Option<Outcome>,
     /// Until then, reads are forwarded to the leader.
@@ -47,16 +50,16 @@ pub(crate) struct FollowerReads {
 
 /// A question to the leader.
 #[derive(Debug)]
-pub(crate) struct Question {
-    pub(crate) number: RequestNumber,
+pub struct Question {
+    pub number: RequestNumber,
     leader: Option<NodeId>,
-    pub(crate) reads: Vec<(RequestNumber, ClientBatch)>,
+    pub reads: Vec<(RequestNumber, ClientBatch)>,
 }
 
 impl FollowerReads {
     /// Records the leader's answer to the question for the read index. `continue_reads` handles it in the
     /// next turn.
-    pub(crate) fn set_answer(&mut self, outcome: Outcome) {
+    pub fn set_answer(&mut self, outcome: Outcome) {
         self.answer = Some(outcome);
     }
 

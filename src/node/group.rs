@@ -5,9 +5,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_base::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::{Access, AuthenticatedUser};
+use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, StorageRead, StoredData};
+use quorate_replica::{
+    AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
+};
+use quorate_store::{BlockedId, ClusterVersion, Value};
+use quorate_wire::resp::errors::REMOVED;
 use smallvec::SmallVec;
 
-use super::backup::{self, BackupRequest, Backups};
+use super::backup::{
+    BackupRequest, Backups, {self},
+};
 use super::blocking::BlockedRequests;
 use super::buffers::ConnectionId;
 use super::client::ClientBatch;
@@ -17,17 +28,10 @@ use super::membership_commands;
 use super::notice::Notice;
 use super::output::StorageRequests;
 use super::peers::{PeerMessage, Peers};
-use super::pending::{BUSY, DISK_FULL, PendingRequests, REMOVED, UNCERTAIN};
+use super::pending::{BUSY, DISK_FULL, PendingRequests, UNCERTAIN};
 use super::silence::Silence;
 use super::snapshot_schedule::SnapshotSchedule;
-use crate::commands::{self, Access, AuthenticatedUser};
-use crate::raft::{Envelope, Index, Instant, LogWrite, Message, NodeId, Span, StorageRead, StoredData};
-use crate::replica::{
-    AdminRequest, ClockReading, Event, Now, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
-};
-use crate::storage::workers::{LogReport, SnapshotReport, SnapshotRequest};
-use crate::store::{BlockedId, ClusterVersion, Value};
-use crate::util::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
+use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
 
 /// How often a leader whose disk is full tries to transfer the leadership.
 const TRANSFER_RETRY: Span = Span::milliseconds(2_000);
@@ -39,11 +43,12 @@ pub struct Group {
     id: NodeId,
     /// Consensus and store.
     pub replica: Replica,
-    pub(crate) pending: PendingRequests,
+    /// The requests of this node's clients that are in progress.
+    pub pending: PendingRequests,
     /// Commands of clients that wait for an element.
-    pub(crate) blocked: BlockedRequests,
+    pub blocked: BlockedRequests,
     /// Reads that this node executes while another one leads.
-    pub(crate) reads: FollowerReads,
+    pub reads: FollowerReads,
     /// When the other nodes have sent their last messages.
     pub(super) silence: Silence,
     /// When snapshots are taken.
@@ -344,7 +349,7 @@ impl Group {
         if batch.blocks_until.is_some() {
             // The store must know which client waits.
             let id = BlockedId { node: self.id.0, request: number.0 };
-            batch.request.batch = commands::blocking(id, &batch.request.batch);
+            batch.request.batch = quorate_commands::blocking(id, &batch.request.batch);
         }
         // Commands that change what this node reads itself, such as settings and users, end their batch.
         let changes_node = batch.admin.is_some() || batch.is_complete && batch.blocks_until.is_none();

@@ -7,11 +7,14 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::limits::HTTP_CONNECTIONS_MAX;
+use quorate_base::time::{Instant, Span};
+use quorate_wire::http::{
+    Body, HEAD_BYTES_MAX, Invalid, Request, Response, Status, {self},
+};
+
 use super::buffers::{Buffers, ConnectionId, Received};
 use super::output::{Action, Read};
-use crate::http::{self, Body, HEAD_BYTES_MAX, Invalid, Request, Response, Status};
-use crate::raft::{Instant, Span};
-use crate::util::limits::HTTP_CONNECTIONS_MAX;
 
 /// A connection is closed if no request was answered for this time.
 const TIMEOUT: Span = Span::milliseconds(30_000);

@@ -3,13 +3,14 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::commands::{ClientsInfo, ClockInfo, KeyspaceInfo, Link, NodeInfo, PersistenceInfo};
-use crate::node::Node;
-use crate::node::clock_check::WallClocks;
-use crate::node::leader_history::FormerLeader;
-use crate::node::notice::{LeaderLoss, Notice};
-use crate::raft::{Instant, Status};
-use crate::replica::Now;
+use quorate_base::time::{Instant, Now};
+use quorate_commands::{ClientsInfo, ClockInfo, KeyspaceInfo, Link, NodeInfo, PersistenceInfo};
+use quorate_raft::Status;
+
+use crate::Node;
+use crate::clock_check::WallClocks;
+use crate::leader_history::FormerLeader;
+use crate::notice::{LeaderLoss, Notice};
 
 impl Node {
     /// If the leader or the term has changed, reports this to subscribers, in the statistics, and to the

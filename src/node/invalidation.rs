@@ -9,6 +9,11 @@
 
 use std::rc::Rc;
 
+use quorate_base::time::{Instant, Now};
+use quorate_commands::Invalidation;
+use quorate_store::Key;
+use quorate_wire::resp::{Protocol, ReplyWriter};
+
 use super::Node;
 use super::buffers::ConnectionId;
 use super::client::ClientBatch;
@@ -17,11 +22,6 @@ use super::notice::SubscriberLoss;
 use super::push_queue::Frame;
 use super::subscribers::connection;
 use super::up_to_date::{ASKING_CLIENT, Step};
-use crate::commands::Invalidation;
-use crate::raft::Instant;
-use crate::replica::Now;
-use crate::resp::{Protocol, ReplyWriter};
-use crate::store::Key;
 
 /// The channel on which clients with RESP2 get invalidation messages, as in Redis.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
@@ -144,12 +144,14 @@ fn encode(form: Form, keys: Option<&[Key]>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::time::WallClock;
+    use quorate_commands::NodeInfo;
+    use quorate_raft::Index;
+    use quorate_store::{OutdatedKey, Value};
+
     use super::*;
-    use crate::commands::NodeInfo;
-    use crate::node::buffers::Received;
-    use crate::node::pending::Outcome;
-    use crate::raft::Index;
-    use crate::store::{OutdatedKey, Value, WallClock};
+    use crate::buffers::Received;
+    use crate::pending::Outcome;
 
     const NOW: Now = Now { monotonic: Instant(0), wall: WallClock(0) };
 
@@ -175,7 +177,7 @@ mod tests {
         clients.receive(ConnectionId(number), format!("{line}\r\n").as_bytes(), Received::All);
         let (subscriptions, tracking) = (Rc::clone(&clients.subscriptions), Rc::clone(&clients.tracking));
         let node = NodeInfo { subscriptions, tracking, ..NodeInfo::default() };
-        clients.handle_requests(NOW, &node, &mut |_, _| crate::replica::RequestNumber(1));
+        clients.handle_requests(NOW, &node, &mut |_, _| quorate_replica::RequestNumber(1));
     }
 
     /// Tells the clients that a key has changed; `None` stands for all keys.

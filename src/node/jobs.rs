@@ -3,12 +3,13 @@
 //! The owner of the node takes the jobs from [`StorageRequests::jobs`](super::StorageRequests::jobs), calls
 //! [`Job::run`] on other threads, and passes each result to [`Node::job_done`]. Jobs can end in any order.
 
+use quorate_replica::Purpose;
+use quorate_store::{Precomputed, Value};
+use quorate_wire::resp::{Protocol, ReplyWriter};
+
 use super::Node;
 use super::buffers::ConnectionId;
 use super::encoding::write_value;
-use crate::replica::{self, Purpose};
-use crate::resp::{Protocol, ReplyWriter};
-use crate::store::{Precomputed, Value};
 
 /// Work for another thread.
 #[derive(Debug)]
@@ -16,7 +17,7 @@ pub struct Job(Work);
 
 #[derive(Debug)]
 enum Work {
-    Replica(replica::Job),
+    Replica(quorate_replica::Job),
     /// Encode the replies to a client.
     Encode {
         client: ConnectionId,
@@ -37,8 +38,8 @@ enum Done {
     Encoded(ConnectionId, Vec<Value>),
 }
 
-impl From<replica::Job> for Job {
-    fn from(job: replica::Job) -> Job {
+impl From<quorate_replica::Job> for Job {
+    fn from(job: quorate_replica::Job) -> Job {
         Job(Work::Replica(job))
     }
 }
@@ -57,8 +58,8 @@ impl Job {
     /// Does the work, which can take seconds. `None` if the node needs no result.
     pub fn run(self) -> Option<JobResult> {
         match self.0 {
-            Work::Replica(replica::Job::Free(..)) => None,
-            Work::Replica(replica::Job::Execute(purpose, job)) => {
+            Work::Replica(quorate_replica::Job::Free(..)) => None,
+            Work::Replica(quorate_replica::Job::Execute(purpose, job)) => {
                 Some(JobResult(Done::Executed(purpose, job.run())))
             }
             Work::Encode { client, mut values, protocol, has_transaction } => {

@@ -1,8 +1,8 @@
 //! When the leader changed, and why, as far as this node can tell.
 
-use crate::commands::LeaderChange;
-use crate::raft::{Envelope, Instant, Message, NodeId, Status, Term};
-use crate::store::WallClock;
+use quorate_base::time::{Instant, WallClock};
+use quorate_commands::LeaderChange;
+use quorate_raft::{Envelope, Message, NodeId, Status, Term};
 
 /// What this node remembers to notice and explain the next change of the leader, and to measure commits.
 #[derive(Debug, Default)]

@@ -3,12 +3,12 @@
 //! The leader checks the password, as it executes every read. A follower that is behind could still accept a
 //! password whose removal was confirmed.
 
-use crate::commands::{
-    self, Access, AuthenticatedUser, ClientState, Command, CommandError, Credentials, Flags, Handshake,
-    Hello, NodeInfo,
+use quorate_commands::{
+    Access, AuthenticatedUser, ClientState, Command, CommandError, Credentials, Flags, Handshake, Hello,
+    NodeInfo,
 };
-use crate::resp::ReplyWriter;
-use crate::store::{DEFAULT_USER, Value};
+use quorate_store::{DEFAULT_USER, Value};
+use quorate_wire::resp::ReplyWriter;
 
 /// An AUTH or HELLO in progress.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Login {
         }
         let wrong = |_| CommandError::wrong_password();
         let user = user.map(std::str::from_utf8).transpose().map_err(wrong)?;
-        let password_check = commands::authentication(user, password);
+        let password_check = quorate_commands::authentication(user, password);
         Ok((Login { user: Some(user.unwrap_or(DEFAULT_USER).into()), ..login }, Some(password_check)))
     }
 
@@ -106,5 +106,5 @@ pub(super) fn check(
         return Err(awaits_password());
     }
     let user = client.user.as_ref().map(AuthenticatedUser::id);
-    commands::check_local(Access { users: &node.users, user }, command, words)
+    quorate_commands::check_local(Access { users: &node.users, user }, command, words)
 }

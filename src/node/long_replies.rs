@@ -1,13 +1,14 @@
 //! Encodes long replies on a background thread. The client's request stays in progress until that is done.
 
+use quorate_base::limits::{ENCODING_JOBS_MAX, LONG_REPLY_VALUES};
+use quorate_base::lower_limits;
+use quorate_base::time::Now;
+use quorate_store::Value;
+
 use super::Node;
 use super::buffers::ConnectionId;
 use super::jobs::Job;
 use super::pending::Outcome;
-use crate::replica::Now;
-use crate::store::Value;
-use crate::util::limits::{ENCODING_JOBS_MAX, LONG_REPLY_VALUES};
-use crate::util::lower_limits;
 
 /// The outcomes of requests with long replies. A client has one request in progress at a time.
 #[derive(Debug, Default)]

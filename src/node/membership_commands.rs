@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use crate::commands::{self, Access, CommandError, Special};
-use crate::net::{ADDRESS_FORMS, Address, Url, is_host_name, quote_address};
-use crate::raft::{Change, NodeId};
-use crate::replica::AdminRequest;
-use crate::resp::Request;
-use crate::util::limits::CLIENT_ADDRESS_BYTES_MAX;
+use quorate_base::limits::CLIENT_ADDRESS_BYTES_MAX;
+use quorate_commands::{Access, CommandError, Special};
+use quorate_net::{ADDRESS_FORMS, Address, Url, is_host_name, quote_address};
+use quorate_raft::{Change, NodeId};
+use quorate_replica::AdminRequest;
+use quorate_wire::resp::Request;
 
 /// Parses one of these commands.
 ///
@@ -47,8 +47,8 @@ pub(super) fn check(access: Access<'_>, request: &AdminRequest) -> Result<(), Co
         AdminRequest::TransferLeadership(_) => b"raft.transfer",
         AdminRequest::ReadIndex => b"raft.backup",
     };
-    let command = commands::find_name(name).expect("the table contains these commands");
-    commands::check_local(access, command, &[name])
+    let command = quorate_commands::find_name(name).expect("the table contains these commands");
+    quorate_commands::check_local(access, command, &[name])
 }
 
 /// `RAFT.ADD id address`, which adds a node that becomes a voter when it has caught up. With `REPLACING id`,
@@ -128,8 +128,9 @@ fn invalid_id(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use quorate_wire::resp::OwnedRequest;
+
     use super::*;
-    use crate::resp::OwnedRequest;
 
     #[test]
     fn the_host_name_of_a_new_node_is_not_looked_up() {

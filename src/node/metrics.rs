@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
-use crate::commands::{KeyCounts, NodeInfo, ProcessInfo, Statistics};
-use crate::http::{Response, Status};
-use crate::util::histogram::Histogram;
+use quorate_base::histogram::Histogram;
+use quorate_commands::{KeyCounts, NodeInfo, ProcessInfo, Statistics};
+use quorate_wire::http::{Response, Status};
 
 /// The response to a request for the metrics.
 pub(super) fn response(node: &NodeInfo) -> Response {

@@ -11,15 +11,14 @@ use std::convert::identity;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use quorate_base::time::Now;
+use quorate_commands::{Access, CommandError, NodeInfo, Rejection};
+use quorate_store::{DEFAULT_USER, UserId};
+use quorate_wire::http::{Request, Response, Status};
 
-use super::Node;
 use super::http::Caller;
-use super::metrics;
 use super::report::DASHBOARD;
-use crate::commands::{self, Access, CommandError, NodeInfo, Rejection};
-use crate::http::{Request, Response, Status};
-use crate::replica::Now;
-use crate::store::{DEFAULT_USER, UserId};
+use super::{Node, metrics};
 
 /// Header with which a browser asks for a user and a password.
 const AUTHENTICATE: &str = "WWW-Authenticate: Basic realm=\"quorate\", charset=\"UTF-8\"\r\n";
@@ -135,7 +134,7 @@ type Authenticated = (String, u64);
 /// Checks whether a user may execute a command.
 fn allows(info: &NodeInfo, user: Option<&Authenticated>, words: &[&[u8]]) -> Result<(), CommandError> {
     let user = user.map(|(name, created)| UserId { name, created: *created });
-    commands::check_local(Access { users: &info.users, user }, commands::find(words)?, words)
+    quorate_commands::check_local(Access { users: &info.users, user }, quorate_commands::find(words)?, words)
 }
 
 /// Checks credentials of HTTP Basic authentication, and returns their user. All credentials are rejected
@@ -147,6 +146,6 @@ fn find_user(credentials: &str, info: &NodeInfo) -> Option<Authenticated> {
     let (name, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
     let name = if name.is_empty() { DEFAULT_USER } else { name };
     let user = info.users.get(name).filter(|user| user.is_enabled && !info.awaits_password)?;
-    let hash = commands::hash_password(password.as_bytes());
+    let hash = quorate_commands::hash_password(password.as_bytes());
     user.accepts(&hash).then(|| (name.to_owned(), user.created))
 }

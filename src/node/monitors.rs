@@ -3,14 +3,15 @@
 //! Like messages for subscribers, the lines wait in a queue with a limit, and a client that does not read
 //! them is disconnected.
 
+use quorate_commands::{Access, AuthenticatedUser};
+use quorate_store::Users;
+
 use super::Node;
 use super::buffers::ConnectionId;
 use super::clients::Clients;
 use super::notice::SubscriberLoss;
 use super::push_queue::Frame;
 use super::subscribers::connection;
-use crate::commands::{self, Access, AuthenticatedUser};
-use crate::store::Users;
 
 impl Node {
     /// Passes the lines about the commands of this turn to the clients that have sent MONITOR.
@@ -42,12 +43,12 @@ impl Clients {
     /// The clients that have sent MONITOR, and whose users may not do that any more.
     pub(super) fn forbidden_monitors(&mut self, users: &Users) -> Vec<ConnectionId> {
         let words: &[&[u8]] = &[b"monitor"];
-        let command = commands::find(words).expect("it is in the table");
+        let command = quorate_commands::find(words).expect("it is in the table");
         let mut monitors = self.monitors();
         monitors.retain(|monitor| {
             let user = self.get_mut(*monitor).and_then(|client| client.state().user.clone());
             let access = Access { users, user: user.as_ref().map(AuthenticatedUser::id) };
-            commands::check_local(access, command, words).is_err()
+            quorate_commands::check_local(access, command, words).is_err()
         });
         monitors
     }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::net::Address;
-use crate::raft::{NodeId, Term};
+use quorate_net::Address;
+use quorate_raft::{NodeId, Term};
 
 /// An event that the server logs for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]

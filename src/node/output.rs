@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use quorate_net::Address;
+use quorate_raft::{Index, LogWrite, NodeId};
+use quorate_storage::node_files::MemberIdentity;
+
 use super::buffers::ConnectionId;
 use super::jobs::Job;
-use crate::net::Address;
-use crate::raft::{Index, LogWrite, NodeId};
-use crate::storage::node_files::MemberIdentity;
-use crate::storage::workers::SnapshotRequest;
+use crate::workers::SnapshotRequest;
 
 /// A connection to read from, and the maximum number of bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -9,24 +9,25 @@
 //! The leader replies to a write before the other nodes have executed it. But a client may then use what its
 //! own node knows: cached values, until the node tells the client that they are outdated, and replies to
 //! commands such as CONFIG GET, which the node executes itself. So the reply to such a write is held back
-//! until this node has executed the same log entries. See [`PendingRequests::awaiting_changes`].
+//! until this node has executed the same log entries. See `PendingRequests::awaiting_changes`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use quorate_base::limits::{CLIENT_BATCH_BYTES, QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX, REPLY_BYTES_MAX};
+use quorate_base::time::{Instant, Span};
+use quorate_raft::{Index, NodeId};
+use quorate_replica::{RequestNumber, Response};
+use quorate_store::{ClusterVersion, Value};
+use quorate_wire::resp::errors::NO_LEADER;
+
 use super::buffers::ConnectionId;
 use super::client::ClientBatch;
-pub(crate) use crate::commands::REMOVED;
-use crate::raft::{Index, Instant, NodeId, Span};
-use crate::replica::{RequestNumber, Response};
-use crate::store::{ClusterVersion, Value};
-use crate::util::limits::{CLIENT_BATCH_BYTES, QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX, REPLY_BYTES_MAX};
 
-pub(crate) const OVERWRITTEN: &str = "TRYAGAIN nothing was done: the leader changed, send the request again";
-pub(crate) const BUSY: &str = "TRYAGAIN nothing was done: too many requests are waiting, try again later";
-/// The reply to a request that times out and cannot have taken effect.
-pub(crate) const NO_LEADER: &str =
-    "CLUSTERDOWN nothing was done: no leader is known; an election is in progress, or a majority is down";
+/// The reply to a write whose log entry was replaced.
+pub const OVERWRITTEN: &str = "TRYAGAIN nothing was done: the leader changed, send the request again";
+/// The reply if a queue is full.
+pub const BUSY: &str = "TRYAGAIN nothing was done: too many requests are waiting, try again later";
 /// The reply to a read that the leader, or a majority, does not answer in time.
 const NO_ANSWER: &str =
     "CLUSTERDOWN nothing was done: the leader is slow, or cannot reach a majority; send the request again";
@@ -49,13 +50,13 @@ const BYTES_PER_MICROSECOND: usize = 10;
 
 /// How much longer a client waits for the reply to a request of this size. Requests of usual size, such as a
 /// full batch of short commands, get no additional time.
-pub(crate) fn additional_timeout(bytes: usize) -> Span {
+pub fn additional_timeout(bytes: usize) -> Span {
     Span(if bytes > 2 * CLIENT_BATCH_BYTES { (bytes / BYTES_PER_MICROSECOND) as u64 } else { 0 })
 }
 
 /// How a request ended.
 #[derive(Clone, Debug)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     /// All commands were executed. These are their replies.
     Done(Vec<Value>),
     /// The first commands were executed. These are their replies, and the other commands.
@@ -78,24 +79,26 @@ impl Outcome {
 
 /// A request in progress.
 #[derive(Clone, Debug)]
-pub(crate) struct Pending {
-    pub(crate) client: ConnectionId,
-    pub(crate) deadline: Instant,
+pub struct Pending {
+    /// Who gets the outcome.
+    pub client: ConnectionId,
+    /// When the request times out.
+    pub deadline: Instant,
     /// The latest time to which `deadline` can be extended while a large reply arrives.
     deadline_max: Instant,
     /// Whether the request or its reply is large, or it waits for a large command. Then its deadline is later
     /// than that of a small request.
-    pub(crate) is_large: bool,
+    pub is_large: bool,
     /// The node that executes the request; `None` while the request is in the queue.
-    pub(crate) sent_to: Option<NodeId>,
+    pub sent_to: Option<NodeId>,
     /// When the request was last sent there.
     sent_at: Instant,
     /// Whether the request may change something even if there is no reply: it is a write, and was sent.
-    pub(crate) may_take_effect: bool,
+    pub may_take_effect: bool,
     /// Whether this is XREAD with `BLOCK`.
     is_blocking_read: bool,
     /// For a command such as BLPOP: until when its client waits for an element. `None` for all others.
-    pub(crate) blocks_until: Option<Instant>,
+    pub blocks_until: Option<Instant>,
     /// The maximum size of the replies, in bytes.
     reply_bytes_max: usize,
 }
@@ -112,12 +115,13 @@ struct HeldReply {
 
 /// All requests in progress.
 #[derive(Debug)]
-pub(crate) struct PendingRequests {
-    pub(crate) requests: BTreeMap<RequestNumber, Pending>,
+pub struct PendingRequests {
+    /// All requests in progress.
+    pub requests: BTreeMap<RequestNumber, Pending>,
     /// The number of the latest request.
     last_number: RequestNumber,
     /// Requests that wait until there is a leader.
-    pub(crate) queue: VecDeque<(RequestNumber, ClientBatch)>,
+    pub queue: VecDeque<(RequestNumber, ClientBatch)>,
     /// The clients of the requests that were returned to the queue since they were last taken, and how long
     /// after they were sent.
     pub(super) returned: Vec<(ConnectionId, Span)>,
@@ -125,7 +129,7 @@ pub(crate) struct PendingRequests {
     /// forwarded to it.
     not_leader: Option<(NodeId, Instant)>,
     /// The clients of the requests that have ended in this turn. At its end, they get the replies.
-    pub(crate) outcomes: Vec<(ConnectionId, Outcome)>,
+    pub outcomes: Vec<(ConnectionId, Outcome)>,
     /// The requests whose clients get the reply when this node has executed the same log entries as the
     /// leader.
     pub(super) awaiting_changes: BTreeSet<RequestNumber>,
@@ -285,7 +289,7 @@ impl PendingRequests {
     }
 
     /// Ends a request with an error for its client.
-    pub(crate) fn fail(&mut self, number: RequestNumber, error: &'static str) {
+    pub fn fail(&mut self, number: RequestNumber, error: &'static str) {
         self.end(number, Outcome::Failed(error.into()));
     }
 
@@ -413,16 +417,16 @@ impl PendingRequests {
 
 #[cfg(test)]
 mod tests {
+    use quorate_store::BlockedId;
+
     use super::*;
-    use crate::commands;
-    use crate::store::BlockedId;
 
     const LEADER: NodeId = NodeId(2);
 
     /// Forwards a blocking command to the leader.
     fn forward(pending: &mut PendingRequests, number: u64, command: &[&str]) {
         let id = BlockedId { node: 1, request: number };
-        let commands = commands::blocking(id, &commands::Batch::one(command));
+        let commands = quorate_commands::blocking(id, &quorate_commands::Batch::one(command));
         let batch = ClientBatch { blocks_until: Some(Instant(u64::MAX)), ..ClientBatch::new(commands) };
         let (number, client) = (RequestNumber(number), ConnectionId(1));
         pending.add(Instant(0), number, client, &batch);
@@ -433,7 +437,7 @@ mod tests {
     fn a_pause_that_ends_between_two_turns_causes_another_turn() {
         let mut pending = PendingRequests::new(Span::milliseconds(8_000), 0);
         forward(&mut pending, 1, &["blpop", "l", "0"]);
-        let request = ClientBatch::new(commands::Batch::one(&["blpop", "l", "0"])).request;
+        let request = ClientBatch::new(quorate_commands::Batch::one(&["blpop", "l", "0"])).request;
         pending.respond(Instant(0), RequestNumber(1), Response::NotLeader(request));
         let later = Instant(NOT_LEADER_PAUSE.0 + 1);
         assert_eq!(pending.deadline(later), Some(later));

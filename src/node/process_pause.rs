@@ -15,12 +15,12 @@
 //!   After a pause, such a client is disconnected, too.
 //! * If the end of a connection arrives after the hold, its commands are executed.
 
+use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_BYTES_MAX, READ_BYTES_PER_TURN};
+use quorate_base::time::{Instant, Now, Span};
+
 use super::buffers::{ConnectionId, ConnectionKind};
 use super::output::{Action, Read};
 use super::{Node, Notice};
-use crate::raft::{Instant, Span};
-use crate::replica::Now;
-use crate::util::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_BYTES_MAX, READ_BYTES_PER_TURN};
 
 /// The reply to the first command that is discarded, for a client that has closed only its side.
 const DISCARDED: &[u8] = b"-TRYAGAIN nothing was done: this node was paused, and the client has closed its \
@@ -33,9 +33,9 @@ pub(super) fn arrival_time(election_timeout: Span) -> Span {
 
 /// Detects pauses, and decides how long requests are held after them.
 #[derive(Debug)]
-pub(crate) struct PauseDetector {
+pub struct PauseDetector {
     election_timeout: Span,
-    pub(crate) last_turn: Instant,
+    pub last_turn: Instant,
     hold: Option<Hold>,
 }
 
@@ -69,7 +69,6 @@ impl PauseDetector {
     }
 
     /// Records that a connection was accepted, has become readable, or has received this number of bytes.
-    #[inline]
     pub(super) fn record_event(&mut self, connection: ConnectionId, bytes: usize) {
         if let Some(hold) = &mut self.hold
             && matches!(connection.kind(), ConnectionKind::Client | ConnectionKind::Etcd)
@@ -168,7 +167,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::buffers::ConnectionIds;
+    use crate::buffers::ConnectionIds;
 
     const TIMEOUT: Span = Span::milliseconds(1_000);
 

@@ -5,9 +5,10 @@
 //! many reading clients waits until half of them have sent a read, but not for long. It does not wait for
 //! more, because the others can receive their replies while the question is on its way.
 
+use quorate_base::id_map::IdMap;
+use quorate_base::time::{Instant, Span};
+
 use super::buffers::ConnectionId;
-use crate::raft::{Instant, Span};
-use crate::util::id_map::IdMap;
 
 /// The clients that read are counted in periods of this length.
 const PERIOD: Span = Span::milliseconds(2);

@@ -5,11 +5,12 @@
 //! increasing pauses, until enough nodes have the writes or the timeout has passed. So the leader stores
 //! nothing about a WAIT, and a new leader can answer the next question.
 
+use quorate_base::time::{Instant, Span};
+use quorate_store::Value;
+use quorate_wire::resp::errors::REMOVED;
+
 use super::client::ClientBatch;
-use super::pending::{Outcome, REMOVED};
-use crate::commands;
-use crate::raft::{Instant, Span};
-use crate::store::Value;
+use super::pending::Outcome;
 
 /// Half of the first pause between two questions to the leader. Each pause is twice as long as the pause
 /// before it.
@@ -40,7 +41,10 @@ impl ReplicaWait {
     /// The request that asks the leader how many nodes have the writes.
     pub(super) fn batch(self) -> ClientBatch {
         let index = self.last_answer.map(|(index, _)| index);
-        ClientBatch { replica_wait: Some(Box::new(self)), ..ClientBatch::new(commands::replica_count(index)) }
+        ClientBatch {
+            replica_wait: Some(Box::new(self)),
+            ..ClientBatch::new(quorate_commands::replica_count(index))
+        }
     }
 
     /// Handles the leader's answer. Returns the reply to the client; as an error, the state of a WAIT that

@@ -9,17 +9,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::{LeaderChange, NodeInfo, SlowCommand};
+use quorate_raft::NodeId;
+use quorate_store::ClusterVersion;
+use quorate_wire::http::{Response, Status};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
 use super::peers::PeerMessage;
-use crate::commands::{LeaderChange, NodeInfo, SlowCommand};
-use crate::http::{Response, Status};
-use crate::raft::{Instant, NodeId, Span};
-use crate::replica::Now;
-use crate::store::ClusterVersion;
-use crate::util::sort::sort_few;
-use crate::util::tree::collect_tree;
 
 /// The page that shows the reports.
 pub(super) const DASHBOARD: Response = Response {
@@ -83,7 +81,7 @@ struct Report {
     /// The number of commands since the start.
     commands: u64,
     commands_per_second: u64,
-    /// Requests by latency: the buckets of a [`Histogram`](crate::util::histogram::Histogram).
+    /// Requests by latency: the buckets of a [`Histogram`](quorate_base::histogram::Histogram).
     reads: Vec<u64>,
     writes: Vec<u64>,
     /// Writes to the log, by the time until they are synced.
@@ -146,7 +144,7 @@ impl Report {
             address: member.address.clone(),
         });
         let mut slow: Vec<&SlowCommand> = statistics.slow_log.entries().collect();
-        sort_few(&mut slow, |entry| Reverse(entry.duration));
+        slow.sort_by_key(|entry| Reverse(entry.duration));
         Report {
             node: node.id.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -154,7 +152,7 @@ impl Report {
             term: node.status.term.0,
             members: members.collect(),
             tolerated_failures: node.tolerated_failures(),
-            lags: collect_tree(node.lags().map(|(id, lag)| (id.0, lag))),
+            lags: node.lags().map(|(id, lag)| (id.0, lag)).collect(),
             time: node.clock.time.0,
             uptime: process.uptime,
             started: process.id,

@@ -8,23 +8,25 @@ mod modes;
 pub(super) mod replies;
 mod transaction;
 
-use crate::commands::{
-    self, AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, Flags,
-    NodeInfo, Rejection, Run, Special, WatchedKey, Words,
+use quorate_base::limits::{BLOCKING_COMMAND_BYTES_MAX, KEY_BYTES_MAX, TOKEN_BYTES_MAX};
+use quorate_base::time::{Instant, WallClock};
+use quorate_commands as commands;
+use quorate_commands::{
+    AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, Flags, NodeInfo,
+    Rejection, Run, Special, WatchedKey, Words,
 };
-use crate::node::client::{Administration, ClientBatch};
-use crate::node::client_commands::ClientsRequest;
-use crate::node::login::Login;
-use crate::node::replica_wait::ReplicaWait;
-use crate::node::session::errors::Errors;
-use crate::node::session::replies::{QueuedReply, write_selected};
-use crate::node::session::transaction::{LOCAL_REPLY_BYTES, Transaction, certain_replicas};
-use crate::node::{backup, login, membership_commands};
-use crate::raft::Instant;
-use crate::replica::AdminRequest;
-use crate::resp::{ReplyWriter, Request};
-use crate::store::{ClusterVersion, DEFAULT_USER, RequestId, Token, Users, Value, WallClock};
-use crate::util::limits::{BLOCKING_COMMAND_BYTES_MAX, KEY_BYTES_MAX, TOKEN_BYTES_MAX};
+use quorate_replica::AdminRequest;
+use quorate_store::{ClusterVersion, DEFAULT_USER, RequestId, Token, Users, Value};
+use quorate_wire::resp::{ReplyWriter, Request};
+
+use crate::client::{Administration, ClientBatch};
+use crate::client_commands::ClientsRequest;
+use crate::login::Login;
+use crate::replica_wait::ReplicaWait;
+use crate::session::errors::Errors;
+use crate::session::replies::{QueuedReply, write_selected};
+use crate::session::transaction::{LOCAL_REPLY_BYTES, Transaction, certain_replicas};
+use crate::{backup, login, membership_commands};
 
 /// The protocol state of a client connection.
 #[derive(Debug)]
@@ -181,7 +183,6 @@ impl Session {
 
     /// Checks whether the client may send a command, and handles it according to its kind ([`Run`]).
     /// `previous` is the client's command before this one.
-    #[inline]
     fn handle_command(
         &mut self,
         command: &'static Command,
@@ -355,7 +356,6 @@ impl Session {
 
     /// Whether the client may send this command. For commands that the store executes, the store checks the
     /// permissions of the user.
-    #[inline]
     fn check(&self, command: &Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
         self.state.check_subscriptions(command)?;
         // The usual case, in which no permission is needed.

@@ -4,12 +4,14 @@
 
 use std::sync::Arc;
 
+use quorate_base::time::{Span, WallClock};
+use quorate_commands::{Link, Member, NodeInfo, ProcessInfo, Update};
+use quorate_raft::{Index, MemberRole, NodeId, Position, Status, Term};
+use quorate_store::{ClusterTime, Store, Value};
+use quorate_wire::resp::OwnedRequest;
+
 use super::client::ClientBatch;
 use super::session::{Handled, Session};
-use crate::commands::{self, Link, Member, NodeInfo, ProcessInfo, Update};
-use crate::raft::{Index, MemberRole, NodeId, Position, Span, Status, Term};
-use crate::resp::OwnedRequest;
-use crate::store::{ClusterTime, Store, Value, WallClock};
 
 /// The session of one client, and a store that executes its batches at once.
 struct TestClient {
@@ -67,12 +69,12 @@ impl TestClient {
         String::from_utf8(output).expect("answers are text here").replace("\r\n", " ")
     }
 
-    fn execute(&mut self, batch: &commands::Batch) -> Vec<Value> {
+    fn execute(&mut self, batch: &quorate_commands::Batch) -> Vec<Value> {
         if batch.is_read_only() {
-            return batch.commands().map(|read| commands::read(&self.store, &read)).collect();
+            return batch.commands().map(|read| quorate_commands::read(&self.store, &read)).collect();
         }
         let entry = Update::encode(ClusterTime(1_000), None, batch);
-        commands::apply(&mut self.store, &Update::decode(&entry).expect("it was just encoded"))
+        quorate_commands::apply(&mut self.store, &Update::decode(&entry).expect("it was just encoded"))
     }
 
     /// Sends commands one after the other, and checks their replies.
@@ -580,7 +582,7 @@ fn a_transaction_that_is_too_large_is_rejected() {
     client.check(&[("PING", refused)]);
     let aborted = "-EXECABORT Transaction discarded because of previous errors.";
     client.check(&[("EXEC", aborted), ("GET a", "$-1"), ("MULTI", "+OK"), ("EXEC", "*0")]);
-    let key = "k".repeat(crate::util::limits::KEY_BYTES_MAX + 1);
+    let key = "k".repeat(quorate_base::limits::KEY_BYTES_MAX + 1);
     assert!(client.ask(&format!("WATCH {key}")).starts_with("-ERR "));
 }
 

@@ -1,9 +1,10 @@
 //! Ends a node without a long pause for the cluster, and without lost replies.
 
-use crate::node::blocking::End;
-use crate::node::{Node, Notice};
-use crate::raft::{Instant, NodeId, Span};
-use crate::replica::Now;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_raft::NodeId;
+
+use crate::blocking::End;
+use crate::{Node, Notice};
 
 /// How long a node that is shutting down waits for the end of requests and for its successor.
 const SHUTDOWN_TIMEOUT: Span = Span::milliseconds(3_000);

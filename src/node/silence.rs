@@ -5,10 +5,11 @@
 //! leader itself was paused. So the leader returns the writes in them. The other node sends a write again
 //! only if its client still waits.
 
+use quorate_base::time::{Instant, Span};
+use quorate_raft::{Config, NodeId, Replication};
 use smallvec::SmallVec;
 
 use super::process_pause::arrival_time;
-use crate::raft::{Config, Instant, NodeId, Replication, Span};
 
 /// The nodes from which this node expects messages: the leader, or all members if this node leads.
 #[derive(Debug, Default)]

@@ -5,10 +5,12 @@
 //! a restart has to read stays in proportion to the data. If a follower needs the last snapshot and its file
 //! is damaged, the next snapshot is due at once.
 
-use crate::raft::{Index, Position, Status};
-use crate::replica::{Now, Replica};
-use crate::storage::ReplicatedState;
-use crate::storage::workers::{SnapshotReport, SnapshotRequest};
+use quorate_base::time::Now;
+use quorate_raft::{Index, Position, Status};
+use quorate_replica::Replica;
+
+use crate::recovery::ReplicatedState;
+use crate::workers::{SnapshotReport, SnapshotRequest};
 
 /// Growth of the log that triggers a snapshot, as a multiple of the size of the last one. A larger factor
 /// saves processor time for each write, and costs disk space and a longer restart, but no memory.
@@ -195,9 +197,11 @@ impl SnapshotSchedule {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::time::{Instant, WallClock};
+    use quorate_raft::{Config, HardState, NodeId, Recovered, SnapshotId, Term};
+    use quorate_store::Store;
+
     use super::*;
-    use crate::raft::{Config, HardState, Instant, NodeId, Recovered, SnapshotId, Term};
-    use crate::store::{Store, WallClock};
 
     #[test]
     fn a_damaged_snapshot_is_replaced_even_if_nothing_was_applied_since() {

@@ -6,17 +6,18 @@
 
 use std::rc::Rc;
 
+use quorate_base::time::Now;
+use quorate_commands::{Access, AuthenticatedUser, ClientState};
+use quorate_raft::Status;
+use quorate_store::{Message, Users};
+use quorate_wire::resp::ReplyWriter;
+
 use super::Node;
 use super::buffers::ConnectionId;
 use super::clients::Clients;
 use super::notice::{Notice, SubscriberLoss};
 use super::output::Action;
 use super::push_queue::Frame;
-use crate::commands::{self, Access, AuthenticatedUser, ClientState};
-use crate::raft::Status;
-use crate::replica::Now;
-use crate::resp::ReplyWriter;
-use crate::store::{Message, Users};
 
 /// Limit for the unread messages of all subscribers together, as a multiple of the limit for one subscriber.
 /// Beyond it, the subscribers with the most unread messages are disconnected.
@@ -66,7 +67,7 @@ impl Node {
         let Some(former) = former.filter(|_| !self.clients.subscriptions.borrow().is_empty()) else { return };
         let info = self.info(now);
         for (uses_tls, info) in [(false, &info), (true, &info.for_tls())] {
-            if let Some(message) = commands::switch_master(info, former) {
+            if let Some(message) = quorate_commands::switch_master(info, former) {
                 self.clients.deliver(&message, |client| client.is_tls == uses_tls);
             }
         }
@@ -106,7 +107,7 @@ impl Clients {
             let Some(client) = self.get_mut(*connection) else { return false };
             let (user, client) = (client.state().user.clone(), client.state().id);
             let access = Access { users, user: user.as_ref().map(AuthenticatedUser::id) };
-            !commands::allows_subscriptions(access, client, &self.subscriptions.borrow())
+            !quorate_commands::allows_subscriptions(access, client, &self.subscriptions.borrow())
         });
         subscribers
     }
@@ -155,7 +156,11 @@ impl Clients {
                 };
                 let frame = frames[protocol as usize].get_or_insert_with(|| {
                     let mut bytes = Vec::with_capacity(message.payload.len() + message.channel.len() + 64);
-                    commands::write_message(message, pattern, &mut ReplyWriter::new(&mut bytes, protocol));
+                    quorate_commands::write_message(
+                        message,
+                        pattern,
+                        &mut ReplyWriter::new(&mut bytes, protocol),
+                    );
                     Frame::new(bytes, &self.waiting)
                 });
                 self.push(connection(*client), frame);
@@ -171,12 +176,12 @@ pub(super) fn connection(client: u64) -> ConnectionId {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::time::{Instant, Now, WallClock};
+    use quorate_commands::NodeInfo;
+    use quorate_store::User;
+
     use super::*;
-    use crate::commands::NodeInfo;
-    use crate::node::buffers::Received;
-    use crate::raft::Instant;
-    use crate::replica::Now;
-    use crate::store::{User, WallClock};
+    use crate::buffers::Received;
 
     const NOW: Now = Now { monotonic: Instant(0), wall: WallClock(0) };
     const LIMIT: usize = 100_000;
@@ -291,7 +296,7 @@ mod tests {
         assert_eq!(clients.forbidden_subscribers(&users), []);
         let mut user = users.default_user().clone();
         user.permissions.channels = vec![b"b*"[..].into()];
-        users.put(crate::store::DEFAULT_USER, user).expect("there is room");
+        users.put(quorate_store::DEFAULT_USER, user).expect("there is room");
         assert_eq!(clients.forbidden_subscribers(&users), [ConnectionId(0)]);
     }
 
@@ -302,7 +307,7 @@ mod tests {
         let mut users = Users::default();
         assert_eq!(clients.forbidden_subscribers(&users), []);
         let user = User { is_enabled: false, ..users.default_user().clone() };
-        users.put(crate::store::DEFAULT_USER, user).expect("there is room");
+        users.put(quorate_store::DEFAULT_USER, user).expect("there is room");
         assert_eq!(clients.forbidden_subscribers(&users), [ConnectionId(0)]);
     }
 }

@@ -8,26 +8,28 @@
 //! So when a write is confirmed, every client learns within [`LIMIT`] that its cached value is or may be
 //! outdated.
 
+use quorate_base::time::{Instant, Span};
+use quorate_raft::Index;
+use quorate_store::Value;
+
 use super::buffers::ConnectionId;
 use super::pending::Outcome;
-use crate::raft::{Index, Instant, Span};
-use crate::store::Value;
 
 /// Stands for the client of the question, so that `Node::deliver` recognizes the answer. No connection has
 /// this id.
 pub(super) const ASKING_CLIENT: ConnectionId = ConnectionId(usize::MAX);
 
 /// How long this node may be behind until its clients must empty their caches.
-pub(crate) const LIMIT: Span = Span::milliseconds(3_000);
+pub const LIMIT: Span = Span::milliseconds(3_000);
 
 /// How often the leader is asked.
 const INTERVAL: Span = Span::milliseconds(500);
 
 /// The state of the check whether this node has executed all confirmed writes.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct UpToDateCheck {
+pub struct UpToDateCheck {
     /// This node has executed every write that was confirmed before this time, or the caches were empty then.
-    pub(crate) confirmed: Instant,
+    pub confirmed: Instant,
     /// When the present question was sent; `None` as soon as this node has executed the entry in the answer.
     /// There is only one question at a time, so an answer cannot belong to another question.
     asked: Option<Instant>,

@@ -12,11 +12,13 @@
 //! it. This happens at most once per heartbeat interval, so that all followers learn their new priorities
 //! before the next exchange; otherwise two of them could start an election at the same time.
 
+use quorate_base::time::{Instant, Span};
+
 use super::config::Replication;
 use super::leader::Leader;
 use super::node::{Raft, Role};
 use super::progress::{Progress, ProgressState};
-use super::types::{Instant, NodeId, Span};
+use super::types::NodeId;
 
 /// A follower must store entries this many times faster than another follower to take its priority. So the
 /// usual variations of the latency do not change the priorities.

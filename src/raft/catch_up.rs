@@ -14,12 +14,14 @@
 
 use std::sync::Arc;
 
+use quorate_base::time::Instant;
+
 use super::effects::{Effects, EntryRange, LogStart, SnapshotChunk, StorageRead, StoredData};
 use super::membership::Membership;
 use super::message::{AppendOutcome, Message, MessageStamp, SnapshotOutcome};
 use super::node::{Raft, Role};
 use super::progress::{Progress, ProgressState};
-use super::types::{Index, Instant, NodeId, Position, SnapshotId};
+use super::types::{Index, NodeId, Position, SnapshotId};
 
 impl Raft {
     /// Requests the next entries or the next snapshot chunk from disk for the follower with this election

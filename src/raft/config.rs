@@ -1,7 +1,9 @@
 //! Settings of the consensus core. They do not change while a node runs.
 
+use quorate_base::time::Span;
+
 use super::membership::Membership;
-use super::types::{NodeId, Span};
+use super::types::NodeId;
 
 /// Initial members, timeouts and limits. Equal on all nodes, except for `id`, and for `voters` on a node that
 /// joins an existing cluster.
@@ -127,10 +129,9 @@ impl Config {
     }
 }
 
-#[cfg(test)]
 impl Config {
     /// A configuration for tests that do not depend on the values.
-    pub(crate) fn for_tests(id: NodeId, voters: Vec<NodeId>) -> Config {
+    pub fn for_tests(id: NodeId, voters: Vec<NodeId>) -> Config {
         Config {
             id,
             voters,

@@ -16,11 +16,12 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::time::{Instant, Span};
+
 use super::message::{Envelope, Message};
 use super::node::{Raft, Role};
 use super::quorum::Voters;
-use super::types::{Index, Instant, NodeId, Position, Span, Term};
-use crate::util::tree::collect_tree;
+use super::types::{Index, NodeId, Position, Term};
 
 /// An election or pre-vote in progress.
 #[derive(Debug)]
@@ -133,7 +134,7 @@ impl Raft {
         let deadline = now + timeout + Span(self.prng.below(timeout.0));
         Campaign {
             id: self.prng.next_u64(),
-            votes: collect_tree([(self.config.id, VoteResult::Granted)]),
+            votes: [(self.config.id, VoteResult::Granted)].into(),
             commit,
             resend_at: now,
             resend_interval: self.config.vote_retry_interval,

@@ -6,14 +6,15 @@
 //! order decides which followers receive entries immediately, which one first receives a new commit index,
 //! and which one starts the next election.
 
+use quorate_base::time::{Instant, Span};
+
 use super::config::Config;
 use super::message::{LeaderHeader, MessageStamp};
 use super::node::{Raft, Role};
 use super::progress::Progress;
 use super::quorum::Voters;
 use super::reads::Reads;
-use super::types::{Entry, Index, Instant, NodeId, Payload, Span};
-use crate::util::sort::sort_few;
+use super::types::{Entry, Index, NodeId, Payload};
 
 /// The state of a leader. Discarded when its term ends.
 #[derive(Debug)]
@@ -171,7 +172,7 @@ impl Leader {
 /// Sorts voters before learners, and followers that reply before those that do not. Otherwise keeps the
 /// order.
 pub(super) fn sort_by_priority(followers: &mut [Progress]) {
-    sort_few(followers, |follower| (!follower.is_voter, follower.missed_replies));
+    followers.sort_by_key(|follower| (!follower.is_voter, follower.missed_replies));
 }
 
 impl Raft {

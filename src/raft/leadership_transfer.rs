@@ -3,10 +3,12 @@
 //! The leader stops accepting proposals, waits until the target has its whole log, and sends it `TimeoutNow`.
 //! If the transfer does not complete within an election timeout, the leader continues.
 
+use quorate_base::time::Instant;
+
 use super::leader::{Leader, LeadershipTransfer};
 use super::message::Message;
 use super::node::{Raft, Role};
-use super::types::{Index, Instant, NodeId};
+use super::types::{Index, NodeId};
 
 impl Raft {
     /// Starts a leadership transfer to `to`, or to the most up-to-date follower if `to` is `None`. Returns

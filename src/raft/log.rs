@@ -10,8 +10,10 @@
 
 use std::collections::VecDeque;
 
+use quorate_base::time::{Instant, Span};
+
 use super::effects::{LogAppend, WriteAck};
-use super::types::{Entry, Index, Instant, Position, Span, Term, WriteSequence};
+use super::types::{Entry, Index, Position, Term, WriteSequence};
 
 /// The entries after `start`, with non-decreasing terms.
 #[derive(Debug, Default)]
@@ -79,7 +81,6 @@ impl Log {
         self.start
     }
 
-    #[inline]
     pub(super) fn last(&self) -> Position {
         let index = Index(self.start.index.0 + self.entries.len() as u64);
         Position { index, term: self.entries.back().map_or(self.start.term, |entry| entry.term) }

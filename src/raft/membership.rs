@@ -13,17 +13,16 @@
 use std::fmt;
 use std::sync::Arc;
 
+use quorate_base::limits::REPLICAS_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::quorum::Voters;
 use super::types::{Index, NodeId};
-use crate::util::limits::REPLICAS_MAX;
-use crate::util::sort::sort_few;
 
 /// The members of a cluster, sorted by id.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Membership {
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     members: Vec<Member>,
 }
 
@@ -39,7 +38,7 @@ pub struct Member {
     pub role: MemberRole,
     /// Information for the caller, such as the node's address. Raft does not interpret it. This is no `Box`,
     /// because empty ones point to no memory, and comparing them is very slow on some processors.
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub note: Arc<str>,
 }
 
@@ -76,17 +75,17 @@ pub enum Change {
         /// The node id.
         id: NodeId,
         /// See [`Member::note`].
-        #[serde(deserialize_with = "crate::util::bounded::text")]
+        #[serde(deserialize_with = "quorate_base::bounded::text")]
         note: Arc<str>,
     },
     /// Promotes learners and removes members in one step. If a promoted member is staging and replaces
     /// another member, that one is removed, too.
     PromoteAndRemove {
         /// Learners that become voters. Members that vote already are not changed.
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         promote: Vec<NodeId>,
         /// Members to remove.
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         remove: Vec<NodeId>,
     },
     /// Adds a learner that becomes a voter as soon as it has almost all entries.
@@ -94,7 +93,7 @@ pub enum Change {
         /// The node id.
         id: NodeId,
         /// See [`Member::note`].
-        #[serde(deserialize_with = "crate::util::bounded::text")]
+        #[serde(deserialize_with = "quorate_base::bounded::text")]
         note: Arc<str>,
         /// The member that it replaces.
         replaces: Option<NodeId>,
@@ -146,7 +145,7 @@ impl Membership {
     }
 
     fn new(mut members: Vec<Member>) -> Membership {
-        sort_few(&mut members, |member| member.id);
+        members.sort_by_key(|member| member.id);
         members.dedup_by_key(|member| member.id);
         Membership { members }
     }
@@ -242,7 +241,7 @@ impl Membership {
 
     /// The membership after the first step of a valid change. It is joint if voters change. The log entry at
     /// `index` will contain it.
-    pub(crate) fn with_change(&self, change: &Change, index: Index) -> Membership {
+    pub fn with_change(&self, change: &Change, index: Index) -> Membership {
         let mut members = self.members.clone();
         match change {
             Change::Add { id, note } => {

@@ -12,12 +12,13 @@
 //! administrator cannot make the cluster unavailable by mistake, for example by removing a voter while
 //! another node is down.
 
+use quorate_base::time::Instant;
+
 use super::leader::{Leader, sort_by_priority};
 use super::membership::{Change, ChangeRejection, Membership};
 use super::node::{Raft, Role};
 use super::progress::{Progress, Removal};
-use super::types::{Entry, Index, Instant, NodeId, Payload, Position};
-use crate::util::sort::sort_few;
+use super::types::{Entry, Index, NodeId, Payload, Position};
 
 /// A node counts as caught up when it lacks at most this many entries. Under load, every follower lacks some,
 /// because they are still in flight.
@@ -80,7 +81,7 @@ impl Raft {
         if let Role::Leader(leader) = &self.role {
             peers.extend(leader.followers.iter().map(|follower| follower.id));
         }
-        sort_few(&mut peers, |id| *id);
+        peers.sort_unstable();
         peers.dedup();
         peers.retain(|peer| *peer != self.config.id);
         peers

@@ -34,7 +34,6 @@ impl MembershipHistory {
         MembershipHistory(VecDeque::from([Record::new(index, membership)]))
     }
 
-    #[inline]
     fn last(&self) -> &Record {
         self.0.back().expect("the history is never empty")
     }

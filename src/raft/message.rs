@@ -8,9 +8,10 @@
 
 use std::sync::Arc;
 
+use quorate_base::time::Instant;
 use serde::{Deserialize, Serialize};
 
-use super::types::{Entry, Index, Instant, NodeId, Position, Round, SnapshotId, Term};
+use super::types::{Entry, Index, NodeId, Position, Round, SnapshotId, Term};
 
 /// A message with its sender, its receiver and the sender's term (R1).
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -90,7 +91,7 @@ pub enum Message {
         /// The position before the first entry.
         previous: Position,
         /// The entries. Empty when the leader only checks whether the logs match at `previous`.
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         entries: Vec<Entry>,
         /// The leader's commit index.
         commit: Index,
@@ -126,7 +127,7 @@ pub enum Message {
         /// Offset of the chunk in the snapshot file.
         offset: u64,
         /// The chunk. Empty only at the end of the file.
-        #[serde(with = "crate::util::shared_bytes")]
+        #[serde(with = "quorate_base::shared_bytes")]
         bytes: Arc<[u8]>,
     },
     /// Reply to `Snapshot`.

@@ -3,6 +3,9 @@
 //! [`Raft::receive`], [`Raft::propose`], [`Raft::read`] and [`Raft::write_completed`] only change state.
 //! [`Raft::flush`] then checks the timeouts and determines what to write, send and apply.
 
+use quorate_base::prng::Prng;
+use quorate_base::time::Instant;
+
 use super::config::{Config, ReadMode};
 use super::effects::{Committed, Effects, LogStart, LogWrite, SnapshotChunk, WriteAck};
 use super::election::Campaign;
@@ -13,11 +16,9 @@ use super::membership_history::MembershipHistory;
 use super::message::{AppendOutcome, Envelope, Message, MessageStamp, SnapshotOutcome};
 use super::quorum::Voters;
 use super::types::{
-    Entry, HardState, Index, Instant, NodeId, Payload, Position, ReadId, Recovered, SnapshotId, Term,
-    WriteSequence,
+    Entry, HardState, Index, NodeId, Payload, Position, ReadId, Recovered, SnapshotId, Term, WriteSequence,
 };
 use super::validation::InvalidMessage;
-use crate::util::prng::Prng;
 
 /// The consensus state of one node.
 #[derive(Debug)]
@@ -181,7 +182,6 @@ impl Raft {
     }
 
     /// The leader of the current term, if known. It can be this node.
-    #[inline]
     pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
             Role::Leader(_) => Some(self.config.id),
@@ -232,7 +232,6 @@ impl Raft {
     }
 
     /// The current state, for monitoring.
-    #[inline]
     pub fn status(&self) -> Status {
         Status {
             term: self.hard_state.term,

@@ -24,11 +24,13 @@
 
 use std::collections::VecDeque;
 
+use quorate_base::time::{Instant, Span};
+
 use super::config::{Config, Transport};
 use super::effects::StoredData;
 use super::membership::Member;
 use super::message::MessageStamp;
-use super::types::{Index, Instant, NodeId, Position, SnapshotId, Span};
+use super::types::{Index, NodeId, Position, SnapshotId};
 
 /// The timeout for a resent snapshot chunk doubles at most this many times.
 const DOUBLINGS_MAX: u32 = 4;

@@ -7,7 +7,6 @@ use smallvec::SmallVec;
 
 use super::membership::VOTERS_MAX;
 use super::types::NodeId;
-use crate::util::sort::sort_few;
 
 /// The voters. During a membership change there are two sets, and every decision needs a majority of each.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,7 +52,7 @@ impl Voters {
     /// All voters of both sets except `id`.
     pub(super) fn others(&self, id: NodeId) -> Vec<NodeId> {
         let mut others: Vec<NodeId> = self.sets().flatten().copied().filter(|other| *other != id).collect();
-        sort_few(&mut others, |id| *id);
+        others.sort_unstable();
         others.dedup();
         others
     }
@@ -81,7 +80,7 @@ impl Voters {
             assert!(!set.is_empty(), "there are no voters");
             let mut values: SmallVec<[T; VOTERS_MAX]> = set.iter().map(|id| value(*id)).collect();
             // The highest value first. With three voters, two have reached the second value.
-            sort_few(&mut values, |value| Reverse(*value));
+            values.sort_by_key(|value| Reverse(*value));
             values[majority(set.len()) - 1]
         };
         self.sets().map(reached_by_majority).min().expect("there is at least one set")

@@ -4,13 +4,15 @@
 //! for a heartbeat interval. A new commit index usually waits for the next message. It is sent earlier
 //! if reads on the follower wait for it, and by `send_commit_to_next_leader` and `send_announced_commit`.
 
+use quorate_base::time::{Instant, Span};
+
 use super::config::{ReadMode, Transport};
 use super::effects::Effects;
 use super::log::Splice;
 use super::message::{AppendOutcome, Message, MessageStamp};
 use super::node::{Raft, Role};
 use super::progress::{Progress, ProgressState};
-use super::types::{Entry, Index, Instant, NodeId, Position, Span};
+use super::types::{Entry, Index, NodeId, Position};
 
 /// Commits within this time are announced together.
 const ANNOUNCEMENT_DELAY: Span = Span::milliseconds(1);

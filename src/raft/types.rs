@@ -1,7 +1,6 @@
 //! Basic types. Newtypes keep terms, indexes, times and counters from being mixed up.
 
 use std::fmt;
-use std::ops::{Add, Sub};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -31,16 +30,6 @@ pub struct Position {
     /// Compared second.
     pub index: Index,
 }
-
-/// A time on one node's monotonic clock, in microseconds. The clocks of two nodes cannot be compared.
-///
-/// The core never reads a clock: its callers pass the current time.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Instant(pub u64);
-
-/// A duration in microseconds.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Span(pub u64);
 
 /// Number of a confirmation round. Before a leader answers reads, it starts a round, in which a majority must
 /// confirm that it is still the leader (R9). Followers copy the number into their replies. Each term starts
@@ -109,7 +98,7 @@ pub enum Payload {
     /// Empty. A new leader appends it in order to commit the entries of earlier terms (sections 5.4.2 and 8).
     Noop,
     /// A command for the state machine, already encoded. The core does not interpret it.
-    Command(#[serde(with = "crate::util::shared_bytes")] Arc<[u8]>),
+    Command(#[serde(with = "quorate_base::shared_bytes")] Arc<[u8]>),
     /// A new membership. It takes effect as soon as it is appended (section 6).
     Membership(Arc<Membership>),
 }
@@ -148,45 +137,6 @@ impl WriteSequence {
     }
 }
 
-impl Span {
-    /// A duration in milliseconds.
-    pub const fn milliseconds(count: u64) -> Span {
-        Span(count.saturating_mul(1_000))
-    }
-
-    /// This duration multiplied by `factor`.
-    pub const fn times(self, factor: u64) -> Span {
-        Span(self.0.saturating_mul(factor))
-    }
-
-    /// This duration divided by `parts`.
-    pub const fn divided(self, parts: u64) -> Span {
-        Span(self.0 / parts)
-    }
-}
-
-impl Add<Span> for Instant {
-    type Output = Instant;
-    fn add(self, span: Span) -> Instant {
-        Instant(self.0.saturating_add(span.0))
-    }
-}
-
-impl Sub<Instant> for Instant {
-    type Output = Span;
-    /// The time since `earlier`, or zero if `earlier` is later.
-    fn sub(self, earlier: Instant) -> Span {
-        Span(self.0.saturating_sub(earlier.0))
-    }
-}
-
-impl Add<Span> for Span {
-    type Output = Span;
-    fn add(self, other: Span) -> Span {
-        Span(self.0.saturating_add(other.0))
-    }
-}
-
 impl Entry {
     /// Approximate size on the wire and in memory, in bytes.
     pub fn size(&self) -> usize {
@@ -215,8 +165,6 @@ shown_as!(NodeId, "n");
 shown_as!(Term, "t");
 shown_as!(Index, "i");
 shown_as!(Round, "r");
-shown_as!(Span, "us");
-shown_as!(Instant, "@");
 shown_as!(WriteSequence, "w");
 
 impl fmt::Debug for Position {

@@ -9,10 +9,12 @@
 
 use std::fmt;
 
+use quorate_base::time::Instant;
+
 use super::message::{AppendOutcome, Envelope, Message, MessageStamp, SnapshotOutcome};
 use super::node::{Raft, Role};
 use super::progress::{ProgressState, SnapshotTransfer};
-use super::types::{Entry, Index, Instant, NodeId, Payload, Position, SnapshotId, Term};
+use super::types::{Entry, Index, NodeId, Payload, Position, SnapshotId, Term};
 
 /// A message may raise the term by at most this number, which is more than the number of elections that a
 /// disconnected node can miss. Without a limit, one message could use up all terms, and no node could start

@@ -2,8 +2,9 @@
 
 use std::io::BufRead;
 
+use quorate_wire::resp::number::parse_i64;
+
 use super::encoding::{ReadError, Reader};
-use crate::resp::number::parse_i64;
 
 /// The highest number of arguments that Redis accepts, and the longest argument, in bytes. A server can
 /// permit much more than quorate does. Memory is only allocated for what has arrived.
@@ -93,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_command_can_have_more_arguments_than_a_node_accepts() {
-        let count = crate::util::limits::RESP_ARGUMENTS_MAX + 1;
+        let count = quorate_base::limits::RESP_ARGUMENTS_MAX + 1;
         let input = format!("*{count}\r\n{}", "$0\r\n\r\n".repeat(count));
         let command = read_command(&mut Reader::new(input.as_bytes())).expect("a valid command");
         assert_eq!(command.map(|words| words.len()), Some(count));

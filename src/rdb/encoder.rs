@@ -1,9 +1,10 @@
 //! Writes values in forms that Redis 7.0 reads. It then chooses its own forms.
 
+use quorate_store::stream::StreamId;
+
 use super::encoding::{write_length, write_string};
 use super::stream::{Entry, Group, StreamInfo, UNKNOWN, id_bytes};
 use super::value::Part;
-use crate::store::stream::StreamId;
 
 /// The type of a stream of Redis 7.0.
 const STREAM: u8 = 19;

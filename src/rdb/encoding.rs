@@ -2,7 +2,9 @@
 
 use std::error::Error;
 use std::fmt;
-use std::io::{self, BufRead, Read};
+use std::io::{
+    BufRead, Read, {self},
+};
 
 use crc::{CRC_64_REDIS, Crc, Digest, Table};
 

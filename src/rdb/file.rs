@@ -2,11 +2,14 @@
 
 use std::io::BufRead;
 
+use quorate_base::limits::{KEY_BYTES_MAX, SCRIPT_BYTES_MAX};
+
 use super::OPCODE_FUNCTION;
 use super::encoding::{ReadError, Reader, Summed};
-use super::module::{self, ModuleData};
+use super::module::{
+    ModuleData, {self},
+};
 use super::value::{Dialect, Part, read_value};
-use crate::util::limits::{KEY_BYTES_MAX, SCRIPT_BYTES_MAX};
 
 /// A record of a file.
 #[derive(Clone, PartialEq, Eq, Debug)]

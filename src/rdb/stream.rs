@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::io::BufRead;
 
+use quorate_base::limits::VALUE_BYTES_MAX;
+use quorate_store::stream::StreamId;
+
 use super::encoding::{ReadError, Reader};
 use super::packed::{Damaged, Element, Form, Packed};
 use super::value::{Give, Part, Skipped, bounded_string};
-use crate::store::stream::StreamId;
-use crate::util::limits::VALUE_BYTES_MAX;
 
 /// An entry of a stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -152,7 +153,7 @@ fn read_entries(first: StreamId, packed: &[u8], give: &mut dyn FnMut(Entry)) -> 
     let mut packed = Packed::open(Form::Listpack, packed).ok_or(Damaged)?;
     let number = |packed: &mut Packed<'_>| match packed.expect()? {
         Element::Integer(number) => Ok(number),
-        Element::Bytes(bytes) => crate::resp::number::parse_i64(bytes).ok_or(Damaged),
+        Element::Bytes(bytes) => quorate_wire::resp::number::parse_i64(bytes).ok_or(Damaged),
     };
     let count = |packed: &mut Packed<'_>| usize::try_from(number(packed)?).map_err(|_| Damaged);
     let entries = count(&mut packed)?.checked_add(count(&mut packed)?).ok_or(Damaged)?;

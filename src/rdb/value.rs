@@ -5,12 +5,17 @@
 use std::borrow::Cow;
 use std::io::BufRead;
 
-use super::encoding::{self, ReadError, Reader};
+use quorate_base::limits::VALUE_BYTES_MAX;
+use quorate_wire::resp::number::parse_i64;
+
+use super::encoding::{
+    ReadError, Reader, {self},
+};
 use super::module;
 use super::packed::{Damaged, Element, Form, Packed};
-use super::stream::{self, Entry, Group, StreamInfo, Unowned};
-use crate::resp::number::parse_i64;
-use crate::util::limits::VALUE_BYTES_MAX;
+use super::stream::{
+    Entry, Group, StreamInfo, Unowned, {self},
+};
 
 /// A part of a value. All parts of a value have the same type, but a stream consists of entries, its
 /// properties, and groups.

@@ -1,9 +1,11 @@
 //! Changes of the membership and transfers of the leadership that an administrator requests.
 
-use crate::raft::{Change, ChangeOutcome, ChangeRejection, Membership, NodeId};
-use crate::replica::events::{Now, ReplyTo, Response};
-use crate::replica::{Replica, done};
-use crate::store::Value;
+use quorate_base::time::Now;
+use quorate_raft::{Change, ChangeOutcome, ChangeRejection, Membership, NodeId};
+use quorate_store::Value;
+
+use crate::events::{ReplyTo, Response};
+use crate::{Replica, done};
 
 /// Maximum number of membership changes that wait for the end of the current one.
 const WAITING_CHANGES_MAX: usize = 16;

@@ -30,11 +30,10 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::time::{Instant, Now, Span, WallClock};
+use quorate_raft::{NodeId, Raft, Term};
+use quorate_store::{ClusterTime, Store, WallOffset};
 use serde::{Deserialize, Serialize};
-
-use super::Now;
-use crate::raft::{Instant, NodeId, Raft, Span, Term};
-use crate::store::{ClusterTime, Store, WallClock, WallOffset};
 
 /// Wall clocks that differ by at most this number of milliseconds agree. That allows for the time that a
 /// message takes.
@@ -306,12 +305,13 @@ impl ClusterClock {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::commands::{self, Update};
-    use crate::raft::{
+    use quorate_commands::Update;
+    use quorate_raft::{
         Config, Effects, Entry, Envelope, HardState, Index, LeaderHeader, Message, MessageStamp, Payload,
         Position, Recovered, WriteAck,
     };
+
+    use super::*;
 
     const LEADER: NodeId = NodeId(2);
 
@@ -415,8 +415,8 @@ mod tests {
         assert!(!clock.is_known(), "wall clocks may still agree");
         let offset = check(&mut clock, &store, AGREEMENT_TIMEOUT).expect("an offset that is doubtful");
         assert!(offset.is_doubtful && clock.is_known() && !clock.allows_writes());
-        let entry = Update::encode(ClusterTime(1_000), None, &commands::new_wall_offset(offset));
-        commands::apply(&mut store, &Update::decode(&entry).expect("it was just encoded"));
+        let entry = Update::encode(ClusterTime(1_000), None, &quorate_commands::new_wall_offset(offset));
+        quorate_commands::apply(&mut store, &Update::decode(&entry).expect("it was just encoded"));
         assert_eq!(check(&mut clock, &store, AGREEMENT_TIMEOUT), None);
         assert!(clock.allows_writes());
     }

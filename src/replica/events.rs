@@ -1,25 +1,13 @@
 //! What goes into a replica, and what comes out.
 
+use quorate_base::limits::READ_REPLY_BYTES;
+use quorate_commands::{Batch, large};
+use quorate_raft::{
+    Change, ChangeRejection, Envelope, Index, InvalidMessage, LogWrite, NodeId, SnapshotChunk, StorageRead,
+    Term,
+};
+use quorate_store::{BlockingEvent, ClusterVersion, Message, OutdatedKey, Precomputed, RequestId, Value};
 use serde::{Deserialize, Serialize};
-
-use crate::commands::{Batch, large};
-use crate::raft::{
-    Change, ChangeRejection, Envelope, Index, Instant, InvalidMessage, LogWrite, NodeId, SnapshotChunk,
-    StorageRead, Term,
-};
-use crate::store::{
-    BlockingEvent, ClusterVersion, Message, OutdatedKey, Precomputed, RequestId, Value, WallClock,
-};
-use crate::util::limits::READ_REPLY_BYTES;
-
-/// The current time.
-#[derive(Clone, Copy, Debug)]
-pub struct Now {
-    /// The monotonic clock, for timeouts.
-    pub monotonic: Instant,
-    /// The wall clock. It may be wrong, and it may jump.
-    pub wall: WallClock,
-}
 
 /// Work for another thread.
 #[derive(Debug)]
@@ -124,11 +112,11 @@ pub struct Reply {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Response {
     /// All commands were executed. There is a value for each.
-    Done(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>),
+    Done(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>),
     /// The first commands were executed, or none. Send the others again: their replies did not fit, or they
     /// need a log entry.
     Partial(
-        #[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>,
+        #[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>,
         #[serde(with = "without_limit")] Request,
     ),
     /// Nothing was executed, because this replica does not lead. Send the request to the leader.

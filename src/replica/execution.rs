@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::commands::{self, Batch, Update};
-use crate::raft::{Committed, Index, Payload, Position, Term};
-use crate::replica::events::{ReplyTo, Request, RequestNumber, Response};
-use crate::replica::{PendingWrite, Replica};
-use crate::store::{BlockingEvent, Value};
-use crate::util::limits::{SCRIPT_STEPS_PER_ENTRY, STEPS_PER_TURN};
+use quorate_base::limits::{SCRIPT_STEPS_PER_ENTRY, STEPS_PER_TURN};
+use quorate_commands::{Batch, Update};
+use quorate_raft::{Committed, Index, Payload, Position, Term};
+use quorate_store::{BlockingEvent, Value};
+
+use crate::events::{ReplyTo, Request, RequestNumber, Response};
+use crate::{PendingWrite, Replica};
 
 /// Size of the log entries whose keys are prefetched together. Short commands have about 50 bytes, and each
 /// key needs about 200 bytes of cache. So the keys are still in the L1 cache when the commands are executed.
@@ -67,7 +68,7 @@ impl Replica {
         let updates = entries.iter().map(|(index, term, bytes)| (*index, *term, decode(bytes)));
         let updates: Vec<(Index, Term, Update<'_>)> = updates.collect();
         let may_be_large =
-            commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
+            quorate_commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
         for (index, term, update) in updates {
             if may_be_large && !self.prepare_entry(index, update.commands) {
                 self.raft.return_unapplied(Index(index.0 - 1));
@@ -101,7 +102,7 @@ impl Replica {
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
         let had_job = !self.store.precomputed().is_empty();
         let memory_before = (self.window.limit() > 0).then(|| self.store.databases().memory());
-        let (mut values, rest) = commands::apply_some(&mut self.store, update);
+        let (mut values, rest) = quorate_commands::apply_some(&mut self.store, update);
         if let Some(before) = memory_before {
             self.window.record_applied(index, before, self.store.databases().memory());
         }

@@ -1,12 +1,14 @@
 //! Reads whose read index the leader has confirmed, on a replica that does not lead.
 
+use quorate_base::time::Instant;
+use quorate_raft::{Index, ReadId};
+
 use super::{PendingRead, Replica, ReplyTo, Request, RequestNumber};
-use crate::raft::{Index, Instant, ReadId};
 
 /// A read that waits until this replica has applied the entry at its read index.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AwaitedRead {
-    pub(crate) index: Index,
+pub struct AwaitedRead {
+    pub index: Index,
     until: Instant,
     id: ReadId,
 }
@@ -53,11 +55,13 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::time::{Now, WallClock};
+    use quorate_commands::Batch;
+    use quorate_raft::{Config, NodeId, Recovered};
+    use quorate_store::Store;
+
     use super::*;
-    use crate::commands::Batch;
-    use crate::raft::{Config, NodeId, Recovered};
-    use crate::replica::{Now, Output};
-    use crate::store::{Store, WallClock};
+    use crate::Output;
 
     #[test]
     fn a_read_waits_for_its_read_index_but_not_forever() {

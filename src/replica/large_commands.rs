@@ -20,12 +20,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 
+use quorate_base::limits::{CATCH_UP_BYTES_PER_TURN, UNAPPLIED_BYTES_MAX};
+use quorate_base::time::Now;
+use quorate_commands::{Batch, Commands, KeyListing, large};
+use quorate_raft::Index;
+use quorate_store::{Database, Key, Precomputed, Store, Value};
+
 use super::Replica;
-use super::events::{Job, Now, Output, Purpose, Reply, ReplyTo, Request, Response};
-use crate::commands::{Batch, Commands, KeyListing, large};
-use crate::raft::Index;
-use crate::store::{Database, Key, Precomputed, Store, Value};
-use crate::util::limits::{CATCH_UP_BYTES_PER_TURN, UNAPPLIED_BYTES_MAX};
+use super::events::{Job, Output, Purpose, Reply, ReplyTo, Request, Response};
 
 /// The results of a job, until their log entry is applied.
 #[derive(Debug)]
@@ -71,7 +73,7 @@ enum ProposalJob {
 
 /// The large commands in progress.
 #[derive(Debug, Default)]
-pub(crate) struct LargeCommands {
+pub struct LargeCommands {
     /// The reads in the order of their jobs.
     reads: VecDeque<LargeRead>,
     /// Replies to such reads, with their [`LargeRead::index`].
@@ -84,7 +86,7 @@ pub(crate) struct LargeCommands {
     awaited_entry: Option<Index>,
     proposal_job: ProposalJob,
     /// Whether the next committed entry waits for a job.
-    pub(crate) is_stalled: bool,
+    pub is_stalled: bool,
     results: Vec<EntryResults>,
     jobs: Vec<Job>,
     /// The estimated steps of the commands that this thread has executed in this turn.

@@ -1,9 +1,10 @@
 //! Tests of large commands with a replica that is alone in its cluster.
 
+use quorate_base::limits::READ_REPLY_BYTES;
+use quorate_base::lower_limits;
+use quorate_base::prng::Prng;
+
 use super::*;
-use crate::util::limits::READ_REPLY_BYTES;
-use crate::util::lower_limits;
-use crate::util::prng::Prng;
 
 /// A leader whose jobs end when the test says so.
 struct Leader {
@@ -205,7 +206,8 @@ fn keys_returns_the_keys_of_one_moment_while_others_change_them() {
         while leader.output.read_replies.is_empty() {
             (0..3).for_each(|_| leader.send(2, &random_change(prng)));
             leader.turn();
-            let at_once = commands::read(leader.replica.store(), &command.commands().next().expect("one"));
+            let at_once =
+                quorate_commands::read(leader.replica.store(), &command.commands().next().expect("one"));
             moments.push(Response::Done(vec![at_once]));
         }
         let (_, Reply { response, .. }) = leader.output.read_replies.remove(0);

@@ -9,12 +9,14 @@
 
 use std::collections::VecDeque;
 
+use quorate_base::limits::UNCOMMITTED_BYTES_MAX;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::{Batch, Growth};
+use quorate_raft::{Index, ProposalOutcome};
+use quorate_store::{ClusterVersion, EvictionPolicy, MemoryLimit};
+
 use super::write_window::WriteWindow;
-use super::{Now, Replica, ReplyTo, Request, Response};
-use crate::commands::{self, Batch, Growth};
-use crate::raft::{Index, Instant, ProposalOutcome, Span};
-use crate::store::{ClusterVersion, EvictionPolicy, MemoryLimit};
-use crate::util::limits::UNCOMMITTED_BYTES_MAX;
+use super::{Replica, ReplyTo, Request, Response};
 
 /// If keys must be evicted and there is no event, the next turn begins after this time.
 const EVICTION_INTERVAL: Span = Span::milliseconds(1);
@@ -76,7 +78,7 @@ impl Replica {
     /// error. Otherwise returns the batch unchanged.
     pub(super) fn within_memory_limit(&self, batch: Batch) -> Batch {
         if !batch.is_read_only() && self.is_out_of_memory() {
-            return commands::without_growth(&batch);
+            return quorate_commands::without_growth(&batch);
         }
         batch
     }
@@ -170,7 +172,7 @@ impl Replica {
 
     /// Whether the leader has to know when keys are accessed. Only the policy `allkeys-lru` needs that.
     /// Followers then forward their reads to the leader, so that it sees all accesses.
-    pub(crate) fn needs_access_times(&self) -> bool {
+    pub fn needs_access_times(&self) -> bool {
         let MemoryLimit { bytes, policy } = self.memory_limit();
         bytes > 0 && policy == EvictionPolicy::AllKeysLru
     }
@@ -187,7 +189,7 @@ impl Replica {
         if victims.is_empty() {
             return;
         }
-        let outcome = self.propose(now, None, &commands::eviction(&victims));
+        let outcome = self.propose(now, None, &quorate_commands::eviction(&victims));
         if let ProposalOutcome::Appended(position) = outcome {
             self.last_eviction = Some(position.index);
         }

@@ -1,15 +1,18 @@
 //! Requests that only read: a leader executes them without a log entry.
 
-use crate::commands::{self, Run, large};
-use crate::raft::ReadId;
-use crate::replica::Replica;
-use crate::replica::events::{Now, ReplyTo, Request, Response};
-use crate::store::Value;
-use crate::util::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN, STEPS_PER_TURN};
+use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN, STEPS_PER_TURN};
+use quorate_base::time::Now;
+use quorate_commands as commands;
+use quorate_commands::{Run, large};
+use quorate_raft::ReadId;
+use quorate_store::Value;
+
+use crate::Replica;
+use crate::events::{ReplyTo, Request, Response};
 
 /// A read that waits for the confirmation that this replica still leads.
 #[derive(Debug)]
-pub(crate) struct PendingRead {
+pub struct PendingRead {
     pub(super) id: ReadId,
     pub(super) reply_to: ReplyTo,
     pub(super) request: Request,

@@ -1,10 +1,11 @@
 //! Tests of a replica that is alone in its cluster.
 
+use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN};
+use quorate_commands as commands;
+use quorate_raft::{AppendOutcome, ChangeRejection, Envelope, Message};
+use quorate_store::ClusterTime;
+
 use super::*;
-use crate::raft::{AppendOutcome, ChangeRejection, Envelope, Message};
-use crate::store::ClusterTime;
-use crate::util::limits::READ_REPLY_BYTES;
-use crate::util::limits::REPLY_BYTES_PER_TURN;
 
 /// A replica that is the only member of its cluster.
 fn replica() -> Replica {
@@ -143,8 +144,8 @@ fn the_remaining_time_decreases_without_writes() {
 
 #[test]
 fn a_lease_can_be_renewed_without_a_log_entry() {
-    use crate::commands::etcd::{EtcdRequest, EtcdResponse, command, decode_reply};
-    use crate::store::etcd::LeaseId;
+    use quorate_commands::etcd::{EtcdRequest, EtcdResponse, command, decode_reply};
+    use quorate_store::etcd::LeaseId;
     let mut replica = replica();
     work(&mut replica, 0..1_000);
     let now = |at| Now { monotonic: Instant(at * 1_000), wall: WallClock(at) };

@@ -9,8 +9,8 @@
 
 use std::collections::VecDeque;
 
-use crate::commands::Growth;
-use crate::raft::Index;
+use quorate_commands::Growth;
+use quorate_raft::Index;
 
 /// The limit is this many times the window.
 const WINDOWS_PER_LIMIT: usize = 20;

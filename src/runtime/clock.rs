@@ -2,9 +2,7 @@
 
 use std::time;
 
-use crate::raft::{Instant, Span};
-use crate::replica::Now;
-use crate::store::WallClock;
+use quorate_base::time::{Instant, Now, Span, WallClock};
 
 /// The monotonic clock, which counts from the call of `Clock::start`.
 #[derive(Clone, Copy, Debug)]

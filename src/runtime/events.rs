@@ -1,6 +1,8 @@
 //! Waits for events of sockets.
 
-use std::io::{self, ErrorKind};
+use std::io::{
+    ErrorKind, {self},
+};
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 

@@ -14,9 +14,7 @@ use std::time::Duration;
 use std::{env, io, thread};
 
 use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_purge_delay};
-
-use crate::raft::{Instant, Span};
-use crate::runtime;
+use quorate_base::time::{Instant, Span};
 
 /// How often the allocator is asked to return memory.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -85,7 +83,7 @@ impl Pages {
         let may_be_huge = has_huge_pages() || env::var_os(IS_RESTARTED).is_some();
         let mut pages = Pages { may_be_huge, is_store_large: true, next_collection: Instant(0) };
         pages.choose_size(data_bytes);
-        runtime::spawn("memory", || -> io::Result<()> {
+        quorate_runtime::spawn("memory", || -> io::Result<()> {
             loop {
                 thread::sleep(INTERVAL);
                 mimalloc::collect(false);

@@ -1,17 +1,16 @@
 //! The thread that reads certificates again when their files have changed or the process gets SIGHUP, and
 //! warns before they expire.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt;
+use std::{fs, io};
 
 use log::{info, warn};
+use quorate_base::time::Span;
+use quorate_net::{ClientCertificates, Tls, TlsFiles};
+use quorate_runtime::{Clock, Gone, Mailbox, MailboxSender};
 
 use super::process_info;
 use super::report::Report;
-use crate::net::{ClientCertificates, Tls, TlsFiles};
-use crate::raft::Span;
-use crate::runtime::{Clock, Gone, Mailbox, MailboxSender};
 
 /// How often the files are checked.
 pub(super) const CHECK_INTERVAL: Span = Span::milliseconds(1_000);

@@ -10,7 +10,8 @@
 //! limit up: Linux by 50 µs. With a slower network, or slower disks on the followers, most waits end without
 //! a commit. Then the leader only tries it now and then.
 
-use crate::raft::{Index, Instant, Span};
+use quorate_base::time::{Instant, Span};
+use quorate_raft::Index;
 
 /// What a wait without a commit adds to the penalty. One with a commit subtracts 1. So the penalty grows if
 /// more than a quarter of the waits fail.

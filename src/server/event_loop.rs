@@ -5,7 +5,9 @@
 //! leader first waits for its followers alone (see [`CommitWait`]).
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, ErrorKind};
+use std::io::{
+    ErrorKind, {self},
+};
 use std::os::fd::AsFd;
 use std::thread;
 use std::time::Duration;
@@ -13,6 +15,18 @@ use std::time::Duration;
 use log::{info, warn};
 use mio::event::Event;
 use mio::{Events, Poll, Registry, Token};
+use quorate_base::id_map::IdMap;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_net::{Address, Socket, Stream};
+use quorate_node::turn::{
+    Step, Surroundings, {self},
+};
+use quorate_node::workers::{LogReport, LogRequest, SnapshotRequest};
+use quorate_node::{Action, ConnectionId, Job, Node, Notice, Read, Received};
+use quorate_raft::NodeId;
+use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events, await_readable};
+use quorate_storage::disk::Directory;
+use quorate_storage::node_files::{MemberIdentity, NodeFiles};
 
 use super::allocator::Pages;
 use super::commit_wait::CommitWait;
@@ -22,18 +36,10 @@ use super::job_threads::JobThreads;
 use super::listeners::{Caller, Listeners};
 use super::log_handle::LogHandle;
 use super::report::Report;
-use super::service_manager::{self, ServiceState};
+use super::service_manager::{
+    ServiceState, {self},
+};
 use super::spin::SpinPolicy;
-use crate::net::{Address, Socket, Stream};
-use crate::node::turn::{self, Step, Surroundings};
-use crate::node::{Action, ConnectionId, Job, Node, Notice, Read, Received};
-use crate::raft::{Instant, NodeId, Span};
-use crate::replica::Now;
-use crate::runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events, await_readable};
-use crate::storage::disk::Directory;
-use crate::storage::node_files::{MemberIdentity, NodeFiles};
-use crate::storage::workers::{LogReport, LogRequest, SnapshotRequest};
-use crate::util::id_map::IdMap;
 
 /// The longest wait for an event.
 const IDLE: Span = Span::milliseconds(3_600_000);
@@ -572,14 +578,14 @@ mod tests {
     use std::collections::BTreeMap;
 
     use mio::net::UnixStream;
+    use quorate_base::identity::{ClusterId, Incarnation};
+    use quorate_commands::ProcessInfo;
+    use quorate_node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process};
+    use quorate_node::{Setup, SnapshotSchedule};
+    use quorate_raft::{Config, NodeId, Recovered};
+    use quorate_store::{MemoryLimit, Store, SupportedVersions};
 
     use super::*;
-    use crate::commands::ProcessInfo;
-    use crate::node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process};
-    use crate::node::{Setup, SnapshotSchedule};
-    use crate::raft::{Config, NodeId, Recovered};
-    use crate::store::{MemoryLimit, Store, SupportedVersions};
-    use crate::util::identity::{ClusterId, Incarnation};
 
     /// A new node that is alone in its cluster.
     fn node(now: Now) -> Node {

@@ -5,15 +5,16 @@
 //! not complete its handshake in time is closed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, ErrorKind};
+use std::io::{
+    ErrorKind, {self},
+};
 
 use log::warn;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_node::ConnectionId;
 
 use super::event_loop::EventLoop;
 use super::repeated::RepeatedWarnings;
-use crate::node::ConnectionId;
-use crate::raft::{Instant, Span};
-use crate::replica::Now;
 
 /// Maximum number of handshakes that are continued in one turn.
 const HANDSHAKES_PER_TURN: usize = 4;

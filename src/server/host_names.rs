@@ -10,12 +10,12 @@ use std::io;
 use std::net::SocketAddr;
 
 use log::{info, warn};
+use quorate_base::time::Span;
+use quorate_net::{Address, look_up};
+use quorate_node::ConnectionId;
+use quorate_runtime::{Clock, Gone, Mailbox, MailboxSender};
 
 use super::report::Report;
-use crate::net::{Address, look_up};
-use crate::node::ConnectionId;
-use crate::raft::Span;
-use crate::runtime::{Clock, Gone, Mailbox, MailboxSender};
 
 /// Waiting for a request needs a time limit. When this time has passed, the thread waits again.
 const IDLE: Span = Span::milliseconds(3_600_000);
@@ -109,9 +109,10 @@ pub(super) fn run(requests: &Mailbox<String>, node: &MailboxSender<Report>, cloc
 mod tests {
     use std::thread;
 
+    use quorate_net::Url;
+    use quorate_runtime::mailbox;
+
     use super::*;
-    use crate::net::Url;
-    use crate::runtime::mailbox;
 
     #[test]
     fn the_first_connection_waits_for_the_lookup_and_later_ones_use_the_latest_result() {

@@ -7,10 +7,10 @@ use std::io;
 
 use crossbeam_channel::{Receiver, Sender};
 use log::warn;
+use quorate_node::Job;
+use quorate_runtime::MailboxSender;
 
 use super::report::Report;
-use crate::node::Job;
-use crate::runtime::{self, MailboxSender};
 
 /// Passes jobs to other threads.
 pub(super) struct JobThreads {
@@ -21,7 +21,7 @@ impl JobThreads {
     /// Starts the dispatcher thread, which starts a thread for each job. These send their results to `node`.
     pub(super) fn start_first(node: MailboxSender<Report>) -> io::Result<JobThreads> {
         let (jobs, queue) = crossbeam_channel::unbounded();
-        runtime::spawn("jobs", move || {
+        quorate_runtime::spawn("jobs", move || {
             queue.iter().for_each(|job| run_on_new_thread(job, &node));
             Ok(())
         })?;
@@ -40,7 +40,7 @@ fn run_on_new_thread(job: Job, node: &MailboxSender<Report>) {
     let (sender, receiver) = crossbeam_channel::bounded(1);
     sender.send(job).expect("there is room for one job");
     let (for_thread, to_node) = (receiver.clone(), node.clone());
-    let started = runtime::spawn("job", move || {
+    let started = quorate_runtime::spawn("job", move || {
         run(&for_thread, &to_node);
         Ok(())
     });

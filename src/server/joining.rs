@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use log::warn;
 use mio::{Events, Poll, Token};
+use quorate_base::identity::ClusterId;
+use quorate_net::Socket;
+use quorate_node::peers::handshake::{NotForUs, cluster_of_caller};
+use quorate_raft::NodeId;
+use quorate_runtime::{Clock, await_events};
 use signal_hook::consts::SIGHUP;
 use signal_hook::iterator::Signals;
 
@@ -14,11 +19,6 @@ use super::certificates::{CHECK_INTERVAL, Certificates};
 use super::listeners::Listeners;
 use super::repeated::RepeatedWarnings;
 use super::service_manager::{ServiceState, notify};
-use crate::net::Socket;
-use crate::node::peers::handshake::{NotForUs, cluster_of_caller};
-use crate::raft::NodeId;
-use crate::runtime::{Clock, await_events};
-use crate::util::identity::ClusterId;
 
 /// How often signals are checked.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -172,15 +172,16 @@ mod tests {
     use std::os::unix::net::UnixStream;
     use std::thread;
 
+    use quorate_base::codec;
+    use quorate_base::identity::Incarnation;
+    use quorate_net::Address;
+    use quorate_node::peers::handshake::Greeting;
+    use quorate_node::peers::{ClusterKey, PeerIdentities, PeerMessage, Process};
+    use quorate_wire::frame::append_frame;
     use signal_hook::consts::{SIGUSR1, SIGUSR2};
     use signal_hook::low_level::raise;
 
     use super::*;
-    use crate::net::{Address, append_frame};
-    use crate::node::peers::handshake::Greeting;
-    use crate::node::peers::{ClusterKey, PeerIdentities, PeerMessage, Process};
-    use crate::util::codec;
-    use crate::util::identity::Incarnation;
 
     #[test]
     fn a_waiting_connection_is_accepted_without_another_event() {

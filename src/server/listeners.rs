@@ -4,16 +4,14 @@
 //! its next segment, the process ends. So the client limit is the limit of the operating system minus a
 //! reserve.
 
-use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::{fs, io};
 
 use log::warn;
 use mio::{Registry, Token};
-
-use crate::net::{Address, Listener, Stream, Tls, TlsConnector};
-use crate::raft::MEMBERS_MAX;
-use crate::util::limits::{CLIENT_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
+use quorate_base::limits::{CLIENT_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
+use quorate_net::{Address, Listener, Stream, Tls, TlsConnector};
+use quorate_raft::MEMBERS_MAX;
 
 /// File descriptors that clients cannot use: for files, threads and libraries, and for connections above the
 /// client limit until the end of the turn in which they were accepted.

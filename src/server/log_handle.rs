@@ -20,11 +20,11 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-
-use crate::raft::{Index, Instant, LogWrite, NodeId, Span, WriteAck, WriteSequence};
-use crate::runtime::{Clock, MailboxSender, Undelivered};
-use crate::storage::disk::Disk;
-use crate::storage::workers::{IDLE, LogReport, LogRequest, LogWorker};
+use quorate_base::time::{Instant, Span};
+use quorate_node::workers::{IDLE, LogReport, LogRequest, LogWorker};
+use quorate_raft::{Index, LogWrite, NodeId, WriteAck, WriteSequence};
+use quorate_runtime::{Clock, MailboxSender, Undelivered};
+use quorate_storage::disk::Disk;
 
 /// A batch with at least this number of entries is large.
 const LARGE_BATCH: usize = 16;
@@ -213,12 +213,13 @@ fn own_write_pause(duration: Span) -> Span {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::identity::{ClusterId, Incarnation};
+    use quorate_raft::{Entry, HardState, LogAppend, Payload, Term};
+    use quorate_runtime::{Mailbox, mailbox};
+    use quorate_storage::disk::SimDisk;
+    use quorate_storage::wal::{Identity, LogSizes, create};
+
     use super::*;
-    use crate::raft::{Entry, HardState, LogAppend, Payload, Term};
-    use crate::runtime::{Mailbox, mailbox};
-    use crate::storage::disk::SimDisk;
-    use crate::storage::wal::{Identity, LogSizes, create};
-    use crate::util::identity::{ClusterId, Incarnation};
 
     /// An idle log, and the mailbox of its thread.
     fn handle() -> (LogHandle<SimDisk>, Mailbox<LogRequest>) {

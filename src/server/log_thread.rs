@@ -2,19 +2,18 @@
 //!
 //! Sometimes the node thread writes the log itself; see `log_handle`.
 
-use std::io;
 use std::sync::Arc;
-use std::thread;
+use std::{io, thread};
 
 use parking_lot::Mutex;
+use quorate_base::time::Span;
+use quorate_node::workers::{LogRequest, LogWorker};
+use quorate_runtime::{Clock, Gone, Mailbox, MailboxSender};
+use quorate_storage::disk::Disk;
 
 use super::allocator;
 use super::report::Report;
 use super::spin::SpinPolicy;
-use crate::raft::Span;
-use crate::runtime::{Clock, Gone, Mailbox, MailboxSender};
-use crate::storage::disk::Disk;
-use crate::storage::workers::{LogRequest, LogWorker};
 
 /// The log thread.
 pub(super) struct LogThread<D: Disk> {

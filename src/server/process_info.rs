@@ -6,10 +6,9 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use quorate_commands::ProcessInfo;
+use quorate_runtime::Clock;
 use rustix::fs::statvfs;
-
-use crate::commands::ProcessInfo;
-use crate::runtime::Clock;
 
 /// Clock ticks per second in /proc; a constant since Linux 2.6.
 const TICKS_PER_SECOND: u64 = 100;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::raft::{Instant, Span};
+use quorate_base::time::{Instant, Span};
 
 /// Time between two log messages about the same problem.
 const INTERVAL: Span = Span::milliseconds(10_000);

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use crate::net::Tls;
-use crate::node::JobResult;
-use crate::storage::workers::{LogReport, SnapshotReport};
+use quorate_net::Tls;
+use quorate_node::JobResult;
+use quorate_node::workers::{LogReport, SnapshotReport};
 
 /// A message to the node thread.
 #[derive(Debug)]

@@ -2,12 +2,11 @@
 //! `Type=notify`, a service has started when the node can be reached and has read its data, and not when its
 //! process exists.
 
-use std::env;
 use std::ffi::OsStr;
-use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::{env, io};
 
 use log::warn;
 

@@ -2,11 +2,12 @@
 
 use std::io;
 
+use quorate_node::workers::{IDLE, SnapshotRequest, SnapshotWorker};
+use quorate_runtime::{Clock, Gone, Mailbox, MailboxSender};
+use quorate_storage::disk::Disk;
+
 use super::allocator;
 use super::report::Report;
-use crate::runtime::{self, Clock, Gone, Mailbox, MailboxSender};
-use crate::storage::disk::Disk;
-use crate::storage::workers::{IDLE, SnapshotRequest, SnapshotWorker};
 
 /// The thread that executes all requests for snapshots.
 pub(super) struct SnapshotThread<D: Disk> {
@@ -33,7 +34,7 @@ impl<D: Disk> SnapshotThread<D> {
     ///
     /// If the disk fails, unless it is only full.
     pub(super) fn run(mut self) -> io::Result<()> {
-        runtime::run_in_background();
+        quorate_runtime::run_in_background();
         let mut has_worked = false;
         loop {
             let pause = if has_worked { allocator::IDLE_AFTER } else { IDLE };

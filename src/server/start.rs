@@ -7,6 +7,20 @@ use std::sync::Arc;
 use log::info;
 use mio::{Poll, Waker};
 use parking_lot::Mutex;
+use quorate_base::limits::{
+    ENTRY_READ_BYTES, MAILBOX_BATCHES_MAX, REPLICAS_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_REQUESTS_MAX,
+};
+use quorate_base::time::Span;
+use quorate_net::Listener;
+use quorate_node::peers::PeerSettings;
+use quorate_node::recovery::Storage;
+use quorate_node::workers::{LogWorker, SnapshotWorker};
+use quorate_node::{Node, SnapshotSchedule};
+use quorate_raft::Config;
+use quorate_runtime::{Clock, MailboxSender, Placement, arbitrary_seed, mailbox};
+use quorate_storage::disk::Directory;
+use quorate_storage::node_files::NodeFiles;
+use quorate_store::{MemoryLimit, PasswordHash, SupportedVersions};
 use ring::rand::{SecureRandom, SystemRandom};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -14,28 +28,16 @@ use signal_hook::iterator::Signals;
 use super::allocator::Pages;
 use super::certificates::Certificates;
 use super::event_loop::{EventLoop, LoopState, WAKE};
-use super::host_names::{self, HostNames};
+use super::host_names::{
+    HostNames, {self},
+};
 use super::job_threads::JobThreads;
 use super::listeners::{Listeners, clients_max};
 use super::log_handle::LogHandle;
 use super::log_thread::LogThread;
-use super::process_info;
 use super::report::Report;
-use super::service_manager;
 use super::snapshot_thread::SnapshotThread;
-use crate::net::Listener;
-use crate::node::peers::PeerSettings;
-use crate::node::{self, Node, SnapshotSchedule};
-use crate::raft::{Config, Span};
-use crate::runtime::{self, Clock, MailboxSender, Placement, arbitrary_seed, mailbox};
-use crate::storage::Storage;
-use crate::storage::disk::Directory;
-use crate::storage::node_files::NodeFiles;
-use crate::storage::workers::{LogWorker, SnapshotWorker};
-use crate::store::{MemoryLimit, PasswordHash, SupportedVersions};
-use crate::util::limits::{
-    ENTRY_READ_BYTES, MAILBOX_BATCHES_MAX, REPLICAS_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_REQUESTS_MAX,
-};
+use super::{process_info, service_manager};
 
 /// The settings and open files of a node.
 pub struct Setup {
@@ -122,20 +124,20 @@ pub fn run(setup: Setup) -> io::Result<()> {
     let log = start_log(setup.placement, LogWorker::new(writer, ENTRY_READ_BYTES), &to_node, clock)?;
     let snapshots = SnapshotWorker::new(snapshots, SNAPSHOT_CHUNK_BYTES);
     let snapshot_thread = SnapshotThread::new(snapshots, for_snapshots, to_node.clone(), clock);
-    runtime::spawn("snapshots", move || snapshot_thread.run())?;
+    quorate_runtime::spawn("snapshots", move || snapshot_thread.run())?;
     let (to_lookups, names) = mailbox(REPLICAS_MAX, None);
     let node = to_node.clone();
-    runtime::spawn("host names", move || host_names::run(&names, &node, clock))?;
+    quorate_runtime::spawn("host names", move || host_names::run(&names, &node, clock))?;
     let (to_certificates, reload_requests) = mailbox(1, None);
     let has_certificates = setup.certificates.is_some();
     if let Some(certificates) = setup.certificates {
         let node = to_node.clone();
-        runtime::spawn("certificates", move || certificates.watch(&reload_requests, &node, clock))?;
+        quorate_runtime::spawn("certificates", move || certificates.watch(&reload_requests, &node, clock))?;
     }
     let jobs = JobThreads::start_first(to_node.clone())?;
     listen_to_signals(signals, to_node, has_certificates.then_some(to_certificates))?;
     let request_timeout = config.election_timeout.times(2).clamp(REQUEST_TIMEOUT_MIN, REQUEST_TIMEOUT_MAX);
-    let node = node::Setup {
+    let node = quorate_node::Setup {
         config,
         recovered,
         store,
@@ -210,7 +212,7 @@ fn start_log(
     }
     let (log, for_log) = mailbox(MAILBOX_BATCHES_MAX, None);
     let thread = LogThread::new(Arc::clone(&worker), for_log, node.clone(), clock);
-    runtime::spawn("log", move || thread.run())?;
+    quorate_runtime::spawn("log", move || thread.run())?;
     Ok(LogHandle::new(worker, Some(log), clock))
 }
 
@@ -221,7 +223,7 @@ fn listen_to_signals(
     node: MailboxSender<Report>,
     certificates: Option<MailboxSender<()>>,
 ) -> io::Result<()> {
-    runtime::spawn("signals", move || {
+    quorate_runtime::spawn("signals", move || {
         let mut is_ending = false;
         for signal in signals.forever() {
             match (signal, &certificates) {

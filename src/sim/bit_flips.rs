@@ -14,13 +14,14 @@
 //!
 //! Known limitation: nodes cannot repair their disks from other nodes.
 
+use quorate_node::recovery::Storage;
+use quorate_raft::{NodeId, Payload};
+use quorate_storage::disk::{Disk, SimDisk, Survival};
+
 use super::data_directory::with_whole_log;
 use super::machine::{Bit, DiskName, Machine};
 use super::oracle::{Checked, fail};
 use super::world::World;
-use crate::raft::{NodeId, Payload};
-use crate::storage::Storage;
-use crate::storage::disk::{Disk, SimDisk, Survival};
 
 /// The number of bits that are tried in each fault injection.
 const TRIALS: usize = 4;

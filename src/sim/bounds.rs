@@ -1,17 +1,18 @@
 //! Checks of limits: the length of queues, the size of messages, the number of snapshots, the traffic of an
 //! idle cluster (B1 to B7), and the time that requests wait (C9, L3).
 
+use quorate_base::limits::{MAILBOX_BATCHES_MAX, REPLY_BYTES_MAX, SNAPSHOT_REQUESTS_MAX, VALUE_BYTES_MAX_V3};
+use quorate_base::time::{Now, Span};
+use quorate_node::FollowerReads;
+use quorate_node::pending::{Pending, additional_timeout};
+use quorate_raft::{Envelope, Message, NodeId};
+use quorate_store::Database;
+
 use super::machine::Process;
 use super::oracle::{Checked, fail};
 use super::settings::ELECTION_TIMEOUT;
 use super::trace_text;
 use super::world::{IdleTraffic, World};
-use crate::node::FollowerReads;
-use crate::node::pending::{Pending, additional_timeout};
-use crate::raft::{Envelope, Message, NodeId, Span};
-use crate::replica::Now;
-use crate::store::Database;
-use crate::util::limits::{MAILBOX_BATCHES_MAX, REPLY_BYTES_MAX, SNAPSHOT_REQUESTS_MAX, VALUE_BYTES_MAX_V3};
 
 /// The number of snapshots that a node may receive after the faults have stopped (B7).
 const SNAPSHOTS_MAX: u64 = 2;
@@ -105,7 +106,7 @@ impl World {
         let settings = &self.machines[at].data.settings;
         let is_within_limit = match &envelope.message {
             Message::Append { entries, .. } => {
-                let bytes: usize = entries.iter().map(crate::raft::Entry::size).sum();
+                let bytes: usize = entries.iter().map(quorate_raft::Entry::size).sum();
                 // Entries come from memory or from the files of the log, with different limits.
                 entries.len() <= 1 || bytes <= settings.config.append_bytes_max.max(settings.read_back_bytes)
             }

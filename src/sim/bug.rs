@@ -1,8 +1,9 @@
 //! The names of the injected bugs. `bug_effects.rs` implements them. Every bug must be found by a check;
 //! otherwise the checks are too weak.
 
+use quorate_storage::disk::DurabilityBug;
+
 use super::named::named;
-use crate::storage::disk::DurabilityBug;
 
 named! {
     /// A bug that the simulator can inject into the nodes.

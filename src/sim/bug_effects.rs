@@ -3,6 +3,25 @@
 //! The simulator injects them from outside, so the node has no code for them. It changes the state of a node
 //! between two turns, the results of a turn, the bytes on a connection, or the recovered state.
 
+use quorate_base::codec;
+use quorate_base::limits::FRAME_BYTES_MAX;
+use quorate_base::time::{Instant, Span};
+use quorate_commands::etcd::{EtcdRequest, Operation, PutRequest, Txn};
+use quorate_commands::{Batch, Update};
+use quorate_node::peers::{Caller, Hello, PeerMessage};
+use quorate_node::pending::Outcome;
+use quorate_node::workers::{LogReport, SnapshotReport, SnapshotRequest};
+use quorate_node::{Action, BlockedRequest, ClientBatch, ConnectionId, Group, Node, pending};
+use quorate_raft::{
+    AppendOutcome, Entry, Envelope, HardState, LogStart, Message, NodeId, Payload, Position, Recovered,
+    WriteAck,
+};
+use quorate_replica::{Event as ReplicaEvent, Replica, Request, RequestNumber, Response};
+use quorate_store::etcd::{LeaseId, LoggedRenewals};
+use quorate_store::{BlockingEvent, ClusterTime, EvictionPolicy, MemoryLimit, Value};
+use quorate_wire::frame::{FRAME_HEAD_BYTES, Frames, append_frame};
+use quorate_wire::resp::{Protocol, ReplyWriter};
+
 use super::bug::Bug;
 use super::bug_state::BugState;
 use super::clients::parse;
@@ -13,23 +32,6 @@ use super::script_bugs::without_inner_checks;
 use super::stream_bugs::hide_delivered_entries;
 use super::wires::{End, WireId, frames};
 use super::world::World;
-use crate::commands::etcd::{EtcdRequest, Operation, PutRequest, Txn};
-use crate::commands::{self, Batch, Update};
-use crate::net::{FRAME_HEAD_BYTES, Frames, append_frame};
-use crate::node::peers::{Caller, Hello, PeerMessage};
-use crate::node::pending::Outcome;
-use crate::node::{Action, BlockedRequest, ClientBatch, ConnectionId, Group, Node, pending};
-use crate::raft::{
-    AppendOutcome, Entry, Envelope, HardState, Instant, LogStart, Message, NodeId, Payload, Position,
-    Recovered, Span, WriteAck,
-};
-use crate::replica::{Event as ReplicaEvent, Replica, Request, RequestNumber, Response};
-use crate::resp::{Protocol, ReplyWriter};
-use crate::storage::workers::{LogReport, SnapshotReport, SnapshotRequest};
-use crate::store::etcd::{LeaseId, LoggedRenewals};
-use crate::store::{BlockingEvent, ClusterTime, EvictionPolicy, MemoryLimit, Value};
-use crate::util::codec;
-use crate::util::limits::FRAME_BYTES_MAX;
 
 impl World {
     fn has_bug(&self, bug: Bug) -> bool {
@@ -488,10 +490,10 @@ impl World {
         let value = value.unwrap_or_else(|| {
             let batch = Batch::one(&words);
             let read = batch.commands().next().expect("one command");
-            commands::read(process.replica().store(), &read)
+            quorate_commands::read(process.replica().store(), &read)
         });
         let mut reply = Vec::new();
-        crate::node::write_value(&mut ReplyWriter::new(&mut reply, Protocol::default()), &value);
+        quorate_node::write_value(&mut ReplyWriter::new(&mut reply, Protocol::default()), &value);
         Some(reply)
     }
 }
@@ -624,7 +626,7 @@ fn with_hidden_entries(mut bytes: &[u8]) -> Vec<u8> {
     let mut altered = Vec::new();
     while let Some((mut reply, used)) = parse(bytes) {
         if hide_delivered_entries(&mut reply) {
-            crate::node::write_value(&mut ReplyWriter::new(&mut altered, Protocol::default()), &reply);
+            quorate_node::write_value(&mut ReplyWriter::new(&mut altered, Protocol::default()), &reply);
         } else {
             altered.extend_from_slice(&bytes[..used]);
         }
@@ -660,7 +662,9 @@ fn with_altered_etcd_requests(bug: Bug, batch: &Batch) -> Batch {
         let request = codec::decode(invocation.arguments().first().copied().unwrap_or_default());
         let is_etcd = matches!(invocation.command.name, "_etcd" | "_etcd_lease");
         match request.ok().filter(|_| is_etcd).and_then(|request| alter_etcd_request(bug, request)) {
-            Some(request) => commands::etcd::command(&request, true, &mut altered).expect("a small request"),
+            Some(request) => {
+                quorate_commands::etcd::command(&request, true, &mut altered).expect("a small request");
+            }
             None => {
                 altered.select(invocation.database);
                 altered.add(&words(&invocation));
@@ -697,7 +701,9 @@ fn without_watch(batch: &Batch) -> Batch {
     let mut altered = Batch::default();
     for invocation in batch.commands() {
         match invocation.transaction() {
-            Some(inner) => altered.append(&commands::transaction(&[], &inner.into()).expect("few commands")),
+            Some(inner) => {
+                altered.append(&quorate_commands::transaction(&[], &inner.into()).expect("few commands"));
+            }
             None => altered.add(&words(&invocation)),
         }
     }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::commands::Batch;
-use crate::node::ConnectionId;
-use crate::node::pending::Pending;
-use crate::raft::{Instant, MessageStamp, WriteAck};
-use crate::replica::RequestNumber;
+use quorate_base::time::Instant;
+use quorate_commands::Batch;
+use quorate_node::ConnectionId;
+use quorate_node::pending::Pending;
+use quorate_raft::{MessageStamp, WriteAck};
+use quorate_replica::RequestNumber;
 
 /// The state of the injected bugs for one machine.
 #[derive(Default)]

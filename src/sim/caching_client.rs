@@ -7,6 +7,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use quorate_base::prng::Prng;
+use quorate_base::time::{Instant, Span};
+use quorate_node::up_to_date;
+use quorate_store::Value;
+
 use super::clients;
 use super::events::Event;
 use super::oracle::{Checked, fail};
@@ -14,10 +19,6 @@ use super::requests::EXPIRING;
 use super::settings::ELECTION_TIMEOUT;
 use super::wires::{End, WireId};
 use super::world::World;
-use crate::node::up_to_date;
-use crate::raft::{Instant, Span};
-use crate::store::Value;
-use crate::util::prng::Prng;
 
 /// The client and its connection.
 pub(super) struct CachingClient {

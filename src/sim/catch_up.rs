@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_node::Notice;
+use quorate_raft::{AppendOutcome, Entry, Envelope, Index, Message, NodeId, SnapshotId, Term, Transport};
+
 use super::events::Event;
 use super::oracle::{Checked, fail};
 use super::settings::{ELECTION_TIMEOUT, up_to};
 use super::wires::Path;
 use super::world::World;
-use crate::node::Notice;
-use crate::raft::{AppendOutcome, Entry, Envelope, Index, Message, NodeId, SnapshotId, Term, Transport};
 
 /// Data that leaders have sent to followers.
 #[derive(Default)]

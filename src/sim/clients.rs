@@ -11,26 +11,24 @@
 
 use std::collections::VecDeque;
 
-use super::collections;
+use quorate_base::limits::VALUE_BYTES_MAX_V3;
+use quorate_base::time::Span;
+use quorate_commands as commands;
+use quorate_commands::Batch;
+use quorate_store::{SupportedVersions, Value};
+use quorate_wire::resp::number::parse_i64;
+use quorate_wire::resp::{Protocol, ReplyWriter};
+
 use super::events::Event;
 use super::history::RequestOutcome;
 use super::oracle::{Checked, fail, is_denial_text};
-use super::random_scripts;
 use super::requests::{EXPIRING, is_cut};
-use super::scripts;
 use super::settings::{AfterPipeline, ClientSettings, up_to};
-use super::streams;
 use super::subscriber::CHANNEL;
-use super::trace_text;
 use super::used_keys::LearningLeader;
 use super::wires::{End, WireId};
 use super::world::World;
-use crate::commands::{self, Batch};
-use crate::raft::Span;
-use crate::resp::number::parse_i64;
-use crate::resp::{Protocol, ReplyWriter};
-use crate::store::{SupportedVersions, Value};
-use crate::util::limits::VALUE_BYTES_MAX_V3;
+use super::{collections, random_scripts, scripts, streams, trace_text};
 
 /// A client and its connection.
 #[derive(Default)]

@@ -3,9 +3,10 @@
 //! Lists are used as queues: each request appends its own number, and others take or move elements. Since the
 //! oracle knows which request took which element, an element that two clients get is a violation.
 
+use quorate_base::prng::Prng;
+use quorate_commands::Batch;
+
 use super::requests::NUMBER_DIGITS;
-use crate::commands::Batch;
-use crate::util::prng::Prng;
 
 /// The first letters of the keys of each type.
 const LIST: char = 'l';

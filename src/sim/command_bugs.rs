@@ -3,13 +3,15 @@
 //! All nodes would have such a bug, and so would the store of the oracle, because it consists of the same
 //! code. So they are injected only into the store of the oracle, and its independent model must find them.
 
+use quorate_commands as commands;
+use quorate_commands::{Batch, Commands, Update};
+use quorate_store::scripts::KnownScript;
+use quorate_store::{Store, Value};
+
 use super::bug::Bug;
 use super::requests::{OUT_OF_MEMORY, words};
 use super::scripts::{SCRIPTS, ScriptCall, TAKING};
 use super::stream_bugs::apply_with_stream_bug;
-use crate::commands::{self, Batch, Commands, Update};
-use crate::store::scripts::KnownScript;
-use crate::store::{Store, Value};
 
 /// A function in Lua that finds the length of a table, unless all keys that it tries are used.
 const SEARCH_LENGTH: &str = "local function length(t) local n = 1 \

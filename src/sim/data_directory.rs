@@ -6,17 +6,19 @@
 use std::collections::VecDeque;
 use std::io;
 
-use crate::node::StorageRequests;
-use crate::raft::{Config, Index, Recovered};
-use crate::storage::disk::{SimDisk, Survival};
-use crate::storage::snapshot::Snapshots;
-use crate::storage::wal::{self, Identity, LogSizes, OpenError, Writer};
-use crate::storage::workers::{
+use quorate_base::limits::MAILBOX_BATCHES_MAX;
+use quorate_node::StorageRequests;
+use quorate_node::recovery::{Storage, StorageError};
+use quorate_node::workers::{
     IDLE, LogReport, LogRequest, LogWorker, SnapshotReport, SnapshotRequest, SnapshotWorker,
 };
-use crate::storage::{Storage, StorageError};
-use crate::store::SupportedVersions;
-use crate::util::limits::MAILBOX_BATCHES_MAX;
+use quorate_raft::{Config, Index, Recovered};
+use quorate_storage::disk::{SimDisk, Survival};
+use quorate_storage::snapshot::Snapshots;
+use quorate_storage::wal::{
+    Identity, LogSizes, OpenError, Writer, {self},
+};
+use quorate_store::SupportedVersions;
 
 /// The settings of a node.
 #[derive(Clone, Debug)]

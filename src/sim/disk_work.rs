@@ -1,14 +1,16 @@
 //! The work of the simulated disks: how long each step takes, and its effect.
 
+use quorate_base::limits::SNAPSHOTS_KEPT;
+use quorate_base::time::Span;
+use quorate_node::workers::{LogReport, SnapshotReport};
+use quorate_raft::NodeId;
+
 use super::bug::Bug;
 use super::events::{Event, Report};
 use super::machine::Process;
 use super::oracle::{Checked, fail};
 use super::settings::{ELECTION_TIMEOUT, up_to};
 use super::world::World;
-use crate::raft::{NodeId, Span};
-use crate::storage::workers::{LogReport, SnapshotReport};
-use crate::util::limits::SNAPSHOTS_KEPT;
 
 /// How many times as long a disk operation takes on a slow node.
 const SLOW_DISK: u64 = 30;

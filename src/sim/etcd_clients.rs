@@ -13,6 +13,9 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use quorate_base::time::{Instant, Span};
+use quorate_store::Database;
+use quorate_store::etcd::{KeyRange, RangeEnd};
 use serde_json::{Value, json};
 
 use super::events::Event;
@@ -20,9 +23,6 @@ use super::oracle::{Checked, fail};
 use super::settings::{ELECTION_TIMEOUT, up_to};
 use super::wires::{End, WireId};
 use super::world::World;
-use crate::raft::{Instant, Span};
-use crate::store::Database;
-use crate::store::etcd::{KeyRange, RangeEnd};
 
 /// The number of clients.
 pub(super) const ETCD_CLIENTS: usize = 3;

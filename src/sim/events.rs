@@ -1,9 +1,10 @@
 //! The events of a run.
 
+use quorate_base::time::Span;
+use quorate_node::JobResult;
+use quorate_node::workers::{LogReport, SnapshotReport};
+
 use super::wires::{Path, Side, WireId};
-use crate::node::JobResult;
-use crate::raft::Span;
-use crate::storage::workers::{LogReport, SnapshotReport};
 
 // The numbers in events.
 type MachineNumber = usize;

@@ -2,6 +2,10 @@
 
 use std::io::ErrorKind;
 
+use quorate_base::prng::Prng;
+use quorate_base::time::Span;
+use quorate_storage::disk::{SimDisk, Survival};
+
 use super::bug::Bug;
 use super::events::Event;
 use super::fault::Fault;
@@ -9,9 +13,6 @@ use super::machine::Process;
 use super::oracle::Checked;
 use super::settings::{ELECTION_TIMEOUT, up_to};
 use super::world::World;
-use crate::raft::Span;
-use crate::storage::disk::{SimDisk, Survival};
-use crate::util::prng::Prng;
 
 impl World {
     /// Injects the next fault, unless the options of the run exclude it. Each injection has its own random

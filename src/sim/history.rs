@@ -1,18 +1,19 @@
 //! The requests and replies of all clients, for the linearizability checker.
 //!
 //! The oracle checks each reply against the order in which entries were committed. The
-//! [checker](mod@crate::lincheck) is independent of the oracle: it only uses the replies, and the times at
+//! [checker](mod@quorate_lincheck) is independent of the oracle: it only uses the replies, and the times at
 //! which requests were sent and answered.
 
 use std::sync::Arc;
 
+use quorate_commands::{Batch, Invocation};
+use quorate_lincheck::{Action, Answer, Instant, Verdict};
+use quorate_store::Value;
+use quorate_wire::resp::number::parse_i64;
+
 use super::oracle::fail;
 use super::requests::EXPIRING;
 use super::scripts::ScriptCall;
-use crate::commands::{Batch, Invocation};
-use crate::lincheck::{self, Action, Answer, Instant, Verdict};
-use crate::resp::number::parse_i64;
-use crate::store::Value;
 
 /// The maximum number of steps of the checker for each group of keys. If it needs more, the result is
 /// undecided.
@@ -21,7 +22,7 @@ const STEPS_MAX: u64 = 3_000;
 /// The operations of all clients.
 #[derive(Default)]
 pub(super) struct History {
-    operations: Vec<lincheck::Operation>,
+    operations: Vec<quorate_lincheck::Operation>,
 }
 
 impl History {
@@ -46,17 +47,19 @@ impl History {
         };
         let [invoked, returned] = [invoked, returned].map(|event| Instant(event * 1_000));
         let outcome = match outcome {
-            RequestOutcome::Done(value) => lincheck::Outcome::Done { returned, answer: answer(value) },
-            RequestOutcome::Nothing => lincheck::Outcome::Nothing,
-            RequestOutcome::Unknown => lincheck::Outcome::Unknown,
+            RequestOutcome::Done(value) => {
+                quorate_lincheck::Outcome::Done { returned, answer: answer(value) }
+            }
+            RequestOutcome::Nothing => quorate_lincheck::Outcome::Nothing,
+            RequestOutcome::Unknown => quorate_lincheck::Outcome::Unknown,
         };
         let client = client as u64;
-        self.operations.push(lincheck::Operation { client, invoked, action, outcome });
+        self.operations.push(quorate_lincheck::Operation { client, invoked, action, outcome });
     }
 
     /// C1: checks the history. Returns `false` if it is too complex to decide.
     pub(super) fn is_linearizable(&self) -> Result<bool, super::Violation> {
-        match lincheck::check(&self.operations, STEPS_MAX) {
+        match quorate_lincheck::check(&self.operations, STEPS_MAX) {
             Verdict::Linearizable => Ok(true),
             Verdict::Undecided(_) => Ok(false),
             Verdict::Violated(violation) => fail(
@@ -88,7 +91,7 @@ fn combine(actions: Vec<Option<Action>>) -> Option<Action> {
 /// an expiry time, since the checker has no clock.
 fn action(invocation: &Invocation<'_>) -> Option<Action> {
     let args = invocation.arguments();
-    let key = |at: usize| -> Option<lincheck::Key> {
+    let key = |at: usize| -> Option<quorate_lincheck::Key> {
         (args[at].first() != Some(&EXPIRING)).then(|| Arc::from(args[at]))
     };
     Some(match invocation.command.name {

@@ -1,11 +1,12 @@
 //! The jobs of simulated nodes: large commands, and the encoding of long replies.
 
+use quorate_base::time::Span;
+use quorate_node::Job;
+
 use super::bug::Bug;
 use super::events::{Event, Report};
 use super::settings::{ELECTION_TIMEOUT, up_to};
 use super::world::World;
-use crate::node::Job;
-use crate::raft::Span;
 
 /// The longest duration of most jobs.
 const USUAL_DURATION: Span = Span::milliseconds(20);

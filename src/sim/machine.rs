@@ -2,27 +2,29 @@
 
 use std::collections::BTreeMap;
 
-use crate::node::{ConnectionId, Job, Node};
-use crate::raft::{Config, Instant, NodeId, Span};
-use crate::replica::{Now, Replica, RequestNumber};
-use crate::sim::bug_state::BugState;
-use crate::sim::data_directory::{DataDirectory, NodeSettings, Workers};
-use crate::sim::events::{Event, Report};
-use crate::sim::settings::{CLUSTER, Settings};
-use crate::sim::wires::{Side, WireId};
-use crate::storage::disk::SimDisk;
-use crate::storage::wal::Identity;
-use crate::util::identity::Incarnation;
-use crate::util::prng::Prng;
+use quorate_base::identity::Incarnation;
+use quorate_base::prng::Prng;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_node::{ConnectionId, Job, Node};
+use quorate_raft::{Config, NodeId};
+use quorate_replica::{Replica, RequestNumber};
+use quorate_storage::disk::SimDisk;
+use quorate_storage::wal::Identity;
+
+use crate::bug_state::BugState;
+use crate::data_directory::{DataDirectory, NodeSettings, Workers};
+use crate::events::{Event, Report};
+use crate::settings::{CLUSTER, Settings};
+use crate::wires::{Side, WireId};
 
 /// A running node.
-pub(in crate::sim) struct Process {
+pub(crate) struct Process {
     pub(super) node: Node,
     pub(super) workers: Workers,
 }
 
 /// A machine with its disks and clocks, and the node that runs on it.
-pub(in crate::sim) struct Machine {
+pub(crate) struct Machine {
     pub(super) data: DataDirectory,
     pub(super) process: Option<Process>,
     /// Increases with each start of the process.

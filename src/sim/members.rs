@@ -1,10 +1,11 @@
 //! Membership changes by an administrator, who sends them to every node that considers itself the leader.
 
+use quorate_base::prng::Prng;
+use quorate_raft::{Change, MemberRole, Membership, NodeId, Term};
+use quorate_replica::{AdminRequest, Event, ReplyTo, RequestNumber};
+
 use super::oracle::Checked;
 use super::world::World;
-use crate::raft::{Change, MemberRole, Membership, NodeId, Term};
-use crate::replica::{AdminRequest, Event, ReplyTo, RequestNumber};
-use crate::util::prng::Prng;
 
 /// The number of the administrator's requests. No client request has this number, so the node drops the
 /// reply.

@@ -8,19 +8,22 @@
 //! messages. So in some runs (`Transport::Datagram`), this network does the same with the frames that contain
 //! messages of the core. All other data on the connection still arrives in order.
 
+use quorate_base::codec;
+use quorate_base::identity::ClusterId;
+use quorate_base::time::{Instant, Span};
+use quorate_net::Address;
+use quorate_node::peers::handshake::Greeting;
+use quorate_node::peers::{ClusterKey, PeerMessage};
+use quorate_node::{ConnectionId, Received};
+use quorate_raft::Transport;
+use quorate_wire::frame::{FRAME_HEAD_BYTES, append_frame};
+
 use super::bug::Bug;
 use super::events::Event;
 use super::oracle::{Checked, fail};
 use super::settings::{ELECTION_TIMEOUT, NetworkSettings, SECRET, up_to};
 use super::wires::{Chunk, End, Side, Wire, WireId, frames, is_raft, machine_at};
 use super::world::World;
-use crate::net::{Address, FRAME_HEAD_BYTES, append_frame};
-use crate::node::peers::handshake::Greeting;
-use crate::node::peers::{ClusterKey, PeerMessage};
-use crate::node::{ConnectionId, Received};
-use crate::raft::{Instant, Span, Transport};
-use crate::util::codec;
-use crate::util::identity::ClusterId;
 
 /// After an interruption of this length, a connection is reset.
 const RESET_TIMEOUT: Span = ELECTION_TIMEOUT.times(4);

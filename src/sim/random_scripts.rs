@@ -5,8 +5,8 @@
 //! databases. They write everything that they observe to the key `observed`. The oracle does not know the
 //! right result; it compares the digests and the step counts of the nodes.
 
-use crate::commands::Batch;
-use crate::util::prng::Prng;
+use quorate_base::prng::Prng;
+use quorate_commands::Batch;
 
 /// In the patterns below, a capital letter after `$` stands for a random pattern of another list.
 const TABLES: &[&str] = &[

@@ -1,12 +1,13 @@
 //! Injected bugs in reads on nodes that do not lead.
 
+use quorate_node::Node;
+use quorate_node::peers::PeerMessage;
+use quorate_node::pending::Outcome;
+use quorate_raft::{Index, NodeId};
+use quorate_replica::{Reply, ReplyTo, Response};
+use quorate_store::Value;
+
 use super::bug::Bug;
-use crate::node::Node;
-use crate::node::peers::PeerMessage;
-use crate::node::pending::Outcome;
-use crate::raft::{Index, NodeId};
-use crate::replica::{Reply, ReplyTo, Response};
-use crate::store::Value;
 
 /// Injects a bug into the reads of a node before its turn. `read_index` is the first read index that the node
 /// got from a leader, which `ReuseReadIndex` uses for later reads.

@@ -5,12 +5,13 @@
 //! release. An administrator changes the release of single nodes at random times. If a node then reports that
 //! it does not support the version of its cluster, the administrator upgrades it.
 
+use quorate_base::time::Span;
+use quorate_node::Notice;
+use quorate_store::SupportedVersions;
+
 use super::events::Event;
 use super::oracle::Checked;
 use super::world::World;
-use crate::node::Notice;
-use crate::raft::Span;
-use crate::store::SupportedVersions;
 
 impl World {
     /// Whether a node runs the release with which the cluster has started, and that is an older one.

@@ -1,17 +1,19 @@
 //! Members that are removed and then added again under the same id, with an empty disk.
 
+use quorate_base::identity::Incarnation;
+use quorate_base::time::Span;
+use quorate_node::peers::{Hello, PeerIdentities, Process};
+use quorate_raft::{Change, Index, NodeId};
+use quorate_storage::disk::SimDisk;
+use quorate_storage::node_files::{FileError, NodeFiles, NodeIdentity};
+use quorate_store::NodeVersions;
+
 use super::bug::Bug;
 use super::events::Event;
 use super::machine::Machine;
 use super::oracle::{Checked, fail};
 use super::wires::address_of;
 use super::world::World;
-use crate::node::peers::{Hello, PeerIdentities, Process};
-use crate::raft::{Change, Index, NodeId, Span};
-use crate::storage::disk::SimDisk;
-use crate::storage::node_files::{FileError, NodeFiles, NodeIdentity};
-use crate::store::NodeVersions;
-use crate::util::identity::Incarnation;
 
 impl Machine {
     /// Writes the file `identity` of a new node.

@@ -1,8 +1,8 @@
 //! Conventions for the requests of clients, by which the oracle recognizes them.
 
-use crate::commands::{Batch, Invocation};
-use crate::store::{DEFAULT_USER, UserId, Value};
-use crate::util::lower_limits;
+use quorate_base::lower_limits;
+use quorate_commands::{Batch, Invocation};
+use quorate_store::{DEFAULT_USER, UserId, Value};
 
 /// The first letter of keys with an expiry time. Their values are only checked with digests.
 pub(super) const EXPIRING: u8 = b'f';

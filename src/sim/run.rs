@@ -5,6 +5,11 @@
 //! answer all requests and reach the same state. In the last phase it is idle, and must neither hold
 //! elections nor write anything.
 
+use quorate_base::lower_limits;
+use quorate_base::time::Span;
+use quorate_raft::{NodeId, Status, Term};
+use quorate_storage::disk::SimDisk;
+
 use super::events::Event;
 use super::options::RunOptions;
 use super::oracle::{Checked, Violation, fail};
@@ -12,9 +17,6 @@ use super::settings::ELECTION_TIMEOUT;
 use super::sometimes::Sometimes;
 use super::trace::{RunSize, Trace};
 use super::world::World;
-use crate::raft::{NodeId, Span, Status, Term};
-use crate::storage::disk::SimDisk;
-use crate::util::lower_limits;
 
 /// The result of a run.
 #[derive(Clone, Debug)]

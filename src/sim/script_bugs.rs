@@ -1,5 +1,8 @@
 //! Injected bugs in the execution of scripts on single nodes.
 
+use quorate_commands::{Batch, Invocation, Update};
+use quorate_store::{Store, Value};
+
 use super::bug::Bug;
 use super::command_bugs::{alter_scripts, has_script};
 use super::machine::Machine;
@@ -7,8 +10,6 @@ use super::requests::as_default_user;
 use super::scripts::ScriptCall;
 use super::stream_bugs::alter_snapshot;
 use super::world::World;
-use crate::commands::{self, Batch, Invocation, Update};
-use crate::store::{Store, Value};
 
 /// Lua code that gives the fields of tables another order.
 const OTHER_ORDER: &str = "local pairs = function(fields) local names = {} \
@@ -69,7 +70,7 @@ impl World {
         let count_max = self.clients.len();
         let Some(process) = &mut self.machines[at].process else { return };
         let queue = &mut process.node.group.pending.queue;
-        let is_copied = |batch: &crate::node::ClientBatch| {
+        let is_copied = |batch: &quorate_node::ClientBatch| {
             batch.request.once.is_none() && has_script(batch.request.batch.commands())
         };
         let copies: Vec<_> = queue.iter().filter(|(_, batch)| is_copied(batch)).cloned().collect();
@@ -93,12 +94,12 @@ impl World {
         let store = &mut self.machines[at].process.as_mut()?.node.group.replica.store;
         match self.bug? {
             Bug::AnswerScriptsUnconfirmed if batch.is_read_only() => {
-                batch.commands().next().map(|read| commands::read(store, &read))
+                batch.commands().next().map(|read| quorate_commands::read(store, &read))
             }
-            Bug::AnswerScriptsUnconfirmed => commands::replies_without_change(store, batch).pop(),
+            Bug::AnswerScriptsUnconfirmed => quorate_commands::replies_without_change(store, batch).pop(),
             Bug::WriteInReadPath if !batch.is_read_only() => {
                 let (stamp, commands) = (store.clock(), batch.commands());
-                commands::apply(store, &Update { stamp, commands, ..Update::default() }).pop()
+                quorate_commands::apply(store, &Update { stamp, commands, ..Update::default() }).pop()
             }
             _ => None,
         }

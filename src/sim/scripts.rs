@@ -6,15 +6,15 @@
 
 use std::sync::LazyLock;
 
+use quorate_base::hexadecimal;
+use quorate_base::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX};
+use quorate_base::prng::Prng;
+use quorate_commands::{Batch, Invocation, Update};
+use quorate_store::scripts::ScriptHash;
+use quorate_store::{Store, SupportedVersions, Value};
 use ring::digest;
 
 use super::requests::EXPIRING;
-use crate::commands::{self, Batch, Invocation, Update};
-use crate::store::scripts::ScriptHash;
-use crate::store::{Store, SupportedVersions, Value};
-use crate::util::hexadecimal;
-use crate::util::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX};
-use crate::util::prng::Prng;
 
 /// What a script does besides executing its commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -167,7 +167,7 @@ fn with_almost_all_steps(text: &str) -> String {
         let (mut store, word) = (Store::default(), "x".repeat(LIMITING_LENGTH));
         store.activate(SupportedVersions::default().latest);
         let call = Batch::one(&["eval", &with_scans(calls, visited), "0", "v0", "c0", "l0", "f0", &word]);
-        commands::apply(&mut store, &Update { commands: call.commands(), ..Update::default() });
+        quorate_commands::apply(&mut store, &Update { commands: call.commands(), ..Update::default() });
         usize::try_from(store.interpreter().steps()).expect("the limit is lower")
     };
     // How many steps it needs without the calls, for each of them, and for each key that a call may visit.
@@ -304,7 +304,7 @@ impl<'a> ScriptCall<'a> {
             _ => return None,
         };
         let commands = self.commands(replies.len());
-        Some((commands::transaction(&[], &commands).expect("few commands"), Value::Array(replies)))
+        Some((quorate_commands::transaction(&[], &commands).expect("few commands"), Value::Array(replies)))
     }
 
     /// The reply if a command fails with this error.

@@ -3,15 +3,17 @@
 //! Every run has different parameters and only some kinds of faults ("swarm testing"). Some bugs only appear
 //! if one kind of fault is frequent and another is rare, and would be hidden if all faults were active.
 
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::{KEY_BYTES_MAX, MAILBOX_BATCHES_MAX};
+use quorate_base::prng::Prng;
+use quorate_base::time::Span;
+use quorate_raft::{Config, NodeId, ReadMode, Replication, Transport};
+use quorate_storage::wal::LogSizes;
+use quorate_store::{ClusterVersion, EvictionPolicy, MemoryLimit, SupportedVersions, Value};
+
 use super::bug::Bug;
 use super::fault::Fault;
 use super::options::RunOptions;
-use crate::raft::{Config, NodeId, ReadMode, Replication, Span, Transport};
-use crate::storage::wal::LogSizes;
-use crate::store::{ClusterVersion, EvictionPolicy, MemoryLimit, SupportedVersions, Value};
-use crate::util::identity::ClusterId;
-use crate::util::limits::{KEY_BYTES_MAX, MAILBOX_BATCHES_MAX};
-use crate::util::prng::Prng;
 
 /// The election timeout in every run. Other times are relative to it.
 pub(super) const ELECTION_TIMEOUT: Span = Span::milliseconds(300);

@@ -1,21 +1,23 @@
 //! Starts simulated nodes.
 
-use crate::commands::{ProcessInfo, hash_password};
-use crate::node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process as ProcessId};
-use crate::node::{self, Node, SnapshotSchedule};
-use crate::raft::{Index, NodeId, Recovered, Span};
-use crate::sim::bug::Bug;
-use crate::sim::clients::ADMINISTRATOR_PASSWORD;
-use crate::sim::data_directory::{Workers, with_whole_log};
-use crate::sim::events::Event;
-use crate::sim::machine::Process;
-use crate::sim::oracle::{Checked, fail};
-use crate::sim::settings::{CLUSTER, ELECTION_TIMEOUT, SECRET, up_to};
-use crate::sim::wires::address_of;
-use crate::sim::world::World;
-use crate::storage::disk::{DurabilityBug, SimDisk, Survival};
-use crate::storage::{Storage, StorageError};
-use crate::util::limits::VALUE_BYTES_MAX;
+use quorate_base::limits::VALUE_BYTES_MAX;
+use quorate_base::time::Span;
+use quorate_commands::{ProcessInfo, hash_password};
+use quorate_node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process as ProcessId};
+use quorate_node::recovery::{Storage, StorageError};
+use quorate_node::{Node, SnapshotSchedule};
+use quorate_raft::{Index, NodeId, Recovered};
+use quorate_storage::disk::{DurabilityBug, SimDisk, Survival};
+
+use crate::bug::Bug;
+use crate::clients::ADMINISTRATOR_PASSWORD;
+use crate::data_directory::{Workers, with_whole_log};
+use crate::events::Event;
+use crate::machine::Process;
+use crate::oracle::{Checked, fail};
+use crate::settings::{CLUSTER, ELECTION_TIMEOUT, SECRET, up_to};
+use crate::wires::address_of;
+use crate::world::World;
 
 impl World {
     /// Starts the process of a machine, unless it runs already. If its recovery fails, an injected fault must
@@ -163,7 +165,7 @@ impl World {
         };
         let mut workers = Workers::new(settings, writer, snapshots);
         workers.log_requests_max = self.settings.log_requests_max;
-        let setup = node::Setup {
+        let setup = quorate_node::Setup {
             config: settings.config.clone(),
             recovered,
             store,

@@ -3,11 +3,13 @@
 //! Like those in `command_bugs.rs`, most of them are injected only into the store of the oracle, and its
 //! independent model must find them.
 
+use quorate_commands as commands;
+use quorate_commands::{Batch, Invocation, Update};
+use quorate_store::stream::{Stream, StreamId};
+use quorate_store::{BlockedId, Database, Key, Store, Value};
+
 use super::bug::Bug;
 use super::requests::{TOO_LONG, words};
-use crate::commands::{self, Batch, Invocation, Update};
-use crate::store::stream::{Stream, StreamId};
-use crate::store::{BlockedId, Database, Key, Store, Value};
 
 /// Applies a log entry to the store of the oracle, with a bug in the commands for streams.
 pub(super) fn apply_with_stream_bug(bug: Bug, store: &mut Store, update: &Update<'_>) -> Vec<Value> {

@@ -3,9 +3,10 @@
 //! Each entry contains the number of the request that has added it. The oracle knows which consumer got which
 //! entry, so an entry that a group delivers twice, or never, is a violation.
 
+use quorate_base::prng::Prng;
+use quorate_commands::Batch;
+
 use super::requests::NUMBER_DIGITS;
-use crate::commands::{self, Batch};
-use crate::util::prng::Prng;
 
 /// The first letter of the keys.
 const STREAM: char = 't';
@@ -69,7 +70,7 @@ pub(super) fn random_transaction(prng: &mut Prng, number: u64, keys: u64) -> Bat
     read.extend(names.iter().map(String::as_str));
     read.extend(names.iter().map(|_| ">"));
     inner.add(&read);
-    commands::transaction(&[], &inner).expect("few commands")
+    quorate_commands::transaction(&[], &inner).expect("few commands")
 }
 
 /// Whether an error is the result of a command for streams, and not of the cluster. A client passes such an

@@ -5,14 +5,16 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::time::Span;
+use quorate_store::Value;
+
+use super::clients;
 use super::events::Event;
 use super::fault::Fault;
 use super::oracle::{Checked, fail};
+use super::settings::up_to;
 use super::wires::{End, WireId};
 use super::world::World;
-use super::{clients, settings::up_to};
-use crate::raft::Span;
-use crate::store::Value;
 
 /// The channel of all messages.
 pub(super) const CHANNEL: &str = "news";

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
+use quorate_base::time::Instant;
+
 use super::fault::Fault;
-use crate::raft::Instant;
 
 /// The size of a run, which shrinking tries to reduce.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

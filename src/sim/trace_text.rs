@@ -1,7 +1,7 @@
 //! The text of requests, messages and node states in a trace.
 
-use crate::commands::Batch;
-use crate::raft::{AppendOutcome, Entry, Envelope, Message, Payload, SnapshotOutcome, Status};
+use quorate_commands::Batch;
+use quorate_raft::{AppendOutcome, Entry, Envelope, Message, Payload, SnapshotOutcome, Status};
 
 /// The commands of a request in one line.
 pub(super) fn batch(batch: &Batch) -> String {

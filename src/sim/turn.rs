@@ -6,19 +6,22 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::time::{Now, Span};
+use quorate_base::work;
+use quorate_node::turn::{
+    Step, Surroundings, {self},
+};
+use quorate_node::{Action, ConnectionId, Job, Node, Notice};
+use quorate_raft::{NodeId, Status};
+use quorate_storage::node_files::{MemberIdentity, NodeFiles};
+use quorate_store::UnsupportedVersion;
+
 use super::bug::Bug;
 use super::events::Report;
 use super::machine::{Machine, Process};
 use super::oracle::{Checked, ScriptUsage, StampInterval, Turn, Violation, fail, memory_of_last_script};
 use super::trace_text;
 use super::world::World;
-use crate::node::turn::{self, Step, Surroundings};
-use crate::node::{Action, ConnectionId, Job, Node, Notice};
-use crate::raft::{NodeId, Span, Status};
-use crate::replica::Now;
-use crate::storage::node_files::{MemberIdentity, NodeFiles};
-use crate::store::UnsupportedVersion;
-use crate::util::work;
 
 /// How many times in a row the next turn of a node may be due immediately. A node needs several turns for a
 /// large amount of input.

@@ -1,12 +1,13 @@
 //! Injected bugs that depend on the order of the steps in a turn, on refused or delayed writes, or on slow
 //! commands.
 
+use quorate_base::work;
+use quorate_node::turn::Step;
+use quorate_node::workers::LogReport;
+
 use super::bug::Bug;
 use super::machine::Process;
 use super::world::World;
-use crate::node::turn::Step;
-use crate::storage::workers::LogReport;
-use crate::util::work;
 
 impl World {
     /// Injects a bug into the commands that a node executes.

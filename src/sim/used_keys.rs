@@ -1,11 +1,12 @@
 //! The eviction policy `allkeys-lru` (C18): the leader chooses the keys to evict, so it has to know the reads
 //! of all clients, also of those that are connected to followers.
 
+use quorate_commands::Batch;
+use quorate_raft::Term;
+use quorate_store::{ClusterTime, Database, EvictionPolicy, Key, Value};
+
 use super::oracle::{Checked, fail};
 use super::world::World;
-use crate::commands::Batch;
-use crate::raft::Term;
-use crate::store::{ClusterTime, Database, EvictionPolicy, Key, Value};
 
 /// The leader at the time when a client created a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::net::{Address, FRAME_HEAD_BYTES};
-use crate::node::ConnectionId;
-use crate::raft::{Instant, Span};
+use quorate_base::time::{Instant, Span};
+use quorate_net::Address;
+use quorate_node::ConnectionId;
+use quorate_wire::frame::FRAME_HEAD_BYTES;
 
 /// A network path in one direction: the numbers of the sending and the receiving machine.
 pub(super) type Path = (usize, usize);

@@ -8,28 +8,28 @@ use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use crate::raft::{Instant, NodeId, Span, Status};
-use crate::replica::Now;
-use crate::sim::bug::Bug;
-use crate::sim::caching_client::CachingClient;
-use crate::sim::catch_up::Transfers;
-use crate::sim::clients::Client;
-use crate::sim::data_directory::with_whole_log;
-use crate::sim::etcd_clients::{ETCD_CLIENTS, EtcdClient};
-use crate::sim::events::{Event, Report};
-use crate::sim::fault::Fault;
-use crate::sim::history::History;
-use crate::sim::machine::Machine;
-use crate::sim::options::RunOptions;
-use crate::sim::oracle::{Checked, Oracle, fail};
-use crate::sim::settings::{CLUSTER, ELECTION_TIMEOUT, Settings, up_to};
-use crate::sim::sometimes::Sometimes;
-use crate::sim::subscriber::Subscriber;
-use crate::sim::trace::{RunSize, Trace};
-use crate::sim::wires::Network;
-use crate::store::WallClock;
-use crate::util::identity::ClusterId;
-use crate::util::prng::Prng;
+use quorate_base::identity::ClusterId;
+use quorate_base::prng::Prng;
+use quorate_base::time::{Instant, Now, Span, WallClock};
+use quorate_raft::{NodeId, Status};
+
+use crate::bug::Bug;
+use crate::caching_client::CachingClient;
+use crate::catch_up::Transfers;
+use crate::clients::Client;
+use crate::data_directory::with_whole_log;
+use crate::etcd_clients::{ETCD_CLIENTS, EtcdClient};
+use crate::events::{Event, Report};
+use crate::fault::Fault;
+use crate::history::History;
+use crate::machine::Machine;
+use crate::options::RunOptions;
+use crate::oracle::{Checked, Oracle, fail};
+use crate::settings::{CLUSTER, ELECTION_TIMEOUT, Settings, up_to};
+use crate::sometimes::Sometimes;
+use crate::subscriber::Subscriber;
+use crate::trace::{RunSize, Trace};
+use crate::wires::Network;
 
 /// Messages between healthy nodes, and their log writes, while the cluster is idle.
 #[derive(Clone, Debug, Default)]

@@ -11,16 +11,19 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::fmt::{self, Write};
-use std::io::{self, ErrorKind, IoSlice};
+use std::fmt::{
+    Write, {self},
+};
+use std::io::{
+    ErrorKind, IoSlice, {self},
+};
 
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_raft::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::raft::{Index, NodeId};
-use crate::storage::disk::Disk;
-use crate::storage::wal;
-use crate::util::identity::{ClusterId, Incarnation};
-use crate::util::tree::collect_tree;
+use crate::disk::Disk;
+use crate::wal;
 
 /// The name of the file with the node's own identity.
 pub const IDENTITY: &str = "identity";
@@ -201,7 +204,7 @@ fn peers_text(peers: &BTreeMap<NodeId, MemberIdentity>) -> String {
 fn parse_peers(text: &str) -> Option<BTreeMap<NodeId, MemberIdentity>> {
     let is_complete = text.is_empty() || text.ends_with('\n');
     let peers: Option<Vec<_>> = text.lines().map(parse_peer).collect();
-    peers.filter(|_| is_complete).map(collect_tree)
+    peers.filter(|_| is_complete).map(BTreeMap::from_iter)
 }
 
 fn parse_peer(line: &str) -> Option<(NodeId, MemberIdentity)> {
@@ -238,7 +241,7 @@ impl Error for FileError {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::disk::{SimDisk, Survival};
+    use crate::disk::{SimDisk, Survival};
 
     const NODE: NodeId = NodeId(2);
 

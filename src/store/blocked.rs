@@ -10,6 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
+use quorate_base::codec::{
+    DecodeError, {self},
+};
+use quorate_base::limits::BLOCKED_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -17,8 +21,6 @@ use super::bytes::Bytes;
 use super::key::Key;
 use super::types::Database;
 use super::value::Value;
-use crate::util::codec::{self, DecodeError};
-use crate::util::limits::BLOCKED_BYTES_MAX;
 
 /// Identifies a blocked request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -37,7 +39,7 @@ pub struct BlockedClient {
     /// The number of the database with the keys.
     pub database: u8,
     /// The keys that it waits for.
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub keys: Vec<Key>,
     /// The command to execute when one of the keys has an element, encoded as a batch.
     pub command: Bytes,
@@ -272,7 +274,7 @@ impl Eq for BlockedClients {}
 
 /// The queue in a snapshot.
 #[derive(Deserialize)]
-struct EncodedQueue(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<QueuedClient>);
+struct EncodedQueue(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<QueuedClient>);
 
 /// A client with its place in the queue.
 #[derive(Deserialize)]

@@ -12,7 +12,6 @@ use std::ops::Bound;
 
 use super::entry::Entry;
 use super::key::Key;
-use crate::util::tree::collect_tree;
 
 /// Maximum number of entries in a list. Their hashes and the other fields of a bucket fill a cache line of 64
 /// bytes.
@@ -103,7 +102,6 @@ impl Bucket {
     }
 
     /// The number of entries with a lower hash.
-    #[inline]
     fn count_below(&self, hash: u32) -> usize {
         // The compiler would not unroll a loop. Without one, more lookups wait for memory at the same time.
         let below = |at: usize| usize::from(self.hashes[at] < hash);
@@ -114,7 +112,6 @@ impl Bucket {
     /// Reads the memory that `get` would read for a key with this hash, to load it into the CPU caches.
     /// Returns a value that depends on it, so that the compiler cannot remove the reads. Does nothing for a
     /// tree, because trees are rare.
-    #[inline]
     pub(super) fn prefetch(&self, hash: u32) -> u64 {
         match &self.entries {
             Entries::List(list) => list.get(self.count_below(hash)).map_or(0, |(other, entry)| {
@@ -132,7 +129,6 @@ impl Bucket {
         }
     }
 
-    #[inline]
     pub(super) fn get(&self, key: &Key) -> Option<&Entry> {
         match &self.entries {
             Entries::List(list) => find(list, self.count_below(key.hash()), key).ok().map(|at| &list[at].1),
@@ -140,7 +136,6 @@ impl Bucket {
         }
     }
 
-    #[inline]
     pub(super) fn get_mut(&mut self, key: &Key) -> Option<&mut Entry> {
         let below = self.count_below(key.hash());
         match &mut self.entries {
@@ -246,7 +241,7 @@ impl Bucket {
 
     fn convert_to_tree(&mut self) {
         if let Entries::List(list) = &mut self.entries {
-            let tree = collect_tree(std::mem::take(list));
+            let tree = std::mem::take(list).into_iter().collect();
             self.entries = Entries::Tree(Box::new(tree));
             self.hashes = [UNUSED; KEYS_MAX];
         }
@@ -266,7 +261,6 @@ impl Entries {
 
 /// Finds a key from position `from` on; all earlier keys are lower. Returns its position, or as an error the
 /// position at which it can be inserted.
-#[inline]
 fn find(list: &[(Key, Entry)], from: usize, key: &Key) -> Result<usize, usize> {
     for (at, (other, _)) in list.iter().enumerate().skip(from) {
         if other == key {

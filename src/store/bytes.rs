@@ -12,11 +12,10 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::ops::{Deref, Range};
 
+use quorate_base::inline::inline;
+use quorate_base::limits::VALUE_BYTES_MAX_V3;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-use crate::util::inline::inline;
-use crate::util::limits::VALUE_BYTES_MAX_V3;
 
 /// Binary data. Up to 38 bytes are stored inline.
 #[derive(Clone)]
@@ -44,25 +43,22 @@ const CHUNK_BYTES: usize = 4 << 10;
 
 impl Bytes {
     /// The size that counts for this value without its allocation: tag, length and the bytes fill five words.
-    pub const OWN_BYTES: usize = crate::util::portable::counted_size::<Bytes>(40);
+    pub const OWN_BYTES: usize = quorate_base::portable::counted_size::<Bytes>(40);
 
     /// The size of the data outside of this value, in bytes; 0 if it is stored inline. Unused capacity does
     /// not count, because it can differ between nodes, and all nodes must calculate the same memory usage.
-    #[inline]
     pub(super) fn heap_bytes(&self) -> usize {
         if let Form::Heap { bytes, .. } = &self.0 { bytes.len() } else { 0 }
     }
 
     /// Whether the data has more than 1 MiB, so that its digest is the sum of the hashes of its chunks.
     /// Values that cluster version 3 allows are hashed as a whole, because its snapshots contain that digest.
-    #[inline]
     pub(super) fn is_hashed_in_chunks(&self) -> bool {
         self.len() > VALUE_BYTES_MAX_V3
     }
 
     /// Calculates and stores the digest, if the data is not inline. `of_all` hashes data that is not divided
     /// into chunks.
-    #[inline]
     pub(super) fn update_digest(&mut self, of_all: impl FnOnce(&[u8]) -> u64) {
         let is_hashed_in_chunks = self.is_hashed_in_chunks();
         if let Form::Heap { bytes, digest } = &mut self.0 {
@@ -75,7 +71,6 @@ impl Bytes {
     }
 
     /// The digest that [`Bytes::update_digest`] has stored. `None` for inline data.
-    #[inline]
     pub(super) fn digest(&self) -> Option<u64> {
         if let Form::Heap { digest, .. } = &self.0 { Some(*digest) } else { None }
     }
@@ -137,7 +132,6 @@ impl Default for Bytes {
 
 impl Deref for Bytes {
     type Target = [u8];
-    #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
             Form::Inline { length, bytes } => &bytes[..usize::from(*length)],
@@ -230,11 +224,11 @@ impl<'de> Deserialize<'de> for Bytes {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::codec;
+    use quorate_base::prng::Prng;
     use xxhash_rust::xxh3::xxh3_64;
 
     use super::*;
-    use crate::util::codec;
-    use crate::util::prng::Prng;
 
     #[test]
     fn bytes_are_encoded_as_length_and_content() {

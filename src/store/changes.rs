@@ -1,7 +1,7 @@
 //! Which keys a log entry has changed, and how.
 //!
 //! Every change of a key is recorded where it happens, in [`Keyspace`](super::Keyspace), so none can be
-//! forgotten. [`commands`](crate::commands) turns the changes into keyspace notifications, and into
+//! forgotten. [`commands`](quorate_commands) turns the changes into keyspace notifications, and into
 //! invalidation messages for clients that cache values. Like published messages, the changes are not part of
 //! the replicated state: a node records changes only while one of its clients needs them.
 

@@ -12,6 +12,7 @@
 //! * If the etcd API is in use, one log entry deletes all keys of its database that have expired, and all
 //!   keys of ended leases. If there are many, other commands wait.
 
+use quorate_base::limits::EXPIRED_FIELDS_PER_COMMAND_MAX;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::changes::Change;
@@ -23,7 +24,6 @@ use super::keyspace::{Count, Keyspace};
 use super::settings::Settings;
 use super::types::{ClusterTime, Database, WallOffset};
 use super::version::ClusterVersion;
-use crate::util::limits::EXPIRED_FIELDS_PER_COMMAND_MAX;
 
 /// The keyspaces of a store.
 #[derive(Clone, Debug)]
@@ -71,7 +71,6 @@ impl Databases {
     }
 
     /// The keys of a database.
-    #[inline]
     pub fn get(&self, database: Database) -> &Keyspace {
         self.spaces.get(index_of(database)).unwrap_or(&self.unused)
     }

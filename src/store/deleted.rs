@@ -6,11 +6,13 @@
 //! transaction can fail without need: if two other keys of the same slot were created and deleted after
 //! WATCH.
 
+use quorate_base::codec::{
+    DecodeError, {self},
+};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::entry::Revision;
-use crate::util::codec::{self, DecodeError};
 
 /// The number of slots of a database. Together they use 24 KiB.
 const SLOTS: u32 = 1024;

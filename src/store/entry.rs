@@ -3,6 +3,7 @@
 //! Most strings are short and stored inline (see `bytes`). Most keys never expire, so only those that do need
 //! space for an expiry time: it is stored in a box together with the value.
 
+use quorate_base::portable::counted_size;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -10,7 +11,6 @@ use super::bytes::Bytes;
 use super::key::Key;
 use super::object::{Collection, Object, WrongType};
 use super::types::ClusterTime;
-use crate::util::portable::counted_size;
 
 /// The number of a change. A key has the revision of its last change. WATCH remembers this revision, and EXEC
 /// compares it.
@@ -55,7 +55,6 @@ const EXPIRING_BYTES: usize = counted_size::<Expiring>(48);
 
 impl Entry {
     /// An entry for this key. The key is not stored: it is only needed for the digest of a string.
-    #[inline]
     pub(super) fn new(
         key: &Key,
         mut value: Object,
@@ -71,7 +70,6 @@ impl Entry {
     }
 
     /// The value.
-    #[inline]
     pub fn value(&self) -> &Object {
         match &self.content {
             Content::Persistent(value) => value,
@@ -143,7 +141,6 @@ impl Entry {
 
     /// The memory that the entry and its key use, in bytes. It only depends on their content, so it is equal
     /// on all nodes.
-    #[inline]
     pub fn memory(&self, key: &Key) -> usize {
         // The index of expiry times has a copy of the key.
         let expiring =
@@ -152,7 +149,6 @@ impl Entry {
     }
 
     /// The expiry time, if the key expires.
-    #[inline]
     pub fn expires_at(&self) -> Option<ClusterTime> {
         match &self.content {
             Content::Persistent(_) => None,
@@ -161,7 +157,6 @@ impl Entry {
     }
 
     /// When the next field expires, if the value is a hash with fields that expire.
-    #[inline]
     pub fn next_field_expiry(&self) -> Option<ClusterTime> {
         match self.value() {
             Object::ExpiringHash(hash) => hash.next_expiry(),
@@ -198,14 +193,12 @@ impl Entry {
     }
 
     /// Whether the key has expired. It may still exist in memory.
-    #[inline]
     pub fn is_expired(&self, clock: ClusterTime) -> bool {
         self.expires_at().is_some_and(|expires_at| expires_at <= clock)
     }
 }
 
 /// Stores the digest of a new or changed string with its bytes, so that [`Entry::digest`] does not read them.
-#[inline]
 fn update_digest(key: &Key, value: &mut Object, expires_at: Option<ClusterTime>, revision: Revision) {
     if let Object::String(bytes) = value {
         bytes.update_digest(|bytes| xxh3_64_with_seed(bytes, digest_seed(key, expires_at, revision)));
@@ -213,7 +206,6 @@ fn update_digest(key: &Key, value: &mut Object, expires_at: Option<ClusterTime>,
 }
 
 /// The seed for hashing a value. It contains everything else that the digest of an entry depends on.
-#[inline]
 fn digest_seed(key: &Key, expires_at: Option<ClusterTime>, revision: Revision) -> u64 {
     let expires_at = expires_at.map_or(0, |expires_at| expires_at.0);
     // The rotation and the multiplication spread the numbers over all bits. Otherwise different entries could

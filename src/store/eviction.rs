@@ -11,12 +11,13 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use quorate_base::limits::{EVICTED_KEY_BYTES_MAX, EVICTED_PER_COMMAND_MAX};
+use quorate_base::prng::Prng;
+
 use super::databases::Databases;
 use super::key::Key;
 use super::settings::EvictionPolicy;
 use super::types::Database;
-use crate::util::limits::{EVICTED_KEY_BYTES_MAX, EVICTED_PER_COMMAND_MAX};
-use crate::util::prng::Prng;
 
 /// The number of keys that are compared for `allkeys-lru`, like `maxmemory-samples` in Redis.
 const SAMPLES: usize = 10;
@@ -149,7 +150,7 @@ impl Selection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{ClusterTime, Expiry, Keyspace};
+    use crate::{ClusterTime, Expiry, Keyspace};
 
     const VALUE_BYTES: usize = 1_000;
 

@@ -61,7 +61,6 @@ impl Garbage {
     }
 
     /// Adds elements of a collection.
-    #[inline]
     pub(super) fn add_elements(&mut self, elements: Removed) {
         if !elements.is_free() {
             self.elements.append(elements);
@@ -70,7 +69,6 @@ impl Garbage {
 
     /// Frees about as much garbage as a collection has just grown, in bytes, or more. So garbage does not
     /// accumulate when collections are filled and deleted again and again.
-    #[inline]
     pub(super) fn free_for(&mut self, bytes: usize) {
         if bytes > 0 {
             self.free(bytes.div_ceil(BUCKET_BYTES_MIN));
@@ -86,7 +84,6 @@ impl Garbage {
 
     /// Frees up to `count` buckets, up to `count` elements of an index of expiry times, and elements of
     /// collections that take as long.
-    #[inline]
     pub(super) fn free(&mut self, count: usize) {
         if !self.is_empty() {
             self.free_last(count);
@@ -117,7 +114,7 @@ fn free_buckets(buckets: impl Iterator<Item = Bucket>, elements: &mut Removed) {
 
 #[cfg(test)]
 mod tests {
-    use crate::store::{ClusterTime, Database, Databases, Expiry, Key, Keyspace, List};
+    use crate::{ClusterTime, Database, Databases, Expiry, Key, Keyspace, List};
 
     const KEYS: u64 = 10_000;
 

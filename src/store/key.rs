@@ -17,11 +17,10 @@
 use std::cmp::Ordering;
 use std::fmt;
 
+use quorate_base::inline::inline;
+use quorate_base::portable::counted_size;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::util::inline::inline;
-use crate::util::portable::counted_size;
 
 /// Keys up to this size are stored inline.
 const INLINE_BYTES_MAX: usize = 18;
@@ -57,7 +56,6 @@ impl Key {
     }
 
     /// The key as the client sent it.
-    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Form::Inline { length, bytes, .. } => &bytes[..usize::from(*length)],
@@ -66,14 +64,12 @@ impl Key {
     }
 
     /// The memory that the key uses, in bytes, without the overhead of the allocator.
-    #[inline]
     pub fn memory(&self) -> usize {
         let heap = if let Form::Heap { bytes, .. } = &self.0 { bytes.len() } else { 0 };
         KEY_BYTES + heap
     }
 
     /// The hash, which determines the order of keys.
-    #[inline]
     pub fn hash(&self) -> u32 {
         match self.0 {
             Form::Inline { hash, .. } | Form::Heap { hash, .. } => hash,
@@ -99,7 +95,6 @@ impl PartialOrd for Key {
 }
 
 impl PartialEq for Key {
-    #[inline]
     fn eq(&self, other: &Key) -> bool {
         match (&self.0, &other.0) {
             // The unused bytes are zero. A comparison of a fixed length needs no call.
@@ -147,8 +142,9 @@ impl<'de> Deserialize<'de> for Key {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::codec;
+
     use super::*;
-    use crate::util::codec;
 
     #[test]
     fn keys_of_all_lengths_can_be_decoded() {

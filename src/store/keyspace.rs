@@ -12,6 +12,7 @@ use std::mem;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use quorate_base::prng::Prng;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access_times::AccessTimes;
@@ -24,12 +25,10 @@ use super::garbage::{FREED_PER_TURN, Garbage};
 use super::key::Key;
 use super::object::{Collection, ExpiringHash, Object, Removed, WrongType};
 use super::snapshot::{Block, KeySnapshot};
+use super::table::Table;
 use super::types::{ClusterTime, Database, WallOffset};
 use super::undo::OldEntries;
 use super::version::ClusterVersion;
-
-use super::table::Table;
-use crate::util::prng::Prng;
 
 /// Up to this number of keys, FLUSHALL and FLUSHDB record each deleted key for WATCH.
 const SEPARATELY_MARKED_KEYS_MAX: usize = 10_000;
@@ -109,7 +108,6 @@ impl Count {
         self.0.load(Ordering::Relaxed)
     }
 
-    #[inline]
     pub(super) fn add(&self, number: u64) {
         self.0.store(self.get().wrapping_add(number), Ordering::Relaxed);
     }
@@ -266,7 +264,6 @@ impl Keyspace {
 
     /// The entry of a key; `None` if the key has expired. Counts as an access for the eviction policy
     /// `allkeys-lru`.
-    #[inline]
     pub fn get(&self, key: &Key) -> Option<&Entry> {
         if let Some(times) = &self.access_times {
             times.record(key.hash(), self.clock);
@@ -291,7 +288,6 @@ impl Keyspace {
     /// # Errors
     ///
     /// [`WrongType`] if the value is not a string.
-    #[inline]
     pub fn string(&self, key: &Key) -> Result<Option<&[u8]>, WrongType> {
         match self.get(key).map(Entry::value) {
             Some(Object::String(bytes)) => Ok(Some(bytes)),
@@ -390,7 +386,6 @@ impl Keyspace {
 
     /// Must be called after each command: for the etcd API, all changes of a command are one revision.
     /// From cluster version 6 on, a whole script counts as one command, because it may still be undone.
-    #[inline]
     pub(super) fn end_command(&mut self) {
         if self.etcd.is_some() {
             self.end_etcd_command();
@@ -907,7 +902,6 @@ impl Expiry {
 }
 
 /// Must be called before a key changes. If the etcd API is in use, remembers the old value for its history.
-#[inline]
 fn note_for_etcd(etcd: &mut Option<Box<EtcdKeys>>, key: &Key, old: Option<&Entry>) {
     if let Some(etcd) = etcd {
         note_old_value(etcd, key, old);
@@ -924,7 +918,6 @@ fn note_old_value(etcd: &mut EtcdKeys, key: &Key, old: Option<&Entry>) {
 }
 
 /// Updates an index of expiry times if the expiry time of a key has changed from `old` to `new`.
-#[inline]
 fn update_expirations(
     expirations: &mut BTreeSet<(ClusterTime, Key)>,
     key: &Key,
@@ -953,8 +946,9 @@ fn replace_expiration(
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::limits::VALUE_BYTES_MAX_V3;
+
     use super::*;
-    use crate::util::limits::VALUE_BYTES_MAX_V3;
 
     /// The sum of the digests of all entries, computed anew.
     fn computed_digest(space: &Keyspace) -> u64 {
@@ -972,7 +966,7 @@ mod tests {
     #[test]
     fn digest_and_expiry_index_stay_consistent() {
         let mut space = Keyspace::default();
-        let mut prng = crate::util::prng::Prng::new(1);
+        let mut prng = quorate_base::prng::Prng::new(1);
         for step in 0..2_000 {
             let key = Key::new(&[b'k', u8::try_from(prng.below(40)).unwrap()]);
             let value = Object::from(&b"0123456789"[..usize::try_from(prng.below(10)).unwrap()]);

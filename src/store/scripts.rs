@@ -9,13 +9,15 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use quorate_base::codec::{
+    DecodeError, {self},
+};
+use quorate_base::limits::{FUNCTIONS_BYTES_MAX, SCRIPT_STEPS_MAX, SCRIPTS_BYTES_MAX, UNSHARED_SCRIPTS_MAX};
+use quorate_lua::{Machine, Script as CompiledScript};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::bytes::Bytes;
-use crate::lua::{Machine, Script as CompiledScript};
-use crate::util::codec::{self, DecodeError};
-use crate::util::limits::{FUNCTIONS_BYTES_MAX, SCRIPT_STEPS_MAX, SCRIPTS_BYTES_MAX, UNSHARED_SCRIPTS_MAX};
 
 /// The SHA-1 hash of a script's text, by which clients call it.
 pub type ScriptHash = [u8; 20];
@@ -55,7 +57,7 @@ pub struct Library {
     /// Its text.
     pub code: Bytes,
     /// Its functions.
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub functions: Vec<LibraryFunction>,
 }
 
@@ -63,7 +65,7 @@ pub struct Library {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LibraryFunction {
     /// Its name.
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub name: Box<str>,
     /// What it does, if the library says that.
     pub description: Option<Bytes>,
@@ -260,9 +262,9 @@ impl Library {
 #[derive(Deserialize)]
 struct Encoded {
     next: u64,
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     scripts: Vec<EncodedScript>,
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     libraries: Vec<EncodedLibrary>,
 }
 
@@ -274,7 +276,7 @@ struct EncodedScript {
 
 #[derive(Deserialize)]
 struct EncodedLibrary {
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     name: Box<str>,
     library: Library,
 }

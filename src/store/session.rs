@@ -12,15 +12,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
+use quorate_base::codec;
+use quorate_base::limits::{
+    CLIENT_SESSIONS_MAX, REPLIES_PER_CLIENT_MAX, REPLY_BYTES_PER_CLIENT_MAX, STORED_REPLY_BYTES_MAX,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::snapshot::{Block, SnapshotIterator};
 use super::types::{ClientId, RequestId, Token};
 use super::value::Value;
-use crate::util::codec;
-use crate::util::limits::{
-    CLIENT_SESSIONS_MAX, REPLIES_PER_CLIENT_MAX, REPLY_BYTES_PER_CLIENT_MAX, STORED_REPLY_BYTES_MAX,
-};
 
 /// The sessions of all clients.
 #[derive(Clone, Debug, Default)]

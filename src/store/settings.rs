@@ -6,11 +6,11 @@
 
 use std::fmt::Write;
 
+use quorate_base::codec::DecodeError;
+use quorate_base::units::{ShortSuffix, parse_size};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::event_classes::EventClasses;
-use crate::util::codec::DecodeError;
-use crate::util::units::{ShortSuffix, parse_size};
 
 /// The settings that were changed with CONFIG SET. All others have the value in the configuration of each
 /// node.

@@ -217,7 +217,6 @@ impl Table {
     }
 
     /// The slot of the directory for a hash.
-    #[inline]
     fn slot_of(&self, hash: u32) -> usize {
         // Shifts a 64-bit number, because a 32-bit number cannot be shifted by 32 bits. This is necessary if
         // `bits` is 0.
@@ -233,13 +232,11 @@ impl Table {
     }
 
     /// The bucket to which a slot of the directory refers.
-    #[inline]
     fn bucket_at(&self, slot: usize) -> &Bucket {
         &self.buckets[self.directory[slot] as usize]
     }
 
     /// The position in `buckets` of the bucket for a key.
-    #[inline]
     fn bucket_of(&self, key: &Key) -> usize {
         self.directory[self.slot_of(key.hash())] as usize
     }
@@ -313,10 +310,11 @@ impl Eq for Table {}
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
+    use quorate_base::prng::Prng;
+
     use super::super::bytes::Bytes;
     use super::super::entry::Revision;
     use super::*;
-    use crate::util::prng::Prng;
 
     fn entry(number: u64) -> Entry {
         Entry::new(&Key::from("any"), Bytes::default().into(), None, Revision(number))

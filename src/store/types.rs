@@ -1,5 +1,6 @@
 //! Identifiers of clients and requests, and the clocks of the cluster.
 
+use quorate_base::time::WallClock;
 use serde::{Deserialize, Serialize};
 
 /// A client id. For Redis clients it only depends on the user, so a request can be retried on another
@@ -9,7 +10,7 @@ pub struct ClientId(pub u64);
 
 /// A request id chosen by the client. A client never uses the same id for two requests.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct Token(#[serde(deserialize_with = "crate::util::bounded::text")] pub Box<str>);
+pub struct Token(#[serde(deserialize_with = "quorate_base::bounded::text")] pub Box<str>);
 
 /// Identifies a request in the whole cluster. A retried request has the same id, so it takes effect only
 /// once. In the course simulators, clients have no connections. There, `client` is the address to which the
@@ -57,10 +58,6 @@ impl Database {
 /// It advances with elapsed time and is independent of changes to wall clocks (see `replica::clock`).
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ClusterTime(pub u64);
-
-/// Wall-clock time, in milliseconds since 1970.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct WallClock(pub u64);
 
 /// The difference between the cluster's wall clocks and cluster time. Usually zero, because cluster time
 /// starts as wall-clock time.

@@ -45,7 +45,6 @@ impl OldEntries {
 
     /// Must be called before the entry of a key changes. Only the first call for a key has an effect. The
     /// copy is cheap: a collection shares its memory with it, except for what changes.
-    #[inline]
     pub(super) fn save(&mut self, key: &Key, old: Option<&Entry>) {
         if self.recording == Recording::On {
             self.save_first(key, old);

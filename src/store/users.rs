@@ -1,7 +1,7 @@
 //! The users: their passwords, and the rules for what each of them may do.
 //!
 //! This module only stores the rules. The commands that change and evaluate them are in
-//! [`commands`](crate::commands).
+//! [`commands`](quorate_commands).
 //!
 //! Clients that have not authenticated run as the user `default`. Until that user is restricted, it has all
 //! permissions, and no checks are made: see [`Users::is_open`].
@@ -9,13 +9,14 @@
 use std::collections::BTreeMap;
 use std::{fmt, mem};
 
+use quorate_base::codec::{
+    DecodeError, {self},
+};
+use quorate_base::limits::USERS_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::bytes::Bytes;
-use crate::util::codec::{self, DecodeError};
-use crate::util::limits::USERS_BYTES_MAX;
-use crate::util::tree::collect_tree;
 
 /// The user of clients that have not authenticated. It cannot be deleted.
 pub const DEFAULT_USER: &str = "default";
@@ -52,7 +53,7 @@ pub struct User {
     /// Whether it can authenticate with any password.
     pub needs_no_password: bool,
     /// The hashes of its passwords.
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub passwords: Vec<PasswordHash>,
     /// What the user may do.
     pub permissions: Permissions,
@@ -68,13 +69,13 @@ pub struct Permissions {
     /// Whether it may use commands that no rule mentions.
     pub allows_other_commands: bool,
     /// The rules for commands. The last one that applies to a command decides.
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub commands: Vec<CommandRule>,
     /// The keys that it may access.
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub keys: Vec<KeyPattern>,
     /// The channels that it may use.
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub channels: Vec<Bytes>,
 }
 
@@ -84,7 +85,7 @@ pub struct CommandRule {
     /// Whether it allows them.
     pub allows: bool,
     /// A command, which includes its subcommands; a subcommand; or a category, such as `@read`.
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub subject: Box<str>,
 }
 
@@ -242,7 +243,7 @@ impl Users {
             decoded.or_else(|_| codec::decode(bytes))?;
         let count = users.len();
         let users = users.into_iter().map(|NamedUser { name, user }| (name, user));
-        let mut users: BTreeMap<Box<str>, User> = collect_tree(users);
+        let mut users: BTreeMap<Box<str>, User> = users.into_iter().collect();
         let has_duplicate = users.len() < count;
         if has_duplicate || revision == 0 {
             return Err(DecodeError);
@@ -260,7 +261,7 @@ impl Users {
 #[derive(Deserialize)]
 struct EncodedUsers {
     revision: u64,
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     users: Vec<NamedUser>,
 }
 
@@ -268,23 +269,23 @@ struct EncodedUsers {
 #[derive(Deserialize)]
 struct EncodedUsersV5 {
     users: EncodedUsers,
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     selectors: Vec<UserSelectors>,
 }
 
 /// The selectors of the user with this name.
 #[derive(Deserialize)]
 struct UserSelectors {
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     name: Box<str>,
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     selectors: Vec<Permissions>,
 }
 
 /// A user with its name.
 #[derive(Deserialize)]
 struct NamedUser {
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     name: Box<str>,
     user: User,
 }
@@ -292,8 +293,23 @@ struct NamedUser {
 /// Only the default user, without any restriction.
 impl Default for Users {
     fn default() -> Users {
-        let users = collect_tree([(DEFAULT_USER.into(), User::unrestricted())]);
+        let users = [(DEFAULT_USER.into(), User::unrestricted())].into();
         Users { users, revision: 0, is_open: true, digest: 0 }
+    }
+}
+
+impl User {
+    /// Whether the user can authenticate with this password.
+    pub fn accepts(&self, hash: &PasswordHash) -> bool {
+        // Compare all hashes, so that the time does not depend on which one is equal.
+        let found = self.passwords.iter().fold(false, |found, known| found | known.is(hash));
+        self.needs_no_password || found
+    }
+
+    /// Whether the user is enabled and needs a password, in the words of ACL SETUSER.
+    pub fn flags(&self) -> Vec<&'static str> {
+        let password = self.needs_no_password.then_some("nopass");
+        std::iter::once(if self.is_enabled { "on" } else { "off" }).chain(password).collect()
     }
 }
 

@@ -1,10 +1,10 @@
 //! Replies of commands, independent of the protocol.
 
+use quorate_base::portable::counted_size;
 use serde::{Deserialize, Serialize};
 
 use super::bytes::Bytes;
 use super::object::Score;
-use crate::util::portable::counted_size;
 
 /// The reply of a command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -18,23 +18,23 @@ pub enum Value {
     /// Binary data, such as the value of a key.
     Bytes(Bytes),
     /// A short text without line breaks, such as a type name. RESP sends it as a simple string.
-    Text(#[serde(deserialize_with = "crate::util::bounded::text")] Box<str>),
+    Text(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
     /// Several replies.
-    Array(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>),
+    Array(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>),
     /// An error message, including the RESP error code at its start.
-    Error(#[serde(deserialize_with = "crate::util::bounded::text")] Box<str>),
+    Error(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
     /// Keys and values in turn.
-    Map(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>),
+    Map(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>),
     /// Distinct replies in any order.
-    Set(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>),
+    Set(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>),
     /// Names and values in turn. In RESP3, each pair is an array.
-    Pairs(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>),
+    Pairs(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>),
     /// A floating-point number.
     Double(Score),
     /// The null array, which RESP2 distinguishes from [`Value::Nil`].
     NilArray,
     /// Keys and values in turn. In RESP2, each pair is an array.
-    PairedMap(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Value>),
+    PairedMap(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>),
     /// A long reply in the protocol of its client. It only exists on the node of that client.
     #[serde(skip)]
     Encoded(Vec<u8>),
@@ -60,7 +60,6 @@ impl Value {
     }
 
     /// The replies in this one; `None` if it is not a list of them.
-    #[inline]
     pub fn elements(&self) -> Option<&[Value]> {
         match self {
             Value::Array(values)
@@ -73,7 +72,6 @@ impl Value {
     }
 
     /// Approximate size in memory, in bytes. It is equal on all processors.
-    #[inline]
     pub fn size(&self) -> usize {
         let content_bytes = match self {
             Value::Okay | Value::Nil | Value::NilArray | Value::Integer(_) | Value::Double(_) => 0,

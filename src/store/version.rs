@@ -21,7 +21,7 @@
 //!   leader that does not know the command. So neither the log nor a message contains it before. For
 //!   scripts, it is an unknown command until then.
 //! * **A log entry** that no client has requested is an internal command, like `_expire`. Propose it only if
-//!   [`Replica::version`](crate::replica::Replica::version) is high enough.
+//!   `Replica::version` is high enough.
 //! * **Something new in an existing command**, such as an option: `needed_version` in `commands/batch/mod.rs`
 //!   sees the arguments, and returns the version that a command needs. It does not see the commands of
 //!   scripts, so the command must also reject the option while the version of the store is lower.
@@ -29,8 +29,8 @@
 //!   something that a gated command has created, or if [`Store::version`](super::Store::version) is high
 //!   enough.
 //! * **A message between nodes** is a new variant at the end of
-//!   [`PeerMessage`](crate::node::peers::PeerMessage). Send it only if
-//!   [`Peers::version`](crate::node::peers::Peers::version) of the receiver is high enough: two nodes can
+//!   `PeerMessage`. Send it only if
+//!   `Peers::version` of the receiver is high enough: two nodes can
 //!   use it as soon as both are upgraded. Existing variants never change.
 //!
 //! The commands for bitmaps have the flag `VERSION_4`, too, so that the simulator and
@@ -43,10 +43,9 @@
 use std::error::Error;
 use std::{fmt, io};
 
+use quorate_base::limits::{REPLY_BYTES_MAX, REPLY_BYTES_MAX_V3, VALUE_BYTES_MAX, VALUE_BYTES_MAX_V3};
+use quorate_base::lower_limits;
 use serde::{Deserialize, Serialize};
-
-use crate::util::limits::{REPLY_BYTES_MAX, REPLY_BYTES_MAX_V3, VALUE_BYTES_MAX, VALUE_BYTES_MAX_V3};
-use crate::util::lower_limits;
 
 /// The version of a cluster. Releases that read and write the same formats have the same version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

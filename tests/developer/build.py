@@ -17,8 +17,6 @@ PROGRAMS = (BINARY, SIMULATOR, FLOOR)
 LAUNCHER = os.path.join(REPOSITORY, "bin", "3700kvstore")
 # The program of the profile `quick`, which compiles in a third of the time.
 QUICK_BINARY = os.path.join(REPOSITORY, "target", "quick", "quorate")
-# The simulator of the profile `simulator`, which is optimized for speed instead of size.
-FAST_SIMULATOR = os.path.join(REPOSITORY, "target", "simulator", "quorate-sim")
 # Some users have CARGO_TARGET_DIR in their environment, but the programs are needed here.
 CARGO_BUILD = ["cargo", "build", "--locked", "--target-dir", "target"]
 
@@ -68,24 +66,11 @@ def build_if_needed() -> int:
     return build() if is_outdated(PROGRAMS) else 0
 
 
-def simulator() -> str:
-    """The simulator for long runs, unless QUORATE_BINARIES selects another one."""
-    return SIMULATOR if FOLDER_VARIABLE in os.environ else FAST_SIMULATOR
-
-
-def build_simulator_if_needed() -> int:
-    """Builds the program that `simulator` returns, if it is outdated."""
-    if FOLDER_VARIABLE in os.environ or not is_outdated([FAST_SIMULATOR]):
-        return 0
-    print("building the simulator. This takes about ten minutes on two cores.", file=sys.stderr)
-    options = ["--profile", "simulator", "--features", "developer", "--bin", "quorate-sim"]
-    return _run_cargo(options, [FAST_SIMULATOR])
-
-
 def build_quickly_if_needed() -> int:
     """Builds `quorate` alone, with less optimization, if it is outdated."""
     if not is_outdated([QUICK_BINARY]):
         return 0
     print("building quorate with little optimization. The first time, this takes 2 to 3 minutes "
           "on two cores.\n'./run.py build' creates the optimized program.", file=sys.stderr)
-    return _run_cargo(["--profile", "quick", "--bin", "quorate"], [QUICK_BINARY])
+    options = ["--profile", "quick", "--package", "quorate", "--no-default-features"]
+    return _run_cargo(options, [QUICK_BINARY])

@@ -67,7 +67,7 @@ CLIENTS = [sys.executable, "-B", "run.py", "clients", "--quick",
            "raw", "redis-cli", "quorate-cli", "redis-py", "ioredis", "etcd3gw", "etcdctl",
            "etcd3-py", "etcd3-js", "examples", "sentinel"]
 
-FORMATTING = Step("formatting", ["cargo", "fmt", "--check"])
+FORMATTING = Step("formatting", ["cargo", "fmt", "--all", "--check"])
 
 STEPS = (
     FORMATTING,

@@ -163,7 +163,7 @@ def main(arguments: List[str]) -> int:
     options = parser().parse_args(arguments)
     if options.minutes is not None and not options.minutes > 0:
         raise UsageError("--minutes: must be more than 0")
-    if build.build_simulator_if_needed() != 0:
+    if build.build_if_needed() != 0:
         raise BuildFailed()
     session = Session(options)
     try:
@@ -176,9 +176,9 @@ def main(arguments: List[str]) -> int:
     earlier = [Share(failure["seed"], 1, failures.options_of(failure), True) for failure in known]
     if earlier:
         print("repeating %d earlier failures" % len(earlier), flush=True)
-    Pool(build.simulator(), options.jobs, None, session.finished, session.tick).run(iter(earlier))
+    Pool(build.SIMULATOR, options.jobs, None, session.finished, session.tick).run(iter(earlier))
     print("first seed %d, version %s" % (first, session.version), flush=True)
-    Pool(build.simulator(), options.jobs, until, session.finished, session.tick).run(
+    Pool(build.SIMULATOR, options.jobs, until, session.finished, session.tick).run(
         shares(first, options.seeds, options.options))
     seconds = session.seconds()
     session.print_line("\n" + session.totals.table(seconds, options.jobs))

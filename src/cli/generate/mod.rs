@@ -7,10 +7,13 @@ mod manual_page;
 
 use std::process::ExitCode;
 
-use super::{Failure, HELP as MAIN_HELP, help, settings, show};
 use help_text::{Block, Flag};
+use quorate_console::{Failure, show};
+use quorate_server::settings;
 
-pub(super) const HELP: &str = "\
+use super::{HELP as MAIN_HELP, help};
+
+pub(crate) const HELP: &str = "\
 quorate generate: print shell completions, a manual page or a configuration file
 
 Usage: quorate generate bash|zsh|fish|man|config

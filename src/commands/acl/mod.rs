@@ -22,7 +22,12 @@ mod missing;
 mod permissions;
 mod rules;
 
+pub use permissions::{Access, allows_subscriptions, allows_watch, check_local};
+pub(super) use permissions::{Denial, check};
+use quorate_base::hexadecimal;
+use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, User, Users, Value};
 use ring::digest;
+pub(super) use rules::{to_logged_rules, version_of_rules};
 
 use super::arguments::{Arguments, to_integer};
 use super::context::{Call, denials};
@@ -30,12 +35,6 @@ use super::error::CommandError;
 use super::spec::{CATEGORY_NAMES, Command, Flags, Keys, Outcome, Run, commands};
 use super::subcommands::{container, help};
 use super::table::{COMMANDS as TABLE, find_any_arity};
-use crate::store::{ClusterVersion, DEFAULT_USER, PasswordHash, User, Users, Value};
-use crate::util::hexadecimal;
-
-pub use permissions::{Access, allows_subscriptions, allows_watch, check_local};
-pub(super) use permissions::{Denial, check};
-pub(super) use rules::{to_logged_rules, version_of_rules};
 
 /// The longest name of a user, in bytes.
 const NAME_BYTES_MAX: usize = 256;

@@ -5,21 +5,22 @@
 
 use std::fmt;
 
-use crate::commands::context::subscriptions::{Kind, Subscriptions};
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::keyspace::{bitfields, sort};
-use crate::commands::spec::{CATEGORY_NAMES, Command, Flags, KeyUse};
-use crate::commands::table::find_name;
-use crate::commands::{etcd, pubsub};
-use crate::resp::number::matches;
-use crate::store::etcd::{KeyRange, RangeEnd};
-use crate::store::{Bytes, KeyPattern, Permissions, Store, User, UserId, Users};
-use crate::util::limits::KEY_BYTES_MAX;
+use quorate_base::limits::KEY_BYTES_MAX;
+use quorate_store::etcd::{KeyRange, RangeEnd};
+use quorate_store::{Bytes, KeyPattern, Permissions, Store, User, UserId, Users};
+use quorate_wire::resp::number::matches;
+
+use crate::context::subscriptions::{Kind, Subscriptions};
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::keyspace::{bitfields, sort};
+use crate::spec::{CATEGORY_NAMES, Command, Flags, KeyUse};
+use crate::table::find_name;
+use crate::{etcd, pubsub};
 
 /// Why a command is not executed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::commands) enum Denial {
+pub(crate) enum Denial {
     /// The client has not authenticated, or its user was deleted or disabled.
     NotAuthenticated,
     /// The user may not use this command.
@@ -82,7 +83,7 @@ fn quote(name: &[u8]) -> String {
 /// Not inlined, so that the caller stays short enough to be inlined: most clusters never call this function,
 /// because they have no users.
 #[inline(never)]
-pub(in crate::commands) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), CommandError> {
+pub(crate) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), CommandError> {
     find_denial(store, invocation).map_err(|denial| match invocation.is_in_script {
         true => denial.in_script(),
         false => denial.into(),

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::mem;
 
+use quorate_base::hexadecimal;
+use quorate_base::limits::PATTERN_BYTES_MAX;
+use quorate_store::{Bytes, ClusterVersion, CommandRule, KeyPattern, PasswordHash, Permissions, User, Value};
+
 use super::hash_password;
 use super::missing::is_missing;
-use crate::commands::error::CommandError;
-use crate::commands::spec::{CATEGORY_NAMES, Command, Flags};
-use crate::commands::table::find_name;
-use crate::store::{Bytes, ClusterVersion, CommandRule, KeyPattern, PasswordHash, Permissions, User, Value};
-use crate::util::hexadecimal;
-use crate::util::limits::PATTERN_BYTES_MAX;
-use crate::util::tree::collect_tree;
+use crate::error::CommandError;
+use crate::spec::{CATEGORY_NAMES, Command, Flags};
+use crate::table::find_name;
 
 const SYNTAX: &str = "Syntax error";
 const UNKNOWN_COMMAND: &str = "Unknown command or category name in ACL";
@@ -32,7 +32,7 @@ const RULE_BYTES_MAX: usize = 4 * PATTERN_BYTES_MAX;
 
 /// The cluster version that the arguments of ACL SETUSER need. Earlier releases reject selectors, and rules
 /// for commands that they do not have.
-pub(in crate::commands) fn version_of_rules(arguments: &[&[u8]]) -> ClusterVersion {
+pub(crate) fn version_of_rules(arguments: &[&[u8]]) -> ClusterVersion {
     let is_new = |rule: &&[u8]| match rule {
         [b'(', ..] => true,
         [b'+' | b'-', subject @ ..] => {
@@ -49,7 +49,7 @@ pub(in crate::commands) fn version_of_rules(arguments: &[&[u8]]) -> ClusterVersi
 /// Passwords are replaced by their hashes: `>password` becomes `#hash`, and `<password` becomes `!hash`. Very
 /// long rules are shortened: the error for an invalid rule quotes it, and must fit into a message to another
 /// node.
-pub(in crate::commands) fn to_logged_rules(arguments: &[&[u8]]) -> Option<Vec<Vec<u8>>> {
+pub(crate) fn to_logged_rules(arguments: &[&[u8]]) -> Option<Vec<Vec<u8>>> {
     let (user, rules) = arguments.split_first()?;
     // Passwords in a selector are an error, but they must not reach the log.
     let has_password = |rule: &[u8]| {
@@ -100,9 +100,9 @@ impl UserBuilder {
         let (keys, channels) = (mem::take(keys).into_iter().zip(0..), mem::take(channels));
         UserBuilder {
             position,
-            passwords: collect_tree(mem::take(&mut user.passwords).into_iter().zip(0..)),
-            keys: collect_tree(keys.map(|(keys, position)| (keys.pattern.clone(), (keys, position)))),
-            channels: collect_tree(channels.into_iter().zip(0..)),
+            passwords: mem::take(&mut user.passwords).into_iter().zip(0..).collect(),
+            keys: keys.map(|(keys, position)| (keys.pattern.clone(), (keys, position))).collect(),
+            channels: channels.into_iter().zip(0..).collect(),
             rest: user,
         }
     }
@@ -127,7 +127,7 @@ impl UserBuilder {
 /// Sorts elements by their positions.
 fn in_order<T>(elements: impl IntoIterator<Item = (T, usize)>) -> Vec<T> {
     let elements = elements.into_iter().map(|(element, position)| (position, element));
-    let sorted: BTreeMap<usize, T> = collect_tree(elements);
+    let sorted: BTreeMap<usize, T> = elements.into_iter().collect();
     sorted.into_values().collect()
 }
 
@@ -363,21 +363,6 @@ fn add_password(user: &mut UserBuilder, hash: &[u8]) -> Result<(), &'static str>
 fn remove_password(user: &mut UserBuilder, hash: &[u8]) -> Result<(), &'static str> {
     let removed = user.passwords.remove(&parse_hash(hash).ok_or(INVALID_HASH)?);
     removed.map(drop).ok_or("The password you are trying to remove from the user does not exist")
-}
-
-impl User {
-    /// Whether the user can authenticate with this password.
-    pub fn accepts(&self, hash: &PasswordHash) -> bool {
-        // Compare all hashes, so that the time does not depend on which one is equal.
-        let found = self.passwords.iter().fold(false, |found, known| found | known.is(hash));
-        self.needs_no_password || found
-    }
-
-    /// Whether the user is enabled and needs a password, in the words of ACL SETUSER.
-    fn flags(&self) -> Vec<&'static str> {
-        let password = self.needs_no_password.then_some("nopass");
-        std::iter::once(if self.is_enabled { "on" } else { "off" }).chain(password).collect()
-    }
 }
 
 /// The rules for commands, as ACL SETUSER accepts them: `-@all +get`.

@@ -1,18 +1,19 @@
 //! The internal commands that nodes create: those that contain commands of clients, and those that no client
 //! has requested.
 
+use quorate_base::hexadecimal;
+use quorate_store::{BlockedId, ClusterVersion, Database, PasswordHash, Victims, WallOffset};
+
 use super::Batch;
 use super::update::Update;
-use crate::commands::cluster::to_version;
-use crate::commands::error::CommandError;
-use crate::commands::etcd;
-use crate::commands::invocation::Invocation;
-use crate::commands::keyspace::blocking::BLOCK;
-use crate::commands::keyspace::transactions::{EXEC, WatchedKey};
-use crate::commands::spec::{Flags, Run};
-use crate::commands::table::find_name;
-use crate::store::{BlockedId, ClusterVersion, Database, PasswordHash, Victims, WallOffset};
-use crate::util::hexadecimal;
+use crate::cluster::to_version;
+use crate::error::CommandError;
+use crate::etcd;
+use crate::invocation::Invocation;
+use crate::keyspace::blocking::BLOCK;
+use crate::keyspace::transactions::{EXEC, WatchedKey};
+use crate::spec::{Flags, Run};
+use crate::table::find_name;
 
 /// The command `_exec` that executes `commands` if the watched keys have not changed.
 ///
@@ -143,10 +144,10 @@ pub fn password_reset(hash: &PasswordHash) -> Batch {
 
 #[cfg(test)]
 mod tests {
+    use quorate_store::{BlockedId, Key, Keyspace, Store, Value};
+
     use super::*;
-    use crate::commands;
-    use crate::commands::memory_limit::OUT_OF_MEMORY;
-    use crate::store::{BlockedId, Key, Keyspace, Store, Value};
+    use crate::memory_limit::OUT_OF_MEMORY;
 
     /// The database and the name of each command.
     fn names(batch: &Batch) -> Vec<(u8, &'static str)> {
@@ -162,24 +163,24 @@ mod tests {
         batch.add(&["rpush", "l", "1"]);
         assert_eq!(names(&without_growth(&batch)), [(0, "get"), (0, "_oom"), (3, "del"), (3, "_oom")]);
         for (command, expected) in [(["incr", "a"], "_oom"), (["del", "a"], "_exec")] {
-            let transaction = commands::transaction(&[], &Batch::one(&command)).expect("it is short");
+            let transaction = crate::transaction(&[], &Batch::one(&command)).expect("it is short");
             assert_eq!(names(&without_growth(&transaction)), [(0, expected)]);
         }
         let id = BlockedId { node: 1, request: 1 };
         for (command, expected) in
             [(&["blmove", "a", "b", "LEFT", "LEFT", "0"][..], "_oom"), (&["blpop", "a", "0"], "_block")]
         {
-            let blocking = commands::blocking(id, &Batch::one(command));
+            let blocking = crate::blocking(id, &Batch::one(command));
             assert_eq!(names(&without_growth(&blocking)), [(0, expected)]);
         }
         let script = Batch::one(&["eval", "return 1", "0"]);
-        for batch in [&script, &commands::transaction(&[], &script).expect("it is short")] {
+        for batch in [&script, &crate::transaction(&[], &script).expect("it is short")] {
             let altered = without_growth(batch);
             assert!(altered.commands().next().is_some_and(|first| first.is_memory_full), "{batch:?}");
         }
         let rejected = without_growth(&Batch::one(&["set", "a", "1"]));
         assert!(rejected.is_read_only(), "it needs no log entry");
-        let reply = commands::read(&Store::default(), &rejected.commands().next().expect("one command"));
+        let reply = crate::read(&Store::default(), &rejected.commands().next().expect("one command"));
         assert_eq!(reply, Value::Error(OUT_OF_MEMORY.into()));
     }
 
@@ -188,7 +189,7 @@ mod tests {
         use etcd::{DeleteRequest, EtcdRequest, Operation, PutRequest, Txn};
         let (key, value) = ("a".into(), Some("1".into()));
         let put = PutRequest { key, value, lease: None, keeps_lease: false, prev_kv: false };
-        let range = crate::store::etcd::KeyRange::single("a".into());
+        let range = quorate_store::etcd::KeyRange::single("a".into());
         let delete = Operation::Delete(DeleteRequest { range, prev_kv: true });
         let txn = |operation| Operation::Txn(Txn { failure: vec![operation], ..Txn::default() });
         for (operation, expected) in [
@@ -212,11 +213,11 @@ mod tests {
         for (database, name) in [(0, "a"), (0, "b"), (2, "a"), (2, "b"), (2, "c")] {
             let database = Database::new(database).expect("it exists");
             let put =
-                |space: &mut Keyspace| space.put(Key::from(name), "1".into(), crate::store::Expiry::Never);
+                |space: &mut Keyspace| space.put(Key::from(name), "1".into(), quorate_store::Expiry::Never);
             store.databases_mut().change(database, put);
         }
-        let entry = commands::Update::encode(crate::store::ClusterTime(1), None, &eviction(&victims.into()));
-        commands::apply(&mut store, &commands::Update::decode(&entry).expect("it was just encoded"));
+        let entry = crate::Update::encode(quorate_store::ClusterTime(1), None, &eviction(&victims.into()));
+        crate::apply(&mut store, &crate::Update::decode(&entry).expect("it was just encoded"));
         assert_eq!(store.databases().stored().collect::<Vec<_>>(), [(1, 0), (0, 0), (1, 0)]);
         assert_eq!(store.databases().evicted(), 3);
     }

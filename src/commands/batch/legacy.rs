@@ -5,15 +5,15 @@
 //!
 //! The order of fields and variants must not change: it determines the encoding.
 
+use quorate_base::codec;
+use quorate_store::{Bytes, ClusterTime, Key, RequestId, Revision};
 use serde::Deserialize;
 
 use super::Batch;
 use super::internal::transaction;
-use crate::commands::error::CommandError;
-use crate::commands::keyspace::transactions::{WatchedKey, revision_of};
-use crate::commands::table::find_name;
-use crate::store::{Bytes, ClusterTime, Key, RequestId, Revision};
-use crate::util::codec;
+use crate::error::CommandError;
+use crate::keyspace::transactions::{WatchedKey, revision_of};
+use crate::table::find_name;
 
 /// The content of a log entry. `stamp` is the time at which the leader has appended the entry. `once` is the
 /// id of a request that must take effect only once.
@@ -21,7 +21,7 @@ use crate::util::codec;
 struct Command {
     stamp: ClusterTime,
     once: Option<RequestId>,
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     operations: Vec<Operation>,
 }
 
@@ -37,11 +37,11 @@ enum Operation {
         options: SetOptions,
     },
     GetMany {
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         keys: Vec<Key>,
     },
     SetMany {
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         pairs: Vec<(Key, Bytes)>,
         condition: Presence,
         expiry: NewExpiry,
@@ -83,7 +83,7 @@ enum Operation {
         key: Key,
     },
     Delete {
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         keys: Vec<Key>,
     },
     DeleteIf {
@@ -91,7 +91,7 @@ enum Operation {
         comparison: Comparison,
     },
     Exists {
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         keys: Vec<Key>,
     },
     Type {
@@ -135,9 +135,9 @@ enum Operation {
         key: Key,
     },
     Transaction {
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         watched: Vec<(Key, Revision)>,
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         operations: Vec<Operation>,
     },
     Expire,

@@ -37,28 +37,29 @@ mod update;
 
 use std::fmt;
 
+pub use internal::{
+    activated_version, blocking, eviction, first_password, new_version, new_wall_offset, password_reset,
+    replica_count, transaction, unblocking, without_growth,
+};
+use quorate_base::limits::{
+    COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, VALUE_BYTES_MAX_V3,
+};
+use quorate_store::{ClusterVersion, Database, Origin, UserId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+pub use update::Update;
 
 use super::acl;
 use super::arguments::Words;
 use super::error::CommandError;
 use super::invocation::Invocation;
 use super::keyspace::blocking::BLOCK;
-use super::keyspace::geo::{self, GEORADIUS_STORE};
-use super::keyspace::keys;
-use super::keyspace::transactions;
+use super::keyspace::geo::{
+    GEORADIUS_STORE, {self},
+};
+use super::keyspace::{keys, transactions};
 use super::spec::{Command, Run};
 use super::table::find_name;
-use crate::store::{ClusterVersion, Database, Origin, UserId};
-use crate::util::limits::{
-    COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, VALUE_BYTES_MAX_V3,
-};
-pub use internal::{
-    activated_version, blocking, eviction, first_password, new_version, new_wall_offset, password_reset,
-    replica_count, transaction, unblocking, without_growth,
-};
-pub use update::Update;
 
 /// Precedes the user of a batch. No command has this number of words.
 const USER: u8 = 0;
@@ -168,7 +169,6 @@ impl Batch {
     }
 
     /// Selects the database of all further commands.
-    #[inline]
     pub fn select(&mut self, database: Database) {
         if database != self.database {
             self.database = database;
@@ -437,7 +437,6 @@ impl<'a> Commands<'a> {
 
     /// Finds the row of the next command in the command table, and reads the number of its arguments. `None`
     /// after the last command.
-    #[inline]
     fn read_command(&mut self) -> Result<Option<(&'static Command, usize)>, Malformed> {
         if self.bytes.is_empty() {
             return Ok(None);
@@ -545,7 +544,6 @@ impl fmt::Debug for Invocation<'_> {
 }
 
 /// The cluster version that a command needs. A transaction also needs the versions of the commands in it.
-#[inline]
 fn needed_version(command: &Command, database: Database, arguments: &[&[u8]]) -> ClusterVersion {
     let own = own_version(command, database, arguments);
     if let Run::Transaction = command.run { own.max(version_of_transaction(arguments)) } else { own }
@@ -553,7 +551,6 @@ fn needed_version(command: &Command, database: Database, arguments: &[&[u8]]) ->
 
 /// Like [`needed_version`], but ignores the commands in a transaction. Version 4 has introduced the databases
 /// other than 0, and has higher size limits.
-#[inline]
 fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> ClusterVersion {
     let is_copy = arguments.len() > 2 && command.name == "copy";
     let uses_databases =
@@ -583,13 +580,11 @@ fn version_of_transaction(arguments: &[&[u8]]) -> ClusterVersion {
 
 /// The approximate size of encoded words, in bytes. Counts one byte for the length of each word, which is
 /// enough for most.
-#[inline]
 fn size_of_words(words: &[&[u8]]) -> usize {
     words.iter().map(|word| word.len() + 1).sum()
 }
 
 /// Whether a command exceeds the size limits of cluster versions below 4.
-#[inline]
 fn exceeds_version_3_limits(command: &Command, arguments: &[&[u8]]) -> bool {
     let bytes = size_of_words(arguments);
     // The first argument of a transaction contains all its commands, and can be longer than a value.
@@ -600,7 +595,6 @@ fn exceeds_version_3_limits(command: &Command, arguments: &[&[u8]]) -> bool {
 
 /// Appends a count or a length as a variable-length integer. Most need one byte; the code for the others is
 /// in `write_long_length`, so that this function is short enough to be inlined.
-#[inline]
 fn write_length(bytes: &mut Vec<u8>, length: usize) {
     match u8::try_from(length) {
         Ok(length @ ..0x80) => bytes.push(length),
@@ -617,13 +611,11 @@ fn write_long_length(bytes: &mut Vec<u8>, mut length: usize) {
     bytes.push(length.to_le_bytes()[0]);
 }
 
-#[inline]
 fn write_word(bytes: &mut Vec<u8>, word: &[u8]) {
     write_length(bytes, word.len());
     bytes.extend_from_slice(word);
 }
 
-#[inline]
 fn read_length(bytes: &mut &[u8]) -> Result<usize, Malformed> {
     // Most lengths have one byte.
     match *bytes {
@@ -650,7 +642,6 @@ fn read_long_length(bytes: &mut &[u8]) -> Result<usize, Malformed> {
     Err(Malformed)
 }
 
-#[inline]
 fn read_word<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
     let length = read_length(bytes)?;
     read_bytes(bytes, length)
@@ -661,7 +652,6 @@ fn read_u64(bytes: &mut &[u8]) -> Result<u64, Malformed> {
 }
 
 /// Removes this number of bytes from the start of `bytes`, and returns them.
-#[inline]
 fn read_bytes<'a>(bytes: &mut &'a [u8], length: usize) -> Result<&'a [u8], Malformed> {
     let (first, rest) = bytes.split_at_checked(length).ok_or(Malformed)?;
     *bytes = rest;

@@ -6,9 +6,10 @@
 
 use std::sync::Arc;
 
+use quorate_base::limits::TOKEN_BYTES_MAX;
+use quorate_store::{ClientId, ClusterTime, RequestId, Token};
+
 use super::{Batch, Commands, Malformed, legacy, read_bytes, read_length, read_u64, write_length};
-use crate::store::{ClientId, ClusterTime, RequestId, Token};
-use crate::util::limits::TOKEN_BYTES_MAX;
 
 /// The format of log entries. In entries of build b60ec73 (older than release 0.2.0), this byte is the
 /// highest byte of the timestamp, which is always 0.

@@ -1,13 +1,13 @@
 //! The context of a command that the receiving node executes without the store.
 
+use quorate_store::{ClientId, DEFAULT_USER, Database, UserId};
+use quorate_wire::resp::{Protocol, ReplyWriter};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::modes::ReplyMode;
 use super::node_info::NodeInfo;
 use super::subscriptions::SubscriptionCounts;
-use crate::resp::{Protocol, ReplyWriter};
-use crate::store::{ClientId, DEFAULT_USER, Database, UserId};
 
 /// A command being answered by the node that received it.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ pub struct ClientState {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuthenticatedUser {
     /// The name.
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub name: Box<str>,
     /// The revision at which the user was created. If it is deleted and created again, this differs.
     pub created: u64,
@@ -134,12 +134,12 @@ impl ClientState {
 
 impl<'a> Call<'a, '_> {
     /// The word at `index`; the name is at 0.
-    pub(in crate::commands) fn word(&self, index: usize) -> Option<&'a [u8]> {
+    pub(crate) fn word(&self, index: usize) -> Option<&'a [u8]> {
         self.words.get(index).copied()
     }
 
     /// Whether the word at `index` exists and is `option`, in upper or lower case.
-    pub(in crate::commands) fn is_option(&self, index: usize, option: &str) -> bool {
+    pub(crate) fn is_option(&self, index: usize, option: &str) -> bool {
         self.word(index).is_some_and(|word| word.eq_ignore_ascii_case(option.as_bytes()))
     }
 }

@@ -7,10 +7,11 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use quorate_base::time::WallClock;
+use quorate_wire::resp::ReplyWriter;
+use quorate_wire::resp::number::parse_i64;
+
 use super::call::{Call, ClientState};
-use crate::resp::ReplyWriter;
-use crate::resp::number::parse_i64;
-use crate::store::WallClock;
 
 /// The largest number of entries, as in Redis. A new entry then replaces the oldest.
 const ENTRIES_MAX: usize = 128;
@@ -95,7 +96,7 @@ impl DenialLog {
 }
 
 /// `ACL LOG [count | RESET]`: returns the newest entries, by default 10, or deletes all.
-pub(in crate::commands) fn log(call: &mut Call<'_, '_>) {
+pub(crate) fn log(call: &mut Call<'_, '_>) {
     if call.words.len() == 3 && call.is_option(2, "reset") {
         call.node.denials.entries().clear();
         return call.reply.ok();
@@ -134,8 +135,8 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::acl::Denial;
-    use crate::commands::error::CommandError;
+    use crate::acl::Denial;
+    use crate::error::CommandError;
 
     #[test]
     fn long_names_with_the_same_start_have_their_own_entries() {

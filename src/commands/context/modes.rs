@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::raft::{Instant, Span};
+use quorate_base::time::{Instant, Span};
 
 /// Whether a client gets replies, as chosen with CLIENT REPLY.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]

@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::VALUE_BYTES_MAX;
+use quorate_base::time::{Instant, WallClock};
+use quorate_raft::{Index, MemberRole, NodeId, Status};
+use quorate_store::{ClusterVersion, EventClasses, MemoryLimit, Users};
 use smallvec::SmallVec;
 
 use super::denials::DenialLog;
@@ -9,10 +14,6 @@ use super::modes::SharedModes;
 use super::statistics::{KeyCounts, SharedStatistics};
 use super::subscriptions::SharedSubscriptions;
 use super::tracking::SharedTracking;
-use crate::raft::{Index, Instant, MemberRole, NodeId, Status};
-use crate::store::{ClusterVersion, EventClasses, MemoryLimit, Users, WallClock};
-use crate::util::identity::ClusterId;
-use crate::util::limits::VALUE_BYTES_MAX;
 
 /// The state of the node when the present turn of the event loop began.
 #[derive(Clone, Debug)]
@@ -240,7 +241,7 @@ impl NodeInfo {
     }
 
     /// Whether a member responds, as far as this node knows.
-    pub(in crate::commands) fn is_responsive(&self, id: NodeId) -> bool {
+    pub(crate) fn is_responsive(&self, id: NodeId) -> bool {
         id == self.id || self.links.iter().any(|link| link.to == id && link.is_connected)
     }
 
@@ -329,7 +330,7 @@ impl NodeInfo {
     }
 
     /// The port of this node for clients; 0 if it has only Unix sockets.
-    pub(in crate::commands) fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         let own = self.members.iter().find(|member| member.id == self.id);
         own.map_or(0, |member| member.host_and_port().1)
     }
@@ -354,13 +355,13 @@ impl Member {
     }
 
     /// Whether its address for clients is known.
-    pub(in crate::commands) fn is_reachable(&self) -> bool {
+    pub(crate) fn is_reachable(&self) -> bool {
         !self.client_address.is_empty()
     }
 
     /// The host and the port at which clients reach it. An IPv6 address has no brackets. If the address is
     /// unknown, returns 127.0.0.1 and port 0, so that replies have the form that client libraries expect.
-    pub(in crate::commands) fn host_and_port(&self) -> (String, u16) {
+    pub(crate) fn host_and_port(&self) -> (String, u16) {
         let parts = self.client_address.rsplit_once(':');
         let found = parts.and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
         found.map_or(("127.0.0.1".to_owned(), 0), |(host, port)| (host.to_owned(), port))

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::raft::Span;
-use crate::store::WallClock;
+use quorate_base::time::{Span, WallClock};
 
 /// Maximum number of words in an entry of the slow log, as in Redis: the name of the command and its
 /// arguments.
@@ -16,12 +15,12 @@ const WORD_BYTES_MAX: usize = 128;
 #[derive(Debug)]
 pub struct SlowLog {
     /// Commands that took at least this long are added, in microseconds. Negative: no commands are added.
-    pub(in crate::commands) slower_than: i64,
+    pub(crate) slower_than: i64,
     /// Maximum number of entries. The oldest ones are removed.
-    pub(in crate::commands) length_max: usize,
+    pub(crate) length_max: usize,
     /// The id of the next entry. Ids are consecutive, so the entries need not contain them.
-    pub(in crate::commands) next_id: i64,
-    pub(in crate::commands) entries: VecDeque<SlowCommand>,
+    pub(crate) next_id: i64,
+    pub(crate) entries: VecDeque<SlowCommand>,
 }
 
 /// Commands that a client has sent together and that took long.
@@ -87,19 +86,19 @@ const SAMPLES_MAX: usize = 160;
 #[derive(Debug, Default)]
 pub struct LatencyEvents {
     /// The shortest duration that is recorded, in milliseconds; 0: no event is recorded.
-    pub(in crate::commands) threshold: u64,
+    pub(crate) threshold: u64,
     /// The durations by the name of the event.
-    pub(in crate::commands) events: BTreeMap<&'static str, Samples>,
+    pub(crate) events: BTreeMap<&'static str, Samples>,
 }
 
 /// The durations of one kind of event.
 #[derive(Debug, Default)]
-pub(in crate::commands) struct Samples {
+pub(crate) struct Samples {
     /// For each of the latest seconds with such an event: its Unix time in seconds, and the longest duration
     /// in milliseconds.
-    pub(in crate::commands) latest: VecDeque<(u64, u64)>,
+    pub(crate) latest: VecDeque<(u64, u64)>,
     /// The longest duration since the last LATENCY RESET, in milliseconds.
-    pub(in crate::commands) max: u64,
+    pub(crate) max: u64,
 }
 
 impl LatencyEvents {

@@ -9,13 +9,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
+use quorate_base::histogram::Histogram;
+use quorate_base::time::{Instant, Span, WallClock};
+use quorate_raft::{NodeId, Term};
+use quorate_store::Databases;
 use smallvec::SmallVec;
 
 use super::slow_log::{LatencyEvents, SlowLog};
-use crate::commands::spec::Command;
-use crate::raft::{Instant, NodeId, Span, Term};
-use crate::store::{Databases, WallClock};
-use crate::util::histogram::Histogram;
+use crate::spec::Command;
 
 /// The statistics of a node, shared by the code that updates and reads them.
 pub type SharedStatistics = Rc<RefCell<Statistics>>;

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::resp::number::matches;
-use crate::store::Message;
-use crate::util::limits::SUBSCRIPTIONS_BYTES_MAX;
+use quorate_base::limits::SUBSCRIPTIONS_BYTES_MAX;
+use quorate_store::Message;
+use quorate_wire::resp::number::matches;
 
 /// The subscriptions of a node, shared by the commands that change them and the code that delivers messages.
 pub type SharedSubscriptions = Rc<RefCell<Subscriptions>>;
@@ -34,7 +34,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub(in crate::commands) const ALL: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::ShardChannel];
+    pub(crate) const ALL: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::ShardChannel];
 }
 
 /// The number of subscriptions of a client, by [`Kind`].
@@ -51,13 +51,13 @@ impl Subscriptions {
     }
 
     /// Whether the size limit permits subscriptions to these channels or patterns.
-    pub(in crate::commands) fn has_room_for(&self, names: &[&[u8]]) -> bool {
+    pub(crate) fn has_room_for(&self, names: &[&[u8]]) -> bool {
         let added: usize = names.iter().map(|name| name.len() + SUBSCRIPTION_BYTES).sum();
         self.bytes + added <= SUBSCRIPTIONS_BYTES_MAX
     }
 
     /// Adds a subscription of a client, unless it exists.
-    pub(in crate::commands) fn add(&mut self, client: u64, kind: Kind, name: &[u8]) {
+    pub(crate) fn add(&mut self, client: u64, kind: Kind, name: &[u8]) {
         let name: Rc<[u8]> = name.into();
         if self.names.entry(client).or_default()[kind as usize].insert(Rc::clone(&name)) {
             self.bytes += name.len() + SUBSCRIPTION_BYTES;
@@ -66,7 +66,7 @@ impl Subscriptions {
     }
 
     /// Removes a subscription of a client, if it exists.
-    pub(in crate::commands) fn remove(&mut self, client: u64, kind: Kind, name: &[u8]) {
+    pub(crate) fn remove(&mut self, client: u64, kind: Kind, name: &[u8]) {
         let Some(names) = self.names.get_mut(&client) else { return };
         if !names[kind as usize].remove(name) {
             return;
@@ -92,7 +92,7 @@ impl Subscriptions {
     }
 
     /// What a client has subscribed to.
-    pub(in crate::commands) fn names(&self, client: u64, kind: Kind) -> Vec<Rc<[u8]>> {
+    pub(crate) fn names(&self, client: u64, kind: Kind) -> Vec<Rc<[u8]>> {
         self.names
             .get(&client)
             .map(|names| names[kind as usize].iter().cloned().collect())
@@ -100,7 +100,7 @@ impl Subscriptions {
     }
 
     /// The number of subscriptions of a client, by [`Kind`].
-    pub(in crate::commands) fn counts(&self, client: u64) -> SubscriptionCounts {
+    pub(crate) fn counts(&self, client: u64) -> SubscriptionCounts {
         self.names.get(&client).map(|names| names.each_ref().map(BTreeSet::len)).unwrap_or_default()
     }
 
@@ -110,12 +110,12 @@ impl Subscriptions {
     }
 
     /// All channels or patterns with the number of their subscribers.
-    pub(in crate::commands) fn all(&self, kind: Kind) -> impl ExactSizeIterator<Item = (&[u8], usize)> {
+    pub(crate) fn all(&self, kind: Kind) -> impl ExactSizeIterator<Item = (&[u8], usize)> {
         self.clients[kind as usize].iter().map(|(name, clients)| (&**name, clients.len()))
     }
 
     /// The number of subscribers of a channel, without those of patterns.
-    pub(in crate::commands) fn count(&self, kind: Kind, name: &[u8]) -> usize {
+    pub(crate) fn count(&self, kind: Kind, name: &[u8]) -> usize {
         self.clients[kind as usize].get(name).map_or(0, BTreeSet::len)
     }
 

@@ -21,17 +21,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
 
+use quorate_base::limits::{SUBSCRIPTIONS_BYTES_MAX, TRACKED_BYTES_MAX};
+use quorate_raft::Index;
+use quorate_store::{Key, Origin, OutdatedKey};
 use smallvec::SmallVec;
 
 use super::call::Call;
-use crate::commands::arguments::{to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::spec::{Command, Flags, Run};
-use crate::raft::Index;
-use crate::store::{Key, Origin, OutdatedKey};
-use crate::util::limits::{SUBSCRIPTIONS_BYTES_MAX, TRACKED_BYTES_MAX};
-use crate::util::tree::collect_tree;
+use crate::arguments::{to_integer, to_option};
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::spec::{Command, Flags, Run};
 
 /// The cached keys of a node's clients, shared by the commands that read keys and the code that sends
 /// invalidation messages.
@@ -60,7 +59,7 @@ pub struct Tracking {
     /// The approximate size of `prefixes`, in bytes.
     prefix_bytes: usize,
     /// The largest number of keys in `readers`. 0: only their size is limited.
-    pub(in crate::commands) keys_max: usize,
+    pub(crate) keys_max: usize,
     /// The last key that was removed because there were too many. The next removal takes the key after it.
     last_removed: Option<Key>,
     /// Whether a client may have cached something since all caches were emptied. If not, this node need not
@@ -172,12 +171,12 @@ impl Tracking {
     }
 
     /// The numbers of clients and of tracked keys.
-    pub(in crate::commands) fn counts(&self) -> (usize, usize) {
+    pub(crate) fn counts(&self) -> (usize, usize) {
         (self.clients.len(), self.readers.len())
     }
 
     /// Changes the setting `tracking-table-max-keys`.
-    pub(in crate::commands) fn set_keys_max(&mut self, keys_max: usize) {
+    pub(crate) fn set_keys_max(&mut self, keys_max: usize) {
         self.keys_max = keys_max;
         self.enforce_limits();
     }
@@ -441,7 +440,7 @@ impl Tracking {
             // The keys that were not changed by the client `own`. `None`: all changed keys.
             let changed_by_others = |own: Option<Origin>| -> Vec<Key> {
                 let keys = matching.iter().filter(|(_, origin, _)| origin.is_none() || *origin != own);
-                let different: BTreeSet<&Key> = collect_tree(keys.map(|(key, ..)| *key));
+                let different: BTreeSet<&Key> = keys.map(|(key, ..)| *key).collect();
                 different.into_iter().cloned().collect()
             };
             let has_changed_key = |client: &&u64| {
@@ -598,7 +597,7 @@ impl TrackingOptions {
 }
 
 /// `CLIENT CACHING YES|NO`
-pub(in crate::commands) fn caching(call: &mut Call<'_, '_>) {
+pub(crate) fn caching(call: &mut Call<'_, '_>) {
     let mut tracking = call.node.tracking.borrow_mut();
     let tracked = tracking.clients.get_mut(&call.client.id);
     let Some(tracked) = tracked else {
@@ -630,13 +629,13 @@ fn redirect_number(tracked: Option<&TrackingClient>) -> i64 {
 }
 
 /// `CLIENT GETREDIR`
-pub(in crate::commands) fn get_redirect(call: &mut Call<'_, '_>) {
+pub(crate) fn get_redirect(call: &mut Call<'_, '_>) {
     let tracking = call.node.tracking.borrow();
     call.reply.integer(redirect_number(tracking.clients.get(&call.client.id)));
 }
 
 /// `CLIENT TRACKINGINFO`
-pub(in crate::commands) fn info(call: &mut Call<'_, '_>) {
+pub(crate) fn info(call: &mut Call<'_, '_>) {
     let tracking = call.node.tracking.borrow();
     let tracked = tracking.clients.get(&call.client.id);
     let mut flags = vec![if tracked.is_some() { "on" } else { "off" }];
@@ -668,7 +667,7 @@ pub(in crate::commands) fn info(call: &mut Call<'_, '_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::find_name;
+    use crate::find_name;
 
     /// The tracking of some clients, numbered from 1, each with these options of CLIENT TRACKING.
     fn tracking(options: &[&str]) -> Tracking {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use quorate_base::limits::{KEY_BYTES_MAX, LIST_DEPTH_MAX, VALUE_BYTES_MAX};
+use quorate_store::Bytes;
+use quorate_store::etcd::{EtcdKeys, KeyRange, RangeEnd};
+
 use super::requests::{EtcdError, EtcdRequest, Operation, Txn};
-use crate::store::Bytes;
-use crate::store::etcd::{EtcdKeys, KeyRange, RangeEnd};
-use crate::util::limits::{KEY_BYTES_MAX, LIST_DEPTH_MAX, VALUE_BYTES_MAX};
 
 /// Maximum number of operations on any path through nested transactions, as in etcd (`--max-txn-ops`).
 const PATH_OPERATIONS_MAX: usize = 128;

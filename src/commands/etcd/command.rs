@@ -1,15 +1,16 @@
 //! The internal commands for requests of the etcd API.
 
+use quorate_base::codec;
+use quorate_store::etcd::{LoggedRenewals, Renewals};
+use quorate_store::{Database, Store, Value};
+
 use super::requests::EtcdRequest;
 use super::{decode, encode, execute};
-use crate::commands::batch::Batch;
-use crate::commands::error::CommandError;
-use crate::commands::execute::check;
-use crate::commands::invocation::Invocation;
-use crate::commands::table::find_name;
-use crate::store::etcd::{LoggedRenewals, Renewals};
-use crate::store::{Database, Store, Value};
-use crate::util::codec;
+use crate::batch::Batch;
+use crate::error::CommandError;
+use crate::execute::check;
+use crate::invocation::Invocation;
+use crate::table::find_name;
 
 /// Appends the command for a request to a batch. `has_metadata`: whether the database has the metadata of the
 /// etcd API. If not, the command is a write even if the request only reads, because only a log entry can

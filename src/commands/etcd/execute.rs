@@ -9,13 +9,16 @@
 
 use std::borrow::Cow;
 
-use super::range::{self, Changes, Room};
+use quorate_base::limits::ETCD_LEASES_MAX;
+use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion, Lease, LeaseId, Leases, Renewals};
+use quorate_store::{Bytes, ClusterVersion, Expiry, Key, Keyspace, Object};
+
+use super::range::{
+    Changes, Room, {self},
+};
 use super::requests::{
     DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operation, PutRequest, RangeRequest, Txn,
 };
-use crate::store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion, Lease, LeaseId, Leases, Renewals};
-use crate::store::{Bytes, ClusterVersion, Expiry, Key, Keyspace, Object};
-use crate::util::limits::ETCD_LEASES_MAX;
 
 /// The shortest and the longest duration of a lease, in seconds, as in etcd. If a request asks for less, the
 /// lease gets the shortest duration. If it asks for more, it is rejected.

@@ -3,10 +3,10 @@
 //! The node that receives a request translates it from JSON to one of three internal commands (`node::etcd`).
 //! `_etcd` is executed by all nodes, through the log. `_etcd_read` and `_etcd_lease` are executed by the
 //! leader. Each has one argument, an encoded [`EtcdRequest`], and returns an encoded [`EtcdReply`]. They use
-//! database 15; see [`store::etcd`](crate::store::etcd).
+//! database 15; see [`store::etcd`](quorate_store::etcd).
 //!
 //! `_etcd_lease` renews leases. The leader remembers the renewals, and writes them to the log from time to
-//! time with the internal command `_renewals`; see [`Renewals`](crate::store::etcd::Renewals).
+//! time with the internal command `_renewals`; see [`Renewals`](quorate_store::etcd::Renewals).
 //!
 //! | module | contents |
 //! |---|---|
@@ -29,21 +29,22 @@ mod selection;
 #[cfg(test)]
 mod tests;
 
-use super::arguments::Arguments;
-use super::error::CommandError;
-use super::invocation::Invocation;
-use super::spec::{Command, Keys, Outcome, Run, commands};
-use crate::store::etcd::KeyRange;
-use crate::store::{Database, Databases, Keyspace, Value};
-use crate::util::codec;
 pub use check::{check, check_duration};
 pub use command::{command, execute_lease_request, renewals_command};
+use quorate_base::codec;
+use quorate_store::etcd::KeyRange;
+use quorate_store::{Database, Databases, Keyspace, Value};
 use range::Room;
 pub use requests::{
     Comparison, DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation,
     PutRequest, RangeRequest, SortTarget, Txn,
 };
 pub use selection::{Selection, estimate_response};
+
+use super::arguments::Arguments;
+use super::error::CommandError;
+use super::invocation::Invocation;
+use super::spec::{Command, Keys, Outcome, Run, commands};
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "_etcd" 2 [WRITE INTERNAL VERSION_4] [] Keys::None,

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_base::limits::{ETCD_READ_BYTES_MAX, ETCD_RESPONSE_BYTES_MAX};
+use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion};
+use quorate_store::{Key, Keyspace};
+
 use super::requests::{EtcdError, EtcdResponse, PutRequest, RangeRequest, SortTarget};
-use crate::store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion};
-use crate::store::{Key, Keyspace};
-use crate::util::limits::{ETCD_READ_BYTES_MAX, ETCD_RESPONSE_BYTES_MAX};
-use crate::util::tree::collect_tree;
 
 /// The number of bytes that can still be added to a response.
 pub(super) struct Room(usize);
@@ -105,7 +105,7 @@ impl Room {
 impl<'a> Changes<'a> {
     /// Removes the keys from `found` to which the changes give new values.
     fn without_puts<'b>(&self, found: impl Iterator<Item = Found<'b>>) -> impl Iterator<Item = Found<'b>> {
-        let put: BTreeSet<&[u8]> = collect_tree(self.puts.iter().map(|put| &*put.key));
+        let put: BTreeSet<&[u8]> = self.puts.iter().map(|put| &*put.key).collect();
         found.filter(move |found| !put.contains(found.key))
     }
 
@@ -204,7 +204,6 @@ pub(super) fn read(
 /// The keys in a range at an earlier revision: the present ones, with all later changes undone.
 fn past<'a>(space: &'a Keyspace, etcd: &'a EtcdKeys, range: &KeyRange, revision: u64) -> Vec<Found<'a>> {
     let present = etcd.range(range).map(|(key, version)| (key, (version, value(space, key))));
-    // There can be a million keys, for which `collect` is faster than `collect_tree`.
     let mut keys: BTreeMap<&[u8], (KeyVersion, &[u8])> = present.collect();
     for change in etcd.history().since(revision + 1).rev().filter(|change| range.contains(&change.key)) {
         match &change.old {

@@ -3,10 +3,9 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion, LeaseId, RangeEnd};
+use quorate_store::{Bytes, ClusterVersion};
 use serde::{Deserialize, Serialize};
-
-use crate::store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion, LeaseId, RangeEnd};
-use crate::store::{Bytes, ClusterVersion};
 
 /// A request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -100,13 +99,13 @@ pub struct DeleteRequest {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Txn {
     /// The conditions.
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub compare: Vec<Comparison>,
     /// The operations if all conditions are true.
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub success: Vec<Operation>,
     /// The operations if a condition is false.
-    #[serde(deserialize_with = "crate::util::bounded::list")]
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub failure: Vec<Operation>,
 }
 
@@ -149,7 +148,7 @@ pub enum EtcdResponse {
     /// Some keys.
     Range {
         /// The keys, up to the limit.
-        #[serde(deserialize_with = "crate::util::bounded::list")]
+        #[serde(deserialize_with = "quorate_base::bounded::list")]
         keys: Vec<KeyValue>,
         /// Whether the limit has excluded keys.
         has_more: bool,
@@ -161,19 +160,19 @@ pub enum EtcdResponse {
     /// The revision at which a key was set, and the key as it was before, if requested.
     Put(u64, Option<KeyValue>),
     /// The revision at which keys were deleted, their number, and the keys as they were, if requested.
-    Delete(u64, u64, #[serde(deserialize_with = "crate::util::bounded::list")] Vec<KeyValue>),
+    Delete(u64, u64, #[serde(deserialize_with = "quorate_base::bounded::list")] Vec<KeyValue>),
     /// Whether the comparisons of a transaction were true, and the responses of its operations.
-    Txn(bool, #[serde(deserialize_with = "crate::util::bounded::list")] Vec<EtcdResponse>),
+    Txn(bool, #[serde(deserialize_with = "quorate_base::bounded::list")] Vec<EtcdResponse>),
     /// A lease and its duration in seconds. `None`: it does not exist.
     Lease(LeaseId, Option<u64>),
     /// The remaining and the whole duration of a lease in seconds, and its keys. `None`: it does not exist.
     TimeToLive(
         LeaseId,
         Option<(u64, u64)>,
-        #[serde(deserialize_with = "crate::util::bounded::list")] Vec<Bytes>,
+        #[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Bytes>,
     ),
     /// All leases.
-    Leases(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<LeaseId>),
+    Leases(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<LeaseId>),
 }
 
 /// Why a request is rejected.

@@ -4,11 +4,14 @@
 
 use std::ops::Range;
 
-use super::range::{self, METADATA_BYTES};
+use quorate_base::limits::ETCD_LIST_KEYS_MAX;
+use quorate_store::Keyspace;
+use quorate_store::etcd::{EtcdKeys, KeyVersion, KeysAtRevision};
+
+use super::range::{
+    METADATA_BYTES, {self},
+};
 use super::requests::{EtcdError, RangeRequest, SortTarget};
-use crate::store::Keyspace;
-use crate::store::etcd::{EtcdKeys, KeyVersion, KeysAtRevision};
-use crate::util::limits::ETCD_LIST_KEYS_MAX;
 
 /// A copy of a key with its metadata has at least this many bytes.
 const COPY_BYTES_MIN: usize = 32;

@@ -1,11 +1,12 @@
 //! Tests of the requests of the etcd API. `tests/etcd_difference.rs` compares them with etcd.
 
+use quorate_base::limits::ETCD_HISTORY_CHANGES_MAX;
+use quorate_base::prng::Prng;
+use quorate_store::etcd::{Change, KeyValue, LeaseId, LoggedRenewals, RangeEnd, Renewals};
+use quorate_store::{Bytes, ClusterTime, ClusterVersion, Restorer, Store};
+
 use super::*;
-use crate::commands::{Batch, Update, apply, read as execute_read};
-use crate::store::etcd::{Change, KeyValue, LeaseId, LoggedRenewals, RangeEnd, Renewals};
-use crate::store::{Bytes, ClusterTime, ClusterVersion, Restorer, Store};
-use crate::util::limits::ETCD_HISTORY_CHANGES_MAX;
-use crate::util::prng::Prng;
+use crate::{Batch, Update, apply, read as execute_read};
 
 /// A store, and the timestamp for its next log entry.
 #[derive(Default)]
@@ -52,7 +53,7 @@ impl Cluster {
     fn allows(&mut self, name: &str, request: &EtcdRequest) -> bool {
         let created = self.store.users().get(name).expect("it was created").created;
         let mut batch = Batch::default();
-        batch.set_user(Some(crate::store::UserId { name, created }));
+        batch.set_user(Some(quorate_store::UserId { name, created }));
         command(request, true, &mut batch).expect("it is short");
         let reply = if let EtcdRequest::KeepAlive(_) | EtcdRequest::TimeToLive(..) = request {
             self.request_about_lease(&batch)

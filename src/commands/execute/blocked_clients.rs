@@ -15,14 +15,15 @@
 
 use std::collections::VecDeque;
 
+use quorate_store::{BlockedClient, BlockedClients, BlockedId, Database, Key, Store, Value};
+
 use super::{check, notifications};
-use crate::commands::batch::{Batch, Commands};
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::keyspace::blocking::{Request, can_serve, to_id};
-use crate::commands::keyspace::streams::reading_group;
-use crate::commands::spec::{Flags, Keys, Outcome, Run};
-use crate::store::{BlockedClient, BlockedClients, BlockedId, Database, Key, Store, Value};
+use crate::batch::{Batch, Commands};
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::keyspace::blocking::{Request, can_serve, to_id};
+use crate::keyspace::streams::reading_group;
+use crate::spec::{Flags, Keys, Outcome, Run};
 
 /// `_block node request command`: executes the command, or adds its client to the queue. Also records whether
 /// the client has to wait, because the node that it is connected to must know that.
@@ -77,7 +78,6 @@ fn take_or_wait(
 
 /// Called after each command of a client, transaction or script. If the command may have added elements to
 /// keys for which clients wait, records these keys for [`serve`].
-#[inline]
 pub(super) fn note_ready(store: &mut Store, invocation: &Invocation<'_>) {
     if !store.blocked().is_empty() {
         let mut ready = VecDeque::new();

@@ -3,16 +3,16 @@
 //! This is decided at the position of the command in the log, and only from the store and the [`Invocation`].
 //! So every node gets the same result, even for the commands of a script, which are only known when it runs.
 
-use crate::commands::acl;
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::memory_limit::OUT_OF_MEMORY;
-use crate::commands::spec::{Command, Flags};
-use crate::store::{Store, UserId};
+use quorate_store::{Store, UserId};
+
+use crate::acl;
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::memory_limit::OUT_OF_MEMORY;
+use crate::spec::{Command, Flags};
 
 /// Checks the cluster version, the permissions of the user, and the memory limit, in this order.
-#[inline]
-pub(in crate::commands) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), CommandError> {
+pub(crate) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), CommandError> {
     // The leader has checked the version of the commands that the log entry itself contains. They must not
     // fail here, because nodes of earlier releases execute them.
     if invocation.is_in_script {
@@ -38,14 +38,12 @@ pub(super) fn unknown_in_script() -> CommandError {
 
 /// Whether the user of a command may execute it now. Once a change of a user's permissions is confirmed, no
 /// node executes a command that the change forbids.
-#[inline]
 pub(super) fn check_permission(store: &Store, invocation: &Invocation<'_>) -> Result<(), CommandError> {
     if is_open(store, invocation.user) { Ok(()) } else { acl::check(store, invocation) }
 }
 
 /// Whether a command needs no permission check, because its client has not authenticated and the default user
 /// may do everything.
-#[inline]
 pub(super) fn is_open(store: &Store, user: Option<UserId<'_>>) -> bool {
     user.is_none() && store.users().is_open()
 }

@@ -6,15 +6,16 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use quorate_base::limits::{KEYS_VISITED_MAX, LISTED_KEYS_PER_TURN, REPLY_BYTES_MAX};
+use quorate_base::lower_limits;
+use quorate_store::{ClusterTime, Database, Entry, Key, Store, Value};
+use quorate_wire::resp::number::matches;
+
 use super::{check, reply};
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::keyspace::scan::too_many_keys;
-use crate::commands::spec::Outcome;
-use crate::resp::number::matches;
-use crate::store::{ClusterTime, Database, Entry, Key, Store, Value};
-use crate::util::limits::{KEYS_VISITED_MAX, LISTED_KEYS_PER_TURN, REPLY_BYTES_MAX};
-use crate::util::lower_limits;
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::keyspace::scan::too_many_keys;
+use crate::spec::Outcome;
 
 /// After this many restarts, a listing visits all keys in one step. Otherwise it might never end.
 const RESTARTS_MAX: usize = 3;

@@ -15,17 +15,18 @@
 //!   by the thread of the node. So is KEYS in a log entry, and a command whose keys an earlier one of its
 //!   transaction has changed.
 
-use super::{check, is_too_long, reply};
-use crate::commands::batch::{Batch, Commands};
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::keyspace::work;
-use crate::commands::spec::{Flags, Outcome, Run};
-use crate::store::{Database, Excerpt, Key, Precomputed, Store, Value};
-use crate::util::limits::{
+use quorate_base::limits::{
     JOB_COMMANDS_MAX, JOB_RESULT_BYTES_MAX, LARGE_COMMAND_STEPS, REPLY_BYTES_MAX, STEPS_PER_TURN,
 };
-use crate::util::lower_limits;
+use quorate_base::lower_limits;
+use quorate_store::{Database, Excerpt, Key, Precomputed, Store, Value};
+
+use super::{check, is_too_long, reply};
+use crate::batch::{Batch, Commands};
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::keyspace::work;
+use crate::spec::{Flags, Outcome, Run};
 
 /// Whether work with this number of steps is done by another thread.
 pub fn is_large(steps: usize) -> bool {
@@ -33,7 +34,6 @@ pub fn is_large(steps: usize) -> bool {
 }
 
 /// The estimated steps of a command, of about ten nanoseconds each. 0 for commands that are always short.
-#[inline]
 pub fn steps(store: &Store, invocation: &Invocation<'_>) -> usize {
     if invocation.command.may_be_large() { estimate(store, invocation) } else { 0 }
 }

@@ -3,13 +3,13 @@
 //! A read is counted on the node that executes it, usually the leader. In a transaction, or together with
 //! writes in a pipeline, it is in the log, and every node executes and counts it.
 
-use crate::commands::arguments::Arguments;
-use crate::commands::invocation::Invocation;
-use crate::commands::spec::{Flags, Keys, Outcome};
-use crate::store::{Keyspace, Store, Value};
+use quorate_store::{Keyspace, Store, Value};
+
+use crate::arguments::Arguments;
+use crate::invocation::Invocation;
+use crate::spec::{Flags, Keys, Outcome};
 
 /// Executes a command that reads, and counts its keys.
-#[inline]
 pub(super) fn read(
     store: &Store,
     invocation: &Invocation<'_>,
@@ -36,7 +36,6 @@ pub(super) fn read(
 }
 
 /// Counts the key of a command that changes it and returns its old value.
-#[inline]
 pub(super) fn count_returned(store: &Store, invocation: &Invocation<'_>, outcome: &Outcome) {
     if matches!(invocation.command.name, "getdel" | "getex" | "getset") {
         let is_found = !matches!(outcome, Ok(Value::Nil));

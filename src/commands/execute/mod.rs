@@ -22,18 +22,19 @@ mod scripts;
 mod transaction;
 mod unchanged;
 
+pub(super) use checks::check;
+pub use key_listing::KeyListing;
+use quorate_base::limits::{
+    KEY_BYTES_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX, SCRIPT_STEPS_PER_ENTRY,
+    STORABLE_REPLY_BYTES_MAX,
+};
+use quorate_store::{ClusterVersion, Database, Key, Store, Value};
+pub use unchanged::{change_nothing, may_only_read, replies_without_change};
+
 use super::batch::{Commands, Update};
 use super::error::CommandError;
 use super::invocation::Invocation;
 use super::spec::{Flags, Outcome, Run};
-use crate::store::{ClusterVersion, Database, Key, Store, Value};
-use crate::util::limits::{
-    KEY_BYTES_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX, SCRIPT_STEPS_PER_ENTRY,
-    STORABLE_REPLY_BYTES_MAX,
-};
-pub(super) use checks::check;
-pub use key_listing::KeyListing;
-pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
 /// Applies an update to the store. Returns a reply for each command that was executed: all commands, unless
 /// the replies would exceed their limit (see [`apply_some`]).
@@ -162,7 +163,6 @@ fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value
 
 /// The limit for the reply to a command of a log entry, if `room` bytes are left for the replies. A message
 /// to another node has room for `REPLY_BYTES_BEFORE_TRANSACTION` more.
-#[inline]
 fn reply_limit(room: usize) -> usize {
     (room + REPLY_BYTES_BEFORE_TRANSACTION).saturating_sub(REPLY_HEAD_BYTES).min(REPLY_BYTES_MAX)
 }
@@ -219,7 +219,6 @@ const REPLY_HEAD_BYTES: usize = KEY_BYTES_MAX + 8 * Value::OWN_BYTES;
 const LONG_REPLIES_MAX: usize = 8;
 
 /// Whether a command returned the error for a reply that would be too long. Then it has changed nothing.
-#[inline]
 fn is_too_long(reply: &Value) -> bool {
     matches!(reply, Value::Error(_)) && *reply == Value::from(CommandError::reply_too_long())
 }
@@ -300,7 +299,6 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     }
 }
 
-#[inline]
 fn reply(outcome: Outcome) -> Value {
     outcome.unwrap_or_else(Value::from)
 }

@@ -14,14 +14,14 @@
 //!   later, `expired`.
 //! * SETBIT has an event even if the bit was the same before.
 
-use crate::commands::arguments::{Arguments, to_option};
-use crate::commands::invocation::Invocation;
-use crate::commands::spec::Command;
-use crate::store::{Change, Database, Effect, EventClasses, Key, Store};
+use quorate_store::{Change, Database, Effect, EventClasses, Key, Store};
+
+use crate::arguments::{Arguments, to_option};
+use crate::invocation::Invocation;
+use crate::spec::Command;
 
 /// Publishes the events for the changes that a command has made. `None`: no command was executed, but the
 /// clock has advanced, which deletes expired fields of hashes and expired keys of the etcd API.
-#[inline]
 pub(super) fn publish(store: &mut Store, invocation: Option<&Invocation<'_>>) {
     if store.events().is_enabled() || store.databases().has_changes() {
         publish_changes(store, invocation);

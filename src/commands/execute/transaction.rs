@@ -1,14 +1,15 @@
 //! Executes transactions.
 
+use quorate_base::limits::KEYS_PER_COMMAND_MAX;
+use quorate_store::{Store, Value};
+
 use super::checks::{check, is_open};
 use super::execute_all;
-use crate::commands::batch::Batch;
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::keyspace::transactions::{EXEC, WatchedKey};
-use crate::commands::spec::Outcome;
-use crate::store::{Store, Value};
-use crate::util::limits::KEYS_PER_COMMAND_MAX;
+use crate::batch::Batch;
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::keyspace::transactions::{EXEC, WatchedKey};
+use crate::spec::Outcome;
 
 /// `_exec commands [key revision]...`
 ///

@@ -6,15 +6,16 @@
 //! be enough to decide. Scripts that only read are executed here, too: their text does not say whether they
 //! write.
 
+use quorate_base::limits::READ_REPLY_BYTES;
+use quorate_store::{Database, Keyspace, Store, Value};
+
 use super::{check, lookups, read, scripts};
-use crate::commands::arguments::to_key;
-use crate::commands::batch::Batch;
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::keyspace::{sets, sorted_sets, strings};
-use crate::commands::spec::{Flags, Keys, Run};
-use crate::store::{Database, Keyspace, Store, Value};
-use crate::util::limits::READ_REPLY_BYTES;
+use crate::arguments::to_key;
+use crate::batch::Batch;
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::keyspace::{sets, sorted_sets, strings};
+use crate::spec::{Flags, Keys, Run};
 
 /// Why a command changes nothing.
 enum Reason {
@@ -129,9 +130,10 @@ fn only_key<'a>(invocation: &'a Invocation<'_>) -> Option<&'a [u8]> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_store::ClusterTime;
+
     use super::*;
-    use crate::commands::{COMMANDS, Update, apply};
-    use crate::store::ClusterTime;
+    use crate::{COMMANDS, Update, apply};
 
     fn execute(store: &mut Store, stamp: u64, words: &[&str]) {
         let entry = Update::encode(ClusterTime(stamp), None, &Batch::one(words));

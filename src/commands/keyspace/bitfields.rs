@@ -1,15 +1,16 @@
 //! Strings as arrays of integers of any width.
 
-use super::strings::bytes_of;
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::resp::number::parse_i64;
-use crate::store::{Bytes, Key, Keyspace, Value};
-use crate::util::limits::VALUE_BYTES_MAX;
-use crate::util::portable::to_usize;
+use quorate_base::limits::VALUE_BYTES_MAX;
+use quorate_base::portable::to_usize;
+use quorate_store::{Bytes, Key, Keyspace, Value};
+use quorate_wire::resp::number::parse_i64;
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+use super::strings::bytes_of;
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+
+pub(crate) const COMMANDS: &[Command] = commands! {
     "bitfield" -2 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::One(usage::RW_VARIABLE),
         "bitmap" "3.2.0" "O(N) with N operations"
         "Reads and changes integers of any width in a value."
@@ -155,7 +156,7 @@ fn parse(args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
 
 /// Whether BITFIELD with these arguments needs the permission to write. As in Redis, invalid operations need
 /// it, too.
-pub(in crate::commands) fn writes_value(args: &[&[u8]]) -> bool {
+pub(crate) fn writes_value(args: &[&[u8]]) -> bool {
     parse(&args[1..]).map_or(true, |steps| steps.iter().any(is_write))
 }
 

@@ -1,14 +1,15 @@
 //! Strings as arrays of bits. Bit 0 is the highest bit of the first byte.
 
-use super::strings::{bytes_of, nearest_positions, positions};
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{Expiry, Keyspace, Value};
-use crate::util::limits::VALUE_BYTES_MAX;
-use crate::util::portable::to_usize;
+use quorate_base::limits::VALUE_BYTES_MAX;
+use quorate_base::portable::to_usize;
+use quorate_store::{Expiry, Keyspace, Value};
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+use super::strings::{bytes_of, nearest_positions, positions};
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+
+pub(crate) const COMMANDS: &[Command] = commands! {
     "setbit" 4 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::One(usage::RW_ACCESS_UPDATE),
         "bitmap" "2.2.0" "O(1)"
         "Sets or clears a bit of a value. Returns the old bit."

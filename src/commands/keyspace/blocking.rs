@@ -6,20 +6,25 @@
 //! which `execute::blocked_clients` executes. `_unblock` removes clients that have disconnected or whose
 //! timeout has passed.
 
+use quorate_base::time::Span;
+use quorate_store::{BlockedId, Key, Keyspace, List, SortedSet, Store, Stream, Value};
+
 use super::collections::numbered_keys;
-use super::lists::{self, End, to_pop_count};
-use super::sorted_sets::{self, is_maximum, pop_members};
+use super::lists::{
+    End, to_pop_count, {self},
+};
+use super::sorted_sets::{
+    is_maximum, pop_members, {self},
+};
 use super::streams::{StreamRead, wait_time};
-use crate::commands::arguments::{Arguments, to_keys};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Categories, Command, Flags, Keys, Outcome, Run, commands, usage};
-use crate::raft::Span;
-use crate::store::{BlockedId, Key, Keyspace, List, SortedSet, Store, Stream, Value};
+use crate::arguments::{Arguments, to_keys};
+use crate::error::CommandError;
+use crate::spec::{Categories, Command, Flags, Keys, Outcome, Run, commands, usage};
 
 /// The internal command that contains a blocking command.
-pub(in crate::commands) const BLOCK: &[u8] = b"_block";
+pub(crate) const BLOCK: &[u8] = b"_block";
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "blpop" -3 [WRITE NOSCRIPT BLOCKING VERSION_4] [LIST] Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "list" "2.0.0" "O(N) with N keys"
         "Removes and returns the first value of a list. Waits until one of the lists has a value."
@@ -70,7 +75,6 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
 
 /// Whether a client may have to wait for the reply of this command. XREAD and XREADGROUP only wait with the
 /// option `BLOCK`.
-#[inline]
 pub fn may_wait(command: &Command, arguments: &[&[u8]]) -> bool {
     command.flags.has(Flags::BLOCKING)
         && (!command.categories().has(Categories::STREAM)
@@ -129,7 +133,7 @@ enum Take {
 }
 
 /// The parsed arguments of a blocking command.
-pub(in crate::commands) struct Pop {
+pub(crate) struct Pop {
     keys: Vec<Key>,
     take: Take,
     /// Maximum size of the reply, in bytes.
@@ -212,14 +216,14 @@ impl Pop {
 }
 
 /// The parsed arguments of any command that may wait.
-pub(in crate::commands) enum Request<'a> {
+pub(crate) enum Request<'a> {
     Pop(Pop),
     Read(StreamRead<'a>),
     ReadGroup(StreamRead<'a>),
 }
 
 impl<'a> Request<'a> {
-    pub(in crate::commands) fn parse(args: &Arguments<'a>) -> Result<Request<'a>, CommandError> {
+    pub(crate) fn parse(args: &Arguments<'a>) -> Result<Request<'a>, CommandError> {
         match args.command {
             "xread" => StreamRead::parse(args).map(Request::Read),
             "xreadgroup" => StreamRead::parse(args).map(Request::ReadGroup),
@@ -228,7 +232,7 @@ impl<'a> Request<'a> {
     }
 
     /// The keys that it waits for.
-    pub(in crate::commands) fn keys(&self) -> Result<Vec<Key>, CommandError> {
+    pub(crate) fn keys(&self) -> Result<Vec<Key>, CommandError> {
         match self {
             Request::Pop(pop) => Ok(pop.keys.clone()),
             Request::Read(read) | Request::ReadGroup(read) => read.keys(),
@@ -236,7 +240,7 @@ impl<'a> Request<'a> {
     }
 
     /// Executes the command. `None` if the client has to wait.
-    pub(in crate::commands) fn execute(&self, store: &mut Keyspace) -> Result<Option<Value>, CommandError> {
+    pub(crate) fn execute(&self, store: &mut Keyspace) -> Result<Option<Value>, CommandError> {
         match self {
             Request::Pop(pop) => pop.take_first(store),
             Request::Read(read) => read.read(store),
@@ -245,11 +249,7 @@ impl<'a> Request<'a> {
     }
 
     /// Executes the command of a client that has waited for this key. `None` if it has to wait longer.
-    pub(in crate::commands) fn serve(
-        &self,
-        store: &mut Keyspace,
-        key: &Key,
-    ) -> Result<Option<Value>, CommandError> {
+    pub(crate) fn serve(&self, store: &mut Keyspace, key: &Key) -> Result<Option<Value>, CommandError> {
         match self {
             Request::Pop(pop) => pop.take(store, key),
             Request::Read(read) | Request::ReadGroup(read) => read.serve(store, key),
@@ -258,7 +258,7 @@ impl<'a> Request<'a> {
 
     /// The list to which BLMOVE or BRPOPLPUSH moves an element. Other clients may wait for that list, and
     /// must be served next. `None` for all other commands.
-    pub(in crate::commands) fn destination(self) -> Option<Key> {
+    pub(crate) fn destination(self) -> Option<Key> {
         match self {
             Request::Pop(Pop { take: Take::Move(destination, _), .. }) => Some(destination),
             _ => None,
@@ -268,7 +268,7 @@ impl<'a> Request<'a> {
 
 /// Whether a client that waits with this command may be served, because a key has a value of the right type.
 /// XREADGROUP ends with an error if its stream no longer exists.
-pub(in crate::commands) fn can_serve(command: &Command, store: &Keyspace, key: &Key) -> bool {
+pub(crate) fn can_serve(command: &Command, store: &Keyspace, key: &Key) -> bool {
     let categories = command.categories();
     if categories.has(Categories::SORTEDSET) {
         matches!(store.collection::<SortedSet>(key), Ok(Some(_)))
@@ -298,7 +298,7 @@ fn unblock(store: &mut Store, args: &Arguments<'_>) -> Outcome {
 }
 
 /// Parses the id of a request that may have to wait: the number of its node, and its number on that node.
-pub(in crate::commands) fn to_id(node: &[u8], request: &[u8]) -> Result<BlockedId, CommandError> {
+pub(crate) fn to_id(node: &[u8], request: &[u8]) -> Result<BlockedId, CommandError> {
     let number = |word| std::str::from_utf8(word).ok().and_then(|text| text.parse::<u64>().ok());
     let node = number(node).and_then(|node| u16::try_from(node).ok());
     let id = node.zip(number(request)).map(|(node, request)| BlockedId { node, request });

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::commands::arguments::{Arguments, to_integer, to_keys, to_option, to_pattern};
-use crate::commands::error::CommandError;
-use crate::commands::spec::Outcome;
-use crate::resp::number::matches;
-use crate::store::{ClusterVersion, Collection, Key, Keyspace, Value};
-use crate::util::limits::{REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
-use crate::util::portable::to_usize;
-use crate::util::prng::Prng;
+use quorate_base::limits::{REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
+use quorate_base::portable::to_usize;
+use quorate_base::prng::Prng;
+use quorate_store::{ClusterVersion, Collection, Key, Keyspace, Value};
+use quorate_wire::resp::number::matches;
+
+use crate::arguments::{Arguments, to_integer, to_keys, to_option, to_pattern};
+use crate::error::CommandError;
+use crate::spec::Outcome;
 
 /// HSCAN, SSCAN and ZSCAN return a collection with up to this many elements in one call, whatever COUNT is.
 /// Redis does the same with collections in its compact encoding.

@@ -3,11 +3,13 @@
 //! Keys expire by cluster time. The leader writes it into log entries, and changes of wall clocks do not
 //! affect it. Unix times in commands are converted with the offset between wall clocks and cluster time.
 
-use crate::commands::arguments::{Arguments, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{ClusterTime, Database, Databases, Expiry, Keyspace, Value, WallClock, WallOffset};
-use crate::util::limits::EXPIRED_PER_COMMAND_MAX;
+use quorate_base::limits::EXPIRED_PER_COMMAND_MAX;
+use quorate_base::time::WallClock;
+use quorate_store::{ClusterTime, Database, Databases, Expiry, Keyspace, Value, WallOffset};
+
+use crate::arguments::{Arguments, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 /// The reply of TTL and its variants for a key that does not exist.
 pub(super) const NO_KEY: i64 = -2;
@@ -39,7 +41,7 @@ pub(super) struct ExpiryTime<'a> {
     is_positive: bool,
 }
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "expire" -3 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "1.0.0" "O(1)"
         "Sets the expiry time of a key in seconds from now."

@@ -1,17 +1,18 @@
 //! Expiry times of the fields of a hash, as in Redis 7.4.
 
+use quorate_base::portable::to_usize;
+use quorate_store::{
+    ClusterTime, Collection, Entry, ExpiringHash, Expiry, Hash, Key, Keyspace, Object, Value,
+};
+
 use super::expiry::{
     Condition, NO_EXPIRY, NO_KEY, TimeBase, Unit, expiry_time, invalid_time, milliseconds_until,
 };
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{
-    ClusterTime, Collection, Entry, ExpiringHash, Expiry, Hash, Key, Keyspace, Object, Value,
-};
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "hexpire" -6 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "7.4.0" "O(N) with N fields"
         "Sets the expiry time of fields in seconds from now."

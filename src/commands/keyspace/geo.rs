@@ -6,19 +6,20 @@
 
 use std::ops::{Bound, Range};
 
+use quorate_base::portable::to_usize;
+use quorate_store::{Keyspace, Score, SortedSet, Value};
+
 use super::collections::reply;
 use super::geohash::{Position, Shape};
 use super::sets::replace;
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{Keyspace, Score, SortedSet, Value};
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 /// The internal command for GEORADIUS and GEORADIUSBYMEMBER that store their result.
-pub(in crate::commands) const GEORADIUS_STORE: &[u8] = b"_georadiusstore";
+pub(crate) const GEORADIUS_STORE: &[u8] = b"_georadiusstore";
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "geoadd" -5 [WRITE DENYOOM VERSION_4] [GEO] Keys::One(usage::RW_UPDATE),
         "geo" "3.2.0" "O(log(N)) for each member"
         "Adds members with positions, or changes positions."
@@ -439,8 +440,7 @@ fn search_and_store(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// For GEORADIUS and GEORADIUSBYMEMBER with the option STORE or STOREDIST: the arguments of
 /// [`GEORADIUS_STORE`], which replaces them. `None` for all other commands, and if an argument is not valid:
 /// then GEORADIUS returns the error.
-#[inline]
-pub(in crate::commands) fn storing<'a>(command: &Command, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
+pub(crate) fn storing<'a>(command: &Command, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
     if command.group == "geo" { storing_arguments(command, arguments) } else { None }
 }
 

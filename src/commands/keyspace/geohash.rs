@@ -197,8 +197,9 @@ impl Shape {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::prng::Prng;
+
     use super::*;
-    use crate::util::prng::Prng;
 
     #[test]
     fn positions_are_encoded_as_in_redis() {
@@ -231,7 +232,8 @@ mod tests {
         for _ in 0..200_000 {
             let mut position = || Position::new(coordinate(180.0), coordinate(85.0)).unwrap();
             let (center, other) = (position(), position());
-            let size = coordinate(1.0).abs().powi(4) * 2e7;
+            let root = coordinate(1.0);
+            let size = root * root * root * root * 2e7;
             let other = if size < 1e6 {
                 // Otherwise hardly any position is in the area.
                 let near = |one: f64, other: f64, max: f64| (one + other / 20.0).clamp(-max, max);

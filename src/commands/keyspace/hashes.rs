@@ -1,15 +1,16 @@
 //! Hashes: fields with values.
 
+use quorate_store::{ClusterVersion, Hash, Keyspace, Value};
+use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
+
 use super::collections::{Scan, random_positions, reply, to_random_options};
 use super::decimal::Number;
 use super::field_expiry;
-use crate::commands::arguments::Arguments;
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::resp::number::{IntegerText, parse_i64, write_i64};
-use crate::store::{ClusterVersion, Hash, Keyspace, Value};
+use crate::arguments::Arguments;
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "hset" -4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "2.0.0" "O(N) with N fields"
         "Sets fields of a hash. Returns the number of new fields."

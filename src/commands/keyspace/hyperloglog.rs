@@ -15,13 +15,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::commands::arguments::Arguments;
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{Expiry, Key, Keyspace, Value};
-use crate::util::tree::collect_tree;
+use quorate_store::{Expiry, Key, Keyspace, Value};
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+use crate::arguments::Arguments;
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+
+pub(crate) const COMMANDS: &[Command] = commands! {
     "pfadd" -2 [WRITE DENYOOM FAST VERSION_4] [HYPERLOGLOG] Keys::One(usage::RW_INSERT),
         "hyperloglog" "2.8.9" "O(N) with N elements"
         "Adds elements to a HyperLogLog. Returns whether its estimate may have changed."
@@ -281,7 +281,7 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 fn merged(store: &Keyspace, args: &Arguments<'_>) -> Result<HyperLogLog, CommandError> {
     let (mut result, keys) = (HyperLogLog::new(), args.keys(0)?);
     // A repeated key would not change the union, so decode each key only once.
-    let keys: BTreeSet<&Key> = collect_tree(&keys);
+    let keys: BTreeSet<&Key> = keys.iter().collect();
     for key in keys {
         if let Some(other) = HyperLogLog::load(store, key)? {
             result.merge(&other);

@@ -1,15 +1,18 @@
 //! Commands for keys with values of any type: DEL, EXISTS, SCAN, RENAME, COPY and others.
 
-use super::scan::{self, Filter};
-use crate::commands::arguments::{Arguments, to_database, to_integer, to_option, to_pattern};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{Database, Databases, Entry, Expiry, Key, Keyspace, Value};
+use quorate_store::{Database, Databases, Entry, Expiry, Key, Keyspace, Value};
+
+use super::scan::{
+    Filter, {self},
+};
+use crate::arguments::{Arguments, to_database, to_integer, to_option, to_pattern};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 /// How many keys a call of SCAN visits by default.
 const SCAN_COUNT: u64 = 10;
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "del" -2 [WRITE] [KEYSPACE] Keys::All(usage::RM_DELETE),
         "generic" "1.0.0" "O(N) with N keys"
         "Deletes keys."
@@ -163,7 +166,7 @@ fn copy(databases: &mut Databases, database: Database, args: &Arguments<'_>) -> 
 
 /// Whether COPY has the option `DB`, which needs cluster version 4.
 #[cold]
-pub(in crate::commands) fn copies_to_database(options: &[&[u8]]) -> bool {
+pub(crate) fn copies_to_database(options: &[&[u8]]) -> bool {
     options.iter().any(|option| to_option(option) == "db")
 }
 

@@ -1,13 +1,14 @@
 //! Lists: values in order.
 
-use super::collections::{check_size, numbered_keys, positions, reply, reply_within, to_count};
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{Key, Keyspace, List, Removed, Value};
-use crate::util::portable::to_usize;
+use quorate_base::portable::to_usize;
+use quorate_store::{Key, Keyspace, List, Removed, Value};
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+use super::collections::{check_size, numbered_keys, positions, reply, reply_within, to_count};
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+
+pub(crate) const COMMANDS: &[Command] = commands! {
     "lpush" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
         "list" "1.0.0" "O(N) with N values"
         "Inserts values at the start of a list. Returns its length."

@@ -3,15 +3,16 @@
 //! OBJECT ENCODING returns what Redis 7.0 would use for the same value with its default settings, because
 //! tools expect one of those names.
 
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::context::Call;
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::commands::subcommands::{container, help};
-use crate::resp::number::parse_i64;
-use crate::store::{Entry, Keyspace, Object, Value};
+use quorate_store::{Entry, Keyspace, Object, Value};
+use quorate_wire::resp::number::parse_i64;
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::context::Call;
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::subcommands::{container, help};
+
+pub(crate) const COMMANDS: &[Command] = commands! {
     "object" -2 [CONTAINER] [] Keys::None,
         "generic" "2.2.3" "Depends on the subcommand"
         "Container for commands about how values are stored."

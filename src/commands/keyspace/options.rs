@@ -4,10 +4,11 @@
 //! As in Redis, options come in any order, and if one is repeated, the last one counts. Two options that
 //! exclude each other are a syntax error, which is reported before an invalid number.
 
+use quorate_store::{Expiry, Key, Keyspace};
+
 use super::expiry::{TimeBase, Unit, expiry_time};
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::store::{Expiry, Key, Keyspace};
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
 
 /// Which options a command has. All have `EX`, `PX`, `EXAT` and `PXAT`.
 #[derive(Clone, Copy, Debug)]

@@ -1,19 +1,21 @@
 //! DUMP and RESTORE: values as payloads that Redis 7 reads and writes, too.
 
-use super::expiry::{TimeBase, Unit, expiry_time};
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::rdb::{self, Part, Reader, encoding, read_value, read_value_v5, write_value};
-use crate::store::stream::StreamId;
-use crate::store::{
+use quorate_base::limits::RESTORED_BYTES_MAX;
+use quorate_base::portable::counted_size;
+use quorate_base::time::WallClock;
+use quorate_rdb::{Part, Reader, encoding, read_value, read_value_v5, write_value};
+use quorate_store::stream::StreamId;
+use quorate_store::{
     ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Object, Score, Set, SortedSet,
-    Stream, Value, WallClock,
+    Stream, Value,
 };
-use crate::util::limits::RESTORED_BYTES_MAX;
-use crate::util::portable::counted_size;
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+use super::expiry::{TimeBase, Unit, expiry_time};
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+
+pub(crate) const COMMANDS: &[Command] = commands! {
     "dump" 2 [READONLY LARGE VERSION_5] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "2.6.0" "O(N) with N elements"
         "Returns the value of a key as a payload for RESTORE, also in Redis 7."
@@ -68,10 +70,10 @@ pub fn visit(store: &Keyspace, value: &Object, give: &mut dyn FnMut(&Part<'_>)) 
 fn visit_stream(stream: &Stream, give: &mut dyn FnMut(&Part<'_>)) {
     for entry in stream.range(StreamId::MIN, StreamId::MAX) {
         let fields = entry.fields().map(<[u8]>::to_vec).collect();
-        give(&Part::Entry(rdb::Entry { id: entry.id, fields }));
+        give(&Part::Entry(quorate_rdb::Entry { id: entry.id, fields }));
     }
     let totals = stream.totals();
-    give(&Part::Stream(rdb::StreamInfo {
+    give(&Part::Stream(quorate_rdb::StreamInfo {
         last_id: totals.last_id,
         highest_deleted_id: totals.max_deleted_id,
         entries_added: totals.added,
@@ -80,15 +82,20 @@ fn visit_stream(stream: &Stream, give: &mut dyn FnMut(&Part<'_>)) {
     for (name, group) in groups.iter() {
         let consumers = groups.consumers(&group).map(|(name, consumer)| {
             let pending = groups.owned(&group, &consumer, StreamId::MIN, StreamId::MAX);
-            let pending = pending.map(|(id, pending)| rdb::PendingEntry {
+            let pending = pending.map(|(id, pending)| quorate_rdb::PendingEntry {
                 id,
                 delivered_at: pending.delivered_at.0,
                 deliveries: pending.deliveries,
             });
             let pending = pending.collect();
-            rdb::Consumer { name: name.to_vec(), seen_at: consumer.seen_at.0, active_at: None, pending }
+            quorate_rdb::Consumer {
+                name: name.to_vec(),
+                seen_at: consumer.seen_at.0,
+                active_at: None,
+                pending,
+            }
         });
-        give(&Part::Group(rdb::Group {
+        give(&Part::Group(quorate_rdb::Group {
             name: name.to_vec(),
             last_delivered_id: group.last_id,
             entries_read: group.entries_read,
@@ -204,9 +211,9 @@ impl<'a> ObjectBuilder<'a> {
             Part::Entry(entry) => entry.fields.iter().map(Vec::len).sum(),
             Part::Stream(_) => 0,
             Part::Group(group) => {
-                let consumer = |consumer: &rdb::Consumer| {
+                let consumer = |consumer: &quorate_rdb::Consumer| {
                     consumer.name.len()
-                        + consumer.pending.len() * const { counted_size::<rdb::PendingEntry>(32) }
+                        + consumer.pending.len() * const { counted_size::<quorate_rdb::PendingEntry>(32) }
                 };
                 group.name.len() + group.consumers.iter().map(consumer).sum::<usize>()
             }
@@ -245,7 +252,7 @@ impl<'a> ObjectBuilder<'a> {
                 (id > stream.totals().last_id && !fields.is_empty()).then(|| stream.add(id, &fields))
             }
             Part::Stream(info) => {
-                let rdb::StreamInfo { last_id, highest_deleted_id, entries_added } = *info;
+                let quorate_rdb::StreamInfo { last_id, highest_deleted_id, entries_added } = *info;
                 let stream = self.collection::<Stream>()?;
                 let added = to_count(entries_added)?.max(stream.len() as u64);
                 (last_id >= stream.totals().last_id)
@@ -269,7 +276,7 @@ fn to_count(number: u64) -> Option<u64> {
 }
 
 /// Adds a consumer group to a stream. `None` if a name in it is not new, or if a number is not valid.
-fn add_group(stream: &mut Stream, group: &rdb::Group) -> Option<()> {
+fn add_group(stream: &mut Stream, group: &quorate_rdb::Group) -> Option<()> {
     group.entries_read.map_or(Some(0), to_count)?;
     stream.create_group(&group.name, group.last_delivered_id, group.entries_read).then_some(())?;
     stream.change_group(&group.name, |editor| {

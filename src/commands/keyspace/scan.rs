@@ -9,11 +9,12 @@
 
 use std::ops::Bound;
 
-use crate::commands::error::CommandError;
-use crate::commands::spec::Outcome;
-use crate::resp::number::matches;
-use crate::store::{ClusterVersion, Entry, Key, Keyspace, Value};
-use crate::util::limits::{KEYS_VISITED_MAX, REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
+use quorate_base::limits::{KEYS_VISITED_MAX, REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
+use quorate_store::{ClusterVersion, Entry, Key, Keyspace, Value};
+use quorate_wire::resp::number::matches;
+
+use crate::error::CommandError;
+use crate::spec::Outcome;
 
 /// Which keys are returned.
 #[derive(Clone, Copy, Default, Debug)]
@@ -57,12 +58,12 @@ pub(super) fn scan(space: &Keyspace, cursor: u64, count: u64, filter: &Filter<'_
 }
 
 /// The error of KEYS in a database with more than [`KEYS_VISITED_MAX`] keys.
-pub(in crate::commands) fn too_many_keys() -> CommandError {
+pub(crate) fn too_many_keys() -> CommandError {
     CommandError::new("too many keys for KEYS, use SCAN")
 }
 
 /// All keys that match a pattern, for KEYS. Fails if the database has too many keys to visit at once.
-pub(in crate::commands) fn keys(space: &Keyspace, pattern: &[u8]) -> Outcome {
+pub(crate) fn keys(space: &Keyspace, pattern: &[u8]) -> Outcome {
     if space.len() > KEYS_VISITED_MAX {
         return Err(too_many_keys());
     }
@@ -101,8 +102,9 @@ pub(super) fn random_key(space: &Keyspace) -> Value {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
+    use quorate_store::{Bytes, ClusterTime, Expiry};
+
     use super::*;
-    use crate::store::{Bytes, ClusterTime, Expiry};
 
     fn put(space: &mut Keyspace, name: &str) {
         space.put(Key::from(name), Bytes::default().into(), Expiry::Never);
@@ -125,7 +127,7 @@ mod tests {
     #[test]
     fn a_key_that_exists_during_the_whole_iteration_is_returned_once() {
         for seed in 0..20 {
-            let mut prng = crate::util::prng::Prng::new(seed);
+            let mut prng = quorate_base::prng::Prng::new(seed);
             let mut space = Keyspace::default();
             for number in 0..300 {
                 put(&mut space, &format!("stays:{number}"));

@@ -2,12 +2,13 @@
 
 use std::ops::{Bound, Range, RangeBounds};
 
+use quorate_base::portable::to_usize;
+use quorate_store::{ClusterVersion, Score, SortedSet};
+
 use super::collections::positions;
 use super::sorted_sets::to_score;
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::store::{ClusterVersion, Score, SortedSet};
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
 
 /// Up to this number of members with different scores, a range of names is found as in Redis, which visits
 /// all of them. In larger sorted sets, the result of Redis is random.

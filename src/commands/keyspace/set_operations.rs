@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::iter::Peekable;
 
-use crate::store::Set;
+use quorate_store::Set;
 
 /// Searching a member takes about as long as reading this number of members in their order.
 const MEMBERS_PER_SEARCH: usize = 32;
@@ -107,8 +107,9 @@ pub(super) fn difference<'a>(first: &'a Set, others: impl Iterator<Item = &'a Se
 mod tests {
     use std::collections::BTreeSet;
 
+    use quorate_base::prng::Prng;
+
     use super::*;
-    use crate::util::prng::Prng;
 
     fn set_of(members: &BTreeSet<u64>) -> Set {
         let mut set = Set::default();

@@ -3,21 +3,20 @@
 use std::collections::BTreeSet;
 use std::iter;
 
+use quorate_base::portable::to_usize;
+use quorate_base::prng::Prng;
+use quorate_store::{ClusterVersion, Collection, Expiry, Key, Keyspace, Map, Set, Value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::collections::{
     Scan, numbered_keys, random_positions, reply, reply_within, to_count, to_random_options,
 };
 use super::set_operations::{difference, intersection, union};
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{ClusterVersion, Collection, Expiry, Key, Keyspace, Map, Set, Value};
-use crate::util::portable::to_usize;
-use crate::util::prng::Prng;
-use crate::util::tree::collect_tree;
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "sadd" -3 [WRITE DENYOOM FAST VERSION_4] [SET] Keys::One(usage::RW_INSERT),
         "set" "1.0.0" "O(N) with N members to add"
         "Adds members to a set. Returns the number of new ones."
@@ -110,7 +109,7 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// Whether a set has all members that SADD would add. Such a SADD changes nothing, so `execute::unchanged`
 /// can reply without a log entry.
-pub(in crate::commands) fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
+pub(crate) fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
     let set = set_of(store, args).ok().flatten();
     set.is_some_and(|set| args[1..].iter().all(|member| set.contains(member)))
 }
@@ -215,7 +214,7 @@ enum Combination {
 /// union, an intersection or a difference, but would take as much time as another set.
 pub(super) fn without_repetitions(keys: &[Key]) -> impl Iterator<Item = &Key> {
     let (first, others) = keys.split_first().expect("there is at least one key");
-    let others: BTreeSet<&Key> = collect_tree(others);
+    let others: BTreeSet<&Key> = others.iter().collect();
     iter::once(first).chain(others)
 }
 

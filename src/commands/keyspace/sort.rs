@@ -5,15 +5,16 @@
 
 use std::cmp::Ordering;
 
-use super::collections::reply_within;
-use crate::commands::arguments::{Arguments, to_integer, to_key, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::store::{Collection, Entry, Expiry, Hash, Keyspace, List, Object, Value, WrongType};
-use crate::util::limits::REPLY_BYTES_MAX;
-use crate::util::portable::to_usize;
+use quorate_base::limits::REPLY_BYTES_MAX;
+use quorate_base::portable::to_usize;
+use quorate_store::{Collection, Entry, Expiry, Hash, Keyspace, List, Object, Value, WrongType};
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+use super::collections::reply_within;
+use crate::arguments::{Arguments, to_integer, to_key, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+
+pub(crate) const COMMANDS: &[Command] = commands! {
     "sort" -2 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SET SORTEDSET LIST DANGEROUS] Keys::Sorted,
         "generic" "1.0.0" "O(N*log(N)+M) with N elements, M of them returned"
         "Sorts a list, a set or a sorted set; may store the result."
@@ -80,7 +81,7 @@ impl<'a> SortOptions<'a> {
 /// The first pattern in a SORT command that can name other keys; `None` if there is none. Only users who may
 /// read all keys may use such a pattern, because these keys are not among the arguments. As in Redis, this
 /// also applies to `GET #`, which names no key.
-pub(in crate::commands) fn pattern_of<'a>(command: &Command, arguments: &'a [&'a [u8]]) -> Option<&'a [u8]> {
+pub(crate) fn pattern_of<'a>(command: &Command, arguments: &'a [&'a [u8]]) -> Option<&'a [u8]> {
     if !matches!(command.name, "sort" | "sort_ro") {
         return None;
     }

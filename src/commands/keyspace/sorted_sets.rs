@@ -1,5 +1,9 @@
 //! Sorted sets: members with scores.
 
+use quorate_base::limits::REPLY_BYTES_MAX;
+use quorate_store::{ClusterVersion, Key, Keyspace, Score, SortedSet, Value};
+use quorate_wire::resp::number::format_f64;
+
 use super::collections::{
     Scan, check_count, numbered_keys, random_positions, reply, reply_within, to_count, to_random_options,
 };
@@ -7,14 +11,11 @@ use super::lists::to_pop_count;
 use super::score_ranges::{By, Query};
 use super::sets::replace;
 use super::weighted_sets::{Combination, Combined, combine};
-use crate::commands::arguments::{Arguments, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::resp::number::format_f64;
-use crate::store::{ClusterVersion, Key, Keyspace, Score, SortedSet, Value};
-use crate::util::limits::REPLY_BYTES_MAX;
+use crate::arguments::{Arguments, to_option};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "zadd" -4 [WRITE DENYOOM FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_UPDATE),
         "sorted-set" "1.2.0" "O(log N) for each member, with N members"
         "Adds members to a sorted set, or changes their scores."
@@ -271,7 +272,7 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// Whether a sorted set has all members that ZADD without options would add, with the same scores. Such a
 /// ZADD changes nothing, so `execute::unchanged` can reply without a log entry.
-pub(in crate::commands) fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
+pub(crate) fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
     let Ok(Some(set)) = set_of(store, args) else { return false };
     // With options, the first "score" is the name of an option, which is not a number.
     let (pairs, rest) = args[1..].as_chunks::<2>();

@@ -2,19 +2,20 @@
 
 use std::ops::Range;
 
+use quorate_base::limits::{LCS_BYTES_MAX, LCS_PAIRS_MAX_V3, REPLY_BYTES_MAX};
+use quorate_base::portable::to_usize;
+use quorate_store::{Bytes, ClusterVersion, Expiry, Key, Keyspace, Value};
+use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
+
 use super::collections::check_size;
 use super::decimal::Number;
 use super::expiry::{TimeBase, Unit, expiry_time};
 use super::options::{Comparison, Condition, Permitted, StringOptions};
-use crate::commands::arguments::{Arguments, to_integer, to_option, to_pairs};
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands, usage};
-use crate::resp::number::{IntegerText, parse_i64, write_i64};
-use crate::store::{Bytes, ClusterVersion, Expiry, Key, Keyspace, Value};
-use crate::util::limits::{LCS_BYTES_MAX, LCS_PAIRS_MAX_V3, REPLY_BYTES_MAX};
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_integer, to_option, to_pairs};
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "get" 2 [READONLY FAST] [STRING] Keys::One(usage::RO_ACCESS),
         "string" "1.0.0" "O(1)"
         "Returns the value of a key."
@@ -122,7 +123,6 @@ pub(in crate::commands) const COMMANDS: &[Command] = commands! {
 };
 
 /// The string of a key as a reply; nil if the key does not exist.
-#[inline]
 fn value_of(store: &Keyspace, key: &Key) -> Outcome {
     Ok(store.string(key)?.map_or(Value::Nil, Value::bytes))
 }
@@ -168,7 +168,7 @@ fn set_with_options(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// Whether this SET has the option NX, but not GET. If its key exists, it changes nothing and returns nil.
 /// `execute::unchanged` can then reply without a log entry.
-pub(in crate::commands) fn needs_missing_key(store: &Keyspace, args: &Arguments<'_>) -> bool {
+pub(crate) fn needs_missing_key(store: &Keyspace, args: &Arguments<'_>) -> bool {
     let options = StringOptions::parse(args, 2, SET_OPTIONS, store);
     options.is_ok_and(|options| options.condition == Condition::IfAbsent && !options.get)
         && args.value(1).is_ok()

@@ -4,14 +4,15 @@
 //! `_exec`, which the store executes atomically, if the revisions of the watched keys have not changed since
 //! WATCH.
 
-use crate::commands::arguments::Arguments;
-use crate::commands::spec::{Command, Keys, Outcome, Run, Special, commands, usage};
-use crate::store::{ClusterVersion, Database, Entry, Key, Keyspace, Revision, Value};
+use quorate_store::{ClusterVersion, Database, Entry, Key, Keyspace, Revision, Value};
+
+use crate::arguments::Arguments;
+use crate::spec::{Command, Keys, Outcome, Run, Special, commands, usage};
 
 /// The internal command that executes a transaction.
-pub(in crate::commands) const EXEC: &[u8] = b"_exec";
+pub(crate) const EXEC: &[u8] = b"_exec";
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "multi" 1 [NOSCRIPT LOADING STALE FAST ALLOW_BUSY] [TRANSACTION] Keys::None,
         "transactions" "1.2.0" "O(1)"
         "Starts a transaction."
@@ -80,7 +81,7 @@ impl From<(Key, Revision)> for WatchedKey {
 impl WatchedKey {
     /// The argument that follows the key in `_exec`: the revision in eight bytes, and then the number of the
     /// database unless that is 0.
-    pub(in crate::commands) fn encode_revision(&self) -> Vec<u8> {
+    pub(crate) fn encode_revision(&self) -> Vec<u8> {
         let mut bytes = self.revision.0.to_le_bytes().to_vec();
         if self.database != Database::default() {
             bytes.push(self.database.number());
@@ -89,7 +90,7 @@ impl WatchedKey {
     }
 
     /// Reverses `encode_revision`. `None` if the revision is malformed.
-    pub(in crate::commands) fn decode(key: &[u8], revision: &[u8]) -> Option<WatchedKey> {
+    pub(crate) fn decode(key: &[u8], revision: &[u8]) -> Option<WatchedKey> {
         let (revision, database) = revision.split_first_chunk()?;
         let database = match database {
             [] => Database::default(),
@@ -100,7 +101,7 @@ impl WatchedKey {
     }
 
     /// Whether the key has not changed since WATCH. `store` is its database.
-    pub(in crate::commands) fn is_unchanged(&self, store: &Keyspace) -> bool {
+    pub(crate) fn is_unchanged(&self, store: &Keyspace) -> bool {
         // For a key that did not exist, `watched_revision` has added `Revision::LIMIT` to the revision of the
         // database.
         match self.revision.0.checked_sub(Revision::LIMIT.0) {
@@ -112,7 +113,7 @@ impl WatchedKey {
 
 /// Whether a transaction depends on keys of a database other than 0, which needs cluster version 4. Their
 /// encoded revisions are longer than eight bytes, because they include the number of the database.
-pub(in crate::commands) fn watches_databases(arguments: &[&[u8]]) -> bool {
+pub(crate) fn watches_databases(arguments: &[&[u8]]) -> bool {
     arguments[1..].chunks(2).any(|watched| watched.last().is_some_and(|revision| revision.len() > 8))
 }
 

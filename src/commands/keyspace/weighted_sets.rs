@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
+use quorate_base::portable::to_usize;
+use quorate_store::{Entry, Key, Keyspace, Object, Score, Set, SortedSet, WrongType};
+
 use super::sets::{to_limit, without_repetitions};
 use super::sorted_sets::to_new_score;
-use crate::commands::arguments::{Arguments, to_keys, to_option};
-use crate::commands::error::CommandError;
-use crate::store::{Entry, Key, Keyspace, Object, Score, Set, SortedSet, WrongType};
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_keys, to_option};
+use crate::error::CommandError;
 
 /// How several sorted sets are combined to one: ZINTER, ZUNION or ZDIFF.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,15 +4,16 @@
 //! But it must take little time, and a command that touches a few elements of a large value must not count as
 //! large. Scripts count these steps, too, so all nodes must agree: a change needs a new cluster version.
 
+use quorate_base::limits::{KEYS_VISITED_MAX, LARGE_COMMAND_STEPS};
+use quorate_base::lower_limits;
+use quorate_store::{Key, Keyspace, List, SortedSet};
+
 use super::collections::{numbered_keys, positions, to_count};
 use super::score_ranges::{By, Query};
 use super::{geo, sets, sort, streams};
-use crate::commands::arguments::{Arguments, to_integer, to_key, to_keys, to_pattern};
-use crate::commands::error::CommandError;
-use crate::commands::spec::Command;
-use crate::store::{Key, Keyspace, List, SortedSet};
-use crate::util::limits::{KEYS_VISITED_MAX, LARGE_COMMAND_STEPS};
-use crate::util::lower_limits;
+use crate::arguments::{Arguments, to_integer, to_key, to_keys, to_pattern};
+use crate::error::CommandError;
+use crate::spec::Command;
 
 /// The steps to compare an element.
 const COMPARE: usize = 1;
@@ -71,7 +72,7 @@ impl Size {
 
 /// The steps of a command. 0 if it will fail because of its arguments. Also 0 if it depends on more than the
 /// keys that it names, such as SORT with a pattern: another thread cannot execute it.
-pub(in crate::commands) fn steps(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> usize {
+pub(crate) fn steps(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> usize {
     estimate(space, command, args).unwrap_or(0)
 }
 
@@ -204,7 +205,7 @@ fn of_combination(space: &Keyspace, args: &Arguments<'_>) -> Result<usize, Comma
 
 /// The keys that a command names, without those that are too long. Another thread that executes the command
 /// gets only these keys.
-pub(in crate::commands) fn keys(command: &Command, arguments: &[&[u8]]) -> Vec<Key> {
+pub(crate) fn keys(command: &Command, arguments: &[&[u8]]) -> Vec<Key> {
     let keys = command.keys_among(arguments).unwrap_or_default();
     keys.into_iter().filter_map(|(key, _)| to_key(key).ok()).collect()
 }

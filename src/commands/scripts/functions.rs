@@ -1,17 +1,18 @@
 //! FUNCTION: the stored libraries of functions. `execute::scripts` loads them, and calls their functions.
 
-use super::{NOT_BUSY, shebang};
-use crate::commands::arguments::{Arguments, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::server::check_flush_mode;
-use crate::commands::spec::{Command, Keys, Outcome, Run, commands};
-use crate::commands::subcommands::container;
-use crate::rdb::{OPCODE_FUNCTION, encoding};
-use crate::resp::number::matches;
-use crate::store::scripts::LibraryFunction;
-use crate::store::{Store, Value};
+use quorate_rdb::{OPCODE_FUNCTION, encoding};
+use quorate_store::scripts::LibraryFunction;
+use quorate_store::{Store, Value};
+use quorate_wire::resp::number::matches;
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+use super::{NOT_BUSY, shebang};
+use crate::arguments::{Arguments, to_option};
+use crate::error::CommandError;
+use crate::server::check_flush_mode;
+use crate::spec::{Command, Keys, Outcome, Run, commands};
+use crate::subcommands::container;
+
+pub(crate) const COMMANDS: &[Command] = commands! {
     "function" -2 [CONTAINER VERSION_5] [] Keys::None,
         "scripting" "7.0.0" "Depends on the subcommand"
         "Manages libraries of functions."

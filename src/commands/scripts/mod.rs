@@ -4,14 +4,15 @@
 mod functions;
 pub(super) mod shebang;
 
+pub(super) use functions::COMMANDS as FUNCTION_COMMANDS;
+use quorate_base::hexadecimal;
+use quorate_store::{ClusterVersion, Store, Value};
+
 use super::arguments::{Arguments, to_option};
 use super::error::CommandError;
 use super::server::check_flush_mode;
 use super::spec::{Command, Keys, Outcome, Run, commands, usage};
 use super::subcommands::container;
-use crate::store::{ClusterVersion, Store, Value};
-use crate::util::hexadecimal;
-pub(super) use functions::COMMANDS as FUNCTION_COMMANDS;
 
 /// The keys of scripts that write.
 const WRITTEN: Keys = Keys::Script(usage::RW_VARIABLE);

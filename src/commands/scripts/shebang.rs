@@ -1,12 +1,13 @@
 //! The first line of a script or of a library of functions, such as `#!lua name=mylib flags=no-writes`.
 
-use crate::commands::error::CommandError;
-use crate::util::text::without_byte_order_mark;
+use quorate_base::text::without_byte_order_mark;
+
+use crate::error::CommandError;
 
 /// The script executes no commands that write.
-pub(in crate::commands) const NO_WRITES: u8 = 1;
+pub(crate) const NO_WRITES: u8 = 1;
 /// The script runs even if the memory limit is exceeded.
-pub(in crate::commands) const ALLOW_OOM: u8 = 1 << 1;
+pub(crate) const ALLOW_OOM: u8 = 1 << 1;
 
 /// The flags with their names in the order of Redis. The last three concern replicas with old data and
 /// clusters with hash slots, and have no effect.
@@ -19,12 +20,12 @@ const FLAGS: [(&str, u8); 5] = [
 ];
 
 /// The flag with this name.
-pub(in crate::commands) fn flag(name: &str) -> Option<u8> {
+pub(crate) fn flag(name: &str) -> Option<u8> {
     FLAGS.iter().find(|(known, _)| *known == name).map(|(_, flag)| *flag)
 }
 
 /// The names of flags.
-pub(in crate::commands) fn names(flags: u8) -> impl Iterator<Item = &'static str> {
+pub(crate) fn names(flags: u8) -> impl Iterator<Item = &'static str> {
     FLAGS.into_iter().filter(move |(_, flag)| flags & flag != 0).map(|(name, _)| name)
 }
 
@@ -35,7 +36,7 @@ fn words(text: &[u8]) -> Option<Vec<String>> {
 }
 
 /// The text without its first line, which remains empty, so that errors have the right line.
-pub(in crate::commands) fn body(text: &[u8]) -> &[u8] {
+pub(crate) fn body(text: &[u8]) -> &[u8] {
     let text = without_byte_order_mark(text);
     if !text.starts_with(b"#!") {
         return text;
@@ -44,7 +45,7 @@ pub(in crate::commands) fn body(text: &[u8]) -> &[u8] {
 }
 
 /// The flags of a script; `None` without a first line for them.
-pub(in crate::commands) fn script_flags(text: &[u8]) -> Result<Option<u8>, CommandError> {
+pub(crate) fn script_flags(text: &[u8]) -> Result<Option<u8>, CommandError> {
     let Some(words) = words(text) else { return Ok(None) };
     let error = |text: String| Err(CommandError::new(&text));
     let Some((engine, options)) = words.split_first() else { return error("Invalid script shebang".into()) };
@@ -67,7 +68,7 @@ pub(in crate::commands) fn script_flags(text: &[u8]) -> Result<Option<u8>, Comma
 }
 
 /// The name in the first line of a library.
-pub(in crate::commands) fn library_name(text: &[u8]) -> Result<String, CommandError> {
+pub(crate) fn library_name(text: &[u8]) -> Result<String, CommandError> {
     let error = |text: String| Err(CommandError::new(&text));
     let Some(words) = words(text) else { return error("Missing library metadata".into()) };
     let Some((engine, options)) = words.split_first() else {
@@ -94,10 +95,10 @@ pub(in crate::commands) fn library_name(text: &[u8]) -> Result<String, CommandEr
 }
 
 /// The error for such a name. As in Redis, it speaks of libraries in both cases.
-pub(in crate::commands) const INVALID_NAME: &str = "Library names can only contain letters, numbers, or \
+pub(crate) const INVALID_NAME: &str = "Library names can only contain letters, numbers, or \
     underscores(_) and must be at least one character long";
 
 /// Whether this can be the name of a library or a function.
-pub(in crate::commands) fn is_name(name: &str) -> bool {
+pub(crate) fn is_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }

@@ -1,7 +1,8 @@
 //! ACL commands, and the permissions of users.
 
+use quorate_store::UserId;
+
 use super::*;
-use crate::store::UserId;
 
 /// Executes a command on behalf of the user `name`. Returns the reply.
 fn execute_as(shell: &mut Shell, name: &str, command: &str) -> String {

@@ -1,7 +1,8 @@
 //! Bits of strings. The replies are those of Redis 7.0.15.
 
+use quorate_store::Database;
+
 use super::*;
-use crate::store::Database;
 
 #[test]
 fn bits_are_set_and_read() {

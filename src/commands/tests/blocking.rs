@@ -1,7 +1,8 @@
 //! Commands that wait for an element, and the order in which clients are served.
 
+use quorate_store::{BlockedId, BlockingEvent};
+
 use super::*;
-use crate::store::{BlockedId, BlockingEvent};
 
 const NODE: u16 = 1;
 
@@ -75,8 +76,8 @@ fn timeouts_are_rounded_up_to_milliseconds() {
         let invocation = batch.commands().next().expect("one command");
         timeout(invocation.command, &invocation.arguments())
     };
-    assert_eq!(span("blpop a 0.0001"), Ok(Some(crate::raft::Span::milliseconds(1))));
-    assert_eq!(span("bzmpop 1.5 1 a MIN"), Ok(Some(crate::raft::Span::milliseconds(1_500))));
+    assert_eq!(span("blpop a 0.0001"), Ok(Some(quorate_base::time::Span::milliseconds(1))));
+    assert_eq!(span("bzmpop 1.5 1 a MIN"), Ok(Some(quorate_base::time::Span::milliseconds(1_500))));
     assert_eq!(span("blpop a 0"), Ok(None));
     assert!(span("blpop a 1e300").is_err() && span("blpop a nan").is_err());
 }
@@ -186,7 +187,7 @@ fn the_permission_is_checked_when_a_client_is_served() {
     shell.execute("acl setuser worker on nopass +@all ~*");
     let created = shell.store.users().get("worker").expect("it was created").created;
     let mut batch = Batch::default();
-    batch.set_user(Some(crate::store::UserId { name: "worker", created }));
+    batch.set_user(Some(quorate_store::UserId { name: "worker", created }));
     batch.add(&["blpop", "a", "0"]);
     assert_eq!(shell.apply_for_events(&blocking(BlockedId { node: NODE, request: 1 }, &batch)), "1 waits");
     shell.send(2, "blpop a 0");

@@ -1,7 +1,8 @@
 //! Commands that use several of the 16 databases.
 
+use quorate_store::Database;
+
 use super::*;
-use crate::store::Database;
 
 #[test]
 fn databases_have_separate_keys() {

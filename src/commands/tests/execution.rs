@@ -1,8 +1,9 @@
 //! The function that executes one command, as scripts call it: without a node, a log entry or a script.
 
+use quorate_store::{BlockedId, Database, OutdatedKey, UserId};
+
 use super::*;
-use crate::commands::memory_limit::OUT_OF_MEMORY;
-use crate::store::{BlockedId, Database, OutdatedKey, UserId};
+use crate::memory_limit::OUT_OF_MEMORY;
 
 /// Executes a command as the user `alice`. Returns the first line of the reply.
 fn execute_as_alice(store: &mut Store, is_memory_full: bool, command: &str) -> String {

@@ -1,7 +1,8 @@
 //! Expiry times of keys.
 
+use quorate_base::limits::EXPIRED_PER_COMMAND_MAX;
+
 use super::*;
-use crate::util::limits::EXPIRED_PER_COMMAND_MAX;
 
 #[test]
 fn ttl_and_its_variants_return_the_expiry_time() {

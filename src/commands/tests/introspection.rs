@@ -1,8 +1,9 @@
 //! COMMAND and its subcommands, and the errors for unknown commands and wrong numbers of arguments.
 
+use quorate_base::limits::KEY_BYTES_MAX;
+use quorate_wire::resp::{Protocol, ReplyWriter};
+
 use super::*;
-use crate::resp::{Protocol, ReplyWriter};
-use crate::util::limits::KEY_BYTES_MAX;
 
 /// The reply to a command that needs no store. Line ends are replaced by spaces.
 fn reply_to(protocol: Protocol, line: &str) -> String {

@@ -1,10 +1,11 @@
 //! Large commands have the same effect whether a job has executed them or not.
 
+use quorate_base::limits::LARGE_COMMAND_STEPS;
+use quorate_base::lower_limits;
+use quorate_store::{Message, WallOffset};
+
 use super::*;
-use crate::commands::large;
-use crate::store::{Message, WallOffset};
-use crate::util::limits::LARGE_COMMAND_STEPS;
-use crate::util::lower_limits;
+use crate::large;
 
 /// The number of elements of each value: enough for large commands with a tenth of the usual limit.
 const ELEMENTS: usize = 6_000;
@@ -200,7 +201,7 @@ fn jobs_have_the_same_effects_as_the_thread_of_the_node() {
     for change in ["srem set 1", "sadd missing x", "set new x", "swapdb 0 1", "flushall", "pexpire set 1"] {
         assert!(!compare(&shell, &parse(change).expect("valid"), &union), "outdated after {change}");
     }
-    let offset = crate::commands::new_wall_offset(WallOffset { milliseconds: 5_000, is_doubtful: false });
+    let offset = crate::new_wall_offset(WallOffset { milliseconds: 5_000, is_doubtful: false });
     assert!(!compare(&shell, &offset, &union), "outdated after a change of the wall clocks");
     let in_transaction = |commands: [&str; 2]| {
         let mut batch = Batch::default();

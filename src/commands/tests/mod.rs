@@ -28,11 +28,12 @@ mod streams;
 mod strings;
 mod transactions;
 
-use super::*;
-use crate::resp::number::format_f64;
-use crate::store::{
+use quorate_store::{
     ClientId, ClusterTime, ClusterVersion, Key, RequestId, Restorer, Revision, Store, Token, Value,
 };
+use quorate_wire::resp::number::format_f64;
+
+use super::*;
 
 /// A store that executes commands in text form.
 #[derive(Default)]

@@ -1,8 +1,9 @@
 //! Keyspace notifications: the setting, events in transactions, and expired keys. `tests/redis_difference.rs`
 //! compares the events of all commands with those of Redis.
 
+use quorate_store::EventClasses;
+
 use super::*;
-use crate::store::EventClasses;
 
 /// A store whose node has subscribers.
 fn shell(classes: &str) -> Shell {

@@ -1,12 +1,15 @@
 //! A script has the same effect on all nodes, and a stopped one has none. `tests/hostile/scripts.rs` checks
 //! the same with random scripts.
 
+use quorate_store::Database;
+use quorate_store::etcd::LeaseId;
+
 use super::scripts::of_words;
 use super::snapshots::{restore, snapshot};
 use super::*;
-use crate::commands::etcd::{self, EtcdRequest, Operation, PutRequest};
-use crate::store::Database;
-use crate::store::etcd::LeaseId;
+use crate::etcd::{
+    EtcdRequest, Operation, PutRequest, {self},
+};
 
 /// Exceeds the limit for steps at once.
 const STOP: &str = "table.insert({}, -2000000000, 1)";
@@ -40,7 +43,7 @@ impl Shell {
         shell
     }
 
-    fn etcd(&self) -> &crate::store::etcd::EtcdKeys {
+    fn etcd(&self) -> &quorate_store::etcd::EtcdKeys {
         self.store.databases().get(Database::ETCD).etcd().expect("a request has enabled it")
     }
 }
@@ -97,7 +100,7 @@ fn a_stopped_script_causes_no_keyspace_notifications() {
 #[test]
 fn no_command_distinguishes_an_empty_database_from_one_that_was_never_used() {
     let words = ["k", "0", "1", "-1", "rev", "-9223372036854775808", "4611686018427387904", "withvalues"];
-    let mut prng = crate::util::prng::Prng::new(1);
+    let mut prng = quorate_base::prng::Prng::new(1);
     let mut original = Shell::with_scripts();
     original.run_script(&[("set a 1", "OK"), ("3> lpop none", "nil")]);
     let restored = restore(&snapshot(&mut original.store, 100)).expect("it is valid");

@@ -1,13 +1,14 @@
 //! Scripts and functions. Their replies are compared with those of Redis by `tests/redis_difference`.
 
+use quorate_store::{BlockedId, BlockingEvent, UserId};
+
 use super::snapshots::{restore, snapshot};
 use super::*;
-use crate::store::{BlockedId, BlockingEvent, UserId};
 
 impl Shell {
     pub(super) fn with_scripts() -> Shell {
         let mut shell = Shell::new();
-        shell.store.activate(crate::store::SupportedVersions::default().latest);
+        shell.store.activate(quorate_store::SupportedVersions::default().latest);
         shell
     }
 

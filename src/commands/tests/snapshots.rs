@@ -2,12 +2,12 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use quorate_base::codec::DecodeError;
+use quorate_base::limits::{CLIENT_SESSIONS_MAX, REPLY_BYTES_PER_CLIENT_MAX, REPLY_DEPTH_MAX};
+use quorate_base::prng::Prng;
 
 use super::replay::log;
 use super::*;
-use crate::util::codec::DecodeError;
-use crate::util::limits::{CLIENT_SESSIONS_MAX, REPLY_BYTES_PER_CLIENT_MAX, REPLY_DEPTH_MAX};
-use crate::util::prng::Prng;
 
 /// Loads a snapshot.
 pub(super) fn restore(blocks: &[Vec<u8>]) -> Result<Store, DecodeError> {

@@ -30,7 +30,7 @@ fn patterns_need_access_to_all_keys() {
     let mut ask = |line: &str| {
         let mut batch = Batch::default();
         let created = shell.store.users().get("a").expect("it exists").created;
-        batch.set_user(Some(crate::store::UserId { name: "a", created }));
+        batch.set_user(Some(quorate_store::UserId { name: "a", created }));
         batch.add(&line.split(' ').collect::<Vec<_>>());
         format_reply(&shell.apply(&batch))
     };

@@ -1,8 +1,9 @@
 //! Commands for strings.
 
+use quorate_base::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, VALUE_BYTES_MAX};
+use quorate_base::prng::Prng;
+
 use super::*;
-use crate::util::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, VALUE_BYTES_MAX};
-use crate::util::prng::Prng;
 
 const SYNTAX: &str = "-ERR syntax error";
 const NOT_AN_INTEGER: &str = "-ERR value is not an integer or out of range";

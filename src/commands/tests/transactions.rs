@@ -1,9 +1,10 @@
 //! Transactions and WATCH.
 
+use quorate_base::limits::REPLY_BYTES_MAX;
+use quorate_store::Database;
+
 use super::snapshots::{restore, snapshot};
 use super::*;
-use crate::store::Database;
-use crate::util::limits::REPLY_BYTES_MAX;
 
 /// The length of a long value.
 const VALUE_BYTES: usize = 1 << 20;

@@ -3,11 +3,11 @@
 use std::io;
 
 use mio::{Events, Poll, Token};
+use quorate_replica::{Output, Replica};
+use quorate_runtime::{Clock, await_events, spawn};
 
 use super::turn_in_memory;
-use crate::course::{Adapter, Link, Received};
-use crate::replica::{Output, Replica};
-use crate::runtime::{Clock, await_events, spawn};
+use crate::{Adapter, Link, Received};
 
 /// Runs the replica on a thread of its own until the simulator closes the connection.
 pub(super) fn run(replica: Replica, adapter: Adapter, link: Link, clock: Clock) -> io::Result<()> {

@@ -1,7 +1,8 @@
 //! A turn of a replica without a disk.
 
-use crate::raft::WriteAck;
-use crate::replica::{Now, Output, Replica};
+use quorate_base::time::Now;
+use quorate_raft::WriteAck;
+use quorate_replica::{Output, Replica};
 
 /// Ends a turn of a replica without a disk. Log writes count as durable at once, and the messages that depend
 /// on them are sent with the others.

@@ -7,18 +7,20 @@
 //! * *split*: an event loop for the socket and a worker for the replica, connected by channels. It is faster
 //!   if every thread can have a core of its own.
 
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
+
 mod fused;
 mod memory;
 mod split;
 
 use std::io;
 
-use super::{Adapter, Link};
-use crate::raft::Instant;
-use crate::replica::{Output, Replica};
-use crate::runtime::{Clock, Placement};
-
 pub use memory::turn_in_memory;
+use quorate_base::time::Instant;
+use quorate_replica::{Output, Replica};
+use quorate_runtime::{Clock, Placement};
+
+use super::{Adapter, Link};
 
 /// Runs a replica until its simulator closes the connection.
 ///

@@ -4,18 +4,17 @@
 //! is bounded. When it is full, the event loop keeps one batch and stops reading from the socket. The worker
 //! may wait for the event loop, but the event loop never waits for the worker, so there is no deadlock.
 
-use std::io;
-use std::mem;
 use std::time::Duration;
+use std::{io, mem};
 
 use mio::{Events, Poll, Token, Waker};
+use quorate_base::limits::MAILBOX_BATCHES_MAX;
+use quorate_base::time::{Instant, Span};
+use quorate_replica::{Event, Output, Replica};
+use quorate_runtime::{Clock, Gone, Mailbox, MailboxSender, Undelivered, await_events, mailbox, spawn};
 
 use super::turn_in_memory;
-use crate::course::{Adapter, Link, Received};
-use crate::raft::{Instant, Span};
-use crate::replica::{Event, Output, Replica};
-use crate::runtime::{Clock, Gone, Mailbox, MailboxSender, Undelivered, await_events, mailbox, spawn};
-use crate::util::limits::MAILBOX_BATCHES_MAX;
+use crate::{Adapter, Link, Received};
 
 /// The token of events on the socket.
 const LINK: Token = Token(0);

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::lincheck::ModelStore;
+use crate::ModelStore;
 
 /// Whether the remaining operations can be ordered. Unknown ones can be omitted.
 fn has_order(state: &ModelStore, remaining: &[&Operation]) -> bool {

@@ -1,8 +1,9 @@
 //! A long history like those of the load generator: 100,000 operations of 16 clients on 50 keys.
 
+use quorate_base::prng::Prng;
+
 use super::*;
-use crate::lincheck::ModelStore;
-use crate::util::prng::Prng;
+use crate::ModelStore;
 
 const OPERATIONS: usize = 100_000;
 const CLIENTS: usize = 16;

@@ -5,8 +5,9 @@ mod known;
 mod large;
 mod model;
 
+use quorate_base::limits::CHECK_STEPS_MAX;
+
 use super::{Action, Answer, Instant, Key, Operation, Outcome, Verdict, check};
-use crate::util::limits::CHECK_STEPS_MAX;
 
 fn bytes(text: &str) -> Key {
     text.as_bytes().into()

@@ -1,7 +1,7 @@
 //! The sequential store.
 
 use super::*;
-use crate::lincheck::ModelStore;
+use crate::ModelStore;
 
 /// Executes the actions and returns the replies.
 fn answers(actions: &[Action]) -> Vec<Answer> {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::lua::number::parse_number;
+use crate::number::parse_number;
 
 /// A token. Names and strings are in [`Lexer::text`].
 #[derive(Clone, Copy, PartialEq, Debug)]

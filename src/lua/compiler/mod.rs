@@ -11,12 +11,13 @@ mod syntax;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(super) use parser::parse;
+use syntax::{Call, Expression, Field, Function, LocalId, OuterSource, Relation, Statement, StatementKind};
+
 use super::code::{
     ALL, Comparison, FIRST_CONSTANT, Instruction, Operand, Origin, Prototype, Register, Upvalue, rounded_size,
 };
 use super::value::{StringId, Value};
-pub(super) use parser::parse;
-use syntax::{Call, Expression, Field, Function, LocalId, OuterSource, Relation, Statement, StatementKind};
 
 /// The maximum number of registers of a function, as in Lua 5.1.
 const REGISTERS_MAX: u8 = 250;

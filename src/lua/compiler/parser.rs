@@ -1,5 +1,7 @@
 //! Turns the text of a script into a syntax tree, and finds the variable for each name.
 
+#![allow(clippy::disallowed_types, reason = "no result depends on the order in these tables")]
+
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -7,9 +9,9 @@ use super::lexer::{Keyword, LexError, Lexer, Token};
 use super::syntax::{
     Call, Expression, Field, Function, Local, LocalId, Outer, OuterSource, Relation, Statement, StatementKind,
 };
-use crate::lua::code::Operator;
-use crate::lua::strings::Strings;
-use crate::lua::value::{StringId, Value};
+use crate::code::Operator;
+use crate::strings::Strings;
+use crate::value::{StringId, Value};
 
 /// The maximum depth of nested blocks, functions and expressions, as in Lua 5.1. Chains of operators count,
 /// too.
@@ -28,11 +30,7 @@ const UNARY_PRIORITY: u8 = 8;
 type SyntaxError = String;
 
 /// Parses a script. Its names and strings are added to `strings`.
-pub(in crate::lua) fn parse(
-    strings: &mut Strings,
-    name: &str,
-    source: &[u8],
-) -> Result<Function, SyntaxError> {
+pub(crate) fn parse(strings: &mut Strings, name: &str, source: &[u8]) -> Result<Function, SyntaxError> {
     let mut parser = Parser {
         lexer: Lexer::new(source),
         strings,

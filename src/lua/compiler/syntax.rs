@@ -1,7 +1,7 @@
 //! The syntax tree of a script.
 
-use crate::lua::code::Operator;
-use crate::lua::value::{StringId, Value};
+use crate::code::Operator;
+use crate::value::{StringId, Value};
 
 /// A local variable of a function: its position in [`Function::locals`].
 pub(super) type LocalId = usize;
@@ -56,7 +56,7 @@ pub(super) struct Call {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::lua) struct Function {
+pub(crate) struct Function {
     pub(super) locals: Vec<Local>,
     pub(super) upvalues: Vec<Outer>,
     /// The first locals are the parameters.

@@ -1,13 +1,13 @@
 //! Functions without a library, such as `pcall` and `pairs`.
 
-use crate::lua::coroutine::Frame;
-use crate::lua::error::{Error, Thrown};
-use crate::lua::heap::Function;
-use crate::lua::machine::{Arguments, Host, Machine};
-use crate::lua::names::Name;
-use crate::lua::number::parse_number;
-use crate::lua::table::{UnknownKey, to_number};
-use crate::lua::value::{TableId, Value};
+use crate::coroutine::Frame;
+use crate::error::{Error, Thrown};
+use crate::heap::Function;
+use crate::machine::{Arguments, Host, Machine};
+use crate::names::Name;
+use crate::number::parse_number;
+use crate::table::{UnknownKey, to_number};
+use crate::value::{TableId, Value};
 
 /// The maximum number of values that `unpack` returns, as in Redis.
 const UNPACKED_MAX: i64 = 7999;

@@ -1,8 +1,8 @@
 //! `bit`: operations with the bits of integers, which have 32 bits and a sign.
 
-use crate::lua::error::Error;
-use crate::lua::machine::{Arguments, Host, Machine};
-use crate::lua::value::Value;
+use crate::error::Error;
+use crate::machine::{Arguments, Host, Machine};
+use crate::value::Value;
 
 pub(super) fn add(machine: &mut Machine) {
     machine.add_library(

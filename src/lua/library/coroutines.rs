@@ -1,10 +1,10 @@
 //! `coroutine`.
 
-use crate::lua::coroutine::Coroutine;
-use crate::lua::error::Error;
-use crate::lua::heap::Function;
-use crate::lua::machine::{Arguments, Host, Machine};
-use crate::lua::value::{CoroutineId, Value};
+use crate::coroutine::Coroutine;
+use crate::error::Error;
+use crate::heap::Function;
+use crate::machine::{Arguments, Host, Machine};
+use crate::value::{CoroutineId, Value};
 
 pub(super) fn add(machine: &mut Machine) {
     machine.add_library(

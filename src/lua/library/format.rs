@@ -1,9 +1,9 @@
 //! `string.format`, with the results of `sprintf` in C.
 
 use super::until_zero;
-use crate::lua::error::Error;
-use crate::lua::machine::{Arguments, Host, Machine};
-use crate::lua::number::{format_exponent, format_fixed, format_general, to_integer, to_unsigned};
+use crate::error::Error;
+use crate::machine::{Arguments, Host, Machine};
+use crate::number::{format_exponent, format_fixed, format_general, to_integer, to_unsigned};
 
 /// The number of steps for which the conversion of a value counts.
 const CONVERSION_STEPS: usize = 8;

@@ -7,13 +7,13 @@ use std::ops::RangeInclusive;
 use super::C_STACK_MAX;
 use super::base::next_field;
 use super::output::Output;
-use crate::lua::error::Error;
-use crate::lua::heap::Function;
-use crate::lua::json_settings::JsonSettings;
-use crate::lua::machine::{Arguments, Host, LibraryFunction, Machine};
-use crate::lua::number::{conversion_steps, format_general, parse_number_prefix};
-use crate::lua::table::{to_index, to_number};
-use crate::lua::value::{TableId, Value};
+use crate::error::Error;
+use crate::heap::Function;
+use crate::json_settings::JsonSettings;
+use crate::machine::{Arguments, Host, LibraryFunction, Machine};
+use crate::number::{conversion_steps, format_general, parse_number_prefix};
+use crate::table::{to_index, to_number};
+use crate::value::{TableId, Value};
 
 /// The steps for each encoded or decoded value.
 const VALUE_STEPS: usize = 16;

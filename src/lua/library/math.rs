@@ -1,8 +1,8 @@
 //! `math`. The results do not depend on the processor.
 
-use crate::lua::error::Error;
-use crate::lua::machine::{Arguments, Host, Machine};
-use crate::lua::value::Value;
+use crate::error::Error;
+use crate::machine::{Arguments, Host, Machine};
+use crate::value::Value;
 
 /// Numbers that Redis returns from its generator are below this one.
 const RANDOM_MAX: u32 = i32::MAX.unsigned_abs();

@@ -1,13 +1,14 @@
 //! `cmsgpack`: MessagePack, with the types that Redis uses.
 
+use quorate_base::portable::to_usize;
+
 use super::C_STACK_MAX;
 use super::base::next_field;
 use super::output::Output;
-use crate::lua::error::Error;
-use crate::lua::machine::{Arguments, Host, Machine};
-use crate::lua::table::{to_index, to_number};
-use crate::lua::value::{TableId, Value};
-use crate::util::portable::to_usize;
+use crate::error::Error;
+use crate::machine::{Arguments, Host, Machine};
+use crate::table::{to_index, to_number};
+use crate::value::{TableId, Value};
 
 /// The steps for each encoded or decoded value.
 const VALUE_STEPS: usize = 10;

@@ -1,7 +1,7 @@
 //! The text that an encoder creates.
 
-use crate::lua::error::Error;
-use crate::lua::machine::Machine;
+use crate::error::Error;
+use crate::machine::Machine;
 
 /// Bytes whose size is limited by the memory limit of the script while they are created.
 #[derive(Debug, Default)]

@@ -5,10 +5,10 @@
 use super::messagepack::NAN_BITS;
 use super::output::Output;
 use super::{C_STACK_MAX, until_zero};
-use crate::lua::error::Error;
-use crate::lua::machine::{Arguments, Host, Machine};
-use crate::lua::number::to_unsigned;
-use crate::lua::value::Value;
+use crate::error::Error;
+use crate::machine::{Arguments, Host, Machine};
+use crate::number::to_unsigned;
+use crate::value::Value;
 
 /// The maximum size of an integer, in bytes.
 const INTEGER_BYTES_MAX: usize = 32;

@@ -7,8 +7,8 @@
 use std::ops::Range;
 
 use super::until_zero;
-use crate::lua::error::{Error, LimitError};
-use crate::lua::machine::Machine;
+use crate::error::{Error, LimitError};
+use crate::machine::Machine;
 
 const CAPTURES_MAX: usize = 32;
 
@@ -137,7 +137,6 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    #[inline]
     fn charge(&mut self, steps: usize) -> Result<(), Error> {
         if let Some(rest) = self.steps.checked_sub(steps) {
             self.steps = rest;
@@ -148,7 +147,6 @@ impl<'a> Matcher<'a> {
     }
 
     /// A byte of the pattern; 0 at its end.
-    #[inline]
     fn byte(&self, at: usize) -> u8 {
         self.pattern.get(at).copied().unwrap_or(0)
     }
@@ -334,7 +332,6 @@ impl<'a> Matcher<'a> {
     }
 
     /// Whether the subject has a byte at this position that matches a character or a class.
-    #[inline]
     fn is_match(&mut self, at: usize, item: usize, end: usize) -> Result<bool, Error> {
         self.charge(1 + (end - item) / BYTES_PER_STEP)?;
         let Some(byte) = self.subject.get(at).copied() else { return Ok(false) };

@@ -2,15 +2,16 @@
 
 use std::ops::Range;
 
+use quorate_base::portable::to_usize;
+
 use super::format::format;
 use super::pattern::{Captured, Matcher};
 use super::{C_STACK_MAX, until_zero};
-use crate::lua::error::{Error, LimitError};
-use crate::lua::heap::Function;
-use crate::lua::machine::{Arguments, Host, Machine};
-use crate::lua::table::{to_index, to_number};
-use crate::lua::value::Value;
-use crate::util::portable::to_usize;
+use crate::error::{Error, LimitError};
+use crate::heap::Function;
+use crate::machine::{Arguments, Host, Machine};
+use crate::table::{to_index, to_number};
+use crate::value::Value;
 
 /// The number of bytes that are compared or copied in one step.
 const BYTES_PER_STEP: usize = 16;

@@ -1,10 +1,11 @@
 //! `table`
 
+use quorate_base::portable::to_usize;
+
 use super::base::next_field;
-use crate::lua::error::Error;
-use crate::lua::machine::{Arguments, Host, Machine};
-use crate::lua::value::{TableId, Value};
-use crate::util::portable::to_usize;
+use crate::error::Error;
+use crate::machine::{Arguments, Host, Machine};
+use crate::value::{TableId, Value};
 
 /// The number of steps for which a visited field counts.
 const FIELD_STEPS: usize = 8;

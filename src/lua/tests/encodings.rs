@@ -1,7 +1,7 @@
 //! The libraries `cjson`, `cmsgpack` and `struct`.
 
 use super::language::NoHost;
-use crate::lua::{Failure, Limits, Machine};
+use crate::{Failure, Limits, Machine};
 
 /// Functions and what they return in Redis 7.0.15.
 const CASES: &str = include_str!("encodings.txt");

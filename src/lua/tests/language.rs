@@ -1,6 +1,6 @@
 //! The language itself. The expected results are those of Lua 5.1.
 
-use crate::lua::{Arguments, Error, Failure, Host, Limits, Machine};
+use crate::{Arguments, Error, Failure, Host, Limits, Machine};
 
 pub(super) struct NoHost;
 

@@ -1,5 +1,7 @@
 //! The libraries `string`, `table` and `bit`. The expected results are those of Redis 7.0.15.
 
+#![allow(clippy::disallowed_types, reason = "a test needs a thread with a small stack")]
+
 use super::language::run;
 
 #[test]

@@ -1,7 +1,9 @@
 //! Explains TLS errors to operators. The same problem always has the same text, so that the server can count
 //! repetitions instead of logging each one.
 
-use std::io::{self, ErrorKind};
+use std::io::{
+    ErrorKind, {self},
+};
 
 use rustls::{AlertDescription, CertificateError, Error};
 

@@ -16,13 +16,14 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-use std::io::{self, Read, Write};
+use std::io::{
+    Read, Write, {self},
+};
 use std::sync::Arc;
 
+pub use files::{ClientCertificates, Tls, TlsFiles};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
-
-pub use files::{ClientCertificates, Tls, TlsFiles};
 pub use stream::TlsStream;
 
 /// The first byte of every TLS connection: a record with a part of the handshake.

@@ -4,10 +4,9 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use quorate_base::text;
 use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-
-use crate::util::text;
 
 /// The longest file. All CAs that browsers trust need 200 kB.
 const FILE_BYTES_MAX: u64 = 16 << 20;

@@ -3,7 +3,9 @@
 //! Memory is bounded: rustls buffers at most 64 KiB of output, and decrypts the next record only after the
 //! previous one was read.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{
+    ErrorKind, Read, Write, {self},
+};
 use std::mem;
 
 use rustls::Connection;

@@ -7,9 +7,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use super::*;
 use certificates::{Authority, Identity, Purpose};
 use folder::Folder;
+
+use super::*;
 
 #[path = "../../../tests/support/certificates.rs"]
 mod certificates;

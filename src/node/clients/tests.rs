@@ -1,9 +1,11 @@
 //! Tests of the client connections without a node.
 
+use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_OPERATIONS_PER_TURN};
+use quorate_base::time::WallClock;
+use quorate_store::{ClusterVersion, DEFAULT_USER, User, Value};
+
 use super::*;
-use crate::node::buffers::Received;
-use crate::store::{ClusterVersion, DEFAULT_USER, User, Value, WallClock};
-use crate::util::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_OPERATIONS_PER_TURN};
+use crate::buffers::Received;
 
 const CLIENT: ConnectionId = ConnectionId(1);
 const NOW: Now = Now { monotonic: Instant(0), wall: WallClock(0) };

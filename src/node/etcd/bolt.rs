@@ -242,7 +242,7 @@ pub(super) mod tests {
     }
 
     /// All buckets of a file with their entries. Checks that every page is used once.
-    pub(in crate::node::etcd) fn buckets(file: &[u8]) -> Vec<(String, Entries)> {
+    pub(in crate::etcd) fn buckets(file: &[u8]) -> Vec<(String, Entries)> {
         let meta = &file[PAGE_BYTES + HEAD_BYTES..][..64];
         assert_eq!(
             (number::<8>(meta, 56), size(number::<8>(meta, 40))),

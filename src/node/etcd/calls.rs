@@ -3,6 +3,14 @@
 //! A call arrives over HTTP/1.1 or HTTP/2, in JSON or with gRPC. [`Reply`] hides the difference from the code
 //! that executes the call.
 
+use quorate_base::time::Instant;
+use quorate_commands::AuthenticatedUser;
+use quorate_commands::etcd::RangeRequest;
+use quorate_replica::RequestNumber;
+use quorate_wire::http::{
+    Response, Status, {self},
+};
+use quorate_wire::http2::{Http2, StreamId};
 use serde_json::{Value, json};
 
 use super::failure::Failure;
@@ -13,12 +21,6 @@ use super::locks::{Acquisition, Observation, Step};
 use super::message::{Encoding, Object};
 use super::snapshot::Snapshot;
 use super::watches::Watches;
-use crate::commands::AuthenticatedUser;
-use crate::commands::etcd::RangeRequest;
-use crate::http::{self, Response, Status};
-use crate::http2::{Http2, StreamId};
-use crate::raft::Instant;
-use crate::replica::RequestNumber;
 
 /// A client that has more unread changes than this is slow: it gets the next ones when it has read them.
 const WATCH_OUTPUT_BYTES: usize = 256 << 10;

@@ -5,16 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_base::limits::{ETCD_BUFFERS_BYTES_MAX, READ_BYTES_PER_TURN};
+use quorate_base::time::Instant;
+use quorate_replica::RequestNumber;
+use quorate_wire::http::{PartialBody, Status};
+use quorate_wire::http2::{PREFACE, StreamId};
+
 use super::calls::{Call, Exchange, Reply, Wire};
 use super::session::Session;
-use crate::http::{PartialBody, Status};
-use crate::http2::{PREFACE, StreamId};
-use crate::node::buffers::{Buffers, ConnectionId, Received};
-use crate::node::http::last_response;
-use crate::node::output::{Action, Read};
-use crate::raft::Instant;
-use crate::replica::RequestNumber;
-use crate::util::limits::{ETCD_BUFFERS_BYTES_MAX, READ_BYTES_PER_TURN};
+use crate::buffers::{Buffers, ConnectionId, Received};
+use crate::http::last_response;
+use crate::output::{Action, Read};
 
 /// Limits for the unsent output of a connection with HTTP/2, in bytes: responses are added up to the first
 /// one. Beyond the second one, nothing more is read, because the client may cause further output.
@@ -23,7 +24,7 @@ const HTTP2_OUTPUT_BYTES_MAX: usize = 512 << 10;
 
 /// All connections of the etcd port.
 #[derive(Debug, Default)]
-pub(in crate::node) struct EtcdConnections {
+pub(crate) struct EtcdConnections {
     pub(super) connections: BTreeMap<ConnectionId, Connection>,
     /// Connections with something to do now.
     pub(super) busy: BTreeSet<ConnectionId>,
@@ -37,7 +38,7 @@ pub(in crate::node) struct EtcdConnections {
     /// Connections with a response that was written since the last `Node::end_etcd_turn`.
     pub(super) answered: BTreeSet<ConnectionId>,
     /// When to tell clients the latest revision although there are no changes for them.
-    pub(in crate::node) notify_at: Option<Instant>,
+    pub(crate) notify_at: Option<Instant>,
     /// The revisions at the last `Node::deliver_changes`.
     pub(super) delivered: Revisions,
     /// The size of the buffers of all connections, in bytes.
@@ -101,7 +102,7 @@ pub(super) enum ConnectionState {
 
 impl EtcdConnections {
     /// Adds a connection, unless there are too many.
-    pub(in crate::node) fn accept(
+    pub(crate) fn accept(
         &mut self,
         id: ConnectionId,
         is_local: bool,
@@ -137,17 +138,17 @@ impl EtcdConnections {
     }
 
     /// Whether this id belongs to a connection, or to a request with HTTP/2.
-    pub(in crate::node) fn contains(&self, id: ConnectionId) -> bool {
+    pub(crate) fn contains(&self, id: ConnectionId) -> bool {
         self.connections.contains_key(&id) || self.calls.contains_key(&id)
     }
 
     /// The output that was not sent yet.
-    pub(in crate::node) fn output(&self, id: ConnectionId) -> Option<&[u8]> {
+    pub(crate) fn output(&self, id: ConnectionId) -> Option<&[u8]> {
         self.connections.get(&id).map(|connection| connection.buffers.unsent())
     }
 
     /// The first `count` bytes of the output were sent.
-    pub(in crate::node) fn mark_sent(&mut self, id: ConnectionId, count: usize) {
+    pub(crate) fn mark_sent(&mut self, id: ConnectionId, count: usize) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.buffers.mark_sent(count);
         connection.is_stalled = false;
@@ -160,7 +161,7 @@ impl EtcdConnections {
 
     /// The connection has ended. Returns its requests in progress. `None`: this is not a connection of the
     /// etcd port.
-    pub(in crate::node) fn remove(&mut self, id: ConnectionId) -> Option<Vec<RequestNumber>> {
+    pub(crate) fn remove(&mut self, id: ConnectionId) -> Option<Vec<RequestNumber>> {
         let connection = self.connections.remove(&id)?;
         self.held -= connection.accounted;
         self.busy.remove(&id);
@@ -194,31 +195,31 @@ impl EtcdConnections {
     }
 
     /// The connection may be readable.
-    pub(in crate::node) fn mark_readable(&mut self, id: ConnectionId) {
+    pub(crate) fn mark_readable(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.is_readable = true;
         self.busy.insert(id);
     }
 
     /// The client has closed its side of the connection.
-    pub(in crate::node) fn mark_closed(&mut self, id: ConnectionId) {
+    pub(crate) fn mark_closed(&mut self, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.is_closed = true;
         }
     }
 
     /// Whether this is a connection whose client has closed its side.
-    pub(in crate::node) fn is_closed(&self, id: ConnectionId) -> bool {
+    pub(crate) fn is_closed(&self, id: ConnectionId) -> bool {
         self.connections.get(&id).is_some_and(|connection| connection.is_closed || connection.has_ended)
     }
 
     /// All such connections.
-    pub(in crate::node) fn closed(&self) -> impl Iterator<Item = ConnectionId> {
+    pub(crate) fn closed(&self) -> impl Iterator<Item = ConnectionId> {
         self.connections.keys().copied().filter(|id| self.is_closed(*id))
     }
 
     /// The connections from which further requests can be read, even if the input contains complete ones.
-    pub(in crate::node) fn readable(&self) -> impl Iterator<Item = ConnectionId> {
+    pub(crate) fn readable(&self) -> impl Iterator<Item = ConnectionId> {
         let can_read = |connection: &Connection| {
             let has_requests = matches!(connection.state, ConnectionState::Open | ConnectionState::Http2(_));
             has_requests && connection.is_readable && !connection.has_ended
@@ -227,14 +228,14 @@ impl EtcdConnections {
     }
 
     /// Decides how much is to be read from each connection.
-    pub(in crate::node) fn reads(&self, reads: &mut Vec<Read>) {
+    pub(crate) fn reads(&self, reads: &mut Vec<Read>) {
         let wanted =
             self.busy.iter().filter(|id| self.connections.get(id).is_some_and(Connection::wants_input));
         reads.extend(wanted.map(|id| Read { connection: *id, budget: READ_BYTES_PER_TURN }));
     }
 
     /// Bytes were received.
-    pub(in crate::node) fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {
+    pub(crate) fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let is_needed = match &connection.state {
             ConnectionState::Open | ConnectionState::Http2(_) => true,
@@ -326,17 +327,17 @@ impl EtcdConnections {
     }
 
     /// Whether there is work for a connection now, even if no event occurs.
-    pub(in crate::node) fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         !self.busy.is_empty() || !self.abandoned.is_empty()
     }
 
     /// Whether a client waits for changes, so that this node needs every commit index at once.
-    pub(in crate::node) fn awaits_changes(&self) -> bool {
+    pub(crate) fn awaits_changes(&self) -> bool {
         !self.watching.is_empty()
     }
 
     /// Tells the clients with HTTP/2 to use another node from now on.
-    pub(in crate::node) fn shut_down(&mut self, unsent: &mut Vec<ConnectionId>) {
+    pub(crate) fn shut_down(&mut self, unsent: &mut Vec<ConnectionId>) {
         for (id, connection) in &mut self.connections {
             if let ConnectionState::Http2(session) = &mut connection.state {
                 session.http2.end_connection(connection.buffers.output());
@@ -346,7 +347,7 @@ impl EtcdConnections {
     }
 
     /// Whether every response was sent, except for streams of changes, which have no end.
-    pub(in crate::node) fn is_flushed(&self) -> bool {
+    pub(crate) fn is_flushed(&self) -> bool {
         self.connections.values().all(|connection| {
             let is_in_progress =
                 matches!(&connection.state, ConnectionState::Calling(_, call) if call.is_in_progress());
@@ -473,8 +474,9 @@ impl ConnectionState {
 
 #[cfg(test)]
 mod tests {
+    use quorate_wire::http::Response;
+
     use super::*;
-    use crate::http::Response;
 
     const ONE: ConnectionId = ConnectionId(1);
     const TWO: ConnectionId = ConnectionId(2);

@@ -1,5 +1,11 @@
 //! Delivers changes to the clients that wait for them: with watches, locks or elections.
 
+use quorate_base::time::{Instant, Span};
+use quorate_commands::{Access, AuthenticatedUser};
+use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue};
+use quorate_store::{Database, Key};
+use quorate_wire::resp::errors::{NO_LEADER, REMOVED};
+
 use super::calls::{Call, Reply};
 use super::connections::{Connection, Revisions};
 use super::failure::{Failure, UNAVAILABLE};
@@ -7,12 +13,7 @@ use super::message::Requests;
 use super::responses;
 use super::snapshot::{Progress, Snapshot};
 use super::watches::Watches;
-use crate::commands::{self, Access, AuthenticatedUser};
-use crate::node::Node;
-use crate::node::pending::{NO_LEADER, REMOVED};
-use crate::raft::{Instant, Span};
-use crate::store::etcd::{EtcdKeys, KeyRange, KeyValue};
-use crate::store::{Database, Key};
+use crate::Node;
 
 /// How often clients are told the latest revision that want to know it although there are no changes for
 /// them, if it has changed. kubeadm configures etcd with 5 s.
@@ -62,13 +63,13 @@ impl Node {
     pub(super) fn may_watch(&self, user: Option<&AuthenticatedUser>, range: &KeyRange) -> bool {
         let access =
             Access { users: self.group.replica.store().users(), user: user.map(AuthenticatedUser::id) };
-        commands::allows_watch(access, range)
+        quorate_commands::allows_watch(access, range)
     }
 
     /// Sends the next changes to the clients with watches. Ends the streams of clients that have lost the
     /// permission for a watched key, and all streams if this node was removed from its cluster, or has known
     /// no leader for a long time.
-    pub(in crate::node) fn deliver_changes(&mut self, now: Instant, is_cut_off: bool) {
+    pub(crate) fn deliver_changes(&mut self, now: Instant, is_cut_off: bool) {
         self.close_stalled(now);
         let must_notify = self.etcd.notify_at.take_if(|time| *time <= now).is_some();
         let may_be_late = self.etcd_lists.large_deadline.take_if(|time| *time <= now).is_some();

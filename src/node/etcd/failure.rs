@@ -4,10 +4,9 @@
 
 use std::borrow::Cow;
 
+use quorate_commands::etcd::EtcdError;
+use quorate_wire::http::Status;
 use serde_json::{Value, json};
-
-use crate::commands::etcd::EtcdError;
-use crate::http::Status;
 
 // The status codes of gRPC.
 pub(super) const INVALID_ARGUMENT: u8 = 3;
@@ -96,10 +95,11 @@ impl Failure {
 
 #[cfg(test)]
 mod tests {
+    use quorate_commands::etcd::{EtcdRequest, Operation, PutRequest, command};
+    use quorate_commands::{Batch, read, without_growth};
+    use quorate_store::Store;
+
     use super::*;
-    use crate::commands::etcd::{EtcdRequest, Operation, PutRequest, command};
-    use crate::commands::{Batch, read, without_growth};
-    use crate::store::{self, Store};
 
     #[test]
     fn a_put_beyond_the_memory_limit_gets_the_error_of_etcd() {
@@ -109,7 +109,7 @@ mod tests {
         command(&EtcdRequest::Keys(Operation::Put(put)), true, &mut batch).expect("it is short");
         let rejected = without_growth(&batch);
         let reply = read(&Store::default(), &rejected.commands().next().expect("one command"));
-        let store::Value::Error(error) = reply else { panic!("{reply:?}") };
+        let quorate_store::Value::Error(error) = reply else { panic!("{reply:?}") };
         let failure = Failure::of_reply(&error);
         assert_eq!(failure, Failure::new(RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded"));
         assert_eq!(failure.status() as u16, 429);

@@ -1,7 +1,8 @@
 //! What gRPC adds to HTTP/2: the paths of the calls, the frames of messages, and the texts of errors.
 
+use quorate_base::limits::ETCD_REQUEST_BYTES_MAX;
+
 use super::failure::{Failure, INTERNAL, RESOURCE_EXHAUSTED, UNIMPLEMENTED};
-use crate::util::limits::ETCD_REQUEST_BYTES_MAX;
 
 /// Maximum length of a message, in bytes. As in etcd, it is larger than that of a request, so that the client
 /// gets the error of etcd.

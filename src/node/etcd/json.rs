@@ -6,10 +6,10 @@
 
 use base64::prelude::BASE64_STANDARD;
 use base64::{DecodeError, Engine};
+use quorate_store::Bytes;
 use serde_json::{Map, Value};
 
 use super::failure::{Failure, INVALID_ARGUMENT};
-use crate::store::Bytes;
 
 /// The fields of a value, which must be an object.
 pub(super) fn object(value: &Value) -> Result<&Map<String, Value>, Failure> {

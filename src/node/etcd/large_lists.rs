@@ -11,6 +11,12 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use quorate_base::limits::ETCD_LIST_BYTES_MAX;
+use quorate_base::time::{Instant, Span};
+use quorate_commands::etcd::{EtcdError, RangeRequest, Selection};
+use quorate_store::Keyspace;
+use quorate_store::etcd::{EtcdKeys, KeyValue, KeyVersion};
+use quorate_wire::protobuf;
 use serde_json::Value as Json;
 
 use super::calls::Reply;
@@ -18,12 +24,6 @@ use super::failure::{Failure, UNAVAILABLE};
 use super::list_queue::{ListQueue, Ticket};
 use super::message::{Encoding, Object};
 use super::responses;
-use crate::commands::etcd::{EtcdError, RangeRequest, Selection};
-use crate::raft::{Instant, Span};
-use crate::store::Keyspace;
-use crate::store::etcd::{EtcdKeys, KeyValue, KeyVersion};
-use crate::util::limits::ETCD_LIST_BYTES_MAX;
-use crate::util::protobuf;
 
 /// A list is large if its response has more bytes. Any key that an etcd client can put has fewer.
 pub(super) const LARGE_BYTES: usize = 2 << 20;

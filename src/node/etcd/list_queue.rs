@@ -8,9 +8,10 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use quorate_base::limits::ETCD_BUFFERS_BYTES_MAX;
+use quorate_base::time::Instant;
+
 use super::lists::STALL_MAX;
-use crate::raft::Instant;
-use crate::util::limits::ETCD_BUFFERS_BYTES_MAX;
 
 /// Lists wait while the earlier ones hold more bytes.
 const HELD_BYTES_MAX: usize = ETCD_BUFFERS_BYTES_MAX / 4;

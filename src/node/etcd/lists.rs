@@ -7,20 +7,20 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::limits::{ETCD_BUFFERS_BYTES_MAX, ETCD_READ_BYTES_MAX};
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::etcd::RangeRequest;
+use quorate_replica::RequestNumber;
+use quorate_store::Value;
+use quorate_wire::http2::StreamId;
+
 use super::calls::{Call, Kind};
 use super::connections::{Connection, ConnectionState, EtcdConnections};
 use super::list_queue::ListQueue;
-use crate::commands;
-use crate::commands::etcd::RangeRequest;
-use crate::http2::StreamId;
-use crate::node::Node;
-use crate::node::buffers::{ConnectionId, ConnectionKind};
-use crate::node::client::ClientBatch;
-use crate::node::pending::Outcome;
-use crate::raft::{Instant, Span};
-use crate::replica::{Now, RequestNumber};
-use crate::store::Value;
-use crate::util::limits::{ETCD_BUFFERS_BYTES_MAX, ETCD_READ_BYTES_MAX};
+use crate::Node;
+use crate::buffers::{ConnectionId, ConnectionKind};
+use crate::client::ClientBatch;
+use crate::pending::Outcome;
 
 /// How many lists are executed at the same time.
 const RUNNING_MAX: usize = 4;
@@ -43,12 +43,12 @@ const _: () = assert!(ETCD_READ_BYTES_MAX / 3 * 4 < ETCD_BUFFERS_BYTES_MAX, "eve
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct List {
     pub(super) request: RangeRequest,
-    pub(super) batch: commands::Batch,
+    pub(super) batch: quorate_commands::Batch,
 }
 
 /// All lists.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Lists {
+pub(crate) struct Lists {
     running: Vec<RequestNumber>,
     /// The lists that wait, each with the memory that its response needs, in bytes; 0 if that is unknown.
     waiting: BTreeMap<Place, usize>,
@@ -64,7 +64,7 @@ pub(in crate::node) struct Lists {
 
 impl Lists {
     /// When the lists need a turn if no event occurs before.
-    pub(in crate::node) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.deadline.into_iter().chain(self.large_deadline).chain(self.large.deadline()).min()
     }
 
@@ -108,7 +108,7 @@ impl Node {
     }
 
     /// Whether a list that waits can be executed now.
-    pub(in crate::node) fn can_continue_lists(&self) -> bool {
+    pub(crate) fn can_continue_lists(&self) -> bool {
         !self.etcd_lists.waiting.is_empty()
             && self.has_free_list()
             && self.etcd_lists.next(self.etcd.held).is_some()

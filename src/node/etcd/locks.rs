@@ -5,16 +5,17 @@
 //! client waits until this node has deleted all older keys. No older key can appear later, so it does not
 //! matter that this node may be behind the leader.
 
+use quorate_commands::etcd::{
+    Comparison, DeleteRequest, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation, PutRequest,
+    RangeRequest, SortTarget, Txn, check,
+};
+use quorate_store::Bytes;
+use quorate_store::etcd::{EtcdKeys, KeyRange, KeyVersion, LeaseId, RangeEnd};
+
 use super::failure::Failure;
 use super::message::{Encoding, Fields, Object};
 use super::requests::lease;
 use super::responses::key_value;
-use crate::commands::etcd::{
-    Comparison, DeleteRequest, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation, PutRequest,
-    RangeRequest, SortTarget, Txn, check,
-};
-use crate::store::Bytes;
-use crate::store::etcd::{EtcdKeys, KeyRange, KeyVersion, LeaseId, RangeEnd};
 
 /// The duration of a lease for a client that has none, in seconds, as in etcd.
 const LEASE_SECONDS: u64 = 60;

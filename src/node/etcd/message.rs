@@ -6,12 +6,14 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use quorate_store::Bytes;
+use quorate_wire::protobuf::{
+    Message, Value, {self},
+};
 use serde_json::{Map, Value as Json};
 
 use super::failure::{Failure, INTERNAL, INVALID_ARGUMENT};
 use super::json;
-use crate::store::Bytes;
-use crate::util::protobuf::{self, Message, Value};
 
 /// The name and the number of a field.
 pub(super) type Field = (&'static str, u32);

@@ -1,6 +1,6 @@
 //! The etcd port: the API of etcd v3, with gRPC, and in JSON as Patroni and other clients use it.
 //!
-//! A request is translated to a command of [`commands::etcd`](crate::commands::etcd), which is executed like
+//! A request is translated to a command of [`commands::etcd`](quorate_commands::etcd), which is executed like
 //! the command of a Redis client: by the leader, or through the log. So every node accepts every request. A
 //! node answers only two kinds of requests from its own state: reads that are `serializable`, and requests
 //! about the node and the members.
@@ -61,24 +61,30 @@ mod watches;
 
 use std::collections::BTreeMap;
 
-use super::Node;
-use super::buffers::{ConnectionId, ConnectionKind};
-use super::client::{Administration, ClientBatch};
-use super::pending::NO_LEADER;
-use crate::http::{self, Invalid, Response};
-use crate::http2::{self, ErrorCode, Event, StreamId};
-use crate::replica::{Now, RequestNumber};
-use crate::store::Database;
-use crate::store::etcd::EtcdKeys;
-use crate::util::limits::{ETCD_BUFFERS_BYTES_MAX, ETCD_REQUEST_BYTES_MAX};
 use calls::{Call, Exchange, Kind, Reply, Wire};
 pub(super) use connections::EtcdConnections;
 use connections::{Connection, ConnectionState};
 use failure::Failure;
 pub(super) use lists::Lists;
 use message::{Encoding, Object};
+use quorate_base::limits::{ETCD_BUFFERS_BYTES_MAX, ETCD_REQUEST_BYTES_MAX};
+use quorate_base::time::Now;
+use quorate_replica::RequestNumber;
+use quorate_store::Database;
+use quorate_store::etcd::EtcdKeys;
+use quorate_wire::http::{
+    Invalid, Response, {self},
+};
+use quorate_wire::http2::{
+    ErrorCode, Event, StreamId, {self},
+};
+use quorate_wire::resp::errors::NO_LEADER;
 use routes::{Answer, api_path, is_stream};
 use session::{Session, StreamCall};
+
+use super::Node;
+use super::buffers::{ConnectionId, ConnectionKind};
+use super::client::{Administration, ClientBatch};
 
 /// Maximum length of a request in JSON, in bytes. JSON contains binary data in base64, which is a third
 /// longer.

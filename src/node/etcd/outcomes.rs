@@ -1,5 +1,9 @@
 //! Answers the calls that the cluster has executed.
 
+use quorate_base::time::Now;
+use quorate_commands::etcd::{EtcdReply, RangeRequest, decode_reply};
+use quorate_wire::http2::StreamId;
+
 use super::calls::{Call, Kind, Reply, Wire};
 use super::connections::{Connection, ConnectionState};
 use super::failure::{Failure, UNAVAILABLE};
@@ -8,14 +12,10 @@ use super::locks::{Next, Step};
 use super::message::{Encoding, Object};
 use super::responses;
 use super::routes::Answer;
-use crate::commands::etcd::{EtcdReply, RangeRequest, decode_reply};
-use crate::http2::StreamId;
-use crate::node::Node;
-use crate::node::buffers::{ConnectionId, ConnectionKind};
-use crate::node::client::ClientBatch;
-use crate::node::pending::Outcome;
-use crate::replica::Now;
-use crate::store;
+use crate::Node;
+use crate::buffers::{ConnectionId, ConnectionKind};
+use crate::client::ClientBatch;
+use crate::pending::Outcome;
 
 /// The error if this node cannot decode the result of a request. The request may have been executed.
 const INVALID_RESULT: &str = "etcdserver: internal error: the result of the request cannot be decoded";
@@ -23,7 +23,7 @@ const INVALID_RESULT: &str = "etcdserver: internal error: the result of the requ
 impl Node {
     /// The cluster has executed a request, or it has failed. Writes the response. Afterwards,
     /// [`Node::end_etcd_turn`] must be called.
-    pub(in crate::node) fn answer_etcd(&mut self, now: Now, client: ConnectionId, outcome: &Outcome) {
+    pub(crate) fn answer_etcd(&mut self, now: Now, client: ConnectionId, outcome: &Outcome) {
         if self.postpone_list(now.monotonic, client, outcome) {
             return;
         }
@@ -50,7 +50,7 @@ impl Node {
     }
 
     /// Ends a turn in which [`Node::answer_etcd`] was called.
-    pub(in crate::node) fn end_etcd_turn(&mut self) {
+    pub(crate) fn end_etcd_turn(&mut self) {
         if self.etcd.answered.is_empty() {
             return;
         }
@@ -132,7 +132,7 @@ impl Node {
                     .answer(self.decode_latest(values.first()).and_then(|found| self.translate(form, found)));
             }
             (Kind::Administration, Ok(values)) => reply.answer(match values.first() {
-                Some(store::Value::Error(error)) => Err(Failure::of_reply(error)),
+                Some(quorate_store::Value::Error(error)) => Err(Failure::of_reply(error)),
                 _ => Ok(form.object().message(("header", 1), self.header(form, self.etcd_revision()))),
             }),
             (Kind::Stream, Ok(values)) => {
@@ -181,7 +181,7 @@ impl Node {
         &mut self,
         now: Now,
         request: RangeRequest,
-        values: &[store::Value],
+        values: &[quorate_store::Value],
         reply: &mut Reply<'_>,
     ) -> Option<Call> {
         match self.decode_latest(values.first()) {
@@ -198,7 +198,7 @@ impl Node {
         &mut self,
         now: Now,
         request: RangeRequest,
-        values: &[store::Value],
+        values: &[quorate_store::Value],
         reply: &mut Reply<'_>,
     ) -> Option<Call> {
         let counted = self.decode_latest(values.first());
@@ -245,7 +245,12 @@ impl Node {
     }
 
     /// Handles the reply to a command for the Lock or Election service.
-    fn next_step(&mut self, step: Step, values: &[store::Value], form: Encoding) -> Result<Next, Failure> {
+    fn next_step(
+        &mut self,
+        step: Step,
+        values: &[quorate_store::Value],
+        form: Encoding,
+    ) -> Result<Next, Failure> {
         let reply = self.decode_latest(values.first())?;
         let header = self.header(form, reply.revision);
         step.finish(form, reply, header)
@@ -253,7 +258,7 @@ impl Node {
 
     /// Decodes the reply of the cluster to a command, and raises `etcd_reported` to its revision. So later
     /// serializable reads and new watches do not return an older state than clients have seen.
-    fn decode_latest(&mut self, value: Option<&store::Value>) -> Result<EtcdReply, Failure> {
+    fn decode_latest(&mut self, value: Option<&quorate_store::Value>) -> Result<EtcdReply, Failure> {
         let reply = decode(value)?;
         self.etcd_reported = self.etcd_reported.max(reply.revision);
         Ok(reply)
@@ -266,8 +271,8 @@ impl Node {
 }
 
 /// Decodes the reply to a command.
-pub(super) fn decode(value: Option<&store::Value>) -> Result<EtcdReply, Failure> {
-    if let Some(store::Value::Error(error)) = value {
+pub(super) fn decode(value: Option<&quorate_store::Value>) -> Result<EtcdReply, Failure> {
+    if let Some(quorate_store::Value::Error(error)) = value {
         return Err(Failure::of_reply(error));
     }
     value.and_then(decode_reply).ok_or_else(|| Failure::new(UNAVAILABLE, INVALID_RESULT))

@@ -1,13 +1,14 @@
 //! Translates requests.
 
-use super::failure::Failure;
-use super::message::{Field, Fields};
-use crate::commands::etcd::{
+use quorate_commands::etcd::{
     Comparison, DeleteRequest, EtcdError, EtcdRequest, Operand, Operation, PutRequest, RangeRequest,
     SortTarget, Txn, check,
 };
-use crate::store::etcd::{KeyRange, LeaseId, RangeEnd};
-use crate::store::{Bytes, ClusterVersion};
+use quorate_store::etcd::{KeyRange, LeaseId, RangeEnd};
+use quorate_store::{Bytes, ClusterVersion};
+
+use super::failure::Failure;
+use super::message::{Field, Fields};
 
 /// Translates a request to this path below `/v3`. `None`: the path is not that of a request which the cluster
 /// executes as one command.

@@ -1,8 +1,9 @@
 //! Translates responses. Fields that are zero, empty or false are left out.
 
+use quorate_commands::etcd::EtcdResponse;
+use quorate_store::etcd::{Change, KeyValue, LeaseId};
+
 use super::message::{Encoding, Object};
-use crate::commands::etcd::EtcdResponse;
-use crate::store::etcd::{Change, KeyValue, LeaseId};
 
 /// A key with its value and metadata.
 pub(super) fn key_value(form: Encoding, found: &KeyValue) -> Object {

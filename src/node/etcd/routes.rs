@@ -1,26 +1,30 @@
 //! Decides how each request is answered: immediately, with a stream, or when the cluster has executed it.
 
+use quorate_base::limits::RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX;
+use quorate_base::time::Now;
+use quorate_commands as commands;
+use quorate_commands::AuthenticatedUser;
+use quorate_commands::etcd::{
+    EtcdRequest, Operation, RangeRequest, check_duration, command, estimate_response,
+};
+use quorate_replica::AdminRequest;
+use quorate_store::Database;
+use quorate_store::etcd::KeyRange;
+use quorate_wire::http::{Request, Response, Status};
+use quorate_wire::resp::errors::REMOVED;
 use serde_json::json;
 
 use super::calls::Kind;
 use super::failure::{Failure, INVALID_ARGUMENT};
 use super::large_lists::LARGE_BYTES;
 use super::lists::List;
-use super::locks::{self, Observation};
+use super::locks::{
+    Observation, {self},
+};
 use super::message::{Encoding, Fields, Object, Requests};
 use super::outcomes::decode;
 use super::{requests, status};
-use crate::commands::etcd::{
-    EtcdRequest, Operation, RangeRequest, check_duration, command, estimate_response,
-};
-use crate::commands::{self, AuthenticatedUser};
-use crate::http::{Request, Response, Status};
-use crate::node::Node;
-use crate::node::pending::REMOVED;
-use crate::replica::{AdminRequest, Now};
-use crate::store::Database;
-use crate::store::etcd::KeyRange;
-use crate::util::limits::RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX;
+use crate::Node;
 
 /// How a request is answered.
 pub(super) enum Answer {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use quorate_wire::http::{Body, Request};
+use quorate_wire::http2::{Fields, Http2, StreamId};
+
 use super::calls::{Call, Exchange, Reply, Wire};
 use super::failure::{Failure, INVALID_ARGUMENT};
 use super::routes::{api_path, is_stream};
 use super::{BODY_BYTES_MAX, grpc};
-use crate::http::{Body, Request};
-use crate::http2::{Fields, Http2, StreamId};
-use crate::node::buffers::ConnectionId;
+use crate::buffers::ConnectionId;
 
 /// A connection with HTTP/2.
 #[derive(Debug)]
@@ -165,10 +166,11 @@ impl StreamCall {
 
 #[cfg(test)]
 mod tests {
+    use quorate_wire::http2::PREFACE;
+
     use super::*;
-    use crate::http2::PREFACE;
-    use crate::node::etcd::message::Encoding;
-    use crate::node::etcd::watches::Watches;
+    use crate::etcd::message::Encoding;
+    use crate::etcd::watches::Watches;
 
     const ONE: StreamId = StreamId(1);
 

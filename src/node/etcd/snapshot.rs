@@ -5,15 +5,17 @@
 //! first visited to learn its size and its last change. Then the file is written while the client reads it.
 //! Both take many turns, so that other clients do not wait.
 
+use quorate_base::limits::{ETCD_READ_BYTES_MAX, ETCD_SNAPSHOT_KEYS_MAX};
+use quorate_store::etcd::{EtcdKeys, KeyValue, KeysAtRevision, LeaseId};
+use quorate_wire::protobuf;
 use ring::digest;
 
-use super::bolt::{self, Content, Tree};
+use super::bolt::{
+    Content, Tree, {self},
+};
 use super::failure::{Failure, RESOURCE_EXHAUSTED, UNAVAILABLE};
 use super::message::{Encoding, Object};
 use super::responses::key_value;
-use crate::store::etcd::{EtcdKeys, KeyValue, KeysAtRevision, LeaseId};
-use crate::util::limits::{ETCD_READ_BYTES_MAX, ETCD_SNAPSHOT_KEYS_MAX};
-use crate::util::protobuf;
 
 /// How much of the keys is visited in a turn, in bytes.
 const VISITED_BYTES: usize = 1 << 20;
@@ -250,13 +252,13 @@ fn encode_revision(revision: u64, number: u64) -> Vec<u8> {
 mod tests {
     use base64::Engine;
     use base64::prelude::BASE64_STANDARD;
+    use quorate_store::{Database, Key, Store};
+    use quorate_wire::protobuf::{Message, Value};
     use serde_json::json;
 
     use super::*;
-    use crate::node::etcd::bolt::tests::buckets;
-    use crate::node::etcd::watches::tests::request;
-    use crate::store::{Database, Key, Store};
-    use crate::util::protobuf::{Message, Value};
+    use crate::etcd::bolt::tests::buckets;
+    use crate::etcd::watches::tests::request;
 
     const KEY_COUNT: u64 = 3_000;
 

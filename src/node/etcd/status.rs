@@ -1,14 +1,14 @@
 //! Requests about the node and the members, which each node answers itself.
 
+use quorate_commands::Member;
+use quorate_raft::{Change, MemberRole};
+use quorate_replica::AdminRequest;
+use quorate_store::Database;
 use serde_json::{Value, json};
 
 use super::failure::{FAILED_PRECONDITION, Failure, NOT_FOUND};
 use super::message::{Encoding, Fields, Object};
-use crate::commands::Member;
-use crate::node::Node;
-use crate::raft::{Change, MemberRole};
-use crate::replica::AdminRequest;
-use crate::store::Database;
+use crate::Node;
 
 /// The version of etcd that this node claims to be. Clients choose the form of their requests by it: from
 /// this version on, Kubernetes trusts the answers to progress requests.

@@ -6,15 +6,15 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use quorate_commands::{AuthenticatedUser, Rejection};
+use quorate_store::{PasswordHash, User};
+use quorate_wire::http::Request;
 
 use super::failure::{
     FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, PERMISSION_DENIED, UNAUTHENTICATED, UNAVAILABLE,
 };
-use crate::commands::{self, AuthenticatedUser, Rejection};
-use crate::http::Request;
-use crate::node::Node;
-use crate::node::peers::Mac;
-use crate::store::{PasswordHash, User};
+use crate::Node;
+use crate::peers::Mac;
 
 /// What the HMAC of a token covers: its purpose, the name of the user, the revision at which the user was
 /// created, and the hash of the password.
@@ -63,7 +63,7 @@ impl Node {
         if users.is_open() {
             return Err(Failure::new(FAILED_PRECONDITION, "etcdserver: authentication is not enabled"));
         }
-        let hash = commands::hash_password(password.as_bytes());
+        let hash = quorate_commands::hash_password(password.as_bytes());
         let Some(user) = users.get(name).filter(|user| user.is_enabled && user.accepts(&hash)) else {
             self.clients.statistics.borrow_mut().reject(Rejection::WrongPassword);
             let text = "etcdserver: authentication failed, invalid user ID or password";

@@ -2,11 +2,12 @@
 //!
 //! Quorate has no roles. To etcd clients, each user has one role with its own name.
 
+use quorate_commands::{AuthenticatedUser, Batch};
+use quorate_store::{KeyPattern, Value};
+
 use super::failure::{FAILED_PRECONDITION, Failure};
 use super::message::{Encoding, Fields, Object};
-use crate::commands::{self, AuthenticatedUser, Batch};
-use crate::node::Node;
-use crate::store::{KeyPattern, Value};
+use crate::Node;
 
 impl Node {
     /// The answer to a request for users or roles. `None` if `path` is another path.
@@ -59,7 +60,7 @@ impl Node {
         batch.set_user(user.map(AuthenticatedUser::id));
         batch.add(&["acl|users"]);
         let command = batch.commands().next().expect("it was just added");
-        match commands::read(self.group.replica.store(), &command) {
+        match quorate_commands::read(self.group.replica.store(), &command) {
             Value::Error(error) => Err(Failure::of_reply(&error)),
             _ => Ok(()),
         }

@@ -7,12 +7,13 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::limits::ETCD_BUFFERS_BYTES_MAX;
+use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue, RangeEnd};
+
 use super::failure::Failure;
 use super::message::{Encoding, Fields, Object};
 use super::requests::watched_range;
 use super::responses;
-use crate::store::etcd::{EtcdKeys, KeyRange, KeyValue, RangeEnd};
-use crate::util::limits::ETCD_BUFFERS_BYTES_MAX;
 
 /// The watches of one stream.
 #[derive(Debug)]
@@ -302,13 +303,13 @@ impl Watch {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use quorate_commands::etcd::{EtcdRequest, command};
+    use quorate_commands::{Batch, Update, apply};
+    use quorate_store::{Bytes, ClusterTime, ClusterVersion, Database, Store};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::commands::etcd::{EtcdRequest, command};
-    use crate::commands::{Batch, Update, apply};
-    use crate::node::etcd::requests;
-    use crate::store::{Bytes, ClusterTime, ClusterVersion, Database, Store};
+    use crate::etcd::requests;
 
     fn fields(value: &Value) -> Fields<'_> {
         Fields::of_json(value).expect("an object")
@@ -336,7 +337,7 @@ pub(super) mod tests {
     }
 
     /// Executes a request of the etcd API that changes the store.
-    pub(in crate::node::etcd) fn request(store: &mut Store, path: &str, body: &Value) {
+    pub(in crate::etcd) fn request(store: &mut Store, path: &str, body: &Value) {
         let request: EtcdRequest =
             requests::request(path, fields(body), store.version()).expect("a path").expect("a valid request");
         let mut batch = Batch::default();

@@ -14,9 +14,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::net::{Address, Url};
-use crate::raft::{Membership, NodeId};
-use crate::util::tree::collect_tree;
+use quorate_net::{Address, Url};
+use quorate_raft::{Membership, NodeId};
 
 /// The addresses of the other nodes.
 #[derive(Debug, Default)]
@@ -34,7 +33,7 @@ const ANNOUNCED_MAX: usize = 32;
 impl PeerAddresses {
     /// The addresses in the settings of this node.
     pub(super) fn new(from_settings: &[(NodeId, Address)]) -> PeerAddresses {
-        let from_settings = collect_tree(from_settings.iter().cloned());
+        let from_settings = from_settings.iter().cloned().collect();
         PeerAddresses { from_settings, ..PeerAddresses::default() }
     }
 
@@ -43,7 +42,7 @@ impl PeerAddresses {
         let members = membership.members().iter();
         let addresses = members
             .filter_map(|member| Some((member.id, Address::parse_only(&member.note, Url::Peer).ok()?)));
-        self.from_membership = collect_tree(addresses);
+        self.from_membership = addresses.collect();
     }
 
     /// Records the address that a node has sent in its hello. Returns whether it has changed.
@@ -67,7 +66,7 @@ impl PeerAddresses {
     /// in the configuration of the cluster are left out, because all members know them.
     pub(super) fn known(&self) -> BTreeMap<NodeId, Address> {
         let known = self.from_nodes.iter().chain(&self.from_settings);
-        collect_tree(known.map(|(id, address)| (*id, address.clone())))
+        known.map(|(id, address)| (*id, address.clone())).collect()
     }
 
     /// The addresses of a node in the order of priority. Some may be equal.
@@ -90,8 +89,9 @@ impl PeerAddresses {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::{Change, Index};
+
     use super::*;
-    use crate::raft::{Change, Index};
 
     #[test]
     fn settings_come_before_the_configuration_and_that_before_announced_addresses() {

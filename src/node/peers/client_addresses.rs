@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct ClientAddresses {
     /// The address without TLS.
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub tcp: Box<str>,
     /// The address with TLS.
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub tls: Box<str>,
     /// Whether the address with TLS comes first in the settings.
     pub is_tls_first: bool,

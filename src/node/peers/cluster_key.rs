@@ -7,11 +7,10 @@
 //! Known limitation: only the handshake is protected. Someone who can change packets between two nodes can
 //! take over a connection afterwards. TLS prevents that.
 
+use quorate_base::codec;
+use quorate_base::identity::ClusterId;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
-
-use crate::util::codec;
-use crate::util::identity::ClusterId;
 
 /// A cluster with its secret.
 #[derive(Clone, Debug)]
@@ -27,12 +26,12 @@ pub struct Mac([u8; 32]);
 
 impl Mac {
     /// A MAC that a client has sent as bytes. It may be wrong.
-    pub(in crate::node) fn of_bytes(bytes: [u8; 32]) -> Mac {
+    pub(crate) fn of_bytes(bytes: [u8; 32]) -> Mac {
         Mac(bytes)
     }
 
     /// The bytes of the MAC, to send them to a client.
-    pub(in crate::node) fn to_bytes(self) -> [u8; 32] {
+    pub(crate) fn to_bytes(self) -> [u8; 32] {
         self.0
     }
 }

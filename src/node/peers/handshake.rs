@@ -14,7 +14,7 @@
 //! hello when it has received the log entry that added it to the cluster.
 //!
 //! `Hello` and `Challenge` say which versions the two nodes support. The caller then uses the latest one that
-//! both have; see [`version`](crate::store::version). The three messages have the same form in all releases.
+//! both have; see [`version`](quorate_store::version). The three messages have the same form in all releases.
 //!
 //! All three messages contain a [`Mac`], so each node knows that the other node has the secret of the
 //! cluster. Each MAC covers a random number of the receiver, so a recorded MAC cannot be reused. The
@@ -22,18 +22,18 @@
 //!
 //! All functions here depend only on the received bytes, so that tests can try any input.
 
+use quorate_base::codec;
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::FRAME_BYTES_MAX;
+use quorate_raft::{Envelope, NodeId};
+use quorate_replica::ClockReading;
+use quorate_store::ClusterVersion;
+use quorate_wire::frame::{Frames, append_frame, cluster_of};
 use serde::{Deserialize, Serialize};
 
 use super::cluster_key::{ClusterKey, Mac};
 use super::identities::Hello;
 use super::message::PeerMessage;
-use crate::net::{Frames, append_frame, cluster_of};
-use crate::raft::{Envelope, NodeId};
-use crate::replica::ClockReading;
-use crate::store::ClusterVersion;
-use crate::util::codec;
-use crate::util::identity::ClusterId;
-use crate::util::limits::FRAME_BYTES_MAX;
 
 /// Longest frame during the handshake, in bytes.
 const HANDSHAKE_FRAME_BYTES: usize = 1 << 10;
@@ -300,11 +300,12 @@ pub fn cluster_of_caller(input: &[u8], id: NodeId, secret: &[u8]) -> Result<Opti
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::identity::Incarnation;
+    use quorate_raft::Index;
+    use quorate_store::NodeVersions;
+
     use super::*;
-    use crate::node::peers::Process;
-    use crate::raft::Index;
-    use crate::store::NodeVersions;
-    use crate::util::identity::Incarnation;
+    use crate::peers::Process;
 
     const CLUSTER: ClusterId = ClusterId(7);
     const LATEST: ClusterVersion = ClusterVersion::V3;

@@ -32,18 +32,16 @@
 //!   does not notice, since there is nothing to compare with.
 //!
 //! This module uses no sockets and files. `Peers` calls it for each connection, and the server or the
-//! simulator stores the recorded identities ([`NodeFiles`](crate::storage::node_files::NodeFiles)).
+//! simulator stores the recorded identities ([`NodeFiles`](quorate_storage::node_files::NodeFiles)).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use quorate_base::identity::Incarnation;
+use quorate_raft::{Index, Membership, NodeId};
+use quorate_storage::node_files::MemberIdentity;
+use quorate_store::{NodeVersions, UnsupportedVersion};
 use serde::{Deserialize, Serialize};
-
-use crate::raft::{Index, Membership, NodeId};
-use crate::storage::node_files::MemberIdentity;
-use crate::store::{NodeVersions, UnsupportedVersion};
-use crate::util::identity::Incarnation;
-use crate::util::tree::collect_tree;
 
 /// The first message on every connection between nodes: who opened it, and what that node knows. Sent again
 /// when `added_by` changes.
@@ -63,7 +61,7 @@ pub struct Hello {
     /// The sender's process. Two processes with one incarnation run on copies of one data directory.
     pub process: Process,
     /// The address of the sender. The receiver needs it to reply, and may not know it yet.
-    #[serde(deserialize_with = "crate::util::bounded::text")]
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub address: Box<str>,
     /// The versions of the sender and of its cluster.
     pub versions: NodeVersions,
@@ -156,8 +154,8 @@ impl PeerIdentities {
         // Keep the value when the node is removed: the removal may be uncommitted, and can be truncated.
         self.added_by = own.or(self.added_by);
         let voters = membership.members().iter().filter(|member| !member.role.is_learner());
-        self.voters = collect_tree(voters.map(|member| member.id));
-        self.peers = collect_tree(peers.iter().map(|id| (*id, added_by(*id))));
+        self.voters = voters.map(|member| member.id).collect();
+        self.peers = peers.iter().map(|id| (*id, added_by(*id))).collect();
         // `peers` contains a removed member until its removal is committed.
         let removed = self.recorded.keys().copied().filter(|id| !self.peers.contains_key(id)).collect();
         self.recorded.retain(|id, _| self.peers.contains_key(id));
@@ -316,9 +314,10 @@ impl fmt::Display for Rejection {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::Change;
+    use quorate_store::{ClusterVersion, SupportedVersions};
+
     use super::*;
-    use crate::raft::Change;
-    use crate::store::{ClusterVersion, SupportedVersions};
 
     const OLD_DISK: Incarnation = Incarnation(30);
     const NEW_DISK: Incarnation = Incarnation(31);

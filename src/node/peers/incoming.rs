@@ -7,22 +7,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::READ_BYTES_PER_TURN;
+use quorate_base::prng::Prng;
+use quorate_base::small_map::SmallMap;
+use quorate_base::time::{Instant, Span};
+use quorate_raft::{Envelope, Index, NodeId};
+use quorate_replica::ClockReading;
+use quorate_store::{ClusterVersion, SupportedVersions};
+
 use super::cluster_key::{ClusterKey, Mac};
 use super::encode;
 use super::handshake::{PeerStream, Step};
 use super::identities::{Hello, PeerIdentities, Process};
 use super::message::PeerMessage;
-use crate::node::buffers::{Buffers, ConnectionId, Received};
-use crate::node::notice::Notice;
-use crate::node::output::{Action, Read};
-use crate::raft::{Envelope, Index, Instant, NodeId, Span};
-use crate::replica::ClockReading;
-use crate::store::{ClusterVersion, SupportedVersions};
-use crate::util::identity::ClusterId;
-use crate::util::limits::READ_BYTES_PER_TURN;
-use crate::util::prng::Prng;
-use crate::util::small_map::SmallMap;
-use crate::util::tree::collect_tree;
+use crate::buffers::{Buffers, ConnectionId, Received};
+use crate::notice::Notice;
+use crate::output::{Action, Read};
 
 /// Shortest time between two heartbeats on an incoming connection: well below any useful election timeout,
 /// and long enough to cost nothing under load.
@@ -44,9 +45,9 @@ const REPLY_TO_CLIENT: &[u8] =
 
 /// All connections that other nodes have opened.
 #[derive(Debug)]
-pub(crate) struct Incoming {
+pub struct Incoming {
     key: ClusterKey,
-    pub(crate) callers: SmallMap<ConnectionId, Caller>,
+    pub callers: SmallMap<ConnectionId, Caller>,
     /// The last rejection of each node; `None` stands for callers without a valid hello.
     rejections: BTreeMap<Option<NodeId>, Rejections>,
     /// The time of the last turn.
@@ -60,7 +61,7 @@ pub(crate) struct Incoming {
 
 /// A connection that another node has opened.
 #[derive(Debug)]
-pub(crate) struct Caller {
+pub struct Caller {
     buffers: Buffers,
     stream: PeerStream,
     is_readable: bool,
@@ -368,7 +369,7 @@ impl Incoming {
         }
         let accepted = self.callers.iter().filter(|(_, caller)| caller.stream.is_accepted());
         let hellos = accepted.filter_map(|(id, caller)| Some((id, caller.stream.hello()?.clone())));
-        collect_tree(hellos.map(|(id, hello)| (hello.from, (id, hello))))
+        hellos.map(|(id, hello)| (hello.from, (id, hello))).collect()
     }
 
     /// Rejects the callers that wait to replace the connection of the node `id`, because its old process is
@@ -392,7 +393,7 @@ impl Incoming {
 
 impl Caller {
     /// The last hello, if the node was accepted.
-    pub(crate) fn accepted_hello(&self) -> Option<&Hello> {
+    pub fn accepted_hello(&self) -> Option<&Hello> {
         self.stream.hello().filter(|_| self.stream.is_accepted())
     }
 

@@ -1,16 +1,16 @@
 //! The messages that nodes send each other.
 //!
-//! Older releases do not know all of them. How to add one: see [`version`](crate::store::version).
+//! Older releases do not know all of them. How to add one: see [`version`](quorate_store::version).
 
+use quorate_commands::AuthenticatedUser;
+use quorate_raft::{Envelope, Index, NodeId, Term};
+use quorate_replica::{AdminRequest, ClockReading, Request, RequestNumber, Response};
+use quorate_store::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use super::client_addresses::ClientAddresses;
 use super::cluster_key::Mac;
 use super::handshake::Greeting;
-use crate::commands::AuthenticatedUser;
-use crate::raft::{Envelope, Index, NodeId, Term};
-use crate::replica::{AdminRequest, ClockReading, Request, RequestNumber, Response};
-use crate::store::ClusterVersion;
 
 /// A message between two nodes. It is sent in a frame.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub enum PeerMessage {
     /// The first message on every connection: which node has opened it. See [`Greeting`].
     Hello(Greeting),
     /// The receiver of a connection rejects it for this reason, and then closes it.
-    Rejected(#[serde(deserialize_with = "crate::util::bounded::text")] Box<str>),
+    Rejected(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
     /// A message of the consensus core, and what the sender's clocks showed.
     Raft(Envelope, ClockReading),
     /// A client's request, forwarded to the leader. It is never forwarded again.
@@ -40,24 +40,24 @@ pub enum PeerMessage {
     Proof(Mac),
     /// The address of another node, which the receiver may not know. Sent on every new connection, and when
     /// that node has announced a new address.
-    Address(NodeId, #[serde(deserialize_with = "crate::util::bounded::text")] Box<str>),
+    Address(NodeId, #[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
     /// Asks for a [`PeerMessage::Report`]. Sent while a browser shows the dashboard.
     ReportRequest,
     /// The state of the sender for the dashboard, in JSON.
-    Report(#[serde(deserialize_with = "crate::util::bounded::text")] Box<str>),
+    Report(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
     /// Where clients reach the sender, as `HOST:PORT`. Sent on every new connection.
-    ClientAddress(#[serde(deserialize_with = "crate::util::bounded::text")] Box<str>),
+    ClientAddress(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
     /// Whether clients of the sender cache values. They must soon learn which values have changed, so the
     /// leader then sends every commit index at once. Sent on every new connection, and after a change. Needs
     /// cluster version 4.
     HasCaches(bool),
     /// The URL of the sender's etcd port; empty if it has none. Sent on every new connection.
-    EtcdUrl(#[serde(deserialize_with = "crate::util::bounded::text")] Box<str>),
+    EtcdUrl(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
     /// Where clients reach the sender. Replaces `ClientAddress` from cluster version 5 on.
     ClientAddresses(ClientAddresses),
     /// The followers that have not replied to the sender, the leader, for a while. Sent on every new
     /// connection, and after a change. Needs cluster version 5.
-    Unresponsive(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<NodeId>),
+    Unresponsive(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<NodeId>),
     /// The last log entry that the sender, the leader, has executed. The following responses take it into
     /// account. Needs cluster version 5.
     Executed(Index),
@@ -69,5 +69,5 @@ pub enum PeerMessage {
     ReadIndex(RequestNumber, Term),
     /// These forwarded requests wait for a large command, so they must not time out. Repeated while they
     /// wait. Needs cluster version 5.
-    InProgress(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<RequestNumber>),
+    InProgress(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<RequestNumber>),
 }

@@ -33,33 +33,35 @@ mod outgoing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use addresses::PeerAddresses;
+pub use client_addresses::ClientAddresses;
+pub use cluster_key::{ClusterKey, Mac};
+use handshake::Greeting;
+pub use identities::{Hello, PeerIdentities, Process, Rejection};
+pub use incoming::Caller;
+use incoming::Changes;
+pub(crate) use incoming::Incoming;
+pub use message::PeerMessage;
+use outgoing::{Outgoing, OutgoingState, Response, Timeouts};
+use quorate_base::codec;
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::{
+    CLIENT_ADDRESS_BYTES_MAX, FRAME_BYTES_MAX, PEER_OUTPUT_BYTES_MAX, PEER_OUTPUT_RESERVE_BYTES,
+    READ_BYTES_PER_TURN,
+};
+use quorate_base::prng::Prng;
+use quorate_base::small_map::SmallMap;
+use quorate_base::time::{Instant, Span};
+use quorate_net::Address;
+use quorate_raft::{Index, Membership, Message, NodeId};
+use quorate_store::{ClusterVersion, SupportedVersions};
+use quorate_wire::frame::{FRAME_HEAD_BYTES, append_frame, append_frame_of};
 use serde::Serialize;
 use smallvec::SmallVec;
 
 use super::buffers::{Buffers, ConnectionId, Received};
 use super::notice::Notice;
 use super::output::{Action, Read};
-use crate::net::{Address, FRAME_HEAD_BYTES, append_frame, append_frame_of};
-use crate::raft::{Index, Instant, Membership, Message, NodeId, Span};
-use crate::store::{ClusterVersion, SupportedVersions};
-use crate::util::codec;
-use crate::util::identity::ClusterId;
-use crate::util::limits::{
-    CLIENT_ADDRESS_BYTES_MAX, FRAME_BYTES_MAX, PEER_OUTPUT_BYTES_MAX, PEER_OUTPUT_RESERVE_BYTES,
-    READ_BYTES_PER_TURN,
-};
-use crate::util::prng::Prng;
-use crate::util::small_map::SmallMap;
-use crate::util::tree::collect_tree;
-use addresses::PeerAddresses;
-pub use client_addresses::ClientAddresses;
-pub use cluster_key::{ClusterKey, Mac};
-use handshake::Greeting;
-pub use identities::{Hello, PeerIdentities, Process, Rejection};
-use incoming::Changes;
-pub(crate) use incoming::{Caller, Incoming};
-pub use message::PeerMessage;
-use outgoing::{Outgoing, OutgoingState, Response, Timeouts};
 
 /// Maximum number of unauthenticated connections, in addition to one for each other node.
 const PENDING_MAX: usize = 8;
@@ -98,7 +100,8 @@ pub struct PeerSettings {
 #[derive(Debug)]
 pub struct Peers {
     key: ClusterKey,
-    pub(crate) identities: PeerIdentities,
+    /// Which processes this node accepts as its peers.
+    pub identities: PeerIdentities,
     /// Nodes whose identities are being stored. Until that is done, this node sends nothing, and accepts no
     /// new connection of these nodes.
     pub(super) storing: BTreeSet<NodeId>,
@@ -120,7 +123,7 @@ pub struct Peers {
     /// Nodes for which a missing address was reported. It is reported only once.
     without_address: BTreeSet<NodeId>,
     /// The connections that other nodes have opened, and on which this node receives.
-    pub(crate) incoming: Incoming,
+    pub incoming: Incoming,
     /// Whether another node has rejected this node since the last turn because its data is missing.
     pub(crate) has_lost_data: bool,
     /// Nodes to which a connection was opened since the last turn.
@@ -152,8 +155,8 @@ impl Peers {
             storing: BTreeSet::new(),
             process,
             cluster_name: settings.cluster_name.into(),
-            client_addresses: collect_tree([(id, settings.client_addresses)]),
-            etcd_urls: collect_tree([(id, settings.etcd_url)]),
+            client_addresses: [(id, settings.client_addresses)].into(),
+            etcd_urls: [(id, settings.etcd_url)].into(),
             id,
             own_address: own.map_or_else(Box::default, |(_, address)| address.to_string().into()),
             addresses: PeerAddresses::new(&addresses),
@@ -717,8 +720,9 @@ fn encode(buffers: &mut Buffers, cluster: ClusterId, message: &PeerMessage) {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::identity::Incarnation;
+
     use super::*;
-    use crate::util::identity::Incarnation;
 
     /// Node 4, whose settings contain no addresses. Node 1 is the only other member.
     fn joined_node(key: &ClusterKey) -> Peers {

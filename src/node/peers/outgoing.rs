@@ -1,16 +1,18 @@
 //! A connection that this node opens to another node, and on which it sends.
 
+use quorate_base::prng::Prng;
+use quorate_base::time::{Instant, Span};
+use quorate_net::Address;
+use quorate_raft::{Envelope, Index, Message};
+use quorate_replica::ClockReading;
+use quorate_store::ClusterVersion;
+
 use super::cluster_key::ClusterKey;
 use super::encode;
 use super::handshake::{Greeting, Responses};
 use super::identities::Hello;
 use super::message::PeerMessage;
-use crate::net::Address;
-use crate::node::buffers::{Buffers, ConnectionId, Received};
-use crate::raft::{Envelope, Index, Instant, Message, Span};
-use crate::replica::ClockReading;
-use crate::store::ClusterVersion;
-use crate::util::prng::Prng;
+use crate::buffers::{Buffers, ConnectionId, Received};
 
 /// How long this node waits for others.
 #[derive(Clone, Copy, Debug)]

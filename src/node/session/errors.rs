@@ -3,22 +3,21 @@
 use std::collections::VecDeque;
 use std::ptr;
 
-use crate::commands::Command;
-use crate::store::Value;
+use quorate_commands::Command;
+use quorate_store::Value;
 
 /// The error replies since they were last added to the statistics.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Errors {
+pub(crate) struct Errors {
     /// The commands whose replies come from the store, in order. Equal commands are counted together.
     awaited: VecDeque<(&'static Command, usize)>,
     /// The error replies, each with its command. It is `None` if there is no such command.
-    pub(in crate::node) replies: Vec<(Option<&'static Command>, Box<str>)>,
+    pub(crate) replies: Vec<(Option<&'static Command>, Box<str>)>,
 }
 
 impl Errors {
     /// Records that the store will reply to this command, so that `note_value` can count an error for the
     /// right command.
-    #[inline]
     pub(super) fn await_reply(&mut self, command: &'static Command) {
         match self.awaited.back_mut().filter(|(last, _)| ptr::eq(*last, command)) {
             Some((_, count)) => *count += 1,
@@ -27,7 +26,6 @@ impl Errors {
     }
 
     /// Matches a reply of the store with the next awaited command, and records the reply if it is an error.
-    #[inline]
     pub(super) fn note_value(&mut self, value: &Value) {
         let Some((command, count)) = self.awaited.front_mut() else { return };
         let command = *command;
@@ -40,7 +38,6 @@ impl Errors {
 
     /// Records the reply to `command` if it is an error. For EXEC, records the errors among its replies,
     /// without a command.
-    #[inline]
     pub(super) fn note(&mut self, command: Option<&'static Command>, value: &Value) {
         match value {
             Value::Error(error) => self.replies.push((command, error.clone())),

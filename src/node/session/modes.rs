@@ -1,15 +1,17 @@
 //! CLIENT PAUSE, CLIENT REPLY and MONITOR, applied to the requests and replies of one client.
 
+use quorate_base::time::Instant;
+use quorate_commands as commands;
+use quorate_commands::{ClientState, Command, Flags, NodeInfo, Pause, ReplyMode, Run, Words};
+use quorate_wire::resp::{Request, quote};
+
 use super::{Handled, Session};
-use crate::commands::{self, ClientState, Command, Flags, NodeInfo, Pause, ReplyMode, Run, Words};
-use crate::node::client::ClientBatch;
-use crate::raft::Instant;
-use crate::resp::{Request, quote};
+use crate::client::ClientBatch;
 
 impl Session {
     /// Handles a command with [`Session::handle`]. During a pause, the command is deferred. Its reply is
     /// dropped if the client wants none.
-    pub(in crate::node) fn receive(
+    pub(crate) fn receive(
         &mut self,
         request: Request<'_>,
         node: &NodeInfo,
@@ -63,7 +65,7 @@ impl Session {
     }
 
     /// Calls `write`, which appends replies to the output. Drops them if the client wants none.
-    pub(in crate::node) fn write_wanted(
+    pub(crate) fn write_wanted(
         &mut self,
         output: &mut Vec<u8>,
         write: impl FnOnce(&mut Session, &mut Vec<u8>),

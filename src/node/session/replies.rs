@@ -1,12 +1,13 @@
 //! The replies to a client, in the order of its commands.
 
-use crate::commands::{self, Command, CommandError};
-use crate::node::encoding::write_value;
-use crate::node::login::Login;
-use crate::node::session::Session;
-use crate::node::session::transaction::PendingWatch;
-use crate::resp::{Bounds, Oversized, Protocol, ProtocolError, ReplyWriter};
-use crate::store::{Database, Value};
+use quorate_commands::{Command, CommandError};
+use quorate_store::{Database, Value};
+use quorate_wire::resp::{Bounds, Oversized, Protocol, ProtocolError, ReplyWriter};
+
+use crate::encoding::write_value;
+use crate::login::Login;
+use crate::session::Session;
+use crate::session::transaction::PendingWatch;
 
 /// A reply that waits until all earlier replies are written.
 #[derive(Debug)]
@@ -45,7 +46,6 @@ pub(super) const MISSING_REPLY: &str =
 
 impl Session {
     /// Queues a reply for which the store has to return a value.
-    #[inline]
     pub(super) fn await_value(&mut self) {
         self.last_command.into_iter().for_each(|command| self.errors.await_reply(command));
         match self.queue.last_mut() {
@@ -55,7 +55,7 @@ impl Session {
     }
 
     /// Whether one of the next values from the store is the result of a transaction.
-    pub(in crate::node) fn awaits_transaction(&self) -> bool {
+    pub(crate) fn awaits_transaction(&self) -> bool {
         self.queue.iter().any(|reply| matches!(reply, QueuedReply::Exec(..)))
     }
 
@@ -68,18 +68,13 @@ impl Session {
     }
 
     /// Replies to a protocol error, and closes the connection.
-    pub(in crate::node) fn refuse(&mut self, error: &ProtocolError, output: &mut Vec<u8>) {
+    pub(crate) fn refuse(&mut self, error: &ProtocolError, output: &mut Vec<u8>) {
         self.reply(output, |writer| error.write(writer));
         self.close();
     }
 
     /// Replies to a request that was too large and has been dropped.
-    pub(in crate::node) fn reject_oversized(
-        &mut self,
-        oversized: Oversized,
-        bounds: &Bounds,
-        output: &mut Vec<u8>,
-    ) {
+    pub(crate) fn reject_oversized(&mut self, oversized: Oversized, bounds: &Bounds, output: &mut Vec<u8>) {
         let error = match oversized {
             Oversized::Argument(bytes) => format!(
                 "nothing was done: an argument of {bytes} bytes exceeds the limit of {} bytes (setting \
@@ -95,7 +90,7 @@ impl Session {
     }
 
     /// Writes a reply, or queues it if earlier replies are still missing.
-    pub(in crate::node) fn reply(&mut self, output: &mut Vec<u8>, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+    pub(crate) fn reply(&mut self, output: &mut Vec<u8>, write: impl FnOnce(&mut ReplyWriter<'_>)) {
         let encoded = self.encode(write);
         self.write(encoded, output);
     }
@@ -123,7 +118,7 @@ impl Session {
     }
 
     /// Writes all queued replies with these values from the store.
-    pub(in crate::node) fn write_all(&mut self, values: Vec<Value>, output: &mut Vec<u8>) {
+    pub(crate) fn write_all(&mut self, values: Vec<Value>, output: &mut Vec<u8>) {
         self.write_some(values, output);
         if !self.queue.is_empty() {
             self.write_errors(MISSING_REPLY, output);
@@ -132,7 +127,7 @@ impl Session {
 
     /// Writes queued replies in order. Stops at the first reply that needs more values from the store than
     /// `values` contains.
-    pub(in crate::node) fn write_some(&mut self, values: Vec<Value>, output: &mut Vec<u8>) {
+    pub(crate) fn write_some(&mut self, values: Vec<Value>, output: &mut Vec<u8>) {
         let (mut values, mut queue) = (values.into_iter(), std::mem::take(&mut self.queue));
         let mut replies = queue.drain(..);
         while let Some(reply) = replies.next() {
@@ -201,7 +196,7 @@ impl Session {
     }
 
     /// Writes all queued replies, with this error in place of those that need a value from the store.
-    pub(in crate::node) fn write_errors(&mut self, error: &str, output: &mut Vec<u8>) {
+    pub(crate) fn write_errors(&mut self, error: &str, output: &mut Vec<u8>) {
         let value = Value::Error(error.into());
         for reply in std::mem::take(&mut self.queue) {
             match reply {
@@ -244,7 +239,7 @@ impl QueuedReply {
             QueuedReply::Exec(..) => b"exec",
             QueuedReply::Login(_) => b"auth",
         };
-        commands::find_name(name)
+        quorate_commands::find_name(name)
     }
 }
 

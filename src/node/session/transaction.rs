@@ -2,15 +2,17 @@
 
 use std::collections::VecDeque;
 
-use crate::commands::{self, Command, CommandError, NodeInfo, Run, Special, WatchedKey, Words};
-use crate::node::client::ClientBatch;
-use crate::node::encoding::write_value;
-use crate::node::session::Session;
-use crate::node::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected};
-use crate::resp::number::parse_i64;
-use crate::resp::{OwnedRequest, ReplyWriter, Request};
-use crate::store::{Database, Key, Revision, Value};
-use crate::util::limits::{COMMAND_BYTES_MAX, KEYS_PER_COMMAND_MAX, REQUEST_ROOM_BYTES, RESP_ARGUMENTS_MAX};
+use quorate_base::limits::{COMMAND_BYTES_MAX, KEYS_PER_COMMAND_MAX, REQUEST_ROOM_BYTES, RESP_ARGUMENTS_MAX};
+use quorate_commands as commands;
+use quorate_commands::{Command, CommandError, NodeInfo, Run, Special, WatchedKey, Words};
+use quorate_store::{Database, Key, Revision, Value};
+use quorate_wire::resp::number::parse_i64;
+use quorate_wire::resp::{OwnedRequest, ReplyWriter, Request};
+
+use crate::client::ClientBatch;
+use crate::encoding::write_value;
+use crate::session::Session;
+use crate::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected};
 
 /// A WATCH whose keys have no revisions yet.
 #[derive(Debug)]
@@ -138,7 +140,6 @@ impl Session {
     }
 
     /// Adds a command for the store to the batch.
-    #[inline]
     pub(super) fn add_to_batch(
         &self,
         command: &Command,

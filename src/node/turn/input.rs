@@ -2,13 +2,14 @@
 
 use std::rc::Rc;
 
-use crate::commands::Member;
-use crate::node::buffers::ConnectionKind;
-use crate::node::peers::PeerMessage;
-use crate::node::{Action, Node, Notice};
-use crate::raft::Status;
-use crate::replica::Now;
-use crate::store::NodeVersions;
+use quorate_base::time::Now;
+use quorate_commands::Member;
+use quorate_raft::Status;
+use quorate_store::NodeVersions;
+
+use crate::buffers::ConnectionKind;
+use crate::peers::PeerMessage;
+use crate::{Action, Node, Notice};
 
 impl Node {
     /// The first part of a turn: handles the input from other nodes and from clients, and lets the consensus

@@ -5,11 +5,12 @@ mod output;
 
 use std::collections::BTreeMap;
 
+use quorate_base::time::Now;
+use quorate_raft::NodeId;
+use quorate_storage::node_files::MemberIdentity;
+use quorate_store::UnsupportedVersion;
+
 use super::{Action, Job, Node, Notice};
-use crate::raft::NodeId;
-use crate::replica::Now;
-use crate::storage::node_files::MemberIdentity;
-use crate::store::UnsupportedVersion;
 
 /// How far a turn is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

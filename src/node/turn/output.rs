@@ -1,11 +1,11 @@
 //! The rest of a turn: messages for other nodes, the execution of commands, and replies.
 
-use crate::node::buffers::ConnectionKind;
-use crate::node::pending::Outcome;
-use crate::node::{Node, first_password, follower_reads, up_to_date};
-use crate::raft::{Instant, Span};
-use crate::replica::Now;
-use crate::store::UnsupportedVersion;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_store::UnsupportedVersion;
+
+use crate::buffers::ConnectionKind;
+use crate::pending::Outcome;
+use crate::{Node, first_password, follower_reads, up_to_date};
 
 /// After this time without a leader, a node may have been removed from the cluster without learning it. So it
 /// disconnects its subscribers, and ends the waits of its blocked clients.

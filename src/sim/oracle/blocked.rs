@@ -7,13 +7,16 @@
 //! To identify a request, its number is written into the last digits of the timeout of its blocking command:
 //! `BLPOP l0 l1 0.2000000017` is request 17. For streams, see `sim/streams.rs`.
 
-use super::collections::{self, Effect};
+use quorate_commands::{Batch, Invocation};
+use quorate_store::{BlockedId, BlockingEvent, Value};
+
+use super::collections::{
+    Effect, {self},
+};
 use super::model::ReferenceModel;
 use super::streams;
 use super::violation::{Checked, fail};
-use crate::commands::{Batch, Invocation};
-use crate::sim::requests::{NUMBER_DIGITS, words};
-use crate::store::{BlockedId, BlockingEvent, Value};
+use crate::requests::{NUMBER_DIGITS, words};
 
 /// A client that waits.
 #[derive(Clone, Debug)]

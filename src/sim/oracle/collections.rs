@@ -5,10 +5,11 @@
 //! followed by its value, or the members of a sorted set in the order of their scores, each followed by its
 //! score.
 
-use crate::commands::Invocation;
-use crate::resp::number::parse_i64;
-use crate::sim::requests::is_checked;
-use crate::store::{Bytes, Value};
+use quorate_commands::Invocation;
+use quorate_store::{Bytes, Value};
+use quorate_wire::resp::number::parse_i64;
+
+use crate::requests::is_checked;
 
 /// What a command does.
 pub(super) struct Effect {

@@ -6,20 +6,22 @@
 //! early (C10); if they advance by much less, a key expires late (C11). The leader's clock determines the
 //! timestamps, so the limits follow from the slowest and the fastest clock.
 //!
-//! *Cluster time* is the clock from which leaders take the timestamps; see [`clock`](crate::replica).
+//! *Cluster time* is the clock from which leaders take the timestamps; see [`clock`](quorate_replica).
 //!
 //! The limits are in nanoseconds: a time in microseconds multiplied by a clock rate in thousandths.
 
 use std::collections::VecDeque;
 
+use quorate_base::time::{Instant, Span};
+use quorate_raft::Term;
+
 use super::violation::{Checked, fail};
-use crate::raft::{Instant, Span, Term};
 
 /// The interval of true time in which an entry got its timestamp. The exact time is not known.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sim) struct StampInterval {
-    pub(in crate::sim) from: Instant,
-    pub(in crate::sim) until: Instant,
+pub(crate) struct StampInterval {
+    pub(crate) from: Instant,
+    pub(crate) until: Instant,
 }
 
 /// Rounding errors, since timestamps and clock readings are in whole milliseconds.

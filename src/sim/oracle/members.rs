@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use quorate_raft::{Entry, Index, LogWrite, MemberRole, Membership, NodeId, Payload, Term};
+
 use super::view::LogView;
-use crate::raft::{Entry, Index, LogWrite, MemberRole, Membership, NodeId, Payload, Term};
 
 /// All configurations that were ever written, by the position of their entry.
 #[derive(Default)]

@@ -24,25 +24,26 @@ mod violation;
 
 use std::collections::BTreeMap;
 
-use super::bug::Bug;
-use super::settings::Settings;
-use super::trace::{mix, mix_bytes};
-use crate::commands::{Batch, Update};
-use crate::raft::{
-    AppendOutcome, Entry, Envelope, HardState, Index, Instant, LogAppend, LogWrite, Membership, Message,
-    NodeId, Payload, Position, Recovered, SnapshotId, SnapshotOutcome, Status, Term, WriteAck,
-};
-use crate::store::{ClusterTime, Value};
 pub(super) use elapsed::StampInterval;
 use elapsed::TimestampCheck;
 use members::Configurations;
 use model::ReferenceModel;
-use view::{Link, LogView, PendingWrite};
-
 pub(super) use model::is_denial_text;
+use quorate_base::time::Instant;
+use quorate_commands::{Batch, Update};
+use quorate_raft::{
+    AppendOutcome, Entry, Envelope, HardState, Index, LogAppend, LogWrite, Membership, Message, NodeId,
+    Payload, Position, Recovered, SnapshotId, SnapshotOutcome, Status, Term, WriteAck,
+};
+use quorate_store::{ClusterTime, Value};
 pub(super) use scripts::{ScriptUsage, memory_of_last_script};
+use view::{Link, LogView, PendingWrite};
 pub(super) use violation::{Checked, fail};
 pub use violation::{INVARIANTS, Violation};
+
+use super::bug::Bug;
+use super::settings::Settings;
+use super::trace::{mix, mix_bytes};
 
 /// The oracle's state for one node.
 #[derive(Default)]
@@ -912,7 +913,7 @@ fn hash_of(before: u64, entry: &Entry) -> u64 {
         Payload::Noop => mix(hash, 1),
         Payload::Command(bytes) => mix_bytes(hash, bytes),
         Payload::Membership(membership) => {
-            mix_bytes(mix(hash, 2), &crate::util::codec::encode(&**membership))
+            mix_bytes(mix(hash, 2), &quorate_base::codec::encode(&**membership))
         }
     }
 }

@@ -13,18 +13,21 @@
 
 use std::collections::BTreeMap;
 
+use quorate_commands::{Batch, Invocation, Update};
+use quorate_raft::{Entry, Payload};
+use quorate_store::{Bytes, ClusterVersion, Database, MemoryLimit, Store, Value};
+use quorate_wire::resp::number::format_f64;
+
 use super::blocked::Waiting;
-use super::collections::{self, Effect};
+use super::collections::{
+    Effect, {self},
+};
 use super::scripts::ScriptUsage;
 use super::streams;
 use super::violation::{Checked, Violation, fail};
-use crate::commands::{Batch, Invocation, Update};
-use crate::raft::{Entry, Payload};
-use crate::resp::number::format_f64;
-use crate::sim::bug::Bug;
-use crate::sim::command_bugs::apply_with_bug;
-use crate::sim::requests::is_checked;
-use crate::store::{Bytes, ClusterVersion, Database, MemoryLimit, Store, Value};
+use crate::bug::Bug;
+use crate::command_bugs::apply_with_bug;
+use crate::requests::is_checked;
 
 /// A client request.
 #[derive(Clone, Debug)]
@@ -506,7 +509,7 @@ fn is_denial(value: &Value) -> bool {
 }
 
 /// Whether an error says that the user lacks a permission for a command, or for one in a script.
-pub(in crate::sim) fn is_denial_text(error: &str) -> bool {
+pub(crate) fn is_denial_text(error: &str) -> bool {
     error.contains("NOPERM") || error.contains("The user executing the script can't")
 }
 

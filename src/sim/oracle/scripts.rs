@@ -7,14 +7,17 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use super::collections::{self, Effect};
+use quorate_commands::{Batch, Commands, Invocation};
+use quorate_store::{DEFAULT_USER, Store, UserId, Value};
+
+use super::collections::{
+    Effect, {self},
+};
 use super::model::{ReferenceModel, as_sent};
 use super::violation::{Checked, fail};
-use crate::commands::{self, Batch, Commands, Invocation};
-use crate::sim::bug::Bug;
-use crate::sim::requests::{OUT_OF_MEMORY, is_cut};
-use crate::sim::scripts::{Behaviour, LIBRARY, LIBRARY_NAME, SCRIPTS, Script, ScriptCall};
-use crate::store::{DEFAULT_USER, Store, UserId, Value};
+use crate::bug::Bug;
+use crate::requests::{OUT_OF_MEMORY, is_cut};
+use crate::scripts::{Behaviour, LIBRARY, LIBRARY_NAME, SCRIPTS, Script, ScriptCall};
 
 /// The reply to a call of a function without the flag `allow-oom`: none of the simulated ones has it.
 const FUNCTION_OUT_OF_MEMORY: &str =
@@ -23,15 +26,15 @@ const FUNCTION_OUT_OF_MEMORY: &str =
 /// What the scripts in a log entry have used. It must be the same on all nodes, because otherwise a script
 /// could exceed a limit on some of them only.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(in crate::sim) struct ScriptUsage {
+pub(crate) struct ScriptUsage {
     /// The number of steps of all scripts together.
-    pub(in crate::sim) steps: u64,
+    pub(crate) steps: u64,
     /// The memory of the last script at its end, in bytes. Only known for a single call.
-    pub(in crate::sim) memory: Option<usize>,
+    pub(crate) memory: Option<usize>,
 }
 
 /// The memory that the last script on a node has used until its end, in bytes.
-pub(in crate::sim) fn memory_of_last_script(store: &Store) -> Option<usize> {
+pub(crate) fn memory_of_last_script(store: &Store) -> Option<usize> {
     let interpreter = store.interpreter();
     let compiled = interpreter.take()?;
     let memory = compiled.machine.heap.bytes();
@@ -196,7 +199,7 @@ impl ReferenceModel {
             read.add(&[b"get", key]);
         }
         let invocation = read.commands().next().expect("the batch has a command");
-        match as_sent(&commands::read(&self.store, &invocation)) {
+        match as_sent(&quorate_commands::read(&self.store, &invocation)) {
             Value::Array(elements) if elements.is_empty() => Value::Nil,
             value => value,
         }

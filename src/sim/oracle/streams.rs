@@ -2,13 +2,13 @@
 //!
 //! All ids begin with `0-`, so only their second number is stored. A stream has at most one group.
 
+use quorate_base::{codec, lower_limits};
+use quorate_commands::Invocation;
+use quorate_store::{Bytes, Value};
 use serde::{Deserialize, Serialize};
 
 use super::collections::Effect;
-use crate::commands::Invocation;
-use crate::sim::requests::is_cut;
-use crate::store::{Bytes, Value};
-use crate::util::{codec, lower_limits};
+use crate::requests::is_cut;
 
 /// A stream.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ struct Stream {
 struct Group {
     last: u64,
     /// The id of each pending entry, in order, and the consumer that has it.
-    pending: Vec<(u64, Vec<u8>)>,
+    pub pending: Vec<(u64, Vec<u8>)>,
 }
 
 /// Whether a command is about streams.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::raft::{HardState, Index, LogStart, LogWrite, Position, Term, WriteSequence};
+use quorate_raft::{HardState, Index, LogStart, LogWrite, Position, Term, WriteSequence};
 
 /// An entry in the chain of hashes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

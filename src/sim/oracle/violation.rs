@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The result of a check.
-pub(in crate::sim) type Checked = Result<(), Violation>;
+pub(crate) type Checked = Result<(), Violation>;
 
 /// A violated invariant.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -99,7 +99,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
 ];
 
 /// Reports that the invariant with this id is violated.
-pub(in crate::sim) fn fail<T>(id: &'static str, detail: String) -> Result<T, Violation> {
+pub(crate) fn fail<T>(id: &'static str, detail: String) -> Result<T, Violation> {
     Err(Violation { id, detail })
 }
 

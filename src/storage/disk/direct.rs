@@ -10,9 +10,13 @@
 //! If direct I/O is not possible, because the file system does not support it or the file ends within a
 //! block, the data is written normally.
 
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
+
 use std::fmt;
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::{
+    ErrorKind, {self},
+};
 use std::os::unix::fs::FileExt;
 
 use rustix::fs::{OFlags, fcntl_setfl};
@@ -144,8 +148,9 @@ impl fmt::Debug for AppendBuffer {
 mod tests {
     use std::fs::{OpenOptions, remove_file};
 
+    use quorate_base::prng::Prng;
+
     use super::*;
-    use crate::util::prng::Prng;
 
     /// Appends data of many lengths to a file, and checks that it can be read back. Returns how many appends
     /// used direct I/O, and how many should have: all, unless the file system of the temporary directory does

@@ -1,9 +1,8 @@
 //! The error type for disk operations.
 
 use std::error::Error;
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 /// A failed disk operation. The content of the file is unknown afterwards.
 #[derive(Clone, Debug)]

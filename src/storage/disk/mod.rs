@@ -12,7 +12,9 @@ mod directory;
 mod failure;
 mod sim_disk;
 
-use std::io::{self, IoSlice};
+use std::io::{
+    IoSlice, {self},
+};
 
 pub use directory::{Directory, LockError, sync_directories_above};
 pub use failure::DiskFailure;
@@ -97,8 +99,8 @@ pub(crate) fn write_pieces<'a, D: Disk>(
     Ok(())
 }
 
-/// Maximum number of bytes that one call of [`write_zeros`] writes.
-pub(crate) const ZEROS_PER_CALL: u64 = (ZEROS.len() * SLICES_PER_CALL) as u64;
+/// Maximum number of bytes that one call of `write_zeros` writes.
+pub const ZEROS_PER_CALL: u64 = (ZEROS.len() * SLICES_PER_CALL) as u64;
 
 /// Writes up to `count` zeros from `offset` on. Returns how many were written: at most [`ZEROS_PER_CALL`], so
 /// that no call takes long.

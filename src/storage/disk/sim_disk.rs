@@ -13,12 +13,15 @@
 //! Clones of a `SimDisk` share the same state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, ErrorKind, IoSlice};
+use std::io::{
+    ErrorKind, IoSlice, {self},
+};
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use quorate_base::prng::Prng;
+
 use super::Disk;
-use crate::util::prng::Prng;
 
 /// Which of the changes that were not synced survive a power failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,8 +3,9 @@
 use std::error::Error;
 use std::fmt;
 
-use crate::storage::disk::DiskFailure;
-use crate::util::identity::ClusterId;
+use quorate_base::identity::ClusterId;
+
+use crate::disk::DiskFailure;
 
 /// Why an operation on a snapshot failed.
 #[derive(Clone, Debug)]

@@ -1,8 +1,9 @@
 //! The format of snapshot files: name, header, block headers and footer.
 
+use quorate_base::identity::ClusterId;
+use quorate_raft::{Index, Position, SnapshotId, Term};
+
 use super::SnapshotError;
-use crate::raft::{Index, Position, SnapshotId, Term};
-use crate::util::identity::ClusterId;
 
 /// The only format version that this program reads and writes.
 pub(super) const FORMAT_VERSION: u32 = 1;

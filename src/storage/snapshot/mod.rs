@@ -30,7 +30,7 @@
 //! it could report success without writing anything.
 //!
 //! `docs/internals/disk-format.md` describes the format. All file access goes through
-//! [`Disk`](crate::storage::disk::Disk). The calls can block for a long time, so [`Snapshots`] should have a
+//! [`Disk`](crate::disk::Disk). The calls can block for a long time, so [`Snapshots`] should have a
 //! thread of its own.
 //!
 //! # Known limitations

@@ -1,8 +1,9 @@
 //! A file that is being written under a temporary name.
 
+use quorate_base::limits::SNAPSHOT_SYNC_BYTES;
+
 use super::SnapshotError;
-use crate::storage::disk::{Disk, During, write_pieces};
-use crate::util::limits::SNAPSHOT_SYNC_BYTES;
+use crate::disk::{Disk, During, write_pieces};
 
 /// A file that still has a temporary name. It is written sequentially.
 #[derive(Debug)]

@@ -1,16 +1,16 @@
 //! Reads snapshot files: only the header and footer, or all blocks.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
+
+use quorate_base::limits::{SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_MEMBERSHIP_BYTES_MAX};
+use quorate_raft::SnapshotId;
 
 use super::SnapshotError;
 use super::file::{
     BLOCK_HEAD_BYTES, Chain, FILE_BYTES_MIN, FOOTER_BYTES, HEADER_BYTES, Header, digest_of_footer,
     length_of_block,
 };
-use crate::raft::SnapshotId;
-use crate::storage::disk::{Disk, During};
-use crate::util::limits::{SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_MEMBERSHIP_BYTES_MAX};
+use crate::disk::{Disk, During};
 
 /// Reads and checks an open snapshot file.
 pub(super) struct Reader<'a, D: Disk> {

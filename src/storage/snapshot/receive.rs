@@ -6,13 +6,14 @@
 
 use std::convert::Infallible;
 
+use quorate_raft::SnapshotId;
+
 use super::SnapshotError;
 use super::file::{FILE_BYTES_MIN, Header, RECEIVING_NAME, file_name};
 use super::pending_file::PendingFile;
 use super::reader::Reader;
 use super::snapshots::Snapshots;
-use crate::raft::SnapshotId;
-use crate::storage::disk::Disk;
+use crate::disk::Disk;
 
 /// A snapshot that is being received.
 #[derive(Debug)]

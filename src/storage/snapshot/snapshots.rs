@@ -3,16 +3,16 @@
 use std::cmp::Reverse;
 use std::fmt;
 
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::{SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_MEMBERSHIP_BYTES_MAX, SNAPSHOTS_KEPT};
+use quorate_raft::{Position, SnapshotId};
+
 use super::SnapshotError;
 use super::file::{BUILDING_NAME, Chain, FOOTER_BYTES, Header, RECEIVING_NAME, file_name, position_of_file};
 use super::pending_file::PendingFile;
 use super::reader::Reader;
 use super::receive::IncomingTransfer;
-use crate::raft::{Position, SnapshotId};
-use crate::storage::disk::{Disk, During};
-use crate::util::identity::ClusterId;
-use crate::util::limits::{SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_MEMBERSHIP_BYTES_MAX, SNAPSHOTS_KEPT};
-use crate::util::sort::sort_few;
+use crate::disk::{Disk, During};
 
 /// A directory of snapshots.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl<D: Disk> Snapshots<D> {
         }
         // A process that was killed may have renamed a file without syncing the directory.
         disk.sync_directory().during("sync", "the directory of snapshots")?;
-        sort_few(&mut found.snapshots, |id| Reverse(sort_key(id.last)));
+        found.snapshots.sort_by_key(|id| Reverse(sort_key(id.last)));
         let stored = found.snapshots.clone();
         let mut snapshots =
             Snapshots { disk, cluster, stored, pinned: Vec::new(), building: None, transfer: None };
@@ -299,9 +299,10 @@ fn inspect<D: Disk>(disk: &mut D, name: &str, expected: Header) -> Result<Snapsh
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::{Index, Term};
+
     use super::*;
-    use crate::raft::{Index, Term};
-    use crate::storage::disk::SimDisk;
+    use crate::disk::SimDisk;
 
     /// This happens if the leader sends log entries instead of the rest of its snapshot.
     #[test]

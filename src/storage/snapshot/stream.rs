@@ -6,13 +6,16 @@
 
 use std::error::Error;
 use std::fmt;
-use std::io::{self, ErrorKind, Read};
+use std::io::{
+    ErrorKind, Read, {self},
+};
+
+use quorate_base::limits::SNAPSHOT_BLOCK_BYTES_MAX;
+use quorate_raft::Position;
 
 use super::file::{
     BLOCK_HEAD_BYTES, Chain, FOOTER_BYTES, FORMAT_VERSION, HEADER_BYTES, Header, is_footer, length_of_block,
 };
-use crate::raft::Position;
-use crate::util::limits::SNAPSHOT_BLOCK_BYTES_MAX;
 
 /// A snapshot file that is being read.
 #[derive(Debug)]

@@ -1,14 +1,14 @@
 //! Errors of the log. Each message says what happened, where, and what to do.
 
 use std::error::Error;
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
+
+use quorate_base::limits::FREE_BYTES_TO_START;
+use quorate_raft::{Index, Position};
 
 use super::Identity;
-use crate::raft::{Index, Position};
-use crate::storage::disk::DiskFailure;
-use crate::util::limits::FREE_BYTES_TO_START;
+use crate::disk::DiskFailure;
 
 /// Why a log could not be opened. Only with [`OpenError::Failed`] and [`OpenError::Full`] may files have
 /// changed: recovery was interrupted and continues next time.
@@ -236,8 +236,9 @@ impl From<DiskFailure> for ReadError {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::limits::WAL_SEGMENT_BYTES;
+
     use super::*;
-    use crate::util::limits::WAL_SEGMENT_BYTES;
 
     #[test]
     fn the_space_to_free_is_enough_for_more_than_the_next_segment() {

@@ -56,7 +56,7 @@
 //! error is final: the writer rejects all further calls, and the process should exit with status 74 (D5).
 //!
 //! `docs/internals/disk-format.md` describes the format. All file access goes through
-//! [`Disk`](crate::storage::disk::Disk).
+//! [`Disk`](crate::disk::Disk).
 //!
 //! # Known limitations
 //!
@@ -75,15 +75,13 @@ mod sparse_index;
 mod terms;
 mod writer;
 
-use crate::raft::{HardState, Index, NodeId, Position};
-use crate::util::identity::{ClusterId, Incarnation};
-use crate::util::limits::{WAL_BATCH_BYTES, WAL_RESERVE_BYTES, WAL_SEGMENT_BYTES};
-
-use sparse_index::SparseIndex;
-
 pub use error::{OpenError, ReadError, WriteError};
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_base::limits::{WAL_BATCH_BYTES, WAL_RESERVE_BYTES, WAL_SEGMENT_BYTES};
+use quorate_raft::{HardState, Index, NodeId, Position};
 pub use recover::open;
 pub use segment_pool::NextSegment;
+use sparse_index::SparseIndex;
 pub use writer::{DurableBatch, Writer, create};
 
 /// Identifies the node that a log belongs to. A node does not open the log of another node (R18).

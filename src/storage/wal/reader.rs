@@ -12,13 +12,14 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use quorate_raft::{Entry, EntryRange, Index, Position};
+
 use super::error::ReadError;
 use super::record::{EncodedEntry, Part, RECORD_HEADER_BYTES, Record, take_part};
 use super::segment::SegmentNumber;
 use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
 use super::writer::{ActiveSegment, SealedSegment, Segment};
-use crate::raft::{Entry, EntryRange, Index, Position};
-use crate::storage::disk::{Disk, DiskFailure, During};
+use crate::disk::{Disk, DiskFailure, During};
 
 /// Finds log entries with the sparse index, and reads them from the segment files.
 #[derive(Debug)]

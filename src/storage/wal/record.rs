@@ -6,12 +6,13 @@
 
 use std::sync::Arc;
 
-use super::segment::{Link, u16_at, u32_at, u64_at};
-use crate::raft::{
+use quorate_base::codec;
+use quorate_base::limits::WAL_RECORD_BYTES_MAX;
+use quorate_raft::{
     Entry, HardState, Index, LogAppend, LogStart, LogWrite, Membership, NodeId, Payload, Position, Term,
 };
-use crate::util::codec;
-use crate::util::limits::WAL_RECORD_BYTES_MAX;
+
+use super::segment::{Link, u16_at, u32_at, u64_at};
 
 /// A record's header: length, checksums (its own, the segment header's, the previous record's), batch number.
 pub(super) const RECORD_HEADER_BYTES: usize = 24;
@@ -412,8 +413,9 @@ fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Result<&'a [u8], Malformed> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::WriteSequence;
+
     use super::*;
-    use crate::raft::WriteSequence;
 
     /// The checksum in the header of the segment to which the records belong.
     const HEADER_CHECKSUM: u32 = 0x5e60_3e47;

@@ -14,6 +14,8 @@
 use std::collections::VecDeque;
 use std::iter;
 
+use quorate_raft::{HardState, Index, LogStart, Position};
+
 use super::error::OpenError;
 use super::record::{ALIGNMENT, EncodedEntry, Part, RECORD_HEADER_BYTES, Record, take_part};
 use super::segment::{Header, Link, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentNumber, is_recycled};
@@ -21,8 +23,7 @@ use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
 use super::terms::Terms;
 use super::writer::{ActiveSegment, LogState, OpenLog, SealedSegment, Segment, Writer};
 use super::{Identity, LogSizes, RecoveredLog, TornTail};
-use crate::raft::{HardState, Index, LogStart, Position};
-use crate::storage::disk::{Disk, DiskFailure, During, write_pieces, write_zeros};
+use crate::disk::{Disk, DiskFailure, During, write_pieces, write_zeros};
 
 /// Opens the log on `disk`. Returns its state and a writer that appends to it. Everything that is returned is
 /// durable (D3).
@@ -422,9 +423,10 @@ fn full_or_failed(failure: DiskFailure, bytes: u64) -> OpenError {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::Term;
+
     use super::*;
-    use crate::raft::Term;
-    use crate::storage::wal::record::EncodedPayload;
+    use crate::wal::record::EncodedPayload;
 
     fn entries(first: u64, terms: &[u64]) -> Part<'static> {
         written_with_commit(first, terms, 0)

@@ -1,8 +1,9 @@
 //! The names and headers of segment files.
 
+use quorate_raft::{Index, NodeId};
+
 use super::error::OpenError;
 use super::{ClusterId, Identity, Incarnation};
-use crate::raft::{Index, NodeId};
 
 /// The only format version that this program reads and writes.
 pub(super) const FORMAT_VERSION: u32 = 1;

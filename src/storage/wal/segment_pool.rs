@@ -6,10 +6,11 @@
 
 use std::collections::VecDeque;
 
+use quorate_base::limits::{WAL_RECYCLED_MAX, WAL_ZEROS_SYNC_BYTES};
+
 use super::error::WriteError;
 use super::segment::{PREPARED_NAME, SegmentNumber};
-use crate::storage::disk::{Disk, DiskFailure, During, write_zeros};
-use crate::util::limits::{WAL_RECYCLED_MAX, WAL_ZEROS_SYNC_BYTES};
+use crate::disk::{Disk, DiskFailure, During, write_zeros};
 
 /// The file in preparation, and segments that can be recycled.
 #[derive(Debug)]

@@ -14,8 +14,9 @@
 
 use std::collections::VecDeque;
 
+use quorate_raft::Index;
+
 use super::segment::{Link, SegmentNumber};
-use crate::raft::Index;
 
 /// The location of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

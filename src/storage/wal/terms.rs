@@ -3,7 +3,7 @@
 //! Recovery uses this to check the order of terms and the positions of snapshots, without keeping entries in
 //! memory.
 
-use crate::raft::{Index, Term};
+use quorate_raft::{Index, Term};
 
 /// The terms of the entries of a log. They never decrease.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -9,8 +9,11 @@
 //! A batch never spans two segments. So one sync makes it durable, and older segments need no further syncs.
 
 use std::collections::VecDeque;
-use std::iter;
-use std::mem;
+use std::{iter, mem};
+
+use quorate_raft::{
+    EntryRange, Envelope, HardState, Index, LogAppend, LogStart, LogWrite, Position, WriteAck,
+};
 
 use super::error::{OpenError, ReadError, WriteError};
 use super::reader::{PendingRead, Reader, Segments};
@@ -22,10 +25,7 @@ use super::segment::{Header, Link, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentN
 use super::segment_pool::{NextSegment, PreparedFile, SegmentPool};
 use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
 use super::{Identity, LogSizes};
-use crate::raft::{
-    EntryRange, Envelope, HardState, Index, LogAppend, LogStart, LogWrite, Position, WriteAck,
-};
-use crate::storage::disk::{Disk, DiskFailure, During};
+use crate::disk::{Disk, DiskFailure, During};
 
 /// The size of the buffer that is kept after a small record.
 const KEPT_BYTES: usize = 256 << 10;
@@ -232,7 +232,7 @@ impl<D: Disk> Writer<D> {
     }
 
     /// Reads entries from `first` on, up to `bytes_max` in total (see
-    /// [`Entry::size`](crate::raft::Entry::size)), but at least one.
+    /// [`Entry::size`](quorate_raft::Entry::size)), but at least one.
     ///
     /// # Errors
     ///
@@ -565,10 +565,11 @@ fn terminator(end: u64, file_length: u64) -> &'static [u8] {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::identity::{ClusterId, Incarnation};
+    use quorate_raft::{NodeId, Term, WriteSequence};
+
     use super::*;
-    use crate::raft::{NodeId, Term, WriteSequence};
-    use crate::storage::disk::SimDisk;
-    use crate::util::identity::{ClusterId, Incarnation};
+    use crate::disk::SimDisk;
 
     fn identity(incarnation: u64) -> Identity {
         Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(incarnation) }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::history::Change;
 use super::{EtcdKeys, KeyRange, KeyValue, KeyVersion};
-use crate::store::bytes::Bytes;
-use crate::store::object::OrderedMap;
+use crate::bytes::Bytes;
+use crate::object::OrderedMap;
 
 /// The approximate size of a key with its metadata, in bytes.
 const KEY_BYTES: usize = 128;

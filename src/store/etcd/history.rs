@@ -8,14 +8,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use quorate_base::limits::{ETCD_HISTORY_BYTES_MAX, ETCD_HISTORY_CHANGES_MAX, ETCD_RECENT_HISTORY_BYTES_MAX};
+use quorate_base::portable::counted_size;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::KeyValue;
-use crate::store::bytes::Bytes;
-use crate::store::types::ClusterTime;
-use crate::util::limits::{ETCD_HISTORY_BYTES_MAX, ETCD_HISTORY_CHANGES_MAX, ETCD_RECENT_HISTORY_BYTES_MAX};
-use crate::util::portable::counted_size;
+use crate::bytes::Bytes;
+use crate::types::ClusterTime;
 
 /// What a command has done to a key. A transaction can change a key several times; each time is a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

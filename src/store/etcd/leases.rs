@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::store::types::ClusterTime;
+use crate::types::ClusterTime;
 
 /// The id of a lease. Never 0.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ impl Leases {
     }
 
     /// The lease that ends first.
-    pub(in crate::store) fn first(&self) -> Option<(ClusterTime, LeaseId)> {
+    pub(crate) fn first(&self) -> Option<(ClusterTime, LeaseId)> {
         self.expirations.first().copied()
     }
 

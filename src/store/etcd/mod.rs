@@ -33,19 +33,19 @@ mod snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+pub use at_revision::KeysAtRevision;
+pub use history::Change;
+use history::History;
+pub use leases::{Lease, LeaseId, Leases};
+pub use renewals::{LoggedRenewals, Renewals};
 use serde::{Deserialize, Serialize};
+pub(super) use snapshot::{EtcdSnapshot, Part};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::bytes::Bytes;
 use super::object::OrderedMap;
 use super::types::ClusterTime;
 use super::version::ClusterVersion;
-pub use at_revision::KeysAtRevision;
-pub use history::Change;
-use history::History;
-pub use leases::{Lease, LeaseId, Leases};
-pub use renewals::{LoggedRenewals, Renewals};
-pub(super) use snapshot::{EtcdSnapshot, Part};
 
 /// The metadata of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

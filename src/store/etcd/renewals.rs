@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::leases::{Lease, LeaseId, Leases};
-use crate::store::types::ClusterTime;
+use crate::types::ClusterTime;
 
 /// The renewals in a log entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub enum LoggedRenewals {
     /// All leases that exist were renewed at this time.
     All(ClusterTime),
     /// These leases were renewed at these times.
-    Some(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<(LeaseId, ClusterTime)>),
+    Some(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<(LeaseId, ClusterTime)>),
 }
 
 /// The renewals that a leader has accepted. A new leader starts with the default.

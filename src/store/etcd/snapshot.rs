@@ -11,28 +11,28 @@ use serde::{Deserialize, Serialize};
 use super::history::Change;
 use super::leases::{Lease, LeaseId};
 use super::{EtcdKeys, KeyVersion};
-use crate::store::bytes::Bytes;
-use crate::store::object::OrderedMap;
-use crate::store::types::ClusterTime;
+use crate::bytes::Bytes;
+use crate::object::OrderedMap;
+use crate::types::ClusterTime;
 
 /// The content of a block.
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::store) enum Part {
+pub(crate) enum Part {
     /// The first block: the revision of the store, and the first revision whose changes are known.
     Revisions(u64, u64),
     /// Leases.
-    Leases(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<(LeaseId, Lease)>),
+    Leases(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<(LeaseId, Lease)>),
     /// Keys, in order.
-    Keys(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<(Bytes, KeyVersion)>),
+    Keys(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<(Bytes, KeyVersion)>),
     /// Changes, in order.
-    Changes(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<Change>),
+    Changes(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Change>),
     /// The times of some revisions; only since cluster version 5.
-    Times(#[serde(deserialize_with = "crate::util::bounded::list")] Vec<(ClusterTime, u64)>),
+    Times(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<(ClusterTime, u64)>),
 }
 
 /// The metadata at the time of a snapshot. Leases and changes are removed when they have been written.
 #[derive(Clone, Debug)]
-pub(in crate::store) struct EtcdSnapshot {
+pub(crate) struct EtcdSnapshot {
     /// The content of [`Part::Revisions`], until it was written.
     revisions: Option<(u64, u64)>,
     leases: Vec<(LeaseId, Lease)>,
@@ -49,7 +49,7 @@ const ELEMENTS_PER_PART: usize = 4_096;
 
 impl EtcdSnapshot {
     /// The next part, which contains at most about `bytes_max` of keys or changes. `None` at the end.
-    pub(in crate::store) fn next_part(&mut self, bytes_max: usize) -> Option<Part> {
+    pub(crate) fn next_part(&mut self, bytes_max: usize) -> Option<Part> {
         if let Some((revision, compacted)) = self.revisions.take() {
             return Some(Part::Revisions(revision, compacted));
         }
@@ -87,7 +87,7 @@ impl EtcdSnapshot {
 
 impl EtcdKeys {
     /// The present metadata, for a snapshot.
-    pub(in crate::store) fn snapshot(&self) -> EtcdSnapshot {
+    pub(crate) fn snapshot(&self) -> EtcdSnapshot {
         EtcdSnapshot {
             revisions: Some((self.revision, self.history.compacted())),
             leases: self.leases.iter().collect(),
@@ -99,7 +99,7 @@ impl EtcdKeys {
     }
 
     /// Begins to load the metadata from a snapshot. `None` if `part` is not the first part.
-    pub(in crate::store) fn of_first(part: &Part) -> Option<EtcdKeys> {
+    pub(crate) fn of_first(part: &Part) -> Option<EtcdKeys> {
         let Part::Revisions(revision, compacted) = part else { return None };
         let mut new = EtcdKeys::with_revision(*revision);
         new.history.set_compacted(*compacted);
@@ -108,7 +108,7 @@ impl EtcdKeys {
 
     /// Adds another part of a snapshot. `None` if it is not valid at this position. The caller must compare
     /// the digest of the result with that in the snapshot.
-    pub(in crate::store) fn restore(&mut self, part: Part) -> Option<()> {
+    pub(crate) fn restore(&mut self, part: Part) -> Option<()> {
         match part {
             Part::Revisions(..) => return None,
             Part::Leases(leases) => {

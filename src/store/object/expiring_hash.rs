@@ -5,7 +5,7 @@
 //! HSET and HDEL first remove the expiry times of their fields.
 
 use super::{Hash, Score, SortedSet};
-use crate::store::types::ClusterTime;
+use crate::types::ClusterTime;
 
 /// A hash, and the expiry times of some of its fields.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]

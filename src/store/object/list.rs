@@ -169,8 +169,9 @@ impl Eq for List {}
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::prng::Prng;
+
     use super::*;
-    use crate::util::prng::Prng;
 
     #[test]
     fn the_digest_depends_only_on_the_values() {

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::packed::{Element, Elements, Packed, packed_bytes};
 use super::tree::{Place, Removed, Tree, TreeBuilder, TreeRange};
-use crate::store::key::Key;
+use crate::key::Key;
 
 /// The size of the hash in front of each name in a tree, in bytes.
 const HASH_BYTES: usize = 4;
@@ -338,8 +338,9 @@ impl Eq for Map {}
 mod tests {
     use std::collections::BTreeMap;
 
+    use quorate_base::prng::Prng;
+
     use super::*;
-    use crate::util::prng::Prng;
 
     /// Compares a map with a simple one, whose keys are in the order of a tree.
     fn check(map: &Map, expected: &BTreeMap<Vec<u8>, Vec<u8>>) {

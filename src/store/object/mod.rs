@@ -25,18 +25,17 @@ mod tree;
 use std::borrow::Cow;
 use std::ops::{Deref, DerefMut};
 
-use super::bytes::Bytes;
-use crate::util::portable::counted_size;
-
 pub use expiring_hash::ExpiringHash;
 pub use list::List;
 pub use map::Map;
 pub(super) use ordered_map::OrderedMap;
+use packed::Packed;
+use quorate_base::portable::counted_size;
 pub use sorted_set::{Score, SortedSet};
 pub use stream::Stream;
 pub use tree::Removed;
 
-use packed::Packed;
+use super::bytes::Bytes;
 
 /// The value of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -267,7 +266,6 @@ impl Object {
 
     /// The size of the value's allocations, in bytes, without the inner nodes of a large collection. Takes
     /// constant time.
-    #[inline]
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
             Object::String(bytes) => bytes.heap_bytes(),

@@ -10,7 +10,7 @@ use super::tree::Tree;
 
 /// A map from names to values. An element is found by its name, or by its position in the order.
 #[derive(Clone, Default, Debug)]
-pub(in crate::store) struct OrderedMap {
+pub(crate) struct OrderedMap {
     tree: Tree,
     /// The sum of the digests of all elements.
     digest: u64,
@@ -23,28 +23,28 @@ fn digest(name: &[u8], value: &[u8]) -> u64 {
 
 impl OrderedMap {
     /// The number of names.
-    pub(in crate::store) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.tree.len()
     }
 
     /// The value of a name.
-    pub(in crate::store) fn get(&self, name: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn get(&self, name: &[u8]) -> Option<&[u8]> {
         self.tree.find(name).1.map(|element| element.value)
     }
 
     /// The position of the first name that is not lower than `name`, and whether it is `name`.
-    pub(in crate::store) fn find(&self, name: &[u8]) -> (usize, bool) {
+    pub(crate) fn find(&self, name: &[u8]) -> (usize, bool) {
         let (place, found) = self.tree.find(name);
         (place.at, found.is_some())
     }
 
     /// The position of the first name that is not lower than `name`.
-    pub(in crate::store) fn position(&self, name: &[u8]) -> usize {
+    pub(crate) fn position(&self, name: &[u8]) -> usize {
         self.tree.find(name).0.at
     }
 
     /// Sets the value of a name.
-    pub(in crate::store) fn insert(&mut self, name: &[u8], value: &[u8]) {
+    pub(crate) fn insert(&mut self, name: &[u8], value: &[u8]) {
         let new = Element { key: name, value };
         let (place, old) = self.tree.find(name);
         match old.map(|old| digest(name, old.value)) {
@@ -58,22 +58,19 @@ impl OrderedMap {
     }
 
     /// Removes a name, if it exists.
-    pub(in crate::store) fn remove(&mut self, name: &[u8]) {
+    pub(crate) fn remove(&mut self, name: &[u8]) {
         let (place, Some(old)) = self.tree.find(name) else { return };
         self.digest = self.digest.wrapping_sub(digest(name, old.value));
         self.tree.remove(place);
     }
 
     /// The elements at these positions.
-    pub(in crate::store) fn range(
-        &self,
-        positions: Range<usize>,
-    ) -> impl ExactSizeIterator<Item = (&[u8], &[u8])> {
+    pub(crate) fn range(&self, positions: Range<usize>) -> impl ExactSizeIterator<Item = (&[u8], &[u8])> {
         self.tree.range(positions).map(|element| (element.key, element.value))
     }
 
     /// The sum of the digests of all elements.
-    pub(in crate::store) fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         self.digest
     }
 }
@@ -82,8 +79,9 @@ impl OrderedMap {
 mod tests {
     use std::collections::BTreeMap;
 
+    use quorate_base::prng::Prng;
+
     use super::*;
-    use crate::util::prng::Prng;
 
     #[test]
     fn it_behaves_like_a_btree_map() {

@@ -18,7 +18,6 @@ pub(super) struct Element<'a> {
 
 impl Element<'_> {
     /// The size of the element in a packed list, in bytes.
-    #[inline]
     pub(super) fn packed_bytes(&self) -> usize {
         packed_bytes(self.key.len(), self.value.len())
     }
@@ -51,7 +50,6 @@ fn append_length(length: usize, bytes: &mut Vec<u8>) {
 }
 
 /// Reads a length. Returns it with the remaining bytes.
-#[inline]
 fn read_length(bytes: &[u8]) -> Option<(usize, &[u8])> {
     let (&first, rest) = bytes.split_first()?;
     if first < LONG {
@@ -192,7 +190,6 @@ impl<'a> Elements<'a> {
     }
 
     /// Skips the next element, if there is one. Faster than [`Elements::next`].
-    #[inline]
     fn skip_one(&mut self) {
         match self.0 {
             [key, value, rest @ ..] if *key < LONG && *value < LONG => {
@@ -203,7 +200,6 @@ impl<'a> Elements<'a> {
     }
 
     /// Reads the next element. `None` if the bytes end too early.
-    #[inline]
     fn read(&mut self) -> Option<Element<'a>> {
         let (key, rest) = read_length(self.0)?;
         let (value, rest) = read_length(rest)?;
@@ -216,7 +212,6 @@ impl<'a> Elements<'a> {
 
 impl<'a> Iterator for Elements<'a> {
     type Item = Element<'a>;
-    #[inline]
     fn next(&mut self) -> Option<Element<'a>> {
         if self.0.is_empty() { None } else { Some(self.read().expect("packed elements are complete")) }
     }

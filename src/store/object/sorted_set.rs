@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use super::map::Map;
 use super::packed::{Element, Packed};
 use super::tree::{Removed, Tree, TreeBuilder};
-use crate::store::key::Key;
+use crate::key::Key;
 
 /// The size of a score in a key, in bytes.
 const SCORE_BYTES: usize = 8;
@@ -47,7 +47,7 @@ impl Score {
     }
 
     /// Encodes the score as eight bytes that have the same order as the scores.
-    pub(in crate::store) fn to_bytes(self) -> [u8; SCORE_BYTES] {
+    pub(crate) fn to_bytes(self) -> [u8; SCORE_BYTES] {
         let bits = self.0.to_bits();
         // Negative numbers must come first. Their sign bit is set, and higher remaining bits mean a lower
         // number, so all bits are inverted. For other numbers, the sign bit is set instead.
@@ -62,7 +62,7 @@ impl Score {
     }
 
     /// Decodes bytes that may be invalid. `None` if no score has these bytes.
-    pub(in crate::store) fn decode(bytes: [u8; SCORE_BYTES]) -> Option<Score> {
+    pub(crate) fn decode(bytes: [u8; SCORE_BYTES]) -> Option<Score> {
         Score::new(Score::of_bytes(bytes).0).filter(|score| score.to_bytes() == bytes)
     }
 }
@@ -291,8 +291,9 @@ impl Eq for SortedSet {}
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::prng::Prng;
+
     use super::*;
-    use crate::util::prng::Prng;
 
     #[test]
     fn building_a_set_is_like_inserting_each_member() {

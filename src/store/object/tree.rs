@@ -16,8 +16,9 @@ use std::mem;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
+use quorate_base::work;
+
 use super::packed::{Element, Elements, Packed};
-use crate::util::work;
 
 mod removal;
 
@@ -66,7 +67,7 @@ struct Child {
 }
 
 /// The size of a tree without its nodes. The tree of a small object is part of its entry.
-pub(super) const TREE_BYTES: usize = crate::util::portable::counted_size::<Tree>(24);
+pub(super) const TREE_BYTES: usize = quorate_base::portable::counted_size::<Tree>(24);
 
 /// Where an element is, or where a new one can be inserted. Every change of the tree invalidates it.
 #[derive(Clone, Copy, Debug)]
@@ -126,7 +127,6 @@ impl TreeBuilder {
 }
 
 /// The first bytes of a key, as a number with the same order. Shorter keys are filled with zeros.
-#[inline]
 fn prefix(key: &[u8]) -> u64 {
     let short = || (0..).zip(key).fold(0, |prefix, (at, byte)| prefix | u64::from(*byte) << (56 - 8 * at));
     key.first_chunk().map_or_else(short, |bytes| u64::from_be_bytes(*bytes))
@@ -528,8 +528,9 @@ impl ExactSizeIterator for TreeRange<'_> {}
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::prng::Prng;
+
     use super::*;
-    use crate::util::prng::Prng;
 
     pub(super) fn check(tree: &Tree, expected: &[(Vec<u8>, Vec<u8>)]) {
         assert_eq!(tree.len(), expected.len());

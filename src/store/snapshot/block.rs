@@ -1,21 +1,23 @@
 //! Encodes and decodes the blocks of a snapshot. `mod.rs` describes the format.
 
-use crate::store::blocked::BlockedClients;
-use crate::store::deleted::DeletedKeys;
-use crate::store::entry::Entry;
-use crate::store::entry::Revision;
-use crate::store::etcd::Part;
-use crate::store::key::Key;
-use crate::store::object::{ObjectType, Removed, Score};
-use crate::store::scripts::Scripts;
-use crate::store::settings::Settings;
-use crate::store::types::{ClientId, ClusterTime, Database, Token, WallOffset};
-use crate::store::users::Users;
-use crate::store::value::Value;
-use crate::store::version::ClusterVersion;
-use crate::util::bounded;
-use crate::util::codec::{self, DecodeError};
-use crate::util::limits::LIST_DEPTH_MAX;
+use quorate_base::bounded;
+use quorate_base::codec::{
+    DecodeError, {self},
+};
+use quorate_base::limits::LIST_DEPTH_MAX;
+
+use crate::blocked::BlockedClients;
+use crate::deleted::DeletedKeys;
+use crate::entry::{Entry, Revision};
+use crate::etcd::Part;
+use crate::key::Key;
+use crate::object::{ObjectType, Removed, Score};
+use crate::scripts::Scripts;
+use crate::settings::Settings;
+use crate::types::{ClientId, ClusterTime, Database, Token, WallOffset};
+use crate::users::Users;
+use crate::value::Value;
+use crate::version::ClusterVersion;
 
 // The first byte of a block: what the block contains.
 const KIND_HEADER: u8 = 1;
@@ -57,23 +59,23 @@ const INITIAL_CAPACITY_MAX: usize = 1 << 20;
 
 /// The header of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::store) struct Header {
+pub(crate) struct Header {
     /// The number of keys.
-    pub(in crate::store) keys: u64,
+    pub(crate) keys: u64,
     /// The number of stored replies.
-    pub(in crate::store) replies: u64,
+    pub(crate) replies: u64,
     /// The timestamp of the last log entry.
-    pub(in crate::store) clock: ClusterTime,
-    pub(in crate::store) revision: Revision,
+    pub(crate) clock: ClusterTime,
+    pub(crate) revision: Revision,
     /// The digest of the whole store.
-    pub(in crate::store) digest: u64,
-    pub(in crate::store) wall_offset: WallOffset,
+    pub(crate) digest: u64,
+    pub(crate) wall_offset: WallOffset,
 }
 
 impl Header {
     /// Encodes the header as a block. A zero wall-clock offset is omitted, for compatibility with old
     /// snapshots.
-    pub(in crate::store) fn encode(self) -> Vec<u8> {
+    pub(crate) fn encode(self) -> Vec<u8> {
         let Header { keys, replies, clock, revision, digest, wall_offset } = self;
         let mut block = vec![KIND_HEADER];
         block.extend([keys, replies, clock.0, revision.0, digest].map(u64::to_le_bytes).as_flattened());
@@ -86,7 +88,7 @@ impl Header {
 
 /// A block that is being written.
 #[derive(Clone, Debug)]
-pub(in crate::store) struct Block {
+pub(crate) struct Block {
     bytes: Vec<u8>,
     /// The size of the block's type and database, which precede the first element.
     head_bytes: usize,
@@ -96,12 +98,12 @@ pub(in crate::store) struct Block {
 
 impl Block {
     /// An empty block for keys with strings. It is complete when it has `block_bytes`.
-    pub(in crate::store) fn of_strings(database: Database, block_bytes: usize) -> Block {
+    pub(crate) fn of_strings(database: Database, block_bytes: usize) -> Block {
         Block::of_keys(database, KIND_STRINGS, block_bytes)
     }
 
     /// An empty block for keys with collections. It is complete when it has `block_bytes`.
-    pub(in crate::store) fn of_collections(database: Database, block_bytes: usize) -> Block {
+    pub(crate) fn of_collections(database: Database, block_bytes: usize) -> Block {
         Block::of_keys(database, KIND_COLLECTIONS, block_bytes)
     }
 
@@ -115,47 +117,47 @@ impl Block {
     }
 
     /// An empty block for stored replies. It is complete when it has `block_bytes`.
-    pub(in crate::store) fn of_replies(block_bytes: usize) -> Block {
+    pub(crate) fn of_replies(block_bytes: usize) -> Block {
         Block::new(&[KIND_REPLIES], block_bytes)
     }
 
     /// The first block: the version of the cluster. `None` in the first version, for compatibility with old
     /// snapshots. This block never changes, so that every release can read it.
-    pub(in crate::store) fn of_version(version: ClusterVersion) -> Option<Vec<u8>> {
+    pub(crate) fn of_version(version: ClusterVersion) -> Option<Vec<u8>> {
         let [low, high] = version.0.to_le_bytes();
         (version != ClusterVersion::default()).then(|| vec![KIND_VERSION, low, high])
     }
 
     /// Encodes the settings of the cluster as one block. `None` if none was changed.
-    pub(in crate::store) fn of_settings(settings: &Settings) -> Option<Vec<u8>> {
+    pub(crate) fn of_settings(settings: &Settings) -> Option<Vec<u8>> {
         let encoded = settings.encode();
         (!encoded.is_empty()).then(|| [&[KIND_SETTINGS], encoded.as_bytes()].concat())
     }
 
     /// Encodes the users as one block. `None` if they have never been changed.
-    pub(in crate::store) fn of_users(users: &Users) -> Option<Vec<u8>> {
+    pub(crate) fn of_users(users: &Users) -> Option<Vec<u8>> {
         (users.revision() > 0).then(|| [&[KIND_USERS][..], &users.encode()].concat())
     }
 
     /// Encodes the blocked clients as one block. `None` if there are none.
-    pub(in crate::store) fn of_blocked(blocked: &BlockedClients) -> Option<Vec<u8>> {
+    pub(crate) fn of_blocked(blocked: &BlockedClients) -> Option<Vec<u8>> {
         (!blocked.is_empty()).then(|| [&[KIND_BLOCKED][..], &blocked.encode()].concat())
     }
 
     /// Encodes scripts and functions as one block. `None` if none was ever loaded.
-    pub(in crate::store) fn of_scripts(scripts: &Scripts) -> Option<Vec<u8>> {
+    pub(crate) fn of_scripts(scripts: &Scripts) -> Option<Vec<u8>> {
         (!scripts.is_empty()).then(|| [&[KIND_SCRIPTS][..], &scripts.encode()].concat())
     }
 
     /// Encodes metadata of the etcd API.
-    pub(in crate::store) fn of_etcd(part: &Part) -> Vec<u8> {
+    pub(crate) fn of_etcd(part: &Part) -> Vec<u8> {
         let mut block = vec![KIND_ETCD];
         codec::encode_into(part, &mut block);
         block
     }
 
     /// Encodes the record of deleted keys. `None` if there were none.
-    pub(in crate::store) fn of_deleted(database: Database, deleted: &DeletedKeys) -> Option<Vec<u8>> {
+    pub(crate) fn of_deleted(database: Database, deleted: &DeletedKeys) -> Option<Vec<u8>> {
         (!deleted.is_empty()).then(|| [&[KIND_DELETED, database.number()], &deleted.encode()[..]].concat())
     }
 
@@ -168,7 +170,7 @@ impl Block {
     }
 
     /// Adds a key with its string, revision and expiry time. Returns whether the block has room for more.
-    pub(in crate::store) fn add_string(&mut self, key: &Key, value: &[u8], entry: &Entry) -> bool {
+    pub(crate) fn add_string(&mut self, key: &Key, value: &[u8], entry: &Entry) -> bool {
         let key = key.as_bytes();
         let mut numbers = [0; KEY_NUMBERS_BYTES];
         numbers[..4].copy_from_slice(&length_field(key.len()).to_le_bytes());
@@ -184,7 +186,7 @@ impl Block {
 
     /// Adds a record with the next elements of a collection, until the block is full. Returns whether the
     /// block has room for more.
-    pub(in crate::store) fn add_piece(&mut self, collection: &mut PartialCollection) -> bool {
+    pub(crate) fn add_piece(&mut self, collection: &mut PartialCollection) -> bool {
         let PartialCollection { key, entry, next } = collection;
         let (key, value) = (key.as_bytes(), entry.value());
         let type_offset = self.bytes.len();
@@ -213,7 +215,7 @@ impl Block {
 
     /// Adds the stored replies to a request. A retry of the request gets them even after the snapshot was
     /// loaded. Returns whether the block has room for more.
-    pub(in crate::store) fn add_reply(
+    pub(crate) fn add_reply(
         &mut self,
         sequence: u64,
         client: ClientId,
@@ -234,7 +236,7 @@ impl Block {
     }
 
     /// The encoded block, unless it is empty.
-    pub(in crate::store) fn finish(self) -> Option<Vec<u8>> {
+    pub(crate) fn finish(self) -> Option<Vec<u8>> {
         (self.bytes.len() > self.head_bytes).then_some(self.bytes)
     }
 
@@ -293,7 +295,7 @@ fn length_field(count: usize) -> u32 {
 
 /// A collection of which only some elements have been written.
 #[derive(Clone, Debug)]
-pub(in crate::store) struct PartialCollection {
+pub(crate) struct PartialCollection {
     key: Key,
     entry: Entry,
     /// The position of the next element to write.
@@ -301,16 +303,16 @@ pub(in crate::store) struct PartialCollection {
 }
 
 impl PartialCollection {
-    pub(in crate::store) fn new(key: Key, entry: Entry) -> PartialCollection {
+    pub(crate) fn new(key: Key, entry: Entry) -> PartialCollection {
         PartialCollection { key, entry, next: 0 }
     }
 
-    pub(in crate::store) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.next == self.entry.value().packed_len()
     }
 
     /// The memory of the elements, to free it in steps after the collection was dropped.
-    pub(in crate::store) fn garbage(&self) -> Removed {
+    pub(crate) fn garbage(&self) -> Removed {
         self.entry.value().garbage()
     }
 }

@@ -9,7 +9,7 @@ use std::ops::Bound;
 
 /// An iteration over a map that changes in the meantime.
 #[derive(Clone, Debug)]
-pub(in crate::store) struct SnapshotIterator<K, V> {
+pub(crate) struct SnapshotIterator<K, V> {
     remaining: Remaining<K>,
     /// Values that were removed from the map and have not been returned yet.
     saved: BTreeMap<K, V>,
@@ -45,17 +45,17 @@ impl<K: Ord> Remaining<K> {
 }
 
 impl<K: Ord + Clone, V> SnapshotIterator<K, V> {
-    pub(in crate::store) fn new() -> SnapshotIterator<K, V> {
+    pub(crate) fn new() -> SnapshotIterator<K, V> {
         SnapshotIterator { remaining: Remaining::Everything, saved: BTreeMap::new() }
     }
 
     /// Whether the iteration has not reached this key yet.
-    pub(in crate::store) fn is_ahead(&self, key: &K) -> bool {
+    pub(crate) fn is_ahead(&self, key: &K) -> bool {
         self.remaining.includes(key)
     }
 
     /// Saves a value that is being removed from the map.
-    pub(in crate::store) fn save(&mut self, key: K, value: V) {
+    pub(crate) fn save(&mut self, key: K, value: V) {
         let known = self.saved.insert(key, value);
         assert!(known.is_none(), "a value can only be removed once");
     }
@@ -63,7 +63,7 @@ impl<K: Ord + Clone, V> SnapshotIterator<K, V> {
     /// Passes the next values to `give`, in order, until `give` returns `false`. `range` iterates over the
     /// map from a key on. The snapshot only contains the values for which `belongs` is true, and the saved
     /// ones.
-    pub(in crate::store) fn continue_with<'a, I: Iterator<Item = (&'a K, &'a V)>>(
+    pub(crate) fn continue_with<'a, I: Iterator<Item = (&'a K, &'a V)>>(
         &mut self,
         range: impl FnOnce(Bound<&K>) -> I,
         belongs: impl Fn(&K, &V) -> bool,

@@ -12,17 +12,16 @@ use std::mem;
 
 use super::block::{Block, PartialCollection};
 use super::iterator::Remaining;
-use crate::store::entry::Entry;
-use crate::store::entry::Revision;
-use crate::store::etcd::EtcdSnapshot;
-use crate::store::key::Key;
-use crate::store::object::{Object, Removed};
-use crate::store::table::Table;
-use crate::store::types::Database;
+use crate::entry::{Entry, Revision};
+use crate::etcd::EtcdSnapshot;
+use crate::key::Key;
+use crate::object::{Object, Removed};
+use crate::table::Table;
+use crate::types::Database;
 
 /// Iterates over the keys as they were at a certain revision.
 #[derive(Clone, Debug)]
-pub(in crate::store) struct KeySnapshot {
+pub(crate) struct KeySnapshot {
     /// The number of the database when the snapshot began.
     database: Database,
     /// The latest revision when the snapshot began. Entries with a higher revision are not part of the
@@ -54,7 +53,7 @@ pub(in crate::store) struct KeySnapshot {
 impl KeySnapshot {
     /// Starts a snapshot of all entries up to `revision`, in blocks of about `bytes` bytes. The metadata in
     /// `etcd` and the encoded block in `deleted` follow the keys.
-    pub(in crate::store) fn new(
+    pub(crate) fn new(
         database: Database,
         revision: Revision,
         bytes: usize,
@@ -77,17 +76,17 @@ impl KeySnapshot {
         }
     }
 
-    pub(in crate::store) fn database(&self) -> Database {
+    pub(crate) fn database(&self) -> Database {
         self.database
     }
 
     /// Whether an entry is part of the snapshot, and has not been written yet.
-    pub(in crate::store) fn needs(&self, key: &Key, entry: &Entry) -> bool {
+    pub(crate) fn needs(&self, key: &Key, entry: &Entry) -> bool {
         entry.revision() <= self.revision && self.remaining.includes(key)
     }
 
     /// Saves an entry that is about to change or to be deleted.
-    pub(in crate::store) fn save(&mut self, key: &Key, entry: &Entry) {
+    pub(crate) fn save(&mut self, key: &Key, entry: &Entry) {
         if self.needs(key, entry) {
             self.write(key, entry);
         }
@@ -95,7 +94,7 @@ impl KeySnapshot {
 
     /// Takes over the table when all keys are deleted. If that happens again, the new keys are not part of
     /// the snapshot.
-    pub(in crate::store) fn save_all(&mut self, entries: &mut Table) {
+    pub(crate) fn save_all(&mut self, entries: &mut Table) {
         if self.old_table.is_none() && !matches!(self.remaining, Remaining::Nothing) {
             self.old_table = Some(mem::take(entries));
         }
@@ -103,12 +102,12 @@ impl KeySnapshot {
 
     /// The table that [`KeySnapshot::save_all`] has taken over, so that the keyspace can free it in steps
     /// when the snapshot ends.
-    pub(in crate::store) fn into_old_table(self) -> Option<Table> {
+    pub(crate) fn into_old_table(self) -> Option<Table> {
         self.old_table
     }
 
     /// The next block. `None`: the snapshot is complete.
-    pub(in crate::store) fn next_block(&mut self, entries: &Table) -> Option<Vec<u8>> {
+    pub(crate) fn next_block(&mut self, entries: &Table) -> Option<Vec<u8>> {
         self.continue_collections();
         if self.complete_blocks.is_empty() {
             match self.old_table.take() {
@@ -171,14 +170,14 @@ impl KeySnapshot {
 
     /// For a snapshot that is canceled: drops the collections that are not written completely. `take_garbage`
     /// then returns their memory.
-    pub(in crate::store) fn cancel_collections(&mut self) {
+    pub(crate) fn cancel_collections(&mut self) {
         self.incomplete_collections
             .drain(..)
             .for_each(|collection| self.garbage.append(collection.garbage()));
     }
 
     /// Returns the memory that the snapshot does not need any more.
-    pub(in crate::store) fn take_garbage(&mut self) -> Removed {
+    pub(crate) fn take_garbage(&mut self) -> Removed {
         mem::take(&mut self.garbage)
     }
 

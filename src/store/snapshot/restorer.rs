@@ -2,21 +2,22 @@
 
 use std::ops::Bound;
 
+use quorate_base::codec::DecodeError;
+
 use super::block::{Content, DecodedPiece, Header, Reader};
-use crate::store::blocked::BlockedClients;
-use crate::store::databases::Databases;
-use crate::store::entry::Entry;
-use crate::store::key::Key;
-use crate::store::keyspace::Keyspace;
-use crate::store::object::Builder;
-use crate::store::scripts::Scripts;
-use crate::store::session::ClientSessions;
-use crate::store::settings::Settings;
-use crate::store::state_machine::Store;
-use crate::store::types::Database;
-use crate::store::users::Users;
-use crate::store::version::ClusterVersion;
-use crate::util::codec::DecodeError;
+use crate::blocked::BlockedClients;
+use crate::databases::Databases;
+use crate::entry::Entry;
+use crate::key::Key;
+use crate::keyspace::Keyspace;
+use crate::object::Builder;
+use crate::scripts::Scripts;
+use crate::session::ClientSessions;
+use crate::settings::Settings;
+use crate::state_machine::Store;
+use crate::types::Database;
+use crate::users::Users;
+use crate::version::ClusterVersion;
 
 /// Loads a store. After an error it must not be used any more.
 #[derive(Debug, Default)]
@@ -155,9 +156,10 @@ impl Restorer {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::limits::VALUE_BYTES_MAX_V3;
+
     use super::*;
-    use crate::store::{Database, Expiry, Key, Keyspace};
-    use crate::util::limits::VALUE_BYTES_MAX_V3;
+    use crate::{Database, Expiry, Key, Keyspace};
 
     #[test]
     fn the_digests_of_earlier_builds_are_accepted() {

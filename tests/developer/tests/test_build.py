@@ -11,7 +11,8 @@ class Programs(unittest.TestCase):
     def test_cargo_install_installs_only_the_server(self):
         done = subprocess.run(["cargo", "metadata", "--no-deps", "--format-version", "1"],
                               cwd=build.REPOSITORY, capture_output=True, check=True)
-        [package] = json.loads(done.stdout)["packages"]
+        packages = json.loads(done.stdout)["packages"]
+        [package] = [package for package in packages if package["name"] == "quorate"]
         programs = [target["name"] for target in package["targets"]
                     if target["kind"] == ["bin"] and not target.get("required-features")]
         self.assertEqual(programs, ["quorate"])

@@ -2,25 +2,28 @@
 
 use std::borrow::Cow;
 
+use quorate_base::hexadecimal;
+use quorate_base::limits::COMMAND_BYTES_MAX;
+use quorate_lua as lua;
+use quorate_lua::{Arguments, Error, Host, Machine, Name, format_general};
+use quorate_store::{Database, Store, Value};
 use smallvec::SmallVec;
 
 use super::registry::{Registered, Registry};
 use super::values::{error_table, to_script, with_field};
 use super::{hash_of, work};
-use crate::commands::arguments::{Words, to_database};
-use crate::commands::error::CommandError;
-use crate::commands::execute;
-use crate::commands::execute::checks::{check_permission, check_version, unknown_in_script};
-use crate::commands::invocation::Invocation;
-use crate::commands::keyspace::blocking::may_wait;
-use crate::commands::keyspace::geo::{self, GEORADIUS_STORE};
-use crate::commands::scripts::shebang::ALLOW_OOM;
-use crate::commands::spec::{Categories, Command, Flags, Outcome};
-use crate::commands::table::{find_any_arity, find_name};
-use crate::lua::{self, Arguments, Error, Host, Machine, Name, format_general};
-use crate::store::{Database, Store, Value};
-use crate::util::hexadecimal;
-use crate::util::limits::COMMAND_BYTES_MAX;
+use crate::arguments::{Words, to_database};
+use crate::error::CommandError;
+use crate::execute;
+use crate::execute::checks::{check_permission, check_version, unknown_in_script};
+use crate::invocation::Invocation;
+use crate::keyspace::blocking::may_wait;
+use crate::keyspace::geo::{
+    GEORADIUS_STORE, {self},
+};
+use crate::scripts::shebang::ALLOW_OOM;
+use crate::spec::{Categories, Command, Flags, Outcome};
+use crate::table::{find_any_arity, find_name};
 
 /// The version of Redis whose behaviour scripts find.
 const REDIS_VERSION: (u8, u8, u8) = (7, 0, 15);
@@ -255,7 +258,9 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
                 .map(|words| self.execute(&Words::new(words.iter().map(|word| &**word)), machine.steps()))
             {
                 Ok(outcome) => outcome,
-                Err(CommandError(error)) => return Ok(lua::Value::Table(error_table(machine, &error))),
+                Err(CommandError(error)) => {
+                    return Ok(lua::Value::Table(error_table(machine, &error)));
+                }
             }
         };
         let reply = outcome.unwrap_or_else(Value::from);

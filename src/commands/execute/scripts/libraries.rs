@@ -4,22 +4,23 @@
 //! of a library have their initial values in each call. In Redis they keep their values until the server
 //! restarts, and can differ between replicas.
 
+use quorate_base::limits::SCRIPT_BYTES_MAX;
+use quorate_base::text::without_byte_order_mark;
+use quorate_lua::{Failure, Limits, Machine, Script, Thrown};
+use quorate_rdb::{OPCODE_FUNCTION, encoding};
+use quorate_store::scripts::{CompiledScripts, KnownScript, Library, LibraryFunction, ScriptHash};
+use quorate_store::{Store, Value};
+
 use super::host::{Access, ScriptHost};
 use super::machine::{Call, FunctionCall, LIMITS};
 use super::registry::Registry;
 use super::{check_text, hash_of, machine};
-use crate::commands::arguments::{Arguments, to_option};
-use crate::commands::batch::Batch;
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::scripts::shebang;
-use crate::commands::spec::Outcome;
-use crate::lua::{self, Failure, Limits, Machine, Script, Thrown};
-use crate::rdb::{OPCODE_FUNCTION, encoding};
-use crate::store::scripts::{CompiledScripts, KnownScript, Library, LibraryFunction, ScriptHash};
-use crate::store::{Store, Value};
-use crate::util::limits::SCRIPT_BYTES_MAX;
-use crate::util::text::without_byte_order_mark;
+use crate::arguments::{Arguments, to_option};
+use crate::batch::Batch;
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::scripts::shebang;
+use crate::spec::Outcome;
 
 /// The state of `math.random` while a library is executed.
 const LOADING_SEED: u64 = 0;
@@ -65,7 +66,7 @@ pub(super) fn call(
     library: &Script,
     function: &FunctionCall,
     call: &Call<'_>,
-) -> Result<lua::Value, Failure> {
+) -> Result<quorate_lua::Value, Failure> {
     host.registry = Some(Registry::for_call(&function.name));
     // A library that was stored in cluster version 5 may use random numbers. With the same ones as then, it
     // registers the same functions.
@@ -177,7 +178,7 @@ fn registered_functions(
     let is_version_5 = machine.is_version_5();
     let steps = if is_version_5 { LIMITS.steps } else { store.interpreter().steps_left() };
     machine.begin(Limits { steps, ..LIMITS }, LOADING_SEED);
-    machine::set_arguments(machine, [lua::Value::Nil; 2]);
+    machine::set_arguments(machine, [quorate_lua::Value::Nil; 2]);
     let outcome = machine.run(&mut host, library);
     let refusal = |text: &str| CommandError::new(&format!("Error registering functions: {text}"));
     if !is_version_5 {

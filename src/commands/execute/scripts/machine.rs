@@ -2,17 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::hexadecimal;
+use quorate_base::limits::{SCRIPT_ERROR_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPT_STEPS_MAX};
+use quorate_lua as lua;
+use quorate_lua::{Failure, LimitError, Limits, Machine, Name, Thrown};
+use quorate_store::scripts::{CompiledScripts, KnownScript, ScriptHash};
+use quorate_store::{ClusterVersion, Database, Store, Value};
+
 use super::host::{Access, HostFunction, ScriptHost};
 use super::{check_text, reply, values};
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::scripts::missing_script;
-use crate::commands::scripts::shebang::{self, ALLOW_OOM, NO_WRITES};
-use crate::lua::{self, Failure, LimitError, Limits, Machine, Name, Thrown};
-use crate::store::scripts::{CompiledScripts, KnownScript, ScriptHash};
-use crate::store::{ClusterVersion, Database, Store, Value};
-use crate::util::hexadecimal;
-use crate::util::limits::{SCRIPT_ERROR_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPT_STEPS_MAX};
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::scripts::missing_script;
+use crate::scripts::shebang::{
+    ALLOW_OOM, NO_WRITES, {self},
+};
 
 /// When the texts of all compiled scripts exceed those of the stored ones by this size, in bytes, they are
 /// removed from the interpreter, and compiled again when they are needed.

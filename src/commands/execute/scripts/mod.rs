@@ -2,8 +2,8 @@
 //!
 //! A script that may write is one log entry, and every node executes it. Its commands use the same functions
 //! as those of clients, with the same checks ([`execute`](super::execute)). Everything that a script can
-//! observe is equal on all nodes: the time is that of the log entry, and [`lua`](crate::lua) counts its steps
-//! and its memory.
+//! observe is equal on all nodes: the time is that of the log entry, and [`lua`](quorate_lua) counts its
+//! steps and its memory.
 //!
 //! A script that only reads needs no log entry. Its text does not say that, so the leader tries: it executes
 //! the script like a read, and appends it to the log if it attempts to write. From then on, it appends the
@@ -34,20 +34,20 @@ mod reply;
 mod values;
 mod work;
 
-use ring::digest;
-
-use crate::commands::arguments::{Arguments, to_integer};
-use crate::commands::error::CommandError;
-use crate::commands::invocation::Invocation;
-use crate::commands::scripts::missing_script;
-use crate::commands::spec::{Outcome, Run};
-use crate::store::scripts::ScriptHash;
-use crate::store::{Store, Value};
-use crate::util::hexadecimal;
-use crate::util::limits::SCRIPT_BYTES_MAX;
-use crate::util::portable::to_usize;
 use host::Access;
 use machine::{Call, Source};
+use quorate_base::hexadecimal;
+use quorate_base::limits::SCRIPT_BYTES_MAX;
+use quorate_base::portable::to_usize;
+use quorate_store::scripts::ScriptHash;
+use quorate_store::{Store, Value};
+use ring::digest;
+
+use crate::arguments::{Arguments, to_integer};
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::scripts::missing_script;
+use crate::spec::{Outcome, Run};
 
 /// The hash by which clients call a script.
 fn hash_of(text: &[u8]) -> ScriptHash {

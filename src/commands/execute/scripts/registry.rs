@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::commands::scripts::shebang;
-use crate::lua::{self, Error, Machine};
-use crate::store::scripts::LibraryFunction;
-use crate::util::limits::FUNCTIONS_BYTES_MAX;
+use quorate_base::limits::FUNCTIONS_BYTES_MAX;
+use quorate_lua as lua;
+use quorate_lua::{Error, Machine};
+use quorate_store::scripts::LibraryFunction;
+
+use crate::scripts::shebang;
 
 /// The functions that a library has registered so far.
 #[derive(Default)]
@@ -71,7 +73,9 @@ impl Registered {
                                 "function_name argument given to redis.register_function must be a string",
                             ));
                         }
-                        (b"description", lua::Value::String(_)) => description = machine.to_bytes(value),
+                        (b"description", lua::Value::String(_)) => {
+                            description = machine.to_bytes(value);
+                        }
                         (b"description", _) => {
                             return Err(Error::new(
                                 "description argument given to redis.register_function must be a string",

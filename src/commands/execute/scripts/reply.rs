@@ -3,14 +3,15 @@
 //! A table can contain the same table or string many times, so a small result can stand for an almost endless
 //! reply. Therefore every part is counted as it is converted.
 
+use quorate_base::limits::{FRAME_BYTES_MAX, REPLY_DEPTH_MAX, SCRIPT_MEMORY_BYTES_MAX};
+use quorate_lua as lua;
+use quorate_lua::{Heap, Machine, Name, TableId, format_general, to_integer};
+use quorate_store::{Score, Value};
 use smallvec::SmallVec;
 
 use super::machine::ScriptError;
 use super::values::to_line;
-use crate::commands::error::CommandError;
-use crate::lua::{self, Heap, Machine, Name, TableId, format_general, to_integer};
-use crate::store::{Score, Value};
-use crate::util::limits::{FRAME_BYTES_MAX, REPLY_DEPTH_MAX, SCRIPT_MEMORY_BYTES_MAX};
+use crate::error::CommandError;
 
 /// The steps to convert a value, without its bytes.
 const VALUE_STEPS: usize = 16;
@@ -80,7 +81,9 @@ impl<'a> Typed<'a> {
         if let Some(number) = text(table, Name::BigNumber) {
             return Some(Typed::Bytes(number));
         }
-        let lua::Value::Table(parts) = heap.get(table, Name::VerbatimString.into()) else { return None };
+        let lua::Value::Table(parts) = heap.get(table, Name::VerbatimString.into()) else {
+            return None;
+        };
         text(parts, Name::Format).and(text(parts, Name::String)).map(Typed::Bytes)
     }
 

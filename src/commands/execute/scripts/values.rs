@@ -1,8 +1,9 @@
 //! Converts replies of commands to values of scripts.
 
-use crate::lua::{self, Error, Machine, Name};
-use crate::resp::number::format_f64;
-use crate::store::Value;
+use quorate_lua as lua;
+use quorate_lua::{Error, Machine, Name};
+use quorate_store::Value;
+use quorate_wire::resp::number::format_f64;
 
 /// A text on one line, as errors and simple strings must be. As in Redis, it ends before the first zero byte.
 pub(super) fn to_line(text: &[u8]) -> String {

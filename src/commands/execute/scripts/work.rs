@@ -2,14 +2,15 @@
 //! script.
 //!
 //! All nodes must count the same, so the result follows from the command and from the keys, not from a clock
-//! or the processor (see [`portable`](crate::util::portable)).
+//! or the processor (see [`portable`](quorate_base::portable)).
 
-use crate::commands::invocation::Invocation;
-use crate::commands::keyspace::work;
-use crate::commands::spec::Flags;
-use crate::resp::number::parse_i64;
-use crate::store::{Entry, Key, Object, Store};
-use crate::util::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX};
+use quorate_base::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX};
+use quorate_store::{Entry, Key, Object, Store};
+use quorate_wire::resp::number::parse_i64;
+
+use crate::invocation::Invocation;
+use crate::keyspace::work;
+use crate::spec::Flags;
 
 /// The steps of a command that touches few elements.
 const COMMAND: usize = 100;

@@ -1,14 +1,15 @@
 //! XADD, XRANGE, XDEL, XTRIM and XSETID: the entries of a stream.
 
+use quorate_base::portable::to_usize;
+use quorate_store::stream::{Excess, Stream, StreamEntry, StreamId};
+use quorate_store::{Key, Keyspace, Value};
+
 use super::ids::{invalid, reply_id, to_end, to_id, to_number, to_start};
 use super::{stream_of, wall_time};
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::keyspace::collections::reply;
-use crate::commands::spec::Outcome;
-use crate::store::stream::{Excess, Stream, StreamEntry, StreamId};
-use crate::store::{Key, Keyspace, Value};
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::keyspace::collections::reply;
+use crate::spec::Outcome;
 
 /// `MAXLEN ~` and `MINID ~` remove at most this number of entries, unless `LIMIT` says otherwise.
 const TRIMMED_MAX: usize = 10_000;

@@ -3,16 +3,18 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::portable::to_usize;
+use quorate_base::time::WallClock;
+use quorate_store::stream::{GroupEditor, Pending, Stream, StreamId};
+use quorate_store::{Keyspace, Value};
+
 use super::entries::reply_entry;
 use super::ids::{reply_id, to_end, to_id, to_range_id, to_start};
 use super::{add_consumer, group_of, no_group, stream_of, wall_time};
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::keyspace::collections::{reply, reply_within};
-use crate::commands::spec::Outcome;
-use crate::store::stream::{GroupEditor, Pending, Stream, StreamId};
-use crate::store::{Keyspace, Value, WallClock};
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::keyspace::collections::{reply, reply_within};
+use crate::spec::Outcome;
 
 /// The number of entries that XAUTOCLAIM claims without `COUNT`.
 const CLAIMED_DEFAULT: usize = 100;

@@ -1,8 +1,9 @@
 //! The ids of entries as clients write them.
 
-use crate::commands::error::CommandError;
-use crate::store::Value;
-use crate::store::stream::StreamId;
+use quorate_store::Value;
+use quorate_store::stream::StreamId;
+
+use crate::error::CommandError;
 
 /// Parses an id such as `5-1`: milliseconds and a sequence number. If the word has only the milliseconds, the
 /// sequence number is `number`.

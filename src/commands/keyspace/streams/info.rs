@@ -1,17 +1,18 @@
 //! XINFO: what a stream, its groups and their consumers consist of.
 
+use quorate_base::limits::REPLY_BYTES_MAX;
+use quorate_base::portable::to_usize;
+use quorate_store::stream::{Group, Stream, StreamId};
+use quorate_store::{Keyspace, Value};
+
 use super::entries::reply_entry;
 use super::groups::idle;
 use super::ids::reply_id;
 use super::{group_of, stream_of};
-use crate::commands::arguments::{Arguments, to_integer, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::keyspace::collections::{reply, reply_within};
-use crate::commands::spec::Outcome;
-use crate::store::stream::{Group, Stream, StreamId};
-use crate::store::{Keyspace, Value};
-use crate::util::limits::REPLY_BYTES_MAX;
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_integer, to_option};
+use crate::error::CommandError;
+use crate::keyspace::collections::{reply, reply_within};
+use crate::spec::Outcome;
 
 /// `XINFO STREAM key FULL` returns this number of entries of each list without `COUNT`.
 const FULL_COUNT: usize = 10;

@@ -10,12 +10,14 @@
 //!
 //! Times and generated ids come from the log entry of the command, so they are the same on all nodes.
 
-use crate::commands::arguments::Arguments;
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Command, Keys, Run, commands, usage};
-use crate::commands::subcommands::{container, help};
-use crate::store::stream::{Group, Stream};
-use crate::store::{Key, Keyspace, Value, WallClock};
+use quorate_base::time::WallClock;
+use quorate_store::stream::{Group, Stream};
+use quorate_store::{Key, Keyspace, Value};
+
+use crate::arguments::Arguments;
+use crate::error::CommandError;
+use crate::spec::{Command, Keys, Run, commands, usage};
+use crate::subcommands::{container, help};
 
 mod entries;
 mod groups;
@@ -24,10 +26,10 @@ mod info;
 mod read;
 mod work;
 
-pub(in crate::commands) use read::{StreamRead, reading_group, wait_time};
+pub(crate) use read::{StreamRead, reading_group, wait_time};
 pub(super) use work::returned_entries;
 
-pub(in crate::commands) const COMMANDS: &[Command] = commands! {
+pub(crate) const COMMANDS: &[Command] = commands! {
     "xadd" -5 [WRITE DENYOOM FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(1), or O(N) when N entries are trimmed"
         "Appends an entry to a stream. Returns its id."

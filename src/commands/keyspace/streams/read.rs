@@ -3,23 +3,24 @@
 //!
 //! With `BLOCK`, a client waits until there is such an entry; see [`blocking`](super::super::blocking).
 
+use quorate_base::portable::to_usize;
+use quorate_base::time::Span;
+use quorate_store::stream::{GroupEditor, Stream, StreamId};
+use quorate_store::{Key, Keyspace, Value};
+
 use super::entries::reply_entry;
 use super::ids::{reply_id, to_id};
 use super::{add_consumer, no_group, wall_time};
-use crate::commands::arguments::{Arguments, to_integer, to_key, to_option};
-use crate::commands::error::CommandError;
-use crate::commands::keyspace::collections::reply_within;
-use crate::commands::spec::Outcome;
-use crate::raft::Span;
-use crate::store::stream::{GroupEditor, Stream, StreamId};
-use crate::store::{Key, Keyspace, Value};
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_integer, to_key, to_option};
+use crate::error::CommandError;
+use crate::keyspace::collections::reply_within;
+use crate::spec::Outcome;
 
 /// A client that has waited without `COUNT` gets at most this number of entries.
 const SERVED_MAX: usize = 1_000;
 
 /// The parsed arguments of XREAD and XREADGROUP.
-pub(in crate::commands) struct StreamRead<'a> {
+pub(crate) struct StreamRead<'a> {
     /// How long to wait; 0 without a limit. `None`: do not wait.
     block: Option<i64>,
     /// Maximum number of entries of each stream.
@@ -50,7 +51,7 @@ enum Start {
 
 impl<'a> StreamRead<'a> {
     /// Parses the arguments up to the ids, which [`StreamRead::starts`] parses.
-    pub(in crate::commands) fn parse(args: &Arguments<'a>) -> Result<StreamRead<'a>, CommandError> {
+    pub(crate) fn parse(args: &Arguments<'a>) -> Result<StreamRead<'a>, CommandError> {
         let is_group_read = args.command == "xreadgroup";
         let (mut block, mut count, mut reader, mut needs_acknowledgement) = (None, None, None, true);
         let only_for_groups = |option: &str| {
@@ -102,8 +103,8 @@ impl<'a> StreamRead<'a> {
     }
 
     /// The keys of the streams.
-    pub(in crate::commands) fn keys(&self) -> Result<Vec<Key>, CommandError> {
-        crate::commands::arguments::to_keys(self.keys)
+    pub(crate) fn keys(&self) -> Result<Vec<Key>, CommandError> {
+        crate::arguments::to_keys(self.keys)
     }
 
     /// Parses the ids. As in Redis, the type of each key and its group are checked first.
@@ -135,7 +136,7 @@ impl<'a> StreamRead<'a> {
 
     /// The arguments to store for a client that has to wait. `$` is replaced by the present last id:
     /// evaluated later, it would skip the entries that the client waits for.
-    pub(in crate::commands) fn waiting_arguments(
+    pub(crate) fn waiting_arguments(
         &self,
         store: &Keyspace,
         args: &Arguments<'_>,
@@ -164,7 +165,7 @@ impl<'a> StreamRead<'a> {
     }
 
     /// XREAD: the new entries of all streams. `None` if there are none.
-    pub(in crate::commands) fn read(&self, store: &Keyspace) -> Result<Option<Value>, CommandError> {
+    pub(crate) fn read(&self, store: &Keyspace) -> Result<Option<Value>, CommandError> {
         let mut bytes_max = self.reply_bytes_max;
         let mut found = Vec::new();
         for (key, start) in self.keys.iter().zip(self.starts(store)?) {
@@ -195,7 +196,7 @@ impl<'a> StreamRead<'a> {
     }
 
     /// XREADGROUP: delivers entries of all streams to the consumer. `None` if there are none.
-    pub(in crate::commands) fn deliver(&self, store: &mut Keyspace) -> Result<Option<Value>, CommandError> {
+    pub(crate) fn deliver(&self, store: &mut Keyspace) -> Result<Option<Value>, CommandError> {
         let reader = self.reader.expect("it was parsed as XREADGROUP");
         let starts = self.starts(store)?;
         let mut bytes_max = self.reply_bytes_max;
@@ -222,11 +223,7 @@ impl<'a> StreamRead<'a> {
 
     /// Serves a client that has waited for one of the streams. `None` if it has no new entries for the
     /// client.
-    pub(in crate::commands) fn serve(
-        &self,
-        store: &mut Keyspace,
-        key: &Key,
-    ) -> Result<Option<Value>, CommandError> {
+    pub(crate) fn serve(&self, store: &mut Keyspace, key: &Key) -> Result<Option<Value>, CommandError> {
         let key = key.as_bytes();
         let count = Some(self.count.unwrap_or(SERVED_MAX));
         let mut bytes_max = self.reply_bytes_max;
@@ -266,14 +263,14 @@ fn to_block(word: &[u8]) -> Result<i64, CommandError> {
 }
 
 /// How long XREAD and XREADGROUP wait: `None` if they do not. `Some(None)`: without a limit.
-pub(in crate::commands) fn wait_time(args: &Arguments<'_>) -> Option<Option<Span>> {
+pub(crate) fn wait_time(args: &Arguments<'_>) -> Option<Option<Span>> {
     let time = StreamRead::parse(args).ok()?.block?;
     Some(Some(Span::milliseconds(1).times(time.unsigned_abs())).filter(|span| *span > Span(0)))
 }
 
 /// The group in the valid arguments of XREADGROUP. `None` for another command. When one waiting client finds
 /// no new entries, the other waiting clients of its group are skipped.
-pub(in crate::commands) fn reading_group<'a>(args: &Arguments<'a>) -> Option<&'a [u8]> {
+pub(crate) fn reading_group<'a>(args: &Arguments<'a>) -> Option<&'a [u8]> {
     StreamRead::parse(args).ok()?.reader.map(|reader| reader.group)
 }
 

@@ -1,18 +1,19 @@
-//! Estimates how many entries a read returns, for [`work`](crate::commands::keyspace::work).
+//! Estimates how many entries a read returns, for [`work`](crate::keyspace::work).
+
+use quorate_base::portable::to_usize;
+use quorate_store::stream::{Stream, StreamId};
+use quorate_store::{Key, Keyspace};
 
 use super::entries::to_range;
 use super::read::StreamRead;
-use crate::commands::arguments::{Arguments, to_integer};
-use crate::commands::error::CommandError;
-use crate::store::stream::{Stream, StreamId};
-use crate::store::{Key, Keyspace};
-use crate::util::portable::to_usize;
+use crate::arguments::{Arguments, to_integer};
+use crate::error::CommandError;
 
 /// If a command asks for at most this many entries, they are not counted.
 const UNCOUNTED_MAX: usize = 1_000;
 
 /// For each stream of a command: about how many entries it returns. Counting ends at `enough`.
-pub(in crate::commands::keyspace) fn returned_entries(
+pub(in crate::keyspace) fn returned_entries(
     space: &Keyspace,
     args: &Arguments<'_>,
     enough: usize,

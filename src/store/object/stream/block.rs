@@ -12,7 +12,7 @@ use std::iter;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{ID_BYTES, StreamId};
-use crate::store::object::packed::Element;
+use crate::object::packed::Element;
 
 /// Maximum number of entries in a block. Deleted ones count, too, as in Redis.
 const ENTRIES_MAX: usize = 100;

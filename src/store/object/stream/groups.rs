@@ -17,16 +17,16 @@
 
 use std::ops::Range;
 
+use quorate_base::codec;
+use quorate_base::time::WallClock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::StreamId;
-use crate::store::object::packed::{Element, Packed};
-use crate::store::object::tree::{Removed, Tree, TreeRange};
-use crate::store::types::WallClock;
-use crate::util::codec;
+use crate::object::packed::{Element, Packed};
+use crate::object::tree::{Removed, Tree, TreeRange};
 
 const GROUP: u8 = 0;
 const NUMBER: u8 = 1;

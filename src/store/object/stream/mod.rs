@@ -14,12 +14,12 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use quorate_base::codec;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::packed::{Element, Packed};
 use super::tree::{Removed, Tree, TreeRange};
-use crate::util::codec;
 
 mod block;
 mod groups;
@@ -28,10 +28,9 @@ mod lag;
 mod tests;
 
 pub use block::StreamEntry;
+use block::{Block, new_block};
 pub use groups::{Consumer, Group, GroupEditor, Groups, Pending};
 pub use lag::EntryCounter;
-
-use block::{Block, new_block};
 
 /// The size of an encoded id, in bytes.
 const ID_BYTES: usize = 16;

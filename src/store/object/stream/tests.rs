@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_base::prng::Prng;
+use quorate_base::time::WallClock;
+
 use super::*;
-use crate::store::object::{Builder, Collection, Object, ObjectType};
-use crate::store::types::WallClock;
-use crate::util::prng::Prng;
+use crate::object::{Builder, Collection, Object, ObjectType};
 
 fn id(milliseconds: u64, number: u64) -> StreamId {
     StreamId { milliseconds, number }

@@ -9,33 +9,34 @@ use std::iter;
 use std::ops::Range;
 use std::sync::Arc;
 
+use quorate_base::work;
+
 use super::{Branch, Child, Element, Node, Tree, prefix};
-use crate::util::work;
 
 /// The memory of elements that were removed from a collection, or of a deleted collection.
 #[must_use = "`Keyspace::discard` frees the memory"]
 #[derive(Clone, Default, Debug)]
 pub struct Removed {
     /// The number of elements.
-    pub(in crate::store) count: usize,
+    pub(crate) count: usize,
     /// The nodes that were cut off.
     branches: Vec<Arc<Branch>>,
 }
 
 impl Removed {
     /// Whether all memory is free.
-    pub(in crate::store) fn is_free(&self) -> bool {
+    pub(crate) fn is_free(&self) -> bool {
         self.branches.is_empty()
     }
 
     /// Takes over the nodes of `others`, to free them later. Does not change `count`, the number of elements
     /// that a command has removed.
-    pub(in crate::store) fn append(&mut self, mut others: Removed) {
+    pub(crate) fn append(&mut self, mut others: Removed) {
         self.branches.append(&mut others.branches);
     }
 
     /// Frees up to `count` inner nodes, with the leaves below them.
-    pub(in crate::store) fn free(&mut self, count: usize) {
+    pub(crate) fn free(&mut self, count: usize) {
         for _ in 0..count {
             let Some(branch) = self.branches.pop() else { return };
             work::count_step();
@@ -151,12 +152,12 @@ impl<K: AsRef<[u8]>, I: Iterator<Item = K>, F: FnMut(Element<'_>)> Selection for
 
 impl Tree {
     /// Removes the elements at these positions.
-    pub(in crate::store::object) fn remove_range(&mut self, positions: Range<usize>) -> Removed {
+    pub(in crate::object) fn remove_range(&mut self, positions: Range<usize>) -> Removed {
         self.remove_ranges(iter::once(positions))
     }
 
     /// Removes the elements at these positions, which are disjoint and in ascending order.
-    pub(in crate::store::object) fn remove_ranges(
+    pub(in crate::object) fn remove_ranges(
         &mut self,
         positions: impl Iterator<Item = Range<usize>>,
     ) -> Removed {
@@ -164,16 +165,13 @@ impl Tree {
     }
 
     /// Removes the elements for which `is_removed` is true. Reads all elements, in their order.
-    pub(in crate::store::object) fn remove_where(
-        &mut self,
-        is_removed: impl FnMut(Element<'_>) -> bool,
-    ) -> Removed {
+    pub(in crate::object) fn remove_where(&mut self, is_removed: impl FnMut(Element<'_>) -> bool) -> Removed {
         self.remove_selected(&mut Matching(is_removed))
     }
 
     /// Removes the elements with these keys, which are in ascending order. Calls `note` with each before it
     /// is removed.
-    pub(in crate::store::object) fn remove_keys(
+    pub(in crate::object) fn remove_keys(
         &mut self,
         keys: impl Iterator<Item: AsRef<[u8]>>,
         note: impl FnMut(Element<'_>),
@@ -184,7 +182,6 @@ impl Tree {
     }
 
     fn remove_selected(&mut self, selection: &mut impl Selection) -> Removed {
-        #[cfg(feature = "developer")]
         if work::removes_one_by_one() {
             return self.remove_one_by_one(selection);
         }
@@ -199,7 +196,6 @@ impl Tree {
 
     /// A bug that the simulator injects: removes the same elements as `remove_selected`, but slowly, with one
     /// change of the tree for each.
-    #[cfg(feature = "developer")]
     fn remove_one_by_one(&mut self, selection: &mut impl Selection) -> Removed {
         let (count, mut at) = (self.len, 0);
         for position in 0..count {
@@ -214,7 +210,7 @@ impl Tree {
     }
 
     /// The memory of all elements, to free it in steps after the tree was dropped.
-    pub(in crate::store::object) fn garbage(&self) -> Removed {
+    pub(in crate::object) fn garbage(&self) -> Removed {
         Removed { count: self.len, branches: self.root.clone().into_branch().into_iter().collect() }
     }
 }
@@ -296,9 +292,10 @@ fn join_with_previous(children: &mut Vec<Child>, index: usize) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::prng::Prng;
+
     use super::super::tests::{check, random_bytes};
     use super::*;
-    use crate::util::prng::Prng;
 
     #[test]
     fn many_elements_are_removed_at_once() {

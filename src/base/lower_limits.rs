@@ -1,0 +1,38 @@
+//! Lower limits for simulated clusters, so that short replies and small values exceed them. On all other
+//! threads, the limits in [`limits`](super::limits) apply.
+
+use std::cell::Cell;
+
+thread_local! {
+    static REPLY_BYTES_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
+    static WORK_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
+}
+
+/// Sets the limits on this thread: for the replies to a log entry, in bytes, and for [`for_work`]. `None`
+/// stands for the usual one.
+pub fn set(reply_bytes_max: Option<usize>, work_max: Option<usize>) {
+    REPLY_BYTES_MAX.set(reply_bytes_max.unwrap_or(usize::MAX));
+    WORK_MAX.set(work_max.unwrap_or(usize::MAX));
+}
+
+/// Whether the limit for replies is lower than usual.
+pub fn are_active() -> bool {
+    for_replies(usize::MAX) < usize::MAX
+}
+
+/// The limit for the replies to a log entry, in bytes: `usual`, or the lower limit of a simulation.
+pub fn for_replies(usual: usize) -> usize {
+    usual.min(REPLY_BYTES_MAX.get())
+}
+
+/// The limit for a value, in bytes: `usual`, but at most half of a lowered limit for replies, because a value
+/// must fit into a reply.
+pub fn for_values(usual: usize) -> usize {
+    usual.min(for_replies(usize::MAX) / 2)
+}
+
+/// The steps of a command, or the elements of a reply, above which another thread does the work: `usual`, or
+/// the lower limit of a simulation.
+pub fn for_work(usual: usize) -> usize {
+    usual.min(WORK_MAX.get())
+}

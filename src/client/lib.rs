@@ -1,0 +1,16 @@
+//! A blocking client for the Redis protocol, with which the tools reach a node or a server of Redis.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
+
+mod access;
+mod connection;
+mod info;
+mod login;
+
+pub use access::{Access, AccessOptions};
+pub use connection::{
+    ADDRESS_DEFAULT, Client, InvalidReply, Reply, Socket, default_addresses, encode, parse_addresses,
+    read_reply,
+};
+pub use info::parse_database;
+pub use login::Login;

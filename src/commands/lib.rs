@@ -1,0 +1,90 @@
+//! All commands. Each has a row in the command table, and a function that executes it. Both are in the file
+//! of the command's family, such as `keyspace::lists`.
+//!
+//! A row ([`Command`]) holds the name, the arity, flags, ACL categories, the positions of keys, the
+//! documentation, and the function that executes the command. The rest of the server treats all commands
+//! alike, except those in [`Special`], which change how a connection or the cluster works.
+//!
+//! To add a command, write its row and its function into the file of its family, and a test. A command that
+//! is not in the last release also gets the flag of a cluster version, so that nodes of that release never
+//! receive it: see [`version`](quorate_store::version).
+//!
+//! A module uses those in its own row and above; only `etcd::command` also uses the last three rows.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `spec`, `arguments`, `invocation`, `error` | the type of a row; what its function gets and returns |
+//! | `context`, `subcommands` | the state of the node and of the connection; HELP |
+//! | `keyspace` | commands that read and change keys |
+//! | [`etcd`] | requests of the etcd API |
+//! | `connection`, `clients`, `pubsub` | commands about connections, and messages between them |
+//! | `settings`, `cluster_settings` | CONFIG GET and SET; CONFIG SET for the whole cluster |
+//! | `server`, `info`, `cluster`, `sentinel` | commands about the node and its cluster |
+//! | `memory_limit`, `growth` | what happens when the memory is full; how much memory commands need |
+//! | `scripts` | the stored scripts and functions |
+//! | `table`, `acl`, `introspection`, `monitoring` | all rows, found by name; the commands that search them |
+//! | `batch` | commands as they are forwarded and logged |
+//! | `execute` | log entries and reads, applied to a store; transactions, scripts, and clients that wait |
+//!
+//! Commands that use the store are deterministic: their effect and their reply depend only on the store and
+//! on the words of the request. So all nodes that execute the same commands have the same data.
+
+mod acl;
+mod arguments;
+mod batch;
+mod clients;
+mod cluster;
+mod cluster_settings;
+mod connection;
+mod context;
+mod error;
+pub mod etcd;
+mod execute;
+mod growth;
+mod info;
+mod introspection;
+mod invocation;
+mod keyspace;
+mod memory_limit;
+mod monitoring;
+mod pubsub;
+mod scripts;
+mod sentinel;
+mod server;
+mod settings;
+mod spec;
+mod subcommands;
+mod table;
+
+#[cfg(test)]
+mod tests;
+
+pub use acl::{Access, allows_subscriptions, allows_watch, authentication, check_local, hash_password};
+pub use arguments::{Arguments, Words, to_database, to_key};
+pub use batch::{
+    Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password, new_version,
+    new_wall_offset, password_reset, replica_count, transaction, unblocking, without_growth,
+};
+pub use cluster_settings::{cluster_settings, is_for_cluster};
+pub use connection::{Credentials, Handshake, Hello};
+pub use context::{
+    AuthenticatedUser, Call, ClientState, ClientsInfo, ClockInfo, CommandCounts, DenialLog, Invalidation,
+    KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeInfo, NodeProcess, Pause,
+    PersistenceInfo, ProcessInfo, Rejection, ReplyMode, SharedModes, SharedStatistics, SharedSubscriptions,
+    SharedTracking, SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions, Tracking,
+};
+pub use error::CommandError;
+pub use execute::{
+    KeyListing, apply, apply_some, change_nothing, large, may_only_read, prefetch, read,
+    replies_without_change,
+};
+pub use growth::Growth;
+pub use invocation::Invocation;
+pub use keyspace::blocking::{may_wait, timeout};
+pub use keyspace::payloads::{ObjectBuilder, visit};
+pub use keyspace::transactions::{WatchedKey, revision_of};
+pub use pubsub::write_message;
+pub use sentinel::switch_master;
+pub use server::parse_wait;
+pub use spec::{Categories, Command, Flags, KeyUse, Keys, Outcome, Run, Special};
+pub use table::{COMMANDS, find, find_again, find_name, find_named};

@@ -1,0 +1,23 @@
+//! What the programs share: arguments and secrets that a user has written, output, and exit codes.
+//!
+//! Results go to stdout, everything else to stderr. Exit codes follow sysexits(3), so that scripts can tell
+//! invalid arguments from a broken disk.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
+
+mod failure;
+mod input;
+mod output;
+pub mod ownership;
+pub mod panic_hook;
+pub mod password;
+mod shell;
+
+pub use failure::{EXIT_DAMAGED, EXIT_FAILED, EXIT_INTERNAL, EXIT_IO, EXIT_USAGE, Failure, lock_failure};
+pub use input::{
+    CONNECT_VARIABLE, asks_for_help, did_you_mean, explain_argument, path, to_utf8, wrong_argument,
+};
+pub use output::{
+    announce, show, show_bytes, show_progress, start_log, stdout_has_colors, stdout_is_terminal,
+};
+pub use shell::shell_word;

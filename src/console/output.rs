@@ -1,0 +1,88 @@
+//! What the program writes: results to stdout, log lines and the progress to stderr.
+
+use std::io::{IsTerminal, Write};
+use std::process::ExitCode;
+
+use log::LevelFilter;
+use quorate_base::escape::printable;
+
+use super::failure::Failure;
+use super::input::to_utf8;
+
+/// Log levels that `QUORATE_LOG` accepts.
+const LOG_LEVELS: [LevelFilter; 5] =
+    [LevelFilter::Error, LevelFilter::Warn, LevelFilter::Info, LevelFilter::Debug, LevelFilter::Off];
+
+/// Sends log lines to stderr. Each line contains the name of the replica, so that the logs of several
+/// replicas can be merged. `QUORATE_LOG` overrides the default level.
+pub fn start_log(replica: &str, default_level: LevelFilter) -> Result<(), Failure> {
+    let level = match std::env::var_os("QUORATE_LOG") {
+        Some(level) if !level.is_empty() => parse_log_level(&to_utf8(level)?)?,
+        _ => default_level,
+    };
+    let replica = replica.to_owned();
+    env_logger::Builder::new()
+        .filter_level(level)
+        .format(move |out, record| {
+            // A message can contain text of a client or of another node, which must not begin a new line.
+            let message = record.args().to_string();
+            writeln!(
+                out,
+                "{} {replica} {} {}",
+                quorate_runtime::timestamp(),
+                record.level(),
+                printable(&message)
+            )
+        })
+        .init();
+    Ok(())
+}
+
+pub(super) fn parse_log_level(text: &str) -> Result<LevelFilter, Failure> {
+    let found = LOG_LEVELS.into_iter().find(|level| level.as_str().eq_ignore_ascii_case(text.trim()));
+    found.ok_or_else(|| {
+        let names = LOG_LEVELS.map(|level| level.as_str().to_lowercase()).join(", ");
+        Failure::usage(format!("QUORATE_LOG is {text:?}, which is not a log level; use one of {names}"))
+    })
+}
+
+/// Prints a line to stdout, for a parent process that waits for it. Ignores errors.
+pub fn announce(line: &str) {
+    let _ = show(&format!("{line}\n"));
+}
+
+/// Whether a person reads stdout, and not a program.
+pub fn stdout_is_terminal() -> bool {
+    std::io::stdout().is_terminal()
+}
+
+/// Whether output may contain colors: stdout is a terminal that knows them, and the user has not disabled
+/// them (<https://no-color.org>).
+pub fn stdout_has_colors() -> bool {
+    let variable = |name: &str| std::env::var_os(name).unwrap_or_default();
+    stdout_is_terminal() && variable("NO_COLOR").is_empty() && variable("TERM") != "dumb"
+}
+
+/// Writes a result to stdout and returns the exit code for success. A closed pipe is not an error.
+pub fn show(text: &str) -> Result<ExitCode, Failure> {
+    show_bytes(text.as_bytes()).map(|_| ExitCode::SUCCESS)
+}
+
+/// Writes to stdout. Returns `false` if the pipe is closed.
+pub fn show_bytes(bytes: &[u8]) -> Result<bool, Failure> {
+    let mut out = std::io::stdout();
+    match out.write_all(bytes).and_then(|()| out.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Failure::io(format!("cannot write to stdout: {error}"))),
+    }
+}
+
+/// Overwrites the progress line on stderr if that is a terminal. An empty `line` erases it.
+pub fn show_progress(line: &str) {
+    let mut out = std::io::stderr();
+    if out.is_terminal() {
+        // Progress is not essential.
+        let _ = out.write_all(format!("\r\x1b[K{line}").as_bytes()).and_then(|()| out.flush());
+    }
+}

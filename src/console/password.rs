@@ -1,0 +1,103 @@
+//! Passwords, and the secret of a cluster. They come from a file or an environment variable, never from the
+//! command line, which other users of the machine can see.
+
+use std::fs::File;
+use std::io::Read;
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use log::warn;
+
+use super::Failure;
+
+/// The first character of a text file that some Windows programs save.
+pub const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// The environment variable for a password.
+pub const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
+
+/// The longest password or secret, in bytes.
+const SECRET_BYTES_MAX: u64 = 4096;
+
+/// The shortest secret of a cluster, in bytes. Shorter ones could be guessed.
+const PEER_SECRET_BYTES_MIN: usize = 16;
+
+/// Reads the password from `file`, if there is one, else from the environment variable.
+pub fn read(file: Option<&Path>) -> Result<Option<Vec<u8>>, Failure> {
+    match (file, std::env::var_os(PASSWORD_VARIABLE)) {
+        (Some(path), _) => read_file(path).map(Some),
+        (None, Some(password)) => {
+            let source = format!("the variable {PASSWORD_VARIABLE}");
+            single_line(password.into_vec(), &source).map(Some)
+        }
+        (None, None) => Ok(None),
+    }
+}
+
+/// Reads the secret that all nodes of a cluster share. Empty if there is no file.
+pub fn read_peer_secret(path: &Path, is_new_cluster: bool) -> Result<Vec<u8>, Failure> {
+    if path.as_os_str().is_empty() {
+        return Ok(Vec::new());
+    }
+    let secret = read_file(path)?;
+    if secret.len() < PEER_SECRET_BYTES_MIN {
+        return Err(Failure::usage(format!(
+            "the secret in {} must have at least {PEER_SECRET_BYTES_MIN} bytes",
+            path.display()
+        )));
+    }
+    check_ends(&secret, &path.display().to_string(), is_new_cluster)?;
+    Ok(secret)
+}
+
+/// Checks a secret in the settings of a node for characters that an editor may have added, and that would
+/// be missing on other machines. In a new cluster, they are an error. A cluster that exists may use them
+/// since its first start, so there they only cause a warning.
+pub fn check_ends(secret: &[u8], source: &str, is_new_cluster: bool) -> Result<(), Failure> {
+    let is_utf16 = secret.starts_with(&[0xff, 0xfe]) || secret.starts_with(&[0xfe, 0xff]);
+    let defect = match std::str::from_utf8(secret) {
+        _ if is_utf16 => "is in UTF-16; save it as UTF-8",
+        Ok(text) if text.starts_with(BYTE_ORDER_MARK) => "begins with a byte order mark; save it without one",
+        Ok(text) if text.trim() != text => "begins or ends with a space; remove it",
+        _ => return Ok(()),
+    };
+    if is_new_cluster {
+        return Err(Failure::usage(format!("the secret in {source} {defect}")));
+    }
+    warn!(
+        "the secret in {source} {defect} on all nodes at the same time, because it is a part of the secret \
+         now"
+    );
+    Ok(())
+}
+
+/// Reads a secret from a file of one line. Warns if other users of the machine can read the file.
+fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
+    let failure = |error| Failure::io(format!("cannot read {}: {error}", path.display()));
+    let file = File::open(path).map_err(failure)?;
+    if file.metadata().map_err(failure)?.permissions().mode() & 0o007 != 0 {
+        warn!("{0} is accessible to other users of this machine; run: chmod 600 {0}", path.display());
+    }
+    let mut secret = Vec::new();
+    file.take(SECRET_BYTES_MAX + 1).read_to_end(&mut secret).map_err(failure)?;
+    if secret.len() as u64 > SECRET_BYTES_MAX {
+        let message = format!("{} has more than {SECRET_BYTES_MAX} bytes", path.display());
+        return Err(Failure::usage(message));
+    }
+    single_line(secret, &path.display().to_string())
+}
+
+/// Removes the line end after a secret, and empty lines. Rejects an empty secret and one of several lines.
+fn single_line(mut secret: Vec<u8>, source: &str) -> Result<Vec<u8>, Failure> {
+    let end = secret.iter().position(|byte| b"\r\n".contains(byte)).unwrap_or(secret.len());
+    if secret[end..].iter().any(|byte| !byte.is_ascii_whitespace()) {
+        let remedy = if secret.contains(&0) { "; if it is in UTF-16, save it as UTF-8" } else { "" };
+        return Err(Failure::usage(format!("{source} has more than one line{remedy}")));
+    }
+    secret.truncate(end);
+    if secret.is_empty() {
+        return Err(Failure::usage(format!("{source} is empty; it must contain a secret")));
+    }
+    Ok(secret)
+}

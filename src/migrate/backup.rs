@@ -1,0 +1,328 @@
+//! `quorate backup`: copies the data of a running cluster to a file.
+//!
+//! The node takes a snapshot, as it does anyway to shorten its log, and this command copies it chunk by
+//! chunk; see `node/backup.rs`. Every block is checked on its way into the file.
+
+use std::fs::{
+    File, OpenOptions, {self},
+};
+use std::io::{
+    Read, Write, {self},
+};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::thread;
+use std::time::Duration;
+
+use quorate_base::time::{Instant, Span};
+use quorate_client::{AccessOptions, Client, Reply, default_addresses};
+use quorate_console::{Failure, show_bytes, show_progress, stdout_is_terminal, wrong_argument};
+use quorate_net::Address;
+use quorate_runtime::{Clock, arbitrary_seed};
+use quorate_storage::snapshot::{SnapshotStream, StreamError};
+use quorate_wire::resp::errors::REMOVED;
+
+/// The help text.
+pub const HELP: &str = "\
+quorate backup: copy all data and users of a running cluster to a file
+
+Usage: quorate backup [--connect ADDRESS] FILE
+
+FILE is replaced when the backup is complete and verified. Until then, the data is in a file
+FILE.NUMBER.unfinished, which remains if this command is killed. With - the backup goes to stdout.
+Clients can read and write meanwhile. The backup contains all writes that were confirmed before it
+started. Any node can be used; followers have less other work than the leader. To restore the
+backup, use 'quorate restore'.
+
+Options:
+  --connect ADDRESS  the node: unix:PATH, tcp:HOST:PORT or tls:HOST:PORT
+                     (default: tcp:127.0.0.1:6379)
+  --tls-ca FILE      for tls: addresses: certificates of the trusted CAs
+  --tls-cert FILE    certificate of this client, if the node requires one
+  --tls-key FILE     private key of --tls-cert
+  --user NAME        authenticate as this user (default: 'default', if there is a password)
+  --password-file FILE
+                     file with the password; or set QUORATE_PASSWORD
+  --help             show this text
+
+Exit codes: 0 success, 64 invalid arguments, 65 damaged data, 74 any other error
+";
+
+/// How long the node may take to reply.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The interval between two attempts of a request, and between two checks whether the node has completed its
+/// snapshot.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a request is repeated if it is rejected temporarily. An election usually takes less time.
+const RETRY_TIME_MAX: Span = Span::milliseconds(10_000);
+
+/// The codes of errors after which a request is repeated: nothing was done, and another attempt may succeed.
+const TEMPORARY_ERRORS: [&[u8]; 3] = [b"TRYAGAIN", b"CLUSTERDOWN", b"LOADING"];
+
+struct BackupOptions {
+    address: Address,
+    access: AccessOptions,
+    file: String,
+}
+
+/// Runs the command.
+pub fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
+    let BackupOptions { address, access, file } = BackupOptions::parse(arguments)?;
+    if file == STDOUT && stdout_is_terminal() {
+        return Err(Failure::usage_of("backup", "a backup cannot be shown on a terminal"));
+    }
+    let access = access.read([&address])?;
+    let connected = Client::connect(&address, &access, Some(TIMEOUT)).and_then(Download::begin);
+    show_progress("");
+    let download = connected.map_err(|error| Failure::io(format!("cannot back up {address}: {error}")))?;
+    let (index, bytes) = (download.last.0, download.bytes);
+    let mut output = Output::create(&file).map_err(|error| cannot_write(&file, &error))?;
+    let copied = copy(Tee { input: download, output: &mut output, file: &file });
+    let stored = copied.and_then(|()| output.complete().map_err(|error| cannot_write(&file, &error)));
+    show_progress("");
+    if let Err(Failure { code, message }) = stored {
+        output.discard();
+        return Err(Failure { code, message: format!("the backup of {address} has failed: {message}") });
+    }
+    eprintln!("backed up {address}: {bytes} bytes, verified, with all log entries up to {index}");
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The name that stands for stdout.
+pub(super) const STDOUT: &str = "-";
+
+pub(super) fn cannot_write(file: &str, error: &io::Error) -> Failure {
+    Failure::io(format!("cannot write {file}: {error}"))
+}
+
+impl BackupOptions {
+    fn parse(arguments: &[String]) -> Result<BackupOptions, Failure> {
+        use lexopt::prelude::{Long, Value, ValueExt};
+        let usage = |message: String| Failure::usage_of("backup", message);
+        let wrong = |error: lexopt::Error| wrong_argument("backup", HELP, &error);
+        let (mut address, mut file) = (None, None);
+        let mut access = AccessOptions::default();
+        let mut parser = lexopt::Parser::from_args(arguments);
+        while let Some(argument) = parser.next().map_err(wrong)? {
+            match argument {
+                Long("connect") => address = Some(parser.value().and_then(ValueExt::string).map_err(wrong)?),
+                Long(name) => {
+                    let name = name.to_owned();
+                    if !access.parse(&name, &mut parser).map_err(wrong)? {
+                        return Err(wrong(Long(&name).unexpected()));
+                    }
+                }
+                Value(name) if file.is_none() => file = Some(name.string().map_err(wrong)?),
+                other => return Err(wrong(other.unexpected())),
+            }
+        }
+        let file = file.ok_or_else(|| usage("FILE is missing".to_owned()))?;
+        let address =
+            address.map_or_else(|| default_addresses().map(|all| all[0].clone()), |text| text.parse());
+        Ok(BackupOptions { address: address.map_err(usage)?, access, file })
+    }
+}
+
+/// Reads a whole snapshot and verifies it. `source` is a [`Tee`], which also writes it to the output.
+fn copy(source: impl Read) -> Result<(), Failure> {
+    let failure = |error: StreamError| match error {
+        StreamError::Failed(error) => Failure::io(error.to_string()),
+        other => Failure::damaged(format!("the received data is {other}")),
+    };
+    let (mut stream, mut block) = (SnapshotStream::open(source).map_err(failure)?, Vec::new());
+    while stream.next_block(&mut block).map_err(failure)? {}
+    Ok(())
+}
+
+/// A snapshot that is being copied from a node.
+pub(super) struct Download {
+    client: Client,
+    /// The index and the term of the last log entry in the snapshot.
+    last: (i64, i64),
+    /// The size of the snapshot.
+    bytes: i64,
+    /// The offset of the next chunk.
+    offset: usize,
+    /// The last chunk that was received.
+    chunk: Vec<u8>,
+    /// How many bytes of the chunk were passed on.
+    consumed: usize,
+}
+
+impl Download {
+    /// Waits until the node has a snapshot that includes all writes confirmed so far.
+    pub(super) fn begin(mut client: Client) -> io::Result<Download> {
+        // Without arguments, RAFT.BACKUP returns the index of the last log entry that the leader has applied.
+        let Reply::Integer(index) = request(&mut client, &[])? else { return Err(invalid_reply()) };
+        loop {
+            match request(&mut client, &[index])? {
+                Reply::Nil => show_progress("the node is taking a snapshot"),
+                Reply::Array(numbers) => {
+                    let [Reply::Integer(index), Reply::Integer(term), Reply::Integer(bytes)] = numbers[..]
+                    else {
+                        return Err(invalid_reply());
+                    };
+                    let (last, offset, chunk, consumed) = ((index, term), 0, Vec::new(), 0);
+                    return Ok(Download { client, last, bytes, offset, chunk, consumed });
+                }
+                _ => return Err(invalid_reply()),
+            }
+            thread::sleep(RETRY_INTERVAL);
+        }
+    }
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.consumed == self.chunk.len() {
+            let offset = i64::try_from(self.offset).map_err(io::Error::other)?;
+            let reply = request(&mut self.client, &[self.last.0, self.last.1, offset])?;
+            let Reply::Bulk(chunk) = reply else { return Err(invalid_reply()) };
+            (self.offset, self.chunk, self.consumed) = (self.offset + chunk.len(), chunk, 0);
+            show_progress(&format!("{} of {} MB", self.offset / 1_000_000, self.bytes / 1_000_000));
+        }
+        let count = buffer.len().min(self.chunk.len() - self.consumed);
+        buffer[..count].copy_from_slice(&self.chunk[self.consumed..][..count]);
+        self.consumed += count;
+        Ok(count)
+    }
+}
+
+/// Whether to repeat a request after this error. `now` is the time since the first attempt.
+fn may_repeat(now: Instant, error: &[u8]) -> bool {
+    // The error of a removed node also begins with CLUSTERDOWN, but it is permanent.
+    let is_removed = error == REMOVED.as_bytes();
+    let is_temporary = !is_removed && TEMPORARY_ERRORS.iter().any(|code| error.starts_with(code));
+    is_temporary && now < Instant(0) + RETRY_TIME_MAX
+}
+
+/// Sends `RAFT.BACKUP` with these arguments. Repeats it for some time if the node is busy or has no leader.
+fn request(client: &mut Client, arguments: &[i64]) -> io::Result<Reply> {
+    let words = std::iter::once("RAFT.BACKUP".to_owned()).chain(arguments.iter().map(i64::to_string));
+    let words: Vec<String> = words.collect();
+    let clock = Clock::start();
+    loop {
+        match client.request(&words)? {
+            Reply::Error(error) if may_repeat(clock.now(), &error) => {
+                show_progress("the node is busy or has no leader; trying again");
+                thread::sleep(RETRY_INTERVAL);
+            }
+            Reply::Error(error) => {
+                return Err(io::Error::other(String::from_utf8_lossy(&error).into_owned()));
+            }
+            reply => return Ok(reply),
+        }
+    }
+}
+
+fn invalid_reply() -> io::Error {
+    io::Error::other("the reply of the node is invalid; does it have the same version as this program?")
+}
+
+/// Writes everything that is read from `input` to `output`.
+struct Tee<'a, R> {
+    input: R,
+    output: &'a mut Output,
+    /// The name of the output, for errors.
+    file: &'a str,
+}
+
+impl<R: Read> Read for Tee<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.read(buffer)?;
+        let written = self.output.write(&buffer[..count]);
+        written.map_err(|error| io::Error::other(cannot_write(self.file, &error).message))?;
+        Ok(count)
+    }
+}
+
+/// Where the backup goes.
+pub(super) enum Output {
+    Stdout,
+    /// A device or a pipe.
+    Special(File),
+    /// A file with a temporary name, and its final name.
+    File(File, PathBuf, PathBuf),
+}
+
+impl Output {
+    /// Opens the output. A new file has a temporary name until [`Output::complete`].
+    pub(super) fn create(name: &str) -> io::Result<Output> {
+        let path = Path::new(name);
+        if name == STDOUT {
+            return Ok(Output::Stdout);
+        }
+        if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+            return OpenOptions::new().write(true).open(path).map(Output::Special);
+        }
+        // Another backup to the same file may be running, so each has its own temporary file.
+        let unfinished = PathBuf::from(format!("{name}.{}.unfinished", arbitrary_seed()));
+        // The backup contains the data of all users, and hashes of their passwords.
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+        Ok(Output::File(file, unfinished, path.to_owned()))
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Output::Special(file) | Output::File(file, ..) => file.write_all(bytes),
+            Output::Stdout => match show_bytes(bytes) {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(io::ErrorKind::BrokenPipe.into()),
+                Err(failure) => Err(io::Error::other(failure.message)),
+            },
+        }
+    }
+
+    /// Makes the backup durable and gives it its name.
+    pub(super) fn complete(&self) -> io::Result<()> {
+        let Output::File(file, unfinished, path) = self else { return Ok(()) };
+        file.sync_all()?;
+        fs::rename(unfinished, path)?;
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    }
+
+    /// Deletes an incomplete backup.
+    pub(super) fn discard(&self) {
+        if let Output::File(_, unfinished, _) = self {
+            // The command already reports why the backup has failed.
+            let _ = fs::remove_file(unfinished);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_wire::resp::errors::NO_LEADER;
+
+    use super::*;
+
+    #[test]
+    fn requests_are_repeated_for_some_seconds_and_never_after_the_removal_of_the_node() {
+        let second = |number: u64| Instant(0) + Span::milliseconds(number * 1_000);
+        assert!(may_repeat(second(2), NO_LEADER.as_bytes()));
+        assert!(!may_repeat(second(12), NO_LEADER.as_bytes()));
+        assert!(!may_repeat(second(0), REMOVED.as_bytes()));
+        assert!(!may_repeat(second(0), b"NOPERM this user has no permissions"));
+    }
+
+    #[test]
+    fn simultaneous_backups_to_the_same_file_do_not_damage_each_other() {
+        let directory = std::env::temp_dir().join(format!("quorate-backups-{}", std::process::id()));
+        fs::create_dir(&directory).expect("a new directory");
+        let path = directory.join("copy");
+        let create = || Output::create(path.to_str().expect("a path in UTF-8")).expect("a new file");
+        let (mut first, mut second) = (create(), create());
+        first.write(b"first").expect("the file is open");
+        second.write(b"second").expect("the file is open");
+        second.complete().expect("the file can be renamed");
+        first.write(b"first").expect("the file is open");
+        assert_eq!(fs::read(&path).expect("the second backup"), b"second");
+        first.discard();
+        assert_eq!(fs::read_dir(&directory).expect("the directory").count(), 1, "only the backup is left");
+        fs::remove_dir_all(&directory).expect("it can be removed");
+    }
+}

@@ -1,0 +1,545 @@
+//! `quorate import --follow`: the cluster becomes a replica of a running server.
+//!
+//! The server sends a snapshot, and then every change. Changes are applied in transactions, and each one also
+//! stores how far the cluster has got, in the key [`PROGRESS_KEY`]. A transaction only takes effect if this
+//! key has not changed since the last one. So after a lost connection or a change of leader, a repeated
+//! transaction cannot take effect twice, and another process can continue.
+//!
+//! The key also lists what could not be copied, so `switch` knows it, and a restart does not forget it.
+//! `switch` ends following by changing the key.
+
+use std::fs::File;
+use std::io::{
+    ErrorKind, Write, {self},
+};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use quorate_client::{Access, Reply, encode};
+use quorate_console::{EXIT_FAILED, Failure, show_progress};
+use quorate_net::Address;
+use quorate_runtime::{Clock, arbitrary_seed};
+
+use super::changes::{Change, Changes, transaction_length};
+use super::connection::Server;
+use super::file::Input;
+use super::loader::{KeySink, Loader};
+use super::progress::{Details, PROGRESS_KEY, Position, Progress, Stage};
+use super::receiver::{may_receive_later, receive, receive_later};
+use super::replication::{Link, Offset, Request, Start};
+use super::report::{Origin, printable};
+use super::requests::{ATTEMPTS_MAX, RETRY_INTERVAL, Words, words};
+use super::spool::{Spool, temporary_file};
+use super::syntax::field;
+use super::target::{TAKEN_OVER, Target, may_repeat};
+use super::translate::always_succeeds;
+use super::{Report, file, topology};
+
+/// How long to wait before the next attempt to connect to the source.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a process tries to take over the progress from another one.
+const FIRST_ATTEMPTS_MAX: u32 = 3;
+
+/// For each reason why keys were not copied, the progress has this number of names. Each transaction writes
+/// them.
+const STORED_NAMES_MAX: usize = 10;
+
+/// Why following has ended.
+enum End {
+    /// The progress was changed or deleted by another process.
+    Replaced,
+    Failed(Failure),
+}
+
+impl From<Failure> for End {
+    fn from(failure: Failure) -> End {
+        End::Failed(failure)
+    }
+}
+
+/// Copies the changes of a server.
+struct Follower {
+    from: Address,
+    access: Access,
+    target: Target,
+    /// The revision of the key with the progress.
+    revision: i64,
+    /// Whether this process has written that key.
+    has_written: bool,
+    /// Whether the source has accepted a connection, so that later failures can be temporary.
+    was_connected: bool,
+    /// Whether a snapshot must come on the same connection as the changes, because some were lost otherwise.
+    uses_one_connection: bool,
+    /// What the next transaction stores in the progress.
+    details: Details,
+    /// Whether the cluster has these details already.
+    are_details_stored: bool,
+}
+
+/// Follows a server until `--switch` is called, or until the process is stopped.
+pub(super) fn follow(from: Address, access: Access, mut target: Target) -> Result<ExitCode, Failure> {
+    target.check_is_quorate()?;
+    let details =
+        Details { process: arbitrary_seed(), source: topology::identify(&from), ..Details::default() };
+    let mut follower = Follower {
+        from,
+        access,
+        target,
+        revision: 0,
+        has_written: false,
+        was_connected: false,
+        uses_one_connection: false,
+        details,
+        are_details_stored: true,
+    };
+    let end = follower.run();
+    show_progress("");
+    match end {
+        End::Replaced => follower.finish(),
+        End::Failed(failure) => Err(failure),
+    }
+}
+
+impl Follower {
+    /// Follows the source, and connects again after each lost connection, until following ends.
+    fn run(&mut self) -> End {
+        let (mut last_reason, mut attempts) = (String::new(), 1);
+        loop {
+            match self.follow_once() {
+                Ok(reason) => {
+                    show_progress("");
+                    if reason != last_reason {
+                        eprintln!("{}: {}; connecting again", self.from, printable(&reason));
+                    }
+                    last_reason = reason;
+                    thread::sleep(RECONNECT_INTERVAL);
+                }
+                // The last transaction of a process that was killed can take effect after the start.
+                Err(End::Replaced) if !self.has_written && attempts < FIRST_ATTEMPTS_MAX => attempts += 1,
+                Err(end) => return end,
+            }
+        }
+    }
+
+    /// Finds out why the progress has changed. Only a switch without losses is a success.
+    fn finish(&mut self) -> Result<ExitCode, Failure> {
+        let reason = match Progress::read(&mut self.target)? {
+            (revision, Some(mut switched @ Progress { stage: Stage::Switched, .. })) => {
+                // `switch` deletes the key when this process has seen it, or after some seconds.
+                switched.details.process = self.details.process;
+                switched.replace(revision, &mut self.target)?;
+                let losses = switched.details.losses;
+                eprintln!("the cluster no longer follows {}{}", self.from, losses.describe_losses());
+                return Ok(if losses.is_complete() {
+                    ExitCode::SUCCESS
+                } else {
+                    ExitCode::from(EXIT_FAILED)
+                });
+            }
+            (_, Some(_)) => TAKEN_OVER,
+            (_, None) => {
+                "the key with the progress was deleted; unless --switch has succeeded, the copy is lost"
+            }
+        };
+        eprintln!("stopped following {}: {reason}{}", self.from, self.details.losses.describe_losses());
+        Ok(ExitCode::from(EXIT_FAILED))
+    }
+
+    /// Connects, and applies changes until the connection is lost. Returns the reason.
+    fn follow_once(&mut self) -> Result<String, End> {
+        let progress = self.read_progress()?;
+        let position = match &progress {
+            Some(Progress { stage: Stage::Following(position), .. }) => Some(position.clone()),
+            _ => None,
+        };
+        let offset = position.as_ref().map(|position| &position.offset);
+        let source = if self.uses_one_connection { None } else { inspect(self.from.clone(), &self.access) };
+        let source = source.filter(|(_, info)| may_receive_later(info, offset)).map(|(source, _)| source);
+        let request = if source.is_some() { Request::Snapshot } else { Request::Changes(offset) };
+        let (link, start) = match Link::open(&self.from, &self.access, request) {
+            Ok(opened) => opened,
+            Err(error) => return self.connection_failure(&error).map_err(End::Failed),
+        };
+        self.was_connected = true;
+        let (position, spool) = match (start, position) {
+            (Start::Continue(id), Some(mut position)) => {
+                position.offset.id = id.unwrap_or(position.offset.id);
+                self.execute(&[], &Stage::Following(position.clone()))?;
+                let spool = receive(link, position.offset.bytes).map_err(|error| cannot_spool(&error))?;
+                (position, spool)
+            }
+            (Start::Continue(_), None) => {
+                return Err(Failure::io(format!("{} has sent no snapshot", self.from)).into());
+            }
+            (Start::Snapshot(offset), _) => {
+                self.check_source(progress.as_ref(), &offset)?;
+                let source = source.filter(|_| link.has_only_snapshot);
+                match self.copy_snapshot(link, offset, source)? {
+                    Ok(copied) => copied,
+                    Err(error) => return Ok(error.to_string()),
+                }
+            }
+        };
+        let end = self.apply_changes(&spool, position);
+        spool.abandon();
+        end
+    }
+
+    /// A snapshot replaces everything in the cluster. Checks that the cluster is no copy of another server.
+    /// `offset` is that of the snapshot.
+    fn check_source(&self, progress: Option<&Progress>, offset: &Offset) -> Result<(), Failure> {
+        let Some(progress) = progress else { return Ok(()) };
+        // A replica that has become the primary remembers the id that it had before.
+        let was_replica = || {
+            inspect(self.from.clone(), &self.access)
+                .is_some_and(|(_, info)| field(&info, "master_replid2") == progress.history())
+        };
+        let followed = &progress.details.source;
+        if *followed == self.details.source || progress.history() == Some(&offset.id) || was_replica() {
+            eprintln!("{} sends a new snapshot, which replaces the keys of the cluster", self.from);
+            return Ok(());
+        }
+        let text = format!(
+            "the cluster is a copy of another server, and can follow only one: {followed}. If its keys \
+             are not needed, stop the other --follow, and delete them with 'quorate cli FLUSHALL'"
+        );
+        Err(Failure::usage_of("import", text))
+    }
+
+    /// Says early what `switch` will report about a Redis Cluster. The changes do not wait for this.
+    fn warn_about_other_masters(&self) {
+        let (from, access) = (self.from.clone(), self.access.clone());
+        thread::spawn(move || {
+            if let Some((mut source, info)) = inspect(from, &access)
+                && let Ok(Some(missing)) = topology::other_masters(&mut source, &info)
+            {
+                eprintln!("--switch will fail, because the cluster does not get {missing}");
+            }
+        });
+    }
+
+    /// Decides whether to connect again after this error. `Ok` contains the reason to print before the next
+    /// attempt; `Err` ends the import.
+    fn connection_failure(&self, error: &io::Error) -> Result<String, Failure> {
+        let text = error.to_string();
+        let is_reply = error.kind() == ErrorKind::Other;
+        let is_temporary =
+            ["NOMASTERLINK", "LOADING", "MASTERDOWN"].iter().any(|code| text.starts_with(code));
+        if is_temporary || self.was_connected && !is_reply {
+            return Ok(text);
+        }
+        let hint = if text.starts_with("ERR unknown command") || text.starts_with("NOPERM") {
+            ". This server does not permit replication; omit --follow to copy it with ordinary commands"
+        } else {
+            ""
+        };
+        Err(Failure::io(format!("cannot follow {}: {text}{hint}", self.from)))
+    }
+
+    /// How far the cluster has got. `None` if it is empty.
+    fn read_progress(&mut self) -> Result<Option<Progress>, End> {
+        let (revision, progress) = Progress::read(&mut self.target)?;
+        let is_first = !self.has_written;
+        if !is_first && self.revision != revision {
+            return Err(End::Replaced);
+        }
+        self.revision = revision;
+        match &progress {
+            None => self.check_empty()?,
+            Some(Progress { stage: Stage::Switched, .. }) => {
+                let text = "the cluster no longer follows another server, but '--switch' was \
+                            interrupted; repeat it";
+                return Err(Failure::usage_of("import", text).into());
+            }
+            Some(Progress { details, .. }) if is_first => {
+                self.details.losses = details.losses.clone();
+                self.details.last_change = details.last_change;
+                self.details.may_differ = details.may_differ || details.is_unconfirmed;
+                if !details.losses.is_complete() {
+                    eprintln!("the copy is incomplete:{}", details.losses.describe_losses());
+                }
+            }
+            Some(_) => {}
+        }
+        Ok(progress)
+    }
+
+    /// Following replaces everything in the cluster, so it must not contain other keys.
+    fn check_empty(&mut self) -> Result<(), End> {
+        let keyspace = self.target.run(0, &[&b"INFO"[..], b"keyspace"])?;
+        let keyspace = keyspace.text().ok_or_else(|| self.target.unexpected(&keyspace))?;
+        if keyspace.lines().any(|line| line.starts_with("db")) {
+            let text = "the cluster contains keys, and --follow makes it a copy of the other server. If \
+                        nobody needs the keys, delete them with 'quorate cli FLUSHALL'";
+            return Err(Failure::usage_of("import", text).into());
+        }
+        Ok(())
+    }
+
+    /// Deletes everything, before the snapshot with this offset is loaded.
+    fn begin_loading(&mut self, offset: &Offset) -> Result<(), End> {
+        self.details.losses = Report::default();
+        let commands = [words(&[b"FLUSHALL"]), words(&[b"FUNCTION", b"FLUSH"])].map(Change::new);
+        self.execute(&commands.each_ref(), &Stage::Loading(offset.id.clone()))?;
+        (self.details.may_differ, self.details.last_change) = (false, offset.bytes);
+        Ok(())
+    }
+
+    /// Stores the snapshot of the source in a temporary file, because `load` reads it twice: to check it, and
+    /// to copy it.
+    fn receive_snapshot(&mut self, link: &mut Link) -> io::Result<File> {
+        let mut snapshot = temporary_file()?;
+        let mut received = 0;
+        link.receive_snapshot(|bytes| {
+            received += bytes.len();
+            show_progress(&format!("receiving a snapshot: {} MB", received / 1_000_000));
+            snapshot.write_all(bytes)
+        })?;
+        Ok(snapshot)
+    }
+
+    /// Copies the snapshot with this offset, while the later changes are received: from `link`, or on another
+    /// connection to `source` if the link has only the snapshot. The inner error is the reason why a
+    /// connection was lost.
+    fn copy_snapshot(
+        &mut self,
+        mut link: Link,
+        mut offset: Offset,
+        source: Option<Server>,
+    ) -> Result<io::Result<(Position, Arc<Spool>)>, End> {
+        let (access, is_loaded) = (self.access.clone(), AtomicBool::new(false));
+        let mut spool = None;
+        let (loaded, later) = thread::scope(|scope| {
+            let later =
+                source.map(|source| scope.spawn(|| receive_later(source, &access, &offset, &is_loaded)));
+            let load = || -> Result<io::Result<_>, End> {
+                self.begin_loading(&offset)?;
+                let snapshot = match self.receive_snapshot(&mut link) {
+                    Ok(snapshot) => snapshot,
+                    Err(error) => return Ok(Err(error)),
+                };
+                if later.is_none() {
+                    spool = Some(receive(link, 0).map_err(|error| cannot_spool(&error))?);
+                }
+                Ok(Ok(self.load(&snapshot)?))
+            };
+            let loaded = load();
+            is_loaded.store(true, Ordering::Relaxed);
+            (loaded, later.map(|later| later.join().expect("a connection does not panic")))
+        });
+        let (spool, id) = match (later, spool) {
+            (Some(Ok(received)), _) => received,
+            (None, Some(spool)) => (spool, None),
+            (later, _) => {
+                self.uses_one_connection |= later.is_some();
+                let error = io::Error::other("the changes since the snapshot are no longer available");
+                return Ok(loaded?.and(Err(error)));
+            }
+        };
+        if !matches!(loaded, Ok(Ok(_))) {
+            spool.abandon();
+        }
+        let (report, database) = match loaded? {
+            Ok(loaded) => loaded,
+            Err(error) => return Ok(Err(error)),
+        };
+        offset.id = id.unwrap_or(offset.id);
+        let position = Position { offset, database, done: 0 };
+        self.details.losses.merge(report.losses(usize::MAX));
+        self.execute(&[], &Stage::Following(position.clone()))?;
+        spool.set_applied(position.offset.bytes, true);
+        self.warn_about_other_masters();
+        eprintln!("{report}; following {}", self.from);
+        Ok(Ok((position, spool)))
+    }
+
+    /// Loads a snapshot. Returns what was copied, and the database that the source has selected.
+    fn load(&mut self, snapshot: &File) -> Result<(Report, u64), End> {
+        let open = || Input::of_file("the snapshot".to_owned(), snapshot);
+        let summary = file::check(open()?)?;
+        // If another process has begun to follow, it has deleted everything, and must not get older values.
+        let target = self.target.another().with_condition(PROGRESS_KEY, self.revision);
+        let mut loader = Loader::start(target, false)?.with_expiry_delay();
+        loader.report().total = summary.keys;
+        let copied = file::copy(open()?, &mut loader, &Clock::start());
+        let (report, finished) = loader.finish();
+        finished.and(copied)?;
+        show_progress("");
+        Ok((report, summary.database))
+    }
+
+    /// Applies changes until the connection is lost. Returns the reason.
+    fn apply_changes(&mut self, spool: &Spool, mut position: Position) -> Result<String, End> {
+        let mut pending = Vec::new();
+        loop {
+            let now = Clock::start().present().wall.0;
+            let Changes { commands, bytes, changed_bytes, is_asked, database } =
+                Changes::read(&pending, position.database, now).map_err(|error| {
+                    Failure::damaged(format!("{} has sent invalid data: {error}", self.from))
+                })?;
+            if bytes == 0 {
+                // The next command or transaction is incomplete. Do not try again after each piece of a
+                // long one.
+                let enough = 2 * pending.len();
+                loop {
+                    match spool.read() {
+                        Ok(bytes) if bytes.is_empty() => self.check_while_idle(&position)?,
+                        Ok(bytes) => pending.extend(bytes),
+                        Err(reason) => return self.check_while_idle(&position).map(|()| reason),
+                    }
+                    if pending.len() >= enough || spool.unread() == 0 {
+                        break;
+                    }
+                }
+                continue;
+            }
+            let after = |bytes: usize| position.offset.bytes + bytes as u64;
+            self.details.last_change = changed_bytes.map_or(self.details.last_change, after);
+            let offset = Offset { bytes: after(bytes), ..position.offset.clone() };
+            let done = position.done.saturating_sub(commands.len());
+            position = self.apply(&commands, &position, Position { offset, database, done })?;
+            pending.drain(..bytes);
+            spool.set_applied(position.offset.bytes, is_asked);
+            let behind = spool.unread() + pending.len() as u64;
+            show_progress(&format!("following {}: {behind} bytes behind", self.from));
+        }
+    }
+
+    /// Stores the results of the last transaction, if that is necessary. Fails if another process has changed
+    /// the progress.
+    fn check_while_idle(&mut self, position: &Position) -> Result<(), End> {
+        if !self.are_details_stored {
+            return self.execute(&[], &Stage::Following(position.clone()));
+        }
+        if Progress::read(&mut self.target)?.0 == self.revision { Ok(()) } else { Err(End::Replaced) }
+    }
+
+    /// Executes changes of the source, and stores the position after them. A transaction of the source can be
+    /// larger than the cluster permits, so it may be divided.
+    fn apply(&mut self, commands: &[Change], before: &Position, after: Position) -> Result<Position, End> {
+        let mut done = before.done.min(commands.len());
+        let last_select = |commands: &[Change]| commands.iter().rfind(|change| change.is_select()).cloned();
+        let mut selected = last_select(&commands[..done]).or_else(|| Change::select(before.database));
+        loop {
+            let end = done + transaction_length(&commands[done..]);
+            let part: Vec<&Change> = selected.iter().chain(&commands[done..end]).collect();
+            if end == commands.len() {
+                self.execute(&part, &Stage::Following(after.clone()))?;
+                return Ok(after);
+            }
+            self.execute(&part, &Stage::Following(Position { done: end, ..before.clone() }))?;
+            selected = last_select(&commands[done..end]).or(selected);
+            done = end;
+        }
+    }
+
+    /// Executes commands in a transaction that also sets the progress. Commands that the cluster refuses are
+    /// left out, and reported.
+    fn execute(&mut self, changes: &[&Change], stage: &Stage) -> Result<(), End> {
+        let mut commands = Vec::new();
+        for Change { origin, words, may_differ } in changes {
+            self.details.may_differ |= may_differ;
+            match words {
+                Ok(words) => commands.push((origin, words)),
+                Err(reason) => self.note_loss(origin, reason),
+            }
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            let is_unconfirmed = !commands.iter().all(|(_, words)| always_succeeds(words));
+            let losses = self.details.losses.losses(STORED_NAMES_MAX);
+            let details = Details { losses, is_unconfirmed, ..self.details.clone() };
+            let progress = Progress { stage: stage.clone(), details };
+            let mut replies = self.send(&commands, &progress)?;
+            self.are_details_stored = !is_unconfirmed;
+            let results = match replies.pop().expect("EXEC has a reply") {
+                Reply::Array(results) => results,
+                // The transaction was executed before the connection was lost, or another process has changed
+                // the progress.
+                Reply::Nil => return if self.was_executed(&progress)? { Ok(()) } else { Err(End::Replaced) },
+                error if may_repeat(&error) || replies.iter().any(may_repeat) => {
+                    thread::sleep(RETRY_INTERVAL);
+                    if self.was_executed(&progress)? {
+                        return Ok(());
+                    }
+                    continue;
+                }
+                error => {
+                    // The replies to MULTI and EXPECT come first.
+                    let replies = &replies[2..2 + commands.len()];
+                    if !replies.iter().any(Reply::is_error) {
+                        return Err(self.target.unexpected(&error).into());
+                    }
+                    self.note_errors(&commands, replies);
+                    let mut replies = replies.iter();
+                    commands.retain(|_| replies.next().is_some_and(|reply| !reply.is_error()));
+                    continue;
+                }
+            };
+            let [.., Reply::Status(_), Reply::Integer(revision)] = &results[..] else {
+                let error = results.iter().rfind(|reply| reply.is_error());
+                return Err(self.target.unexpected(error.unwrap_or(&Reply::Nil)).into());
+            };
+            (self.revision, self.has_written) = (*revision, true);
+            // EXPECT and SELECT have results, too, but not necessarily.
+            let results = &results[results.len().saturating_sub(commands.len() + 3)..];
+            self.note_errors(&commands, results);
+            return if results.iter().any(Reply::is_error) { self.execute(&[], stage) } else { Ok(()) };
+        }
+        Err(Failure::io(format!("{} does not accept writes", self.target.address())).into())
+    }
+
+    /// Sends a transaction with these commands and the progress. Returns all replies, up to that to EXEC.
+    fn send(&mut self, commands: &[(&Origin, &Words)], progress: &Progress) -> Result<Vec<Reply>, Failure> {
+        let revision = self.revision.to_string();
+        let mut requests =
+            [encode(&["MULTI"]), encode(&[b"EXPECT", PROGRESS_KEY, revision.as_bytes()])].concat();
+        commands.iter().for_each(|(_, words)| requests.extend(encode(words)));
+        requests.extend(encode(&["SELECT", "0"]));
+        requests.extend(encode(&[b"SET", PROGRESS_KEY, progress.encode().as_bytes()]));
+        requests.extend(encode(&[b"REVISION", PROGRESS_KEY]));
+        requests.extend(encode(&["EXEC"]));
+        self.target.exchange(0, &requests, commands.len() + 6)
+    }
+
+    /// Whether the transaction that sets this progress was executed, although its results are lost. If so,
+    /// remembers the new revision of the key.
+    fn was_executed(&mut self, expected: &Progress) -> Result<bool, Failure> {
+        let (revision, progress) = Progress::read(&mut self.target)?;
+        let was_executed = progress.as_ref() == Some(expected);
+        if was_executed {
+            (self.revision, self.has_written) = (revision, true);
+            self.details.may_differ |= expected.details.is_unconfirmed;
+        }
+        Ok(was_executed)
+    }
+
+    /// Reports the commands that have failed.
+    fn note_errors(&mut self, commands: &[(&Origin, &Words)], replies: &[Reply]) {
+        for ((origin, _), reply) in commands.iter().zip(replies) {
+            if let Some(error) = reply.error() {
+                self.note_loss(origin, &String::from_utf8_lossy(error));
+            }
+        }
+    }
+
+    fn note_loss(&mut self, origin: &Origin, reason: &str) {
+        show_progress("");
+        eprintln!("{}", self.details.losses.skip_command(origin, reason));
+    }
+}
+
+fn cannot_spool(error: &io::Error) -> Failure {
+    Failure::io(format!("cannot create a temporary file: {error}"))
+}
+
+/// A connection to the source for ordinary commands, and its reply to INFO. `None` if the source refuses: a
+/// replica needs no permission for that.
+fn inspect(address: Address, access: &Access) -> Option<(Server, String)> {
+    let mut source = Server::connect(address, access).ok()?;
+    let info = source.request(&[b"INFO"]).ok()?.text()?;
+    Some((source, info))
+}

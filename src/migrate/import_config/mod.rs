@@ -1,0 +1,100 @@
+//! `quorate import-config`: converts the configuration of Redis or Valkey.
+//!
+//! Settings with a counterpart become lines of a `quorate.toml`. Passwords, users and settings of the whole
+//! cluster become commands in a comment, because a cluster stores them itself. All others are listed with the
+//! reason why they are missing.
+//!
+//! Whatever may make a node more open than the old server, or is not understood, is a *problem*. The result
+//! is still printed, with the stricter choice where there is one, but the exit code is not 0.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `source` | the lines of the files, split into words as Redis does |
+//! | `files` | finds and reads the files |
+//! | `network`, `limits`, `users` | convert the settings |
+//! | `missing` | the settings without a counterpart |
+//! | `output` | the text of the result |
+
+mod files;
+mod limits;
+mod missing;
+mod network;
+mod output;
+mod source;
+mod users;
+
+use std::process::ExitCode;
+
+use output::Output;
+use quorate_console::{EXIT_FAILED, Failure, show, wrong_argument};
+use source::Source;
+
+/// The help text.
+pub const HELP: &str = "\
+quorate import-config: convert the configuration of Redis or Valkey
+
+Usage: quorate import-config redis.conf [users.acl] > quorate.toml
+
+Prints a configuration file for 'quorate serve'. Comments contain the commands that create the users
+and the password, and list the settings without a counterpart. Included files are read, too. Users
+are read from redis.conf, from the file that its setting aclfile names, or from the second argument.
+Passwords are printed as hashes only.
+
+If a setting or a rule is unknown, or a node could be more open than the old server, the result is
+incomplete. Then stderr and the first comment say why, and the exit code is 1.
+
+Options:
+  --help             show this text
+
+Exit codes: 0 success, 1 the result is incomplete, 64 invalid arguments, 65 a file is not valid,
+74 input/output error
+";
+
+/// Runs the command.
+pub fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
+    use lexopt::prelude::{Value, ValueExt};
+    let wrong = |error: lexopt::Error| wrong_argument("import-config", HELP, &error);
+    let (mut paths, mut parser) = (Vec::new(), lexopt::Parser::from_args(arguments));
+    while let Some(argument) = parser.next().map_err(wrong)? {
+        match argument {
+            Value(name) if paths.len() < 2 => {
+                paths.push(quorate_console::path(&name.string().map_err(wrong)?));
+            }
+            other => return Err(wrong(other.unexpected())),
+        }
+    }
+    let Some(path) = paths.first() else {
+        return Err(Failure::usage_of("import-config", "redis.conf is missing"));
+    };
+    let mut output = Output::default();
+    let source = files::read(path, paths.get(1).map(AsRef::as_ref), &mut output)?;
+    convert(source, &mut output)?;
+    let code = show(&output.text())?;
+    match output.problems() {
+        [] => Ok(code),
+        problems => {
+            let message = format!("the result is incomplete:\n  {}", problems.join("\n  "));
+            Err(Failure { code: EXIT_FAILED, message })
+        }
+    }
+}
+
+/// Each step removes the settings that it converts from `source`, and the rest is listed at the end.
+fn convert(mut source: Source, output: &mut Output) -> Result<(), Failure> {
+    output.set("data", "/var/lib/quorate", "choose an empty directory");
+    network::convert(&mut source, output)?;
+    limits::convert(&mut source, output)?;
+    let protected_mode = source.take_choice("protected-mode", &["yes", "no"])?;
+    let needs_no_password = users::convert(&mut source, output)?;
+    missing::note_missing(source.settings, output);
+    match protected_mode {
+        None => {}
+        Some("yes") => output.set("protected-mode", true, ""),
+        Some(_) if needs_no_password && output.problems().is_empty() => {
+            output.set("protected-mode", false, "");
+        }
+        // Until the commands are executed, the node has no password.
+        Some(_) => output.set("protected-mode", true, "has no effect once the user 'default' has a password"),
+    }
+    Ok(())
+}

@@ -1,0 +1,430 @@
+//! Restores the log and the store of a replica when it starts.
+//!
+//! The node keeps two snapshots, and the log begins at the older one. So if the newer snapshot is damaged,
+//! the older one and the log contain the same data. After a snapshot was received from a leader, there is no
+//! older one.
+//!
+//! If the process ended after a received snapshot was synced, but before the start of the log was changed,
+//! recovery changes the start (R15). Recovery can be interrupted at any step and repeated.
+//!
+//! Each log write contains the commit index at that time. The entries up to the highest commit index in the
+//! log are applied to the store here, in small batches, so that the memory does not depend on the length of
+//! the log. Only the later entries are kept for the consensus core. The whole log is synced first (R17), so
+//! only durable entries are applied (R5).
+//!
+//! All of this works with any [`Disk`], so the simulator starts replicas in the same way.
+
+use std::error::Error;
+use std::fmt;
+use std::sync::Arc;
+
+use quorate_base::codec;
+use quorate_commands as commands;
+use quorate_commands::Update;
+use quorate_raft::{
+    Entry, HardState, Index, LogStart, LogWrite, Membership, Payload, Position, Recovered, SnapshotId,
+    WriteSequence,
+};
+use quorate_storage::disk::Disk;
+use quorate_storage::snapshot::{SnapshotError, Snapshots};
+use quorate_storage::wal::{
+    Identity, LogSizes, OpenError, ReadError, TornTail, WriteError, Writer, {self},
+};
+use quorate_store::{Restorer, Store, SupportedVersions, UnsupportedVersion};
+
+/// The opened log and snapshots, and their contents.
+pub struct Storage<D: Disk> {
+    /// The initial state of the consensus core.
+    pub recovered: Recovered,
+    /// The store after the entry [`Recovered::applied`] was applied.
+    pub store: Store,
+    /// The value of [`Writer::written_bytes`] when the newest snapshot was begun. The difference to the
+    /// present value determines when the next snapshot is due.
+    pub written_at_snapshot: u64,
+    /// The log.
+    pub writer: Writer<D>,
+    /// The snapshots.
+    pub snapshots: Snapshots<D>,
+    /// Problems that were found, for log messages.
+    pub findings: Findings,
+}
+
+/// Problems that were found but did not prevent the start.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// An incomplete write that was removed from the end of the log.
+    pub torn_tail: Option<TornTail>,
+    /// Snapshots that cannot be used.
+    pub damaged: Vec<SnapshotError>,
+}
+
+/// Why the storage cannot be used.
+#[derive(Debug)]
+pub enum StorageError {
+    /// The log cannot be opened.
+    Log(OpenError),
+    /// The snapshots cannot be opened.
+    Snapshots(SnapshotError),
+    /// The log begins after every snapshot that can be read.
+    Gap {
+        /// The position at which the log begins.
+        start: Position,
+        /// The errors of the snapshots.
+        damaged: Vec<SnapshotError>,
+    },
+    /// The new start of the log could not be written.
+    LogStart(WriteError),
+    /// The log cannot be read.
+    Read(ReadError),
+    /// The data has a version that this node does not support.
+    Version(UnsupportedVersion),
+}
+
+impl<D: Disk> Storage<D> {
+    /// Opens a log and its snapshots, which have a directory each. Loads the newest snapshot that can be
+    /// used, and applies the entries after it that are known to be committed.
+    ///
+    /// # Errors
+    ///
+    /// A [`StorageError`]. No data was deleted.
+    pub fn open(
+        log: D,
+        snapshots: D,
+        identity: Identity,
+        options: LogSizes,
+        versions: SupportedVersions,
+    ) -> Result<Storage<D>, StorageError> {
+        let (mut recovered_log, mut writer) = wal::open(log, identity, options).map_err(StorageError::Log)?;
+        let (mut snapshots, found) =
+            Snapshots::open(snapshots, identity.cluster).map_err(StorageError::Snapshots)?;
+        let mut damaged = found.damaged;
+        // A snapshot that ends before the start of the log cannot be used: the entries in between are
+        // missing.
+        let usable = found.snapshots.iter().filter(|id| id.last.index >= recovered_log.start.index);
+        let mut loaded = None;
+        for id in usable {
+            match load_snapshot(&mut snapshots, *id) {
+                Ok(state) => {
+                    loaded = Some((*id, state));
+                    break;
+                }
+                Err(error @ SnapshotError::Damaged { .. }) => damaged.push(error),
+                Err(error) => return Err(StorageError::Snapshots(error)),
+            }
+        }
+        if loaded.is_none() && recovered_log.start != Position::default() {
+            return Err(StorageError::Gap { start: recovered_log.start, damaged });
+        }
+        // Without a snapshot, the log contains all entries, and they are applied to an empty store.
+        let (snapshot, state) = loaded.unzip();
+        let last_in_snapshot = snapshot.map_or(Position::default(), |snapshot| snapshot.last);
+        begin_log_after_snapshot(last_in_snapshot, &mut recovered_log, &mut writer)?;
+        let replay = Replay::run(state.unwrap_or_default(), last_in_snapshot, &recovered_log, &mut writer)?;
+        let Replay { state, applied, entries, bytes: replayed_bytes, .. } = replay;
+        let ReplicatedState { store, membership } = state;
+        let versions_in_log = entries.iter().filter_map(|entry| match &entry.payload {
+            Payload::Command(bytes) => commands::activated_version(bytes),
+            _ => None,
+        });
+        // Uncommitted entries count too: this node would have to stop when they are committed.
+        versions
+            .check("this node", store.version_of_data().max(versions_in_log.max()))
+            .map_err(StorageError::Version)?;
+        let recovered = Recovered {
+            hard_state: recovered_log.hard_state,
+            start: applied,
+            entries,
+            snapshot,
+            applied: applied.index,
+            membership,
+        };
+        let findings = Findings { torn_tail: recovered_log.torn_tail, damaged };
+        let written_at_snapshot = writer.written_bytes().saturating_sub(replayed_bytes);
+        Ok(Storage { recovered, store, written_at_snapshot, writer, snapshots, findings })
+    }
+
+    /// Also applies the entries of which it is unknown whether they are committed. Only for a node whose data
+    /// becomes the start of a new cluster: a client may have got OK for these entries.
+    pub fn apply_all(&mut self) {
+        let Recovered { start, entries, applied, membership, .. } = &mut self.recovered;
+        let state = ReplicatedState { store: std::mem::take(&mut self.store), membership: membership.take() };
+        let mut replay =
+            Replay { state, applied: *start, commands: Vec::new(), entries: Vec::new(), bytes: 0 };
+        entries.drain(..).for_each(|entry| replay.apply(entry));
+        replay.execute();
+        (*start, *applied) = (replay.applied, replay.applied.index);
+        (self.store, *membership) = (replay.state.store, replay.state.membership);
+    }
+}
+
+/// What all nodes agree on after they have applied the same entries. A snapshot contains it.
+#[derive(Debug, Default)]
+pub struct ReplicatedState {
+    /// The store.
+    pub store: Store,
+    /// The membership. `None` until a snapshot or an entry contains one: the initial voters are in the file
+    /// `identity`.
+    pub membership: Option<Membership>,
+}
+
+/// Reads and verifies a snapshot.
+pub fn load_snapshot<D: Disk>(
+    snapshots: &mut Snapshots<D>,
+    id: SnapshotId,
+) -> Result<ReplicatedState, SnapshotError> {
+    let mut restorer = Restorer::new();
+    let loaded = snapshots.load(id, |block| restorer.add_block(block));
+    let name = format!("the snapshot up to entry {}", id.last.index.0);
+    // Check the version before `loaded`: a snapshot of a later version may look damaged to this release.
+    if restorer.version() > SupportedVersions::default().latest {
+        return Err(SnapshotError::Newer { file: name, version: restorer.version().0.into() });
+    }
+    let membership = loaded?;
+    let damaged = |what: String| SnapshotError::Damaged { file: name.clone(), offset: id.bytes, what };
+    let store = restorer.finish().map_err(|error| damaged(error.to_string()))?;
+    let membership = match &membership[..] {
+        [] => None,
+        bytes => Some(codec::decode(bytes).map_err(|error| damaged(error.to_string()))?),
+    };
+    Ok(ReplicatedState { store, membership })
+}
+
+/// If the log does not contain the snapshot's last entry, makes the log start after the snapshot. In this
+/// case the snapshot was received from a leader, and the process ended before it changed the log. If the
+/// snapshot has a higher term than the stored one, also stores this term, without a vote: this node has only
+/// voted in terms that it has stored.
+fn begin_log_after_snapshot<D: Disk>(
+    snapshot: Position,
+    log: &mut wal::RecoveredLog,
+    writer: &mut Writer<D>,
+) -> Result<(), StorageError> {
+    if position_at(log, writer, snapshot.index)? == Some(snapshot) {
+        return Ok(());
+    }
+    if log.hard_state.term < snapshot.term {
+        log.hard_state = HardState { term: snapshot.term, vote: None };
+    }
+    (log.start, log.last, log.commit) = (snapshot, snapshot.index, snapshot.index);
+    let write = LogWrite {
+        sequence: WriteSequence::default(),
+        hard_state: Some(log.hard_state),
+        start: Some(LogStart { after: snapshot, keeps_tail: false }),
+        entries: None,
+        then_send: Vec::new(),
+    };
+    writer.write(&mut vec![write]).map(drop).map_err(StorageError::LogStart)
+}
+
+/// The index and term of the entry at `index`, if the log contains this entry or starts directly after it.
+fn position_at<D: Disk>(
+    log: &wal::RecoveredLog,
+    writer: &mut Writer<D>,
+    index: Index,
+) -> Result<Option<Position>, StorageError> {
+    if index <= log.start.index || index > log.last {
+        return Ok((index == log.start.index).then_some(log.start));
+    }
+    // With a size limit of 0, this reads only one entry.
+    let found = writer.read(index, 0).map_err(StorageError::Read)?;
+    Ok(Some(Position { index, term: found.entries[0].term }))
+}
+
+/// Maximum size of the log entries that are read at a time, in bytes.
+const REPLAY_BYTES: usize = 256 << 10;
+
+/// Number of commands whose keys are prefetched together.
+const PREFETCHED_COMMANDS: usize = 16;
+
+/// Applies the entries of the log to the store of a snapshot.
+struct Replay {
+    /// The content of the snapshot, with the entries that were applied.
+    state: ReplicatedState,
+    /// The last entry that is in the store or in `commands`.
+    applied: Position,
+    /// Committed commands that were not applied yet. Their keys are prefetched together.
+    commands: Vec<Arc<[u8]>>,
+    /// The entries after `applied`. It is unknown whether they are committed.
+    entries: Vec<Entry>,
+    /// The size of all entries that were read, in bytes.
+    bytes: u64,
+}
+
+impl Replay {
+    /// Reads the entries after `snapshot`, whose content is `state`, and applies the committed ones.
+    fn run<D: Disk>(
+        state: ReplicatedState,
+        snapshot: Position,
+        log: &wal::RecoveredLog,
+        writer: &mut Writer<D>,
+    ) -> Result<Replay, StorageError> {
+        let mut replay =
+            Replay { state, applied: snapshot, commands: Vec::new(), entries: Vec::new(), bytes: 0 };
+        let mut next = snapshot.index.next();
+        while next <= log.last {
+            let read = writer.read(next, REPLAY_BYTES).map_err(StorageError::Read)?.entries;
+            next.0 += read.len() as u64;
+            for entry in read {
+                replay.bytes += entry.size() as u64;
+                if replay.applied.index < log.commit {
+                    replay.apply(entry);
+                } else {
+                    replay.entries.push(entry);
+                }
+            }
+        }
+        replay.execute();
+        Ok(replay)
+    }
+
+    /// Applies the next entry. Commands are collected, and executed together.
+    fn apply(&mut self, entry: Entry) {
+        self.applied = Position { index: self.applied.index.next(), term: entry.term };
+        match entry.payload {
+            // The first entry of each leader.
+            Payload::Noop => {}
+            Payload::Command(bytes) => {
+                self.commands.push(Update::upgrade(bytes));
+                if self.commands.len() >= PREFETCHED_COMMANDS {
+                    self.execute();
+                }
+            }
+            Payload::Membership(membership) => self.state.membership = Some(Membership::clone(&membership)),
+        }
+    }
+
+    /// Executes the collected commands.
+    fn execute(&mut self) {
+        // A malformed entry has no effect (R27).
+        let updates = self.commands.iter().map(|bytes| Update::decode(bytes).unwrap_or_default());
+        let updates: Vec<Update<'_>> = updates.collect();
+        let store = &mut self.state.store;
+        commands::prefetch(store, updates.iter().map(|update| update.commands));
+        updates.iter().for_each(|update| drop(commands::apply(store, update)));
+        self.commands.clear();
+    }
+}
+
+impl fmt::Display for StorageError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StorageError::Log(error) => error.fmt(formatter),
+            StorageError::Snapshots(error) => error.fmt(formatter),
+            StorageError::LogStart(error) => error.fmt(formatter),
+            StorageError::Read(error) => error.fmt(formatter),
+            StorageError::Version(error) => error.fmt(formatter),
+            StorageError::Gap { start, damaged } => {
+                write!(
+                    formatter,
+                    "the log begins after entry {} and there is no readable snapshot up to that entry",
+                    start.index.0
+                )?;
+                damaged.iter().try_for_each(|error| write!(formatter, "; {error}"))?;
+                write!(
+                    formatter,
+                    "; remove this node from the cluster and add a new one with an empty directory"
+                )
+            }
+        }
+    }
+}
+
+impl Error for StorageError {}
+
+#[cfg(test)]
+mod tests {
+    use quorate_base::identity::{ClusterId, Incarnation};
+    use quorate_commands::Batch;
+    use quorate_raft::{LogAppend, NodeId, Term};
+    use quorate_storage::disk::SimDisk;
+    use quorate_store::{ClusterTime, ClusterVersion, Value};
+
+    use super::*;
+
+    /// Writes entries to a log and opens it again. Each element of `batches` contains the term, the number of
+    /// entries, and the commit index. Each entry increments a counter.
+    fn restarted(batches: &[(u64, u64, u64)]) -> Storage<SimDisk> {
+        let increments = |count| (0..count).map(|_| Batch::one(&["incr", "counter"])).collect();
+        let batches = batches.iter().map(|(term, count, commit)| (*term, increments(*count), *commit));
+        open(&log_with(batches), SupportedVersions::default()).unwrap()
+    }
+
+    const IDENTITY: Identity =
+        Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
+
+    fn open(log: &SimDisk, versions: SupportedVersions) -> Result<Storage<SimDisk>, StorageError> {
+        Storage::open(log.clone(), SimDisk::new(), IDENTITY, LogSizes::default(), versions)
+    }
+
+    /// A log with these writes: the term, the commands, and the commit index of each.
+    fn log_with(batches: impl Iterator<Item = (u64, Vec<Batch>, u64)>) -> SimDisk {
+        let log = SimDisk::new();
+        let mut writer = wal::create(log.clone(), IDENTITY, LogSizes::default()).unwrap();
+        let mut first = Index(1);
+        for (sequence, (term, commands, commit)) in (1..).zip(batches) {
+            let payload = |batch| Payload::Command(Update::encode(ClusterTime(1), None, batch));
+            let entries: Vec<Entry> =
+                commands.iter().map(|batch| Entry { term: Term(term), payload: payload(batch) }).collect();
+            let count = entries.len() as u64;
+            let write = LogWrite {
+                sequence: WriteSequence(sequence),
+                hard_state: Some(HardState { term: Term(term), vote: None }),
+                start: None,
+                entries: Some(LogAppend { first, entries, commit: Index(commit) }),
+                then_send: Vec::new(),
+            };
+            writer.write(&mut vec![write]).unwrap();
+            first.0 += count;
+        }
+        log
+    }
+
+    /// The activation of a version counts even if it may not be committed: a node that cannot execute the
+    /// commands after it must not start.
+    #[test]
+    fn a_release_refuses_data_of_a_later_version() {
+        let set = || vec![Batch::one(&["set", "a", "1"])];
+        let activate = || vec![commands::new_version(ClusterVersion::V4)];
+        let old = SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V3 };
+        let new = SupportedVersions { latest: ClusterVersion::V4, ..old };
+        let next = SupportedVersions { oldest: ClusterVersion::V4, latest: ClusterVersion(5) };
+        let before = log_with([(1, set(), 0), (1, set(), 1)].into_iter());
+        assert!(open(&before, old).is_ok() && open(&before, new).is_ok());
+        let text = |result: Result<_, StorageError>| result.map(drop).unwrap_err().to_string();
+        assert_eq!(
+            text(open(&before, next)),
+            "the cluster has version 3, but this node supports only versions 4 to 5; first upgrade the whole \
+             cluster to the release in between"
+        );
+        for commit in [0, 2] {
+            let after = log_with([(1, set(), 0), (1, activate(), 0), (1, set(), commit)].into_iter());
+            assert_eq!(
+                text(open(&after, old)),
+                "the cluster has version 4, but this node supports only version 3; it needs a later release \
+                 of quorate, such as the one that it used before"
+            );
+            assert!(open(&after, new).is_ok() && open(&after, next).is_ok());
+        }
+    }
+
+    /// The last index that was applied, and the number of entries that are left for the consensus core.
+    /// Checks that the counter shows the number of applied entries.
+    fn applied_and_remaining(storage: &Storage<SimDisk>) -> (u64, usize) {
+        let Recovered { applied, start, entries, .. } = &storage.recovered;
+        assert_eq!(*applied, start.index);
+        let get = Batch::one(&["get", "counter"]);
+        let counter = commands::read(&storage.store, &get.commands().next().expect("one command"));
+        let expected = if applied.0 == 0 { Value::Nil } else { Value::Bytes(applied.0.to_string().into()) };
+        assert_eq!(counter, expected, "all entries up to this index were applied");
+        (applied.0, entries.len())
+    }
+
+    #[test]
+    fn entries_that_are_known_to_be_committed_are_applied() {
+        assert_eq!(applied_and_remaining(&restarted(&[(1, 50, 0), (1, 50, 30), (2, 20, 90)])), (90, 30));
+        assert_eq!(
+            applied_and_remaining(&restarted(&[(1, 50, 0), (1, 50, 80)])),
+            (50, 50),
+            "only a commit index before the write's own entries is stored"
+        );
+    }
+}

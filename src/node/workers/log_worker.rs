@@ -1,0 +1,337 @@
+//! Writes the log, and reads entries for followers that are behind.
+//!
+//! One step of the worker writes a batch of log writes with a single sync, and reports them. The report
+//! contains the messages to other nodes that had to wait for the sync. Requests that arrive during a sync
+//! form the next batch. When there is nothing to write, the worker prepares the next segment. If writes
+//! leave no time for that, or the disk is full, it also does so between two batches. In each step it also
+//! reads at most one range of entries for a follower, so that writes never wait for long.
+//!
+//! When the disk is full, nothing of the batch was written. The worker reports it and retries. After every
+//! other error, the contents of the disk are unknown, so the process ends (D5).
+
+use std::collections::VecDeque;
+use std::io;
+
+use log::{info, warn};
+use quorate_base::limits::WAL_ZEROS_SYNC_BYTES;
+use quorate_base::time::Span;
+use quorate_raft::{EntryRange, Envelope, Index, LogWrite, NodeId, WriteAck};
+use quorate_storage::disk::{Disk, ZEROS_PER_CALL};
+use quorate_storage::wal::{NextSegment, ReadError, WriteError, Writer};
+
+/// The interval between two attempts to write while the disk is full.
+const FULL_RETRY: Span = Span::milliseconds(200);
+
+/// For how many steps of preparation a batch waits at most: enough for one sync and its zeros.
+const STEPS_BETWEEN_BATCHES: u64 = WAL_ZEROS_SYNC_BYTES / ZEROS_PER_CALL + 1;
+
+/// The pause of a worker that has nothing to do. The next request ends the pause, so its length does not
+/// matter.
+pub const IDLE: Span = Span::milliseconds(3_600_000);
+
+/// A request to the log worker.
+#[derive(Debug)]
+pub enum LogRequest {
+    /// Write and sync these entries.
+    Write(LogWrite),
+    /// Read entries for this follower, from this index on.
+    Read(NodeId, Index),
+    /// Do the remaining work, such as preparing a segment. The node thread sends this after it has written a
+    /// batch itself, in place of the log thread.
+    Continue,
+}
+
+/// A report of the log worker.
+#[derive(Debug)]
+pub enum LogReport {
+    /// A write and all earlier ones were synced.
+    Written {
+        /// The last of these writes.
+        ack: WriteAck,
+        /// Messages that can be sent now.
+        envelopes: Vec<Envelope>,
+        /// The total size of all records, in bytes, including deleted ones; see [`Writer::written_bytes`].
+        written_bytes: u64,
+        /// The size of the log on the disk, in bytes.
+        stored_bytes: u64,
+        /// How long the write took. The caller sets it, because the worker has no clock.
+        duration: Span,
+    },
+    /// Entries for a follower, from this index on; `None` if they were deleted from the log.
+    Read(NodeId, Index, Option<EntryRange>),
+    /// The disk is full. Requested writes are retried.
+    DiskFull,
+    /// There is space on the disk again.
+    SpaceAvailable,
+}
+
+/// The log and the requests for it.
+pub struct LogWorker<D: Disk> {
+    writer: Writer<D>,
+    /// The writes that are not on disk yet.
+    writes: Vec<LogWrite>,
+    /// Requested reads: the follower, and the first entry that it needs.
+    reads: VecDeque<(NodeId, Index)>,
+    /// Whether [`LogReport::DiskFull`] was reported, and not yet [`LogReport::SpaceAvailable`].
+    is_full: bool,
+    /// Whether the last step failed because the disk is full.
+    last_step_failed: bool,
+    /// The number of steps since the last write, or attempt to write, that have prepared the next segment.
+    steps_since_write: u64,
+    /// Whether [`Writer::prepare`] has nothing left to do.
+    is_next_segment_ready: bool,
+    /// Maximum size of the entries that are read in one step.
+    read_bytes_max: usize,
+}
+
+impl LogReport {
+    /// Sets the duration in a `Written` report; other reports do not change. The caller measures it, because
+    /// the worker has no clock.
+    pub fn set_duration(&mut self, taken: Span) {
+        if let LogReport::Written { duration, .. } = self {
+            *duration = taken;
+        }
+    }
+}
+
+impl<D: Disk> LogWorker<D> {
+    /// The worker for an opened log. It reads at most `read_bytes_max` bytes for a follower in one step.
+    pub fn new(writer: Writer<D>, read_bytes_max: usize) -> LogWorker<D> {
+        LogWorker {
+            writer,
+            writes: Vec::new(),
+            reads: VecDeque::new(),
+            is_full: false,
+            last_step_failed: false,
+            steps_since_write: 0,
+            is_next_segment_ready: false,
+            read_bytes_max,
+        }
+    }
+
+    /// Adds a request. [`LogWorker::work`] executes it.
+    pub fn add(&mut self, request: LogRequest) {
+        match request {
+            LogRequest::Write(write) => self.writes.push(write),
+            LogRequest::Read(to, first) => self.reads.push_back((to, first)),
+            LogRequest::Continue => {}
+        }
+    }
+
+    /// Writes the next batch or prepares the next segment, and executes one read.
+    ///
+    /// # Errors
+    ///
+    /// If a disk operation fails, except because the disk is full. The affected writes are not reported.
+    pub fn work(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
+        // Only a prepared segment ends the state of a full disk, so constant writes must not prevent the
+        // preparation then: every second step prepares.
+        let is_urgent = match self.is_full {
+            true => self.steps_since_write == 0,
+            false => self.steps_since_write < STEPS_BETWEEN_BATCHES && self.writer.is_preparation_behind(),
+        };
+        let prepares = !self.is_next_segment_ready && (!self.has_writes() || is_urgent);
+        let outcome = if prepares {
+            self.steps_since_write += 1;
+            self.prepare(report)
+        } else if self.has_writes() {
+            self.steps_since_write = 0;
+            self.write(report)
+        } else {
+            Ok(())
+        };
+        self.last_step_failed = outcome.is_err();
+        if let Err(error) = outcome {
+            self.handle_error(&error, report)?;
+        }
+        self.read(report)
+    }
+
+    /// Whether there is something to write.
+    pub fn has_writes(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
+    /// The number of entries that wait to be written. The log thread uses it to decide whether to check for
+    /// more requests before it sleeps.
+    pub fn waiting_entries(&self) -> usize {
+        self.writes.iter().map(LogWrite::entry_count).sum()
+    }
+
+    /// How long to wait before the next step, if there is no request until then.
+    pub fn pause(&self) -> Span {
+        if !self.reads.is_empty() {
+            // Reads are possible while the disk is full.
+            return Span(0);
+        }
+        let is_idle = self.writes.is_empty() && self.is_next_segment_ready;
+        // If only the preparation has failed, a waiting write may still fit into the current segment.
+        let is_blocked = self.last_step_failed && (self.steps_since_write == 0 || !self.has_writes());
+        match (is_blocked, is_idle) {
+            (true, _) => FULL_RETRY,
+            (false, true) => IDLE,
+            (false, false) => Span(0),
+        }
+    }
+
+    /// Writes and syncs the next batch.
+    fn write(&mut self, report: &mut impl FnMut(LogReport)) -> Result<(), WriteError> {
+        let durable = self.writer.write(&mut self.writes)?;
+        // Even on a full disk, a write succeeds if it fits into the current segment. Only a prepared segment
+        // shows that there is space again.
+        self.is_next_segment_ready = self.writer.is_next_segment_ready();
+        if self.is_next_segment_ready {
+            self.report_space_available(report);
+        }
+        report(LogReport::Written {
+            ack: durable.ack,
+            envelopes: durable.then_send,
+            written_bytes: self.writer.written_bytes(),
+            stored_bytes: self.writer.stored_bytes(),
+            // Set by the caller, with `set_duration`.
+            duration: Span(0),
+        });
+        Ok(())
+    }
+
+    /// Does the next step to prepare the next segment.
+    fn prepare(&mut self, report: &mut impl FnMut(LogReport)) -> Result<(), WriteError> {
+        self.is_next_segment_ready = self.writer.prepare()? == NextSegment::Ready;
+        if self.is_next_segment_ready {
+            self.report_space_available(report);
+        }
+        Ok(())
+    }
+
+    /// Executes the next read.
+    fn read(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
+        let Some((to, first)) = self.reads.pop_front() else { return Ok(()) };
+        let range = match self.writer.read(first, self.read_bytes_max) {
+            Ok(range) => Some(range),
+            Err(ReadError::Compacted { .. }) => None,
+            Err(error) => return Err(io::Error::other(error.to_string())),
+        };
+        report(LogReport::Read(to, first, range));
+        Ok(())
+    }
+
+    /// Reports a full disk. Returns every other error.
+    fn handle_error(&mut self, error: &WriteError, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
+        match error {
+            WriteError::Failed(failure) => Err(io::Error::other(format!(
+                "{failure}. The affected writes to the log were not acknowledged. Check the disk, then start \
+                 the node again"
+            ))),
+            WriteError::Full { bytes } => {
+                if !self.is_full {
+                    warn!(
+                        "the disk is full: the log needs {bytes} more bytes. \
+                         Writes are rejected until there is space"
+                    );
+                    self.is_full = true;
+                    report(LogReport::DiskFull);
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Reports that the disk has space again, if it was reported as full.
+    fn report_space_available(&mut self, report: &mut impl FnMut(LogReport)) {
+        if self.is_full {
+            info!("the disk has space for the log again; writes are accepted");
+            self.is_full = false;
+            report(LogReport::SpaceAvailable);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_base::identity::{ClusterId, Incarnation};
+    use quorate_base::limits::WAL_SEGMENT_BYTES;
+    use quorate_raft::{Entry, HardState, LogAppend, Payload, Term, WriteSequence};
+    use quorate_storage::disk::SimDisk;
+    use quorate_storage::wal::{Identity, LogSizes, create};
+
+    use super::*;
+
+    /// A request to write one entry.
+    fn entry(index: u64) -> LogRequest {
+        entry_with(index, 100)
+    }
+
+    fn entry_with(index: u64, bytes: usize) -> LogRequest {
+        let entries = vec![Entry { term: Term(1), payload: Payload::Command(vec![7; bytes].into()) }];
+        LogRequest::Write(LogWrite {
+            sequence: WriteSequence(index),
+            hard_state: Some(HardState { term: Term(1), vote: None }),
+            start: None,
+            entries: Some(LogAppend { first: Index(index), entries, commit: Index(0) }),
+            then_send: Vec::new(),
+        })
+    }
+
+    /// A log with one entry, whose disk has no space for a second segment.
+    fn full() -> (SimDisk, LogWorker<SimDisk>) {
+        let disk = SimDisk::new();
+        disk.set_capacity(Some(LogSizes::default().segment_bytes + (64 << 10)));
+        let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
+        let mut worker =
+            LogWorker::new(create(disk.clone(), identity, LogSizes::default()).unwrap(), 1 << 20);
+        worker.add(entry(1));
+        while worker.pause() < FULL_RETRY {
+            worker.work(&mut |_| ()).unwrap();
+        }
+        (disk, worker)
+    }
+
+    #[test]
+    fn no_batch_waits_for_the_zeros_of_a_whole_segment() {
+        let disk = SimDisk::new();
+        let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
+        let mut worker =
+            LogWorker::new(create(disk.clone(), identity, LogSizes::default()).unwrap(), 1 << 20);
+        // The worker is never idle, and the first batch uses a quarter of the segment.
+        for index in 1..=70 {
+            worker.add(entry_with(index, if index == 1 { 4 << 20 } else { 200_000 }));
+            let operations = disk.operations();
+            while worker.has_writes() {
+                worker.work(&mut |_| ()).unwrap();
+                // The name of the new file counts as one byte.
+                assert!(disk.pending_bytes() <= WAL_ZEROS_SYNC_BYTES + 1, "the next sync would take long");
+            }
+            // The zeros of the whole segment would need 64 writes.
+            assert!(index == 1 || disk.operations() - operations < 10, "batch {index}");
+        }
+        assert_eq!(worker.writer.stored_bytes(), 2 * WAL_SEGMENT_BYTES);
+    }
+
+    #[test]
+    fn constant_writes_do_not_delay_the_end_of_a_full_disk() {
+        let (disk, mut worker) = full();
+        disk.set_capacity(None);
+        let has_space = (2..2_000).any(|index| {
+            worker.add(entry(index));
+            let mut has_space = false;
+            worker.work(&mut |report| has_space |= matches!(report, LogReport::SpaceAvailable)).unwrap();
+            has_space
+        });
+        assert!(has_space);
+    }
+
+    #[test]
+    fn reads_do_not_wait_while_the_disk_is_full() {
+        let (_, mut worker) = full();
+        for follower in [NodeId(2), NodeId(3)] {
+            worker.add(LogRequest::Read(follower, Index(1)));
+        }
+        // After the first read, the worker executes the second one at once.
+        for pause in [Span(0), FULL_RETRY] {
+            let mut reports = Vec::new();
+            worker.work(&mut |report| reports.push(report)).unwrap();
+            assert!(matches!(reports[..], [LogReport::Read(_, Index(1), Some(_))]), "{reports:?}");
+            assert_eq!(worker.pause(), pause);
+        }
+    }
+}

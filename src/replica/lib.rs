@@ -1,0 +1,751 @@
+//! One replica: the consensus core, the store, and the requests that wait for a log entry.
+//!
+//! A replica has no threads, sockets or files, so the simulator runs it unchanged. How requests end:
+//!
+//! * A leader executes a request when its log entry is committed, and sends the reply even if it has lost the
+//!   leadership since.
+//! * A request is reported as not executed only when that is certain: another entry was committed at the same
+//!   index.
+//! * In the protocols of the course simulators (`docs/course.md`), clients have no connections. The leader
+//!   that commits a request replies to it, and finds the request's id in the log entry. So a new leader also
+//!   replies to requests that the previous leader left uncommitted.
+//!
+//! A request consists of the commands that a client has sent together. If one of them writes, all become one
+//! log entry, including the reads. A request needs no log entry if it only reads, or if all its commands are
+//! writes that change nothing. A command that touches many elements gets an entry of its own, and another
+//! thread executes it (see `large_commands`).
+//!
+//! Keys expire by cluster time: the leader adds a timestamp to each log entry (see `clock`). When a key has
+//! expired, the leader proposes an entry that deletes it.
+
+mod administration;
+mod clock;
+mod events;
+mod execution;
+mod follower_reads;
+mod large_commands;
+#[cfg(test)]
+mod large_tests;
+mod memory;
+mod reads;
+#[cfg(test)]
+mod tests;
+mod write_window;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+pub use clock::{AGREEMENT_MS, ClockReading};
+pub use events::{
+    AdminRequest, Event, Job, Output, Purpose, Reply, ReplyTo, Request, RequestNumber, Response,
+};
+use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
+use quorate_base::time::{Instant, Now, Span, WallClock};
+use quorate_commands as commands;
+use quorate_commands::{Batch, Invocation, Run, Update, large};
+use quorate_raft::{
+    Change, Config, Effects, EntryRange, Index, Membership, NodeId, Payload, Position, ProposalOutcome, Raft,
+    ReadId, Recovered, SnapshotId, Status, Term, WriteAck,
+};
+use quorate_store::etcd::{Leases, LoggedRenewals, Renewals};
+use quorate_store::{
+    BlockingEvent, ClusterTime, ClusterVersion, Database, MemoryLimit, OutdatedKey, RequestId, Store, Value,
+};
+use quorate_wire::resp::number::parse_i64;
+
+use crate::clock::ClusterClock;
+use crate::follower_reads::AwaitedRead;
+use crate::large_commands::LargeCommands;
+use crate::memory::HeldWrites;
+use crate::reads::PendingRead;
+use crate::write_window::WriteWindow;
+
+/// An uncommitted log entry, and where to send its result.
+#[derive(Clone, Debug)]
+struct PendingWrite {
+    /// Not a [`Position`], which sorts by term first: entries are committed in the order of their indexes.
+    position: (Index, Term),
+    reply_to: ReplyTo,
+    /// All commands of the request, if the entry has only the first ones.
+    whole: Option<Box<Batch>>,
+}
+
+/// One replica.
+#[derive(Debug)]
+pub struct Replica {
+    raft: Raft,
+    /// The state machine. Only the simulator changes it from outside, to inject bugs.
+    pub store: Store,
+    /// The output of the consensus core in this turn.
+    effects: Effects,
+    /// Uncommitted entries that this replica has proposed as leader, by index and term. There can be entries
+    /// of several terms for the same index: an entry that was overwritten here may still be committed by
+    /// another replica.
+    pending_writes: VecDeque<PendingWrite>,
+    /// The ids of pending requests without a connection ([`ReplyTo::ByRequestId`]). If a client repeats such
+    /// a request, it needs no second entry.
+    pending_ids: BTreeSet<RequestId>,
+    /// Where to reply when the second step of a membership change is committed.
+    pending_change: Option<ReplyTo>,
+    /// Membership changes that wait for the end of the current one.
+    waiting_changes: Vec<(ReplyTo, Change)>,
+    /// The keys that log entries have changed in this turn; see [`Output::outdated`].
+    outdated: Vec<(Index, Vec<OutdatedKey>)>,
+    /// Where to reply when the leadership transfer has ended, and the node that is to lead.
+    pending_transfer: Option<(ReplyTo, NodeId)>,
+    /// Reads in the order of their arrival.
+    pub pending_reads: VecDeque<PendingRead>,
+    /// Confirmed reads that wait for the entry at this index, because earlier entries take long.
+    pub reads_after_entries: VecDeque<(Index, ReadId)>,
+    /// The reads that are ready. If there are many, some wait for the next turn.
+    pub postponed_reads: VecDeque<ReadId>,
+    /// Reads on a follower that wait for an entry.
+    pub awaited_reads: VecDeque<AwaitedRead>,
+    last_read: ReadId,
+    /// The commands that other threads execute.
+    pub large: LargeCommands,
+    clock: ClusterClock,
+    /// The renewals of leases that the store does not contain yet, if this replica leads.
+    pub renewals: Renewals,
+    /// The last entry that this replica has proposed to delete expired keys or to correct the wall offset.
+    /// There is at most one such entry that is not committed.
+    last_internal: Option<Index>,
+    /// The last entry that this replica has proposed as leader to remove the blocked clients of a
+    /// disconnected node.
+    last_unblocking: Option<Index>,
+    /// The last entry with evicted keys that this replica has proposed as leader.
+    last_eviction: Option<Index>,
+    /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
+    configured_memory_limit: MemoryLimit,
+    /// The memory that the writes in the log will need, if this replica leads and there is a limit.
+    window: WriteWindow,
+    held: HeldWrites,
+    /// The version of the cluster that this replica has proposed since it became leader. It applies to
+    /// everything that is proposed later, even before it is committed.
+    proposed_version: ClusterVersion,
+    /// The last log index at the latest comparison of the wall clocks. If the log has not grown since, the
+    /// cluster is idle.
+    last_at_clock_check: Index,
+    /// When this replica has work that no event announces: to continue that of a long turn, to free the
+    /// memory of deleted keys or, if it leads, to expire or evict keys.
+    next_work_at: Option<Instant>,
+    /// Replies that the next turn returns.
+    replies: Vec<Reply>,
+    /// Whether clients of this node have subscribed to channels.
+    has_subscribers: bool,
+    /// Whether clients of this node cache values.
+    has_caches: bool,
+    /// Whether the followers need every new commit index at once, because they have clients that cache
+    /// values.
+    announces_commits: bool,
+    /// The end of the log when this replica started. An earlier process may have delivered the messages of
+    /// the entries up to there.
+    last_at_start: Position,
+    /// See [`Output::has_message_gap`].
+    has_message_gap: bool,
+    /// See [`Output::blocking`].
+    blocking: Vec<(RequestNumber, BlockingEvent)>,
+    /// See [`Output::has_blocking_gap`].
+    has_blocking_gap: bool,
+    /// Whether the entries of this turn have changed blocked requests of other nodes' clients. These nodes
+    /// then need the commit index soon.
+    has_blocking_news: bool,
+}
+
+/// Keys that expire within this many milliseconds of each other share a log entry.
+const EXPIRY_INTERVAL_MS: u64 = 10;
+
+impl Replica {
+    /// A replica that starts with the recovered log and store.
+    pub fn new(config: Config, recovered: Recovered, store: Store, now: Instant, seed: u64) -> Replica {
+        let is_empty = recovered.snapshot.is_none() && recovered.entries.is_empty();
+        let clock = ClusterClock::new(now, is_empty, config.election_timeout);
+        let held = HeldWrites::new(config.election_timeout);
+        let raft = Raft::new(config, recovered, now, seed);
+        Replica {
+            last_at_start: raft.status().last,
+            has_subscribers: false,
+            has_caches: false,
+            announces_commits: false,
+            has_message_gap: false,
+            blocking: Vec::new(),
+            has_blocking_gap: true,
+            has_blocking_news: false,
+            raft,
+            store,
+            effects: Effects::default(),
+            pending_writes: VecDeque::new(),
+            pending_ids: BTreeSet::new(),
+            pending_change: None,
+            waiting_changes: Vec::new(),
+            outdated: Vec::new(),
+            pending_transfer: None,
+            pending_reads: VecDeque::new(),
+            postponed_reads: VecDeque::new(),
+            awaited_reads: VecDeque::new(),
+            last_read: ReadId(0),
+            reads_after_entries: VecDeque::new(),
+            large: LargeCommands::default(),
+            clock,
+            renewals: Renewals::default(),
+            last_internal: None,
+            last_unblocking: None,
+            last_eviction: None,
+            configured_memory_limit: MemoryLimit::default(),
+            window: WriteWindow::new(0, 0),
+            held,
+            proposed_version: ClusterVersion::default(),
+            last_at_clock_check: Index(0),
+            next_work_at: None,
+            replies: Vec::new(),
+        }
+    }
+
+    /// Handles one event. [`Replica::turn`] returns the output.
+    pub fn on(&mut self, now: Now, event: Event) {
+        match event {
+            Event::Peer(envelope) => self.raft.receive(now.monotonic, envelope),
+            Event::ConnectionChanged(peer) => self.raft.connection_changed(now.monotonic, peer),
+            Event::Request(reply_to, request) => self.request(now, reply_to, request),
+            Event::Admin(reply_to, AdminRequest::Change(change)) => {
+                self.request_change(now, reply_to, change);
+            }
+            Event::Admin(reply_to, AdminRequest::TransferLeadership(to)) => {
+                self.request_transfer(now, reply_to, to);
+            }
+            Event::ReadIndex(from, number, term) => {
+                let id = self.add_read(ReplyTo::Peer(from, number), Request::default());
+                self.raft.read_for(id, from, term);
+            }
+            Event::Admin(reply_to, AdminRequest::ReadIndex) => {
+                self.request(now, reply_to, Request::default());
+            }
+        }
+    }
+
+    /// Handles the clock reading in a message from another replica. To be called after the message itself was
+    /// handled.
+    pub fn receive_clocks(&mut self, now: Now, from: NodeId, reading: ClockReading) {
+        self.clock.receive(now.monotonic, from, &self.raft, reading);
+    }
+
+    /// The clock reading that every message to another replica must contain.
+    pub fn clock_reading(&self, now: Now) -> ClockReading {
+        self.clock.reading(now, &self.raft)
+    }
+
+    /// The wall time on which the cluster agrees: cluster time plus the offset in the store. It does not
+    /// depend on this node's wall clock. `None` while this replica does not know cluster time.
+    pub fn agreed_wall(&self, now: Now) -> Option<WallClock> {
+        self.clock.is_known().then(|| self.store.wall_offset().wall(self.clock.time(now.monotonic)))
+    }
+
+    /// Reports that a log write and all earlier ones are on disk.
+    pub fn write_completed(&mut self, ack: WriteAck) {
+        self.raft.write_completed(ack);
+    }
+
+    /// Handles entries that were read for a follower; see [`Raft::entries_loaded`].
+    pub fn entries_loaded(&mut self, now: Now, to: NodeId, first: Index, range: Option<EntryRange>) {
+        self.raft.entries_loaded(now.monotonic, to, first, range);
+    }
+
+    /// Handles a chunk of a snapshot that was read for a follower; see [`Raft::snapshot_chunk_loaded`].
+    pub fn snapshot_chunk_loaded(
+        &mut self,
+        now: Now,
+        to: NodeId,
+        id: SnapshotId,
+        offset: u64,
+        bytes: Option<Arc<[u8]>>,
+    ) {
+        self.raft.snapshot_chunk_loaded(now.monotonic, to, id, offset, bytes);
+    }
+
+    /// Reports that the leader's snapshot was stored up to `offset`.
+    pub fn snapshot_chunk_stored(&mut self, id: SnapshotId, offset: u64) {
+        self.raft.snapshot_chunk_stored(id, offset);
+    }
+
+    /// Installs a snapshot that was received from the leader, with the store in it. Requests whose entries
+    /// the snapshot replaces get no reply, because it is unknown whether these entries were committed.
+    pub fn install(&mut self, id: SnapshotId, mut store: Store, membership: Option<Membership>) {
+        if !self.raft.install(id, membership) {
+            // This node has received the entries in the meantime, so it does not need the store of the
+            // snapshot. The memory of that store is freed in steps, during later turns.
+            self.store.databases_mut().free(store.databases_mut());
+        } else {
+            let mut replaced = std::mem::replace(&mut self.store, store);
+            // The memory of the replaced store is freed in steps, too.
+            self.store.databases_mut().take_over(replaced.databases_mut());
+            self.large.note_change(&self.store, None);
+            self.has_message_gap = true;
+            self.has_blocking_gap = true;
+            while let Some(first) =
+                self.pending_writes.pop_front_if(|first| first.position.0 <= id.last.index)
+            {
+                if let ReplyTo::ByRequestId(request) = first.reply_to {
+                    self.pending_ids.remove(&request);
+                }
+            }
+        }
+    }
+
+    /// Begins a snapshot of the store. Returns the position of the last log entry in it.
+    pub fn begin_snapshot(&mut self) -> Position {
+        self.store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
+        self.raft.applied_position()
+    }
+
+    /// The membership at the last applied entry, which a snapshot has to contain.
+    pub fn applied_membership(&self) -> &Membership {
+        self.raft.applied_membership()
+    }
+
+    /// The next block of the snapshot; `None` at its end.
+    pub fn next_snapshot_block(&mut self) -> Option<Vec<u8>> {
+        self.store.next_snapshot_block()
+    }
+
+    /// Cancels the snapshot.
+    pub fn cancel_snapshot(&mut self) {
+        self.store.cancel_snapshot();
+    }
+
+    /// The snapshots that followers have received in part, so they must not be deleted.
+    pub fn pinned_snapshots(&self) -> Vec<SnapshotId> {
+        self.raft.pinned_snapshots()
+    }
+
+    /// The latest snapshot on this node.
+    pub fn snapshot(&self) -> Option<SnapshotId> {
+        self.raft.snapshot()
+    }
+
+    /// Reports that a snapshot of this replica is on disk. The log no longer needs entries up to
+    /// `keep_after`; see [`Raft::took_snapshot`].
+    pub fn took_snapshot(&mut self, id: SnapshotId, keep_after: Option<Position>) {
+        self.raft.took_snapshot(id, keep_after);
+    }
+
+    /// Starts to transfer the leadership to the most up-to-date follower, and returns that follower. `None`:
+    /// this replica does not lead, or no follower can take over. Used at shutdown and when the disk is full.
+    pub fn transfer_leadership(&mut self, now: Now) -> Option<NodeId> {
+        self.raft.transfer_leadership(now.monotonic, None)
+    }
+
+    /// Ends a turn, which is one iteration of the owner's event loop: calls `flush` and then `apply`. An
+    /// owner that sends messages between the two calls them separately.
+    pub fn turn(&mut self, now: Now, output: &mut Output) {
+        self.flush(now, output);
+        self.apply(now, output);
+    }
+
+    /// The first half of [`Replica::turn`]: returns the next log write and the messages for other nodes. The
+    /// disk and the other nodes can work on them during the second half. Before that, a leader proposes the
+    /// entries that no client has requested, such as the deletion of expired keys.
+    pub fn flush(&mut self, now: Now, output: &mut Output) {
+        self.update_clock(now);
+        if !self.raft.is_changing_members() {
+            let waiting = std::mem::take(&mut self.waiting_changes);
+            waiting.into_iter().for_each(|(reply_to, change)| self.request_change(now, reply_to, change));
+        }
+        self.continue_large_write(now);
+        self.propose_expiry(now);
+        self.propose_eviction(now);
+        self.release_held_writes(now);
+        let effects = &mut self.effects;
+        self.raft.flush(now.monotonic, effects);
+        output.peers.append(&mut effects.send);
+        output.storage_reads.append(&mut effects.storage_reads);
+        assert!(output.write.is_none() || effects.write.is_none(), "the last log write was taken");
+        output.write = output.write.take().or(effects.write.take());
+        output.members_changed |= effects.members_changed;
+    }
+
+    /// The second half of [`Replica::turn`]: executes what was committed, and returns all other results.
+    pub fn apply(&mut self, now: Now, output: &mut Output) {
+        self.finish_transfer();
+        let has_committed = !self.effects.committed.is_empty();
+        let steps_before = self.store.interpreter().steps();
+        self.large.turn_steps = 0;
+        // The reads that are ready need all entries that the consensus core has returned.
+        let needed = self.raft.status().applied;
+        self.reads_after_entries.extend(self.effects.reads_ready.drain(..).map(|read| (needed, read)));
+        if has_committed {
+            self.apply_all(steps_before);
+        }
+        self.update_window();
+        self.take_ready_reads();
+        if !self.postponed_reads.is_empty() {
+            self.execute_reads(now, steps_before);
+        }
+        self.reject_failed_reads();
+        self.end_large_turn(output);
+        let can_apply = !self.large.is_stalled && self.raft.has_unapplied();
+        let has_large_work = self.can_begin_large_write() || self.large.can_continue_read();
+        let has_more = can_apply || !self.postponed_reads.is_empty() || has_large_work;
+        self.clock.advance_to(now.monotonic, self.store.clock());
+        let has_garbage = self.store.databases_mut().free_garbage();
+        let garbage_deadline = (has_garbage || has_more).then_some(now.monotonic);
+        let (eviction, held_writes) = (self.eviction_deadline(now), self.held_writes_deadline(now));
+        let deadlines = [self.expiry_deadline(now), eviction, held_writes, garbage_deadline];
+        self.next_work_at = deadlines.into_iter().flatten().min();
+        output.replies.append(&mut self.replies);
+        output.snapshot_chunks.append(&mut self.effects.snapshot_chunks);
+        output.invalid.append(&mut self.effects.invalid);
+        output.leader = self.raft.leader();
+        output.has_message_gap |= std::mem::take(&mut self.has_message_gap);
+        output.blocking.append(&mut self.blocking);
+        output.has_blocking_gap |= std::mem::take(&mut self.has_blocking_gap);
+        let has_blocking_news = std::mem::take(&mut self.has_blocking_news);
+        output.outdated.append(&mut self.outdated);
+        let caches_need_commit = self.announces_commits && has_committed;
+        if self.store.take_messages(&mut output.messages) || caches_need_commit || has_blocking_news {
+            // The clients of the followers should not wait for the next heartbeat.
+            self.raft.announce_commit(now.monotonic);
+        }
+    }
+
+    /// Sets whether this node has subscribers, who need the messages of the next log entries, and clients
+    /// that cache values, who need to know which keys change.
+    pub fn set_subscribers_and_caches(&mut self, has_subscribers: bool, has_caches: bool) {
+        (self.has_subscribers, self.has_caches) = (has_subscribers, has_caches);
+    }
+
+    /// Sets whether this replica, while it leads, sends every new commit index to the followers at once.
+    /// Clients of followers that cache values need this to learn soon that a key has changed.
+    pub fn announce_commits(&mut self, is_wanted: bool) {
+        self.announces_commits = is_wanted;
+    }
+
+    /// When the next turn is due, even if there is no event until then.
+    pub fn deadline(&self) -> Instant {
+        let core = self.raft.deadline();
+        [self.next_work_at, self.late_read_deadline()].into_iter().flatten().fold(core, Instant::min)
+    }
+
+    /// Whether requests wait until their log entries are committed.
+    pub fn has_waiting_writes(&self) -> bool {
+        !self.pending_writes.is_empty() || self.large.has_writes() || !self.held.requests.is_empty()
+    }
+
+    /// The latest membership in the log, committed or not.
+    pub fn membership(&self) -> &Membership {
+        self.raft.membership()
+    }
+
+    /// All nodes to which the consensus core may have to send messages, so connections to them are needed.
+    pub fn peers(&self) -> Vec<NodeId> {
+        self.raft.peers()
+    }
+
+    /// Whether this replica knows that it was removed from the cluster.
+    pub fn is_removed(&self) -> bool {
+        self.raft.is_removed()
+    }
+
+    /// The state of the consensus core.
+    pub fn status(&self) -> Status {
+        self.raft.status()
+    }
+
+    /// The last entry that a follower is known to have on disk; `None` if this replica does not lead.
+    pub fn matched(&self, follower: NodeId) -> Option<Index> {
+        self.raft.matched(follower)
+    }
+
+    /// Whether this replica leads and the follower has not replied for a while, although its connection may
+    /// still be open.
+    pub fn has_stopped_replying(&self, now: Instant, follower: NodeId) -> bool {
+        self.raft.has_stopped_replying(now, follower)
+    }
+
+    /// The index of the latest membership, if it is committed and does not contain the node `id`. It is sent
+    /// to a removed node that still asks for pre-votes; see [`Raft::removed_at`].
+    pub fn removed_at(&self, id: NodeId) -> Option<Index> {
+        self.raft.removed_at(id)
+    }
+
+    /// Records another node's report that the committed membership at `index` does not contain this node; see
+    /// [`Raft::report_removal`].
+    pub fn report_removal(&mut self, index: Index) {
+        self.raft.report_removal(index);
+    }
+
+    /// Reports that another node has rejected this node, because this node has lost its data.
+    pub fn data_lost(&mut self) {
+        self.raft.data_lost();
+    }
+
+    /// The state machine.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Handles a request of a client: proposes a log entry, or starts a read. Only the leader does this.
+    fn request(&mut self, now: Now, reply_to: ReplyTo, mut request: Request) {
+        if let ReplyTo::ByRequestId(id) = &reply_to
+            && self.pending_ids.contains(id)
+        {
+            // The request is pending already: one reply is enough.
+            return;
+        }
+        if !self.raft.is_leader() {
+            return self.reply(reply_to, Response::NotLeader(request));
+        }
+        // If an earlier attempt of the same request has taken effect, its reply is sent again.
+        if let Some(values) = request.once.as_ref().and_then(|id| self.store.recorded_replies(id)) {
+            let response = Response::Done(values.to_vec());
+            return self.reply(reply_to, response);
+        }
+        let delayed = self.large.request_count() + self.held.requests.len();
+        if self.pending_writes.len() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
+            return self.reply(reply_to, Response::Busy);
+        }
+        if request.batch.version() > self.version() {
+            // A new leader may not have applied the entry that activated the version. With `NotLeader`, the
+            // request is sent again.
+            let response = if self.has_applied_term() && self.can_propose_writes(now) {
+                Response::TooNew(self.version())
+            } else {
+                Response::NotLeader(request)
+            };
+            return self.reply(reply_to, response);
+        }
+        let is_write = !request.batch.is_read_only();
+        request.batch = self.within_memory_limit(request.batch);
+        let Request { once, batch, .. } = &request;
+        // With a request id, a write goes through the log even if the memory limit has turned it into an
+        // error: if an earlier attempt is in the log, the client must get the reply to that attempt.
+        let is_read = batch.is_read_only() && !(is_write && once.is_some())
+            || is_write && once.is_none() && self.changes_nothing(now, batch);
+        // If a lease has ended, but its keys are not deleted yet, reads of its database go through the log,
+        // which deletes them first. So no client reads a lock that already belongs to another client.
+        let may_read_leased = |read: Invocation<'_>| {
+            read.database == Database::ETCD && matches!(read.command.run, Run::Read(_))
+        };
+        let has_ended_lease =
+            is_read && self.may_have_ended_lease(now) && batch.commands().any(may_read_leased);
+        if batch.is_empty() || is_read && !has_ended_lease {
+            let id = self.add_read(reply_to, request);
+            self.raft.read(id);
+        } else if self.must_wait_for_memory(batch) {
+            self.hold_for_memory(now, reply_to, request);
+        } else if self.can_propose_writes(now) {
+            // Replies are stored under the request id only for writes. A read can be executed again.
+            request.once.take_if(|_| !is_write);
+            self.write_or_hold(now, reply_to, request);
+        } else {
+            self.reply(reply_to, Response::NotLeader(request));
+        }
+    }
+
+    /// Whether writes can be answered like reads, because they are scripts that only read, or change nothing.
+    /// Not if this leader confirms reads with a lease: after a pause of this process, another node may lead
+    /// already, and the reply to a write must not depend on outdated state.
+    fn changes_nothing(&mut self, now: Now, batch: &Batch) -> bool {
+        // A key, such as a lock, may have expired since the latest log entry.
+        self.store.set_now(self.clock.time(now.monotonic));
+        if batch.usually_changes_data() {
+            return false;
+        }
+        let changes_nothing = || !self.raft.uses_leases() && commands::change_nothing(&self.store, batch);
+        // Reads between writes are only executed by another thread if they are in the log.
+        let is_small = || large::first_part(&self.store, batch) == large::FirstPart::whole(batch);
+        commands::may_only_read(&self.store, batch) && is_small() || changes_nothing()
+    }
+
+    /// Whether this replica leads and may propose writes of clients. That needs cluster time for their
+    /// timestamps, which a new leader may have to determine first (see `clock`).
+    fn can_propose_writes(&mut self, now: Now) -> bool {
+        self.update_clock(now);
+        self.raft.is_leader() && self.clock.allows_writes()
+    }
+
+    /// Whether this replica has applied an entry of the current term, and so all entries of earlier terms.
+    /// Until then, the store of a new leader may lack committed writes.
+    fn has_applied_term(&self) -> bool {
+        self.raft.applied_position().term == self.raft.status().term
+    }
+
+    /// The version of the cluster. New proposals of this replica may use all features of this version.
+    pub fn version(&self) -> ClusterVersion {
+        self.store.version().max(self.proposed_version)
+    }
+
+    /// Activates a version of the cluster, if this replica leads. All members must support it.
+    pub fn activate(&mut self, now: Now, version: ClusterVersion) {
+        if version > self.version() && self.has_applied_term() && self.can_propose_writes(now) {
+            let outcome = self.propose(now, None, &commands::new_version(version));
+            if let ProposalOutcome::Appended(_) = outcome {
+                self.proposed_version = version;
+            }
+        }
+    }
+
+    /// Proposes a log entry with these commands. A leader renews leases without log entries. If a renewed
+    /// lease would end when the entry is applied, first proposes another entry that contains the renewals.
+    fn propose(&mut self, now: Now, once: Option<&RequestId>, batch: &Batch) -> ProposalOutcome {
+        let time = self.clock.time(now.monotonic);
+        if let Some((stamp, renewals)) = self.due_renewals(time) {
+            let command = commands::etcd::renewals_command(&renewals);
+            let outcome = self.raft.propose(Payload::Command(Update::encode(stamp, None, &command)));
+            if !matches!(outcome, ProposalOutcome::Appended(_)) {
+                return outcome;
+            }
+            self.renewals.set_logged(&renewals);
+        }
+        self.raft.propose(Payload::Command(Update::encode(time, once, batch)))
+    }
+
+    /// The renewals of leases that must be in the log before an entry with the timestamp `time`; see
+    /// [`Renewals::due`].
+    fn due_renewals(&self, time: ClusterTime) -> Option<(ClusterTime, LoggedRenewals)> {
+        match self.store.databases().get(Database::ETCD).etcd() {
+            Some(etcd) => self.renewals.due(etcd.leases(), time),
+            // This new leader has not applied all entries of earlier terms yet, and these can create leases.
+            None if !self.has_applied_term() && self.version() >= ClusterVersion::V4 => {
+                self.renewals.due(&Leases::default(), time)
+            }
+            None => None,
+        }
+    }
+
+    /// Whether a lease may have ended, although its keys are not deleted yet.
+    fn may_have_ended_lease(&self, now: Now) -> bool {
+        let etcd = self.store.databases().get(Database::ETCD).etcd();
+        etcd.is_some_and(|etcd| {
+            self.renewals.may_have_ended_lease(etcd.leases(), self.clock.time(now.monotonic))
+        })
+    }
+
+    /// Proposes the first `count` commands of a client, or fewer if they need much memory, or all if the
+    /// request has an id. The reply follows when they are committed, and returns the other commands. Returns
+    /// the index of the entry, or `None` if the proposal was rejected; that is replied at once.
+    fn write(&mut self, now: Now, reply_to: ReplyTo, request: Request, count: usize) -> Option<Index> {
+        let (count, growth) = self.part_within_window(&request, count);
+        let first =
+            (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
+        match self.propose(now, request.once.as_ref(), first.as_ref().unwrap_or(&request.batch)) {
+            ProposalOutcome::Appended(position) => {
+                if let ReplyTo::ByRequestId(id) = &reply_to {
+                    self.pending_ids.insert(id.clone());
+                }
+                self.window.record_appended(position.index, growth);
+                self.wait_for(position, reply_to, first.map(|_| Box::new(request.batch)));
+                return Some(position.index);
+            }
+            ProposalOutcome::NotLeader => self.reply(reply_to, Response::NotLeader(request)),
+            ProposalOutcome::Full => self.reply(reply_to, Response::Busy),
+        }
+        None
+    }
+
+    /// Records where to send the result of the entry at this position. `whole`: all commands of the request,
+    /// if the entry has only the first ones.
+    fn wait_for(&mut self, at: Position, reply_to: ReplyTo, whole: Option<Box<Batch>>) {
+        let position = (at.index, at.term);
+        // Search from the end: the entry is almost always later than all pending ones.
+        let earlier = self.pending_writes.iter().rposition(|write| write.position < position);
+        let write = PendingWrite { position, reply_to, whole };
+        self.pending_writes.insert(earlier.map_or(0, |last| last + 1), write);
+    }
+
+    /// The internal command `_replicas [index]`, which nodes send for WAIT. Returns the index, and the number
+    /// of other nodes that have the log up to it. Without an argument, uses the index of the last applied
+    /// entry.
+    fn count_replicas(&self, invocation: &Invocation<'_>) -> Value {
+        let requested = invocation.arguments().first().and_then(|index| parse_i64(index));
+        let requested = requested.and_then(|index| u64::try_from(index).ok()).map(Index);
+        let index = requested.unwrap_or(self.raft.status().applied);
+        let others = self.raft.membership().members().iter().filter(|member| member.id != self.raft.id());
+        let count = others.filter(|member| self.raft.matched(member.id) >= Some(index)).count();
+        let number = i64::try_from(index.0).unwrap_or(i64::MAX);
+        Value::Array(vec![Value::Integer(number), Value::count(count)])
+    }
+
+    /// On a leader, compares the wall clocks from time to time, and stores their offset if it has changed. On
+    /// other replicas, discards the state that only a leader needs.
+    fn update_clock(&mut self, now: Now) {
+        if !self.raft.is_leader() {
+            (self.last_internal, self.last_unblocking, self.last_eviction) = (None, None, None);
+            self.renewals = Renewals::default();
+            self.proposed_version = ClusterVersion::default();
+            return self.clock.reset();
+        }
+        if !self.clock.is_check_due(now.monotonic) {
+            return;
+        }
+        let last = self.raft.status().last;
+        let store = self.has_applied_term().then_some(&self.store);
+        let is_unchanged = std::mem::replace(&mut self.last_at_clock_check, last.index) == last.index;
+        // Entries that the leader itself has proposed are not client activity.
+        let is_idle = is_unchanged || self.last_internal == Some(last.index);
+        if let Some(offset) = self.clock.check(now, &self.raft, store, is_idle) {
+            self.propose_internal(now, &commands::new_wall_offset(offset));
+        }
+    }
+
+    /// If a key has expired, proposes an entry that deletes it on all replicas. If there are leases, a new
+    /// leader does this at once, because `propose` then first renews all leases.
+    fn propose_expiry(&mut self, now: Now) {
+        if !self.raft.is_leader() || !self.clock.allows_writes() {
+            return;
+        }
+        let time = self.clock.time(now.monotonic);
+        let must_renew_leases = self.renewals.is_new_leader() && self.store.next_lease_end().is_some();
+        let has_expired = self.store.next_expiry().is_some_and(|expiry| expiry <= time);
+        if must_renew_leases || has_expired {
+            self.propose_internal(now, &Batch::one(&["_expire"]));
+        }
+    }
+
+    /// Proposes an entry that removes the clients of a disconnected or removed node from the queue of blocked
+    /// clients (as for BLPOP). Does nothing unless this replica leads and the last such entry is applied.
+    pub fn unblock_node(&mut self, now: Now, node: NodeId) {
+        let is_pending = self.last_unblocking.is_some_and(|index| index > self.raft.status().applied);
+        if is_pending || !self.can_propose_writes(now) {
+            return;
+        }
+        let outcome = self.propose(now, None, &commands::unblocking(node.0, &[]));
+        if let ProposalOutcome::Appended(position) = outcome {
+            self.last_unblocking = Some(position.index);
+        }
+    }
+
+    /// Proposes a command that no client has sent, unless the previous such command was not executed yet.
+    fn propose_internal(&mut self, now: Now, batch: &Batch) {
+        let is_pending = self.last_internal.is_some_and(|index| index > self.raft.status().applied);
+        if !self.raft.is_leader() || is_pending {
+            return;
+        }
+        if let ProposalOutcome::Appended(position) = self.propose(now, None, batch) {
+            self.last_internal = Some(position.index);
+        }
+    }
+
+    /// The time of the next turn that has to expire keys; `None` if there is nothing to expire, or if this
+    /// replica does not lead.
+    fn expiry_deadline(&self, now: Now) -> Option<Instant> {
+        if !self.raft.is_leader() {
+            return None;
+        }
+        let wait_ms = if self.clock.allows_writes() {
+            self.store.next_expiry()?.0.saturating_sub(self.clock.time(now.monotonic).0)
+        } else {
+            // Check again soon whether writes are allowed.
+            0
+        };
+        Some(now.monotonic + Span::milliseconds(wait_ms.max(EXPIRY_INTERVAL_MS)))
+    }
+
+    fn reply(&mut self, reply_to: ReplyTo, response: Response) {
+        self.replies.push(Reply { reply_to, response });
+    }
+}
+
+/// The reply to a request of an administrator that was executed.
+fn done() -> Response {
+    Response::Done(vec![Value::Okay])
+}

@@ -1,0 +1,321 @@
+//! Opens the data directory, and formats it at the first start. `quorate bootstrap` does only this.
+//!
+//! The file `identity` is written once, when the directory is formatted. It contains the incarnation (a
+//! random id of the directory), the cluster id, and the founders, which are the initial voters of the
+//! cluster. Later starts do not change the file. They only use the addresses in `--peers`, and
+//! `check_peers` rejects node ids in `--peers` that contradict the stored members.
+//!
+//! A directory is formatted only with `--bootstrap` or `--join`, because a node that has lost its disk must
+//! not start again with its old id and an empty disk (R18). The first start formats the directory last, after
+//! all steps that may fail, such as listening. So after an error, the same command can be repeated.
+
+pub mod new_cluster;
+pub mod recover;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use log::{info, warn};
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_console::{Failure, lock_failure, ownership, password};
+use quorate_net::Address;
+use quorate_node::recovery::{Storage, StorageError};
+use quorate_raft::NodeId;
+use quorate_runtime::arbitrary_seed;
+use quorate_storage::disk::{Directory, sync_directories_above};
+use quorate_storage::node_files::{FileError, IDENTITY, NodeFiles, NodeIdentity};
+use quorate_storage::snapshot::SnapshotError;
+use quorate_storage::wal;
+use quorate_storage::wal::ReadError;
+use quorate_store::SupportedVersions;
+use signal_hook::iterator::Signals;
+
+use super::serve::{listen, listen_on, load_certificates, read_first_password};
+use super::settings::Settings;
+use crate::{Certificates, Listeners};
+
+/// The directory of the log in the data directory.
+pub const LOG_DIRECTORY: &str = "log";
+
+/// The directory of the snapshots in the data directory.
+pub const SNAPSHOT_DIRECTORY: &str = "snapshots";
+
+/// A data directory that belongs to this node.
+pub(super) struct Opened {
+    pub(super) files: NodeFiles<Directory>,
+    pub(super) node: NodeIdentity,
+    /// Whether this start formatted the directory.
+    pub(super) is_new: bool,
+}
+
+/// Opens the data directory. If it is not formatted, and `--bootstrap` or `--join` is set, opens the
+/// listeners and then formats the directory. The listeners come first for two reasons: with `--join`, the
+/// cluster must reach this node to add it; and if listening fails, the same command can be repeated. Returns
+/// `None` if a signal arrived while the node waited to be added to a cluster.
+pub(super) fn open(
+    settings: &Settings,
+    secret: &[u8],
+    (listeners, certificates): (&mut Listeners, &mut Option<Certificates>),
+    signals: &mut Signals,
+) -> Result<Option<Opened>, Failure> {
+    let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
+    let cannot_open = |error| Failure::io(format!("cannot open {}: {error}", data.display()));
+    let is_formatted = data.join(IDENTITY).try_exists().map_err(cannot_open)?;
+    if recover::is_interrupted(data) {
+        let directory = &settings.data;
+        let message =
+            format!("a recovery of {directory} was interrupted; run 'quorate recover' again to complete it");
+        return Err(Failure::usage_of("recover", message));
+    }
+    // With `--join`: the id of the cluster that has added this node.
+    let mut joined_cluster = None;
+    if !is_formatted {
+        if !settings.bootstrap && !settings.join {
+            return Err(Failure::usage_of("serve", not_formatted(data)));
+        }
+        *listeners = listen(settings, listeners.tls.take())?;
+        if !settings.bootstrap {
+            info!(
+                "waiting to be added to a cluster; run RAFT.ADD {} ADDRESS on one of its nodes; ADDRESS is \
+                 where they reach the --peer port of this node",
+                id.0
+            );
+            // While the node waits, clients get a connection error instead of no reply.
+            listeners.clients.clear();
+            listeners.http.clear();
+            listeners.etcd.clear();
+            joined_cluster = crate::wait_for_cluster(listeners, certificates, id, secret, signals)
+                .map_err(|error| Failure::io(format!("cannot wait for the cluster: {error}")))?;
+            if joined_cluster.is_none() {
+                return Ok(None);
+            }
+            listeners.clients = listen_on(&settings.client)?;
+            listeners.http = listen_on(&settings.http)?;
+            listeners.etcd = listen_on(&settings.etcd)?;
+        }
+        ownership::create_private_directory(data).map_err(cannot_open)?;
+    }
+    let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
+    if let Some(node) = files.read_identity(id).map_err(|error| file_failure(data, &error))? {
+        check_cluster(settings, &node)?;
+        return Ok(Some(Opened { files, node, is_new: false }));
+    }
+    let (cluster, founders) = match joined_cluster {
+        Some(cluster) => (cluster, Vec::new()),
+        None => {
+            let founders: Vec<NodeId> = settings.peers.iter().map(|(id, _)| *id).collect();
+            (cluster_id(&settings.cluster, &founders), founders)
+        }
+    };
+    let identity = wal::Identity { cluster, node: id, incarnation: Incarnation(arbitrary_seed()) };
+    let node = NodeIdentity { identity, founders };
+    format(data, &mut files, &node)?;
+    Ok(Some(Opened { files, node, is_new: true }))
+}
+
+/// The error message for a start with an unformatted directory, but without `--bootstrap` or `--join`.
+fn not_formatted(data: &Path) -> String {
+    format!(
+        "{} contains no node. If this node has run before, its disk is missing: do not start it. For the \
+         first start, use --bootstrap to create a cluster, or --join to join an existing one",
+        data.display()
+    )
+}
+
+pub(super) fn file_failure(data: &Path, error: &FileError) -> Failure {
+    let message = format!("{}: {error}", data.display());
+    match error {
+        FileError::Damaged { .. } => Failure::damaged(message),
+        FileError::Failed { .. } => Failure::io(message),
+    }
+}
+
+/// The id of a new cluster. All founders compute the same id from the same settings, without exchanging
+/// messages.
+fn cluster_id(name: &str, founders: &[NodeId]) -> ClusterId {
+    let ids: Vec<u16> = founders.iter().map(|id| id.0).collect();
+    ClusterId(xxhash_rust::xxh3::xxh3_64(format!("{name} {ids:?}").as_bytes()))
+}
+
+/// Checks that the name of the cluster has not changed since the directory was formatted.
+fn check_cluster(settings: &Settings, node: &NodeIdentity) -> Result<(), Failure> {
+    let NodeIdentity { identity, founders } = node;
+    let Settings { data, cluster, .. } = settings;
+    // A node that has joined a cluster does not store the founders, so it cannot compute the cluster id.
+    if founders.is_empty() || cluster_id(cluster, founders) == identity.cluster {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "{data} belongs to a cluster with a different name than {cluster:?}; see --cluster"
+    )))
+}
+
+/// Compares `--peers` with the members of an existing directory. Rejects contradictions that would lead to
+/// several clusters where one was intended.
+pub(super) fn check_peers(
+    settings: &Settings,
+    founders: &[NodeId],
+    members: &[NodeId],
+) -> Result<(), Failure> {
+    let founders: BTreeSet<NodeId> = founders.iter().copied().collect();
+    let members: BTreeSet<NodeId> = members.iter().copied().collect();
+    let in_peers: BTreeSet<NodeId> = settings.peers.iter().map(|(id, _)| *id).collect();
+    let data = &settings.data;
+    // A node that has just joined may not know the members yet. Then there is nothing to compare with.
+    if members.is_empty() {
+        return Ok(());
+    }
+    let is_unknown = |id: &&NodeId| !founders.contains(id) && !members.contains(id);
+    let unknown: BTreeSet<NodeId> = in_peers.iter().filter(is_unknown).copied().collect();
+    if settings.bootstrap && in_peers != founders && in_peers != members {
+        let message = format!(
+            "--bootstrap is for a new cluster, but {data} belongs to a cluster of {}, and --peers names {}. \
+             To start this node, omit --bootstrap; use RAFT.ADD and RAFT.REMOVE to change the members. For a \
+             new cluster, use an empty directory",
+            node_list(&members),
+            node_list(&in_peers)
+        );
+        // With empty directories and the same settings, the unknown nodes would create a second cluster if
+        // they are a majority of it.
+        if unknown.len() > in_peers.len() / 2 {
+            return Err(Failure::usage(message));
+        }
+        warn!("{message}. This node continues as a member of its cluster");
+        return Ok(());
+    }
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    if founders.len() == 1 && members == founders {
+        return Err(Failure::usage(format!(
+            "--peers names {}, but {data} belongs to a cluster with a single member, {}, because it was \
+             bootstrapped without --peers. Nodes that were bootstrapped like that are separate clusters. To \
+             make one cluster, keep this directory and start this node without the others in --peers; start \
+             the others with empty directories and --join, and add them with RAFT.ADD (see \
+             docs/membership.md)",
+            node_list(&unknown),
+            node_list(&members)
+        )));
+    }
+    warn!(
+        "--peers names {}, but the members of the cluster are {}. To add a node, start it with --join and \
+         use RAFT.ADD",
+        node_list(&unknown),
+        node_list(&members)
+    );
+    Ok(())
+}
+
+/// `node 1` or `nodes 1, 2`.
+fn node_list(ids: &BTreeSet<NodeId>) -> String {
+    let ids: Vec<String> = ids.iter().map(|id| id.0.to_string()).collect();
+    let noun = if ids.len() == 1 { "node" } else { "nodes" };
+    format!("{noun} {}", ids.join(", "))
+}
+
+/// Creates the log, and marks the directory as formatted.
+pub(super) fn format(
+    data: &Path,
+    files: &mut NodeFiles<Directory>,
+    node: &NodeIdentity,
+) -> Result<(), Failure> {
+    let cannot_create =
+        |error| Failure::io(format!("cannot create a directory in {}: {error}", data.display()));
+    for name in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY] {
+        fs::create_dir_all(data.join(name)).map_err(cannot_create)?;
+    }
+    // The data directory may be new. If it were missing after a power failure, the node could vote again.
+    sync_directories_above(data).map_err(cannot_create)?;
+    let disk = Directory::open(&data.join(LOG_DIRECTORY)).map_err(|error| lock_failure(&error))?;
+    drop(wal::create(disk, node.identity, wal::LogSizes::default()).map_err(|error| wal_failure(&error))?);
+    // The identity marks the directory as formatted, so it is written last.
+    files.write_identity(node).map_err(|error| file_failure(data, &error))
+}
+
+/// The size of the largest snapshot in a data directory, in bytes; 0 if none can be found. It estimates the
+/// size of the store, so that the allocator can choose its page size before the store is loaded.
+pub(crate) fn snapshot_bytes(data: &Path) -> usize {
+    let files = fs::read_dir(data.join(SNAPSHOT_DIRECTORY)).into_iter().flatten().flatten();
+    let largest = files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).max();
+    usize::try_from(largest.unwrap_or(0)).unwrap_or(usize::MAX)
+}
+
+/// Opens the Raft log and the snapshots, and logs which damage was repaired.
+pub(super) fn open_storage(
+    data: &Path,
+    identity: wal::Identity,
+    versions: SupportedVersions,
+) -> Result<Storage<Directory>, Failure> {
+    let open = |name: &str| {
+        let path = data.join(name);
+        let created = if path.exists() {
+            Ok(())
+        } else {
+            fs::create_dir(&path).and_then(|()| sync_directories_above(&path))
+        };
+        created.map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
+        Directory::open(&path).map_err(|error| lock_failure(&error))
+    };
+    let (log, snapshots, options) =
+        (open(LOG_DIRECTORY)?, open(SNAPSHOT_DIRECTORY)?, wal::LogSizes::default());
+    let storage = Storage::open(log, snapshots, identity, options, versions).map_err(storage_failure)?;
+    if let Some(cut) = &storage.findings.torn_tail {
+        info!("removed an incomplete record from the end of the log: {}, byte {}", cut.file, cut.offset);
+    }
+    for damage in &storage.findings.damaged {
+        warn!("{damage}; using an older snapshot and more of the log instead");
+    }
+    Ok(storage)
+}
+
+fn storage_failure(error: StorageError) -> Failure {
+    match error {
+        StorageError::Log(error) => wal_failure(&error),
+        StorageError::Gap { .. } | StorageError::Read(ReadError::Damaged { .. }) => {
+            Failure::damaged(error.to_string())
+        }
+        StorageError::Version(_) => Failure::usage(error.to_string()),
+        StorageError::Snapshots(error) => snapshot_failure(&error),
+        StorageError::LogStart(_) | StorageError::Read(_) => Failure::io(error.to_string()),
+    }
+}
+
+pub(super) fn snapshot_failure(error: &SnapshotError) -> Failure {
+    match error {
+        SnapshotError::Foreign { .. } | SnapshotError::Newer { .. } => Failure::usage(error.to_string()),
+        _ => Failure::io(error.to_string()),
+    }
+}
+
+pub(super) fn wal_failure(error: &wal::OpenError) -> Failure {
+    match error {
+        wal::OpenError::Failed(_) | wal::OpenError::Full { .. } => Failure::io(error.to_string()),
+        wal::OpenError::Damaged { .. } | wal::OpenError::MissingSegment { .. } => {
+            Failure::damaged(error.to_string())
+        }
+        _ => Failure::usage(error.to_string()),
+    }
+}
+
+/// Formats the data directory of a node of a new cluster. Returns a description of its initial voters.
+pub fn bootstrap(mut settings: Settings) -> Result<String, Failure> {
+    (settings.bootstrap, settings.join) = (true, false);
+    // Do not listen on Unix sockets: their directories may exist only while the service runs.
+    for addresses in [&mut settings.client, &mut settings.peer, &mut settings.http, &mut settings.etcd] {
+        addresses.retain(|address| !matches!(address, Address::Unix(_)));
+    }
+    let mut signals =
+        crate::catch_signals().map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
+    let secret = super::serve::read_peer_secret(&settings)?;
+    // The password and the certificates are not used here. This only reports errors in them.
+    read_first_password(&settings)?;
+    load_certificates(&settings)?;
+    let opened = open(&settings, &secret, (&mut Listeners::default(), &mut None), &mut signals)?;
+    let Opened { node, .. } = opened.filter(|opened| opened.is_new).ok_or_else(|| {
+        Failure::usage_of("bootstrap", format!("{} contains a node already", settings.data))
+    })?;
+    let founders = node_list(&node.founders.into_iter().collect());
+    ownership::give_to_owner(Path::new(&settings.data))?;
+    Ok(founders)
+}

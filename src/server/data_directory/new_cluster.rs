@@ -1,0 +1,72 @@
+//! Creates the data directory of a new cluster with a single node from existing data.
+//!
+//! The cluster and the directory get new random identities (R18). So nodes of the old cluster and of the new
+//! one reject each other, even if they have the same ids and addresses. The stored membership looks as if the
+//! last log entry in the data had added the node to a cluster.
+
+use std::fs;
+use std::path::Path;
+
+use quorate_base::codec;
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_console::{Failure, lock_failure, ownership, shell_word};
+use quorate_raft::{Index, Membership, NodeId, Position};
+use quorate_runtime::arbitrary_seed;
+use quorate_storage::disk::Directory;
+use quorate_storage::node_files::{NodeFiles, NodeIdentity};
+use quorate_storage::snapshot::Snapshots;
+use quorate_storage::wal;
+
+use crate::data_directory::{SNAPSHOT_DIRECTORY, format, snapshot_failure};
+
+/// Creates the directory `data` for node `id`, with a snapshot of all log entries up to `last`. Each call of
+/// `next_block` writes the next block of the snapshot to its argument, and returns `false` after the last
+/// one.
+///
+/// If this fails, the directory is not formatted, and no node can start with it.
+pub fn create(
+    data: &Path,
+    id: NodeId,
+    last: Position,
+    mut next_block: impl FnMut(&mut Vec<u8>) -> Result<bool, Failure>,
+) -> Result<(), Failure> {
+    let identity = wal::Identity {
+        cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&arbitrary_seed().to_le_bytes())),
+        node: id,
+        incarnation: Incarnation(arbitrary_seed()),
+    };
+    let path = data.join(SNAPSHOT_DIRECTORY);
+    ownership::create_private_directory(data)
+        .and_then(|()| fs::create_dir_all(&path))
+        .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
+    let lock = |path: &Path| Directory::open(path).map_err(|error| lock_failure(&error));
+    let (mut files, disk) = (NodeFiles::new(lock(data)?), lock(&path)?);
+    let (mut snapshots, _) =
+        Snapshots::open(disk, identity.cluster).map_err(|error| snapshot_failure(&error))?;
+    // The membership contains the index of the log entry that has added the node. Index 0 stands for an
+    // initial voter, but the identity file of this node lists no initial voters. So the node would take the
+    // voter for an earlier node with the same id, and never start an election.
+    let added_at = last.index.max(Index(1));
+    let membership = codec::encode(&Membership::of_single_voter(id, added_at));
+    snapshots.begin(last, &membership).map_err(|error| snapshot_failure(&error))?;
+    let mut block = Vec::new();
+    while next_block(&mut block)? {
+        snapshots.append_block(&block).map_err(|error| snapshot_failure(&error))?;
+    }
+    snapshots.finish(&[]).map_err(|error| snapshot_failure(&error))?;
+    format(data, &mut files, &NodeIdentity { identity, founders: Vec::new() })
+}
+
+/// Tells the user how to start the node of the new cluster, and how to add another node.
+pub fn next_steps(data: &Path, id: NodeId) -> String {
+    let second_id = if id.0 == 2 { 3 } else { 2 };
+    format!(
+        "It is a new cluster with one node. Start it with its usual settings:\n  \
+         quorate serve --id {id} --data {data} ...\n\
+         To add a node, start it with an empty directory, and run RAFT.ADD on the first one:\n  \
+         quorate serve --id {second_id} --data DIR --join ...\n  \
+         quorate cli RAFT.ADD {second_id} tcp:HOST:PORT\n",
+        id = id.0,
+        data = shell_word(data.as_os_str().as_encoded_bytes())
+    )
+}

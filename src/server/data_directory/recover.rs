@@ -1,0 +1,195 @@
+//! Turns one surviving node into a new cluster after a majority of the old one was lost permanently.
+//!
+//! All entries in its log are applied, including those that may not be committed: the lost nodes may have
+//! committed them and confirmed them to clients. The result is a new cluster, as after `quorate restore`.
+//!
+//! # Replacing the data
+//!
+//! The new data is written to `recovery/new` in the data directory. Then the old files are moved to
+//! `recovery/old`, and the new ones take their place, `identity` last. Every step can be repeated, so an
+//! interrupted recovery is completed by the next one, and until then no node starts with the directory. The
+//! old files are never deleted.
+
+use std::fs::{
+    File, {self},
+};
+use std::io::{self};
+use std::path::{Path, PathBuf};
+
+use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
+use quorate_console::{Failure, lock_failure, ownership};
+use quorate_node::recovery::Storage;
+use quorate_raft::{Membership, NodeId};
+use quorate_storage::disk::Directory;
+use quorate_storage::node_files::{IDENTITY, NodeFiles, NodeIdentity, PEERS};
+use quorate_store::SupportedVersions;
+
+use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, new_cluster, open_storage};
+
+/// The directory in which a recovery prepares the new data. It is in the data directory.
+const RECOVERY: &str = "recovery";
+
+/// The directory in [`RECOVERY`] for the new files of the node.
+const NEW: &str = "new";
+
+/// The directory in [`RECOVERY`] for the old files of the node.
+const OLD: &str = "old";
+
+/// Prepares the new data, unless an interrupted recovery has already done so, and replaces the old files.
+/// `confirm` gets a description of the node's data. Returns the directory with the old files, or `None` if
+/// `confirm` refuses.
+pub fn recover(
+    data: &Path,
+    id: NodeId,
+    confirm: impl FnOnce(&str) -> Result<bool, Failure>,
+) -> Result<Option<PathBuf>, Failure> {
+    if !data.join(IDENTITY).exists() {
+        let message = format!("{} is not the data directory of a node", data.display());
+        return Err(Failure::usage_of("recover", message));
+    }
+    // This locks the directory, so that no node can start with it meanwhile.
+    let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
+    if !is_interrupted(data) {
+        let node = files.read_identity(id).map_err(|error| super::file_failure(data, &error))?;
+        let node = node.expect("the file exists");
+        if !prepare(data, &node, confirm)? {
+            // Opening the log may have repaired it, which creates files.
+            ownership::give_to_owner(data)?;
+            return Ok(None);
+        }
+    }
+    replace(data).map_err(|error| {
+        let data = data.display();
+        Failure::io(format!("cannot replace the files in {data}: {error}; run the same command again"))
+    })?;
+    let old = clean(data)?;
+    ownership::give_to_owner(data)?;
+    Ok(Some(old))
+}
+
+/// Whether a recovery of this directory has begun to replace files, and must be completed first.
+pub(super) fn is_interrupted(data: &Path) -> bool {
+    data.join(RECOVERY).join(NEW).join(IDENTITY).exists()
+}
+
+/// Creates a new cluster with the node's data in `recovery/new`. Returns `false` if `confirm` refuses.
+fn prepare(
+    data: &Path,
+    node: &NodeIdentity,
+    confirm: impl FnOnce(&str) -> Result<bool, Failure>,
+) -> Result<bool, Failure> {
+    let mut storage = open_storage(data, node.identity, SupportedVersions::default())?;
+    let uncommitted = storage.recovered.entries.len();
+    storage.apply_all();
+    if !confirm(&describe(data, node, &storage, uncommitted))? {
+        return Ok(false);
+    }
+    let recovery = data.join(RECOVERY);
+    let created = clean(data).and_then(|_| {
+        let (last, mut store) = (storage.recovered.start, storage.store);
+        store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
+        new_cluster::create(&recovery.join(NEW), node.identity.node, last, |block| {
+            let Some(next_block) = store.next_snapshot_block() else { return Ok(false) };
+            *block = next_block;
+            Ok(true)
+        })
+    });
+    if let Err(Failure { code, message }) = created {
+        // The next attempt removes what could not be removed now.
+        let _ = clean(data);
+        return Err(Failure { code, message: format!("{message}; the old data is unchanged") });
+    }
+    Ok(true)
+}
+
+/// Removes the directory of a recovery. If it contains the old files of the node, they are first moved to the
+/// directory that is returned.
+fn clean(data: &Path) -> Result<PathBuf, Failure> {
+    let recovery = data.join(RECOVERY);
+    let cannot_remove = |error| Failure::io(format!("cannot remove {}: {error}", recovery.display()));
+    let kept = data.join(format!("before-recovery-{:016x}", quorate_runtime::arbitrary_seed()));
+    if recovery.join(OLD).exists() {
+        fs::rename(recovery.join(OLD), &kept).map_err(cannot_remove)?;
+        // The old files must have their new name before the directory of the recovery is removed.
+        File::open(data).and_then(|data| data.sync_all()).map_err(cannot_remove)?;
+    }
+    if recovery.exists() {
+        fs::remove_dir_all(&recovery).map_err(cannot_remove)?;
+    }
+    Ok(kept)
+}
+
+/// Describes the data of the node for the user, and which writes may be lost. `uncommitted` is the number of
+/// log entries that are kept although they may not be committed.
+fn describe(data: &Path, node: &NodeIdentity, storage: &Storage<Directory>, uncommitted: usize) -> String {
+    let Storage { recovered, store, .. } = storage;
+    let founders = Membership::of_voters(&node.founders);
+    let members = recovered.membership.as_ref().unwrap_or(&founders).members().iter();
+    let voters = members.filter(|member| !member.role.is_learner());
+    let voters: Vec<String> = voters.map(|member| member.id.0.to_string()).collect();
+    // The timestamp of the latest entry. The last write of a client can be older: nodes also propose entries
+    // themselves, for example to delete expired keys.
+    let (last, time) = (recovered.start, quorate_runtime::utc(store.wall_offset().wall(store.clock())));
+    format!(
+        "{data} belongs to node {id} of a cluster with the voters {voters}.\n\
+         Its last log entry is {index} of term {term}. The node has received no client writes since {time}.\n\
+         Writes that this node has not received will be lost. Its log is kept to the end, including \
+         {uncommitted} entries that may not have been confirmed to clients.\n\
+         WARNING: the other nodes do not know about the new cluster. If a majority of them returns, they \
+         serve clients with the old data. Make sure that they stay off.\n",
+        data = data.display(),
+        id = node.identity.node.0,
+        voters = voters.join(", "),
+        index = last.index.0,
+        term = last.term.0,
+    )
+}
+
+/// Replaces the files of the node with the new ones. Skips the steps that an interrupted recovery has already
+/// done.
+fn replace(data: &Path) -> io::Result<()> {
+    let recovery = data.join(RECOVERY);
+    let (new, old) = (recovery.join(NEW), recovery.join(OLD));
+    fs::create_dir_all(&old)?;
+    let sync = |path: &Path| File::open(path)?.sync_all();
+    // The old files get a copy of the identity file: users may start the node with them again, and without
+    // this file, the node would consider their directory empty. An interrupted attempt may have left an
+    // incomplete copy. The original is replaced last, so it can be copied again.
+    fs::copy(data.join(IDENTITY), old.join(IDENTITY))?;
+    sync(&old.join(IDENTITY))?;
+    for name in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY, PEERS] {
+        let (current, new_version, old_version) = (data.join(name), new.join(name), old.join(name));
+        if current.exists() && !old_version.exists() {
+            fs::rename(&current, &old_version)?;
+        }
+        if new_version.exists() {
+            fs::rename(&new_version, &current)?;
+        }
+    }
+    [&old, &new, &recovery, data].into_iter().try_for_each(sync)?;
+    fs::rename(new.join(IDENTITY), data.join(IDENTITY))?;
+    sync(data)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The disk was full while the first attempt copied the old identity.
+    #[test]
+    fn an_incomplete_copy_of_the_old_identity_is_replaced() {
+        let data = std::env::temp_dir().join(format!("quorate-recover-{}", std::process::id()));
+        for (name, text) in
+            [("identity", "original"), ("recovery/new/identity", "new"), ("recovery/old/identity", "")]
+        {
+            let path = data.join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        replace(&data).unwrap();
+        for (name, text) in [("recovery/old/identity", "original"), ("identity", "new")] {
+            assert_eq!(fs::read_to_string(data.join(name)).unwrap(), text);
+        }
+        fs::remove_dir_all(data).unwrap();
+    }
+}

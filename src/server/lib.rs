@@ -1,0 +1,42 @@
+//! A durable node in a process: its sockets, threads and signals. All decisions are those of a
+//! [`Node`](quorate_node::Node).
+//!
+//! There are three main threads. The *node* thread runs the event loop. The *log* thread writes and syncs the
+//! log, because a disk blocks its caller; between two batches it reads entries for followers that are behind.
+//! Some batches are written by the node thread itself (see `log_handle`). The *snapshots* thread writes,
+//! sends, receives and loads snapshots in small steps. The work of the log thread and the snapshots thread is
+//! in [`workers`](quorate_node::workers). Other threads execute large commands (see `job_threads`), wait
+//! for signals, look up host names, read changed certificates, and return unused memory to the system.
+//!
+//! Known limitation: the node thread executes all other commands, so more processor cores do not make them
+//! faster.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
+
+pub mod allocator;
+mod certificates;
+mod commit_wait;
+pub mod data_directory;
+mod event_loop;
+mod handshakes;
+mod host_names;
+mod job_threads;
+mod joining;
+mod listeners;
+mod log_handle;
+mod log_thread;
+mod process_info;
+mod repeated;
+mod report;
+mod serve;
+mod service_manager;
+pub mod settings;
+mod snapshot_thread;
+mod spin;
+mod start;
+
+pub use certificates::Certificates;
+pub use joining::wait_for_cluster;
+pub use listeners::{Listeners, listen};
+pub use serve::{check_files, serve};
+pub use start::{Setup, catch_signals, run};

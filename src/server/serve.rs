@@ -1,0 +1,309 @@
+//! From the settings to a running node: secrets, certificates, listeners and the data directory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use log::{LevelFilter, warn};
+use quorate_base::limits::{FOLLOWER_INFLIGHT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
+use quorate_base::time::Span;
+use quorate_console::password::PASSWORD_VARIABLE;
+use quorate_console::{Failure, announce, password, start_log};
+use quorate_net::{Address, Listener, Tls, TlsFiles};
+use quorate_node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process};
+use quorate_raft::{Config, NodeId, Payload, ReadMode, Recovered, Replication, Transport};
+use quorate_runtime::arbitrary_seed;
+use quorate_storage::node_files::NodeIdentity;
+use quorate_store::{ClusterVersion, MemoryLimit, PasswordHash, SupportedVersions};
+
+use super::settings::Settings;
+use crate::allocator::Pages;
+use crate::data_directory::{Opened, open_storage, snapshot_bytes};
+use crate::{Certificates, Listeners, Setup, data_directory};
+
+/// Reads the files that the settings name, in the same way as the start of the node.
+pub fn check_files(settings: &Settings) -> Result<(), Failure> {
+    settings.warn_of_missing_secret();
+    read_peer_secret(settings)?;
+    load_certificates(settings)?;
+    read_first_password(settings).map(drop)
+}
+
+/// Opens the data directory and the listeners, and runs the node. The first start also formats the data
+/// directory; with `--join`, it first waits until the node is added to a cluster.
+pub fn serve(settings: &Settings) -> Result<(), Failure> {
+    let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
+    let pages = Pages::start(snapshot_bytes(data));
+    let pages = pages.map_err(|error| Failure::io(format!("cannot start a thread: {error}")))?;
+    start_log(&id.0.to_string(), LevelFilter::Info)?;
+    let mut signals =
+        crate::catch_signals().map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
+    settings.warn_of_missing_secret();
+    let secret = read_peer_secret(settings)?;
+    let first_password = read_first_password(settings)?;
+    let mut certificates = load_certificates(settings)?;
+    let tls = certificates.as_ref().map(|certificates| certificates.loaded.clone());
+    let mut listeners = Listeners { tls, ..Listeners::default() };
+    let Some(opened) =
+        data_directory::open(settings, &secret, (&mut listeners, &mut certificates), &mut signals)?
+    else {
+        return Ok(());
+    };
+    let Opened { mut files, node, is_new } = opened;
+    let NodeIdentity { identity, founders } = node;
+    let recorded_peers = files.read_peers().map_err(|error| data_directory::file_failure(data, &error))?;
+    let versions = supported_versions();
+    let storage = open_storage(data, identity, versions)?;
+    if !is_new {
+        data_directory::check_peers(settings, &founders, &members(&storage.recovered, &founders))?;
+        // Listen only now: clients that connected earlier would wait until the log is read.
+        listeners = listen(settings, listeners.tls)?;
+    }
+    warn_of_loopback(settings);
+    if settings.protected_mode && first_password.is_none() && storage.store.users().needs_no_password() {
+        warn_of_protected_mode(&listeners.clients);
+    }
+    let peers = PeerSettings {
+        key: ClusterKey::new(identity.cluster, &secret),
+        cluster_name: settings.cluster.as_str().into(),
+        id,
+        client_addresses: client_addresses(settings, &listeners.clients),
+        etcd_url: etcd_url(settings, &listeners.etcd).into(),
+        identities: PeerIdentities::new(id, identity.incarnation, !founders.is_empty(), recorded_peers),
+        process: Process { number: arbitrary_seed(), pid: std::process::id() },
+        addresses: settings.peers.clone(),
+        election_timeout: settings.election_timeout,
+    };
+    let setup = Setup {
+        config: raft_config(settings, founders),
+        peers,
+        data: data.to_owned(),
+        files,
+        storage,
+        pages,
+        certificates,
+        listeners,
+        snapshot_bytes: settings.snapshot_bytes,
+        value_bytes_max: settings.value_bytes_max,
+        memory_limit: MemoryLimit { bytes: settings.maxmemory, policy: settings.maxmemory_policy },
+        subscriber_bytes_max: settings.subscriber_bytes_max,
+        clients_max: settings.clients_max,
+        placement: settings.placement,
+        is_protected: settings.protected_mode,
+        first_password,
+        resets_password: settings.reset_password,
+        versions,
+        signals,
+        on_ready: Box::new(move || announce(&format!("ready: node {}", id.0))),
+    };
+    crate::run(setup).map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
+    for path in socket_files(settings) {
+        // The next start replaces a file that could not be removed.
+        let _ = fs::remove_file(path);
+    }
+    Ok(())
+}
+
+/// The address of this node in `--peers`.
+fn own_peer_address(settings: &Settings) -> Option<&Address> {
+    settings.peers.iter().find(|(id, _)| id.0 == settings.id).map(|(_, address)| address)
+}
+
+/// Many systems give the machine's own name a loopback address. Then other machines cannot reach this node.
+fn warn_of_loopback(settings: &Settings) {
+    if settings.peers.len() > 1
+        && let Some(own @ (Address::Tcp(endpoint) | Address::Tls(endpoint))) = own_peer_address(settings)
+        && let Some(name) = own.name().filter(|name| !name.starts_with("localhost:"))
+        && endpoint.socket().is_ok_and(|address| address.ip().is_loopback())
+    {
+        warn!(
+            "{name} is a loopback address on this machine, so other machines cannot reach this node: use its \
+             IP address in peers, or correct /etc/hosts"
+        );
+    }
+}
+
+/// Warns if the node listens for clients on other machines, which protected mode will reject. Builds before
+/// 0.2.0 accept all clients, so the operator of such a cluster may not expect this mode.
+fn warn_of_protected_mode(listeners: &[Listener]) {
+    let is_remote = |listener: &Listener| match listener.address() {
+        Ok(Address::Tcp(endpoint) | Address::Tls(endpoint)) => {
+            endpoint.socket().is_ok_and(|address| !address.ip().is_loopback())
+        }
+        _ => false,
+    };
+    if listeners.iter().any(is_remote) {
+        warn!(
+            "clients on other machines are rejected until there is a password: run \
+             'quorate cli ACL SETUSER default \">PASSWORD\"' on this machine, or set protected-mode to false"
+        );
+    }
+}
+
+/// Where clients reach this node: the addresses of its ports. The setting `client-announce` replaces the
+/// first address, and the host of the other one.
+fn client_addresses(settings: &Settings, listeners: &[Listener]) -> ClientAddresses {
+    let is_tls = |listener: &Listener| matches!(listener, Listener::Tls(..));
+    let (with_tls, others): (Vec<_>, Vec<_>) = listeners.iter().partition(|listener| is_tls(listener));
+    let (mut tcp, mut tls) = (reachable_address(settings, &others), reachable_address(settings, &with_tls));
+    let first = listeners.iter().find(|listener| !matches!(listener, Listener::Unix(..)));
+    let is_tls_first = first.is_some_and(is_tls);
+    if let Some((host, _)) = settings.client_announce.rsplit_once(':') {
+        let (first, other) = if is_tls_first { (&mut tls, &mut tcp) } else { (&mut tcp, &mut tls) };
+        first.clone_from(&settings.client_announce);
+        if let Some((_, port)) = other.rsplit_once(':') {
+            *other = format!("{host}:{port}");
+        }
+    }
+    ClientAddresses { tcp: tcp.into(), tls: tls.into(), is_tls_first }
+}
+
+/// The URL of this node in the member list of the etcd API. Clients that read the list use this URL instead
+/// of the one in their settings.
+fn etcd_url(settings: &Settings, listeners: &[Listener]) -> String {
+    let address = reachable_address(settings, &listeners.iter().collect::<Vec<_>>());
+    let is_tls = matches!(settings.etcd.first(), Some(Address::Tls(..)));
+    match address.is_empty() {
+        true => address,
+        false => format!("{}://{address}", if is_tls { "https" } else { "http" }),
+    }
+}
+
+/// `HOST:PORT` of the first TCP listener; empty if there is none. If it listens on all interfaces, the host
+/// is that in `client-announce`, or else that of this node in `--peers`.
+fn reachable_address(settings: &Settings, listeners: &[&Listener]) -> String {
+    let host_and_socket = |address: &Address| match address {
+        Address::Unix(_) => None,
+        Address::Tcp(endpoint) => endpoint.socket().ok().map(|socket| (socket.ip().to_string(), socket)),
+        Address::Tls(endpoint) => Some((endpoint.host().to_owned(), endpoint.socket().ok()?)),
+    };
+    let mut listening = listeners.iter().filter_map(|listener| host_and_socket(&listener.address().ok()?));
+    let Some((mut host, socket)) = listening.next() else { return String::new() };
+    let port = socket.port();
+    if socket.ip().is_unspecified() {
+        if let Some((announced, _)) = settings.client_announce.rsplit_once(':') {
+            return format!("{announced}:{port}");
+        }
+        if let Some((peer_host, peer_socket)) = own_peer_address(settings).and_then(host_and_socket)
+            && !peer_socket.ip().is_unspecified()
+        {
+            if peer_socket.ip().is_loopback() {
+                warn!(
+                    "clients on other machines can connect to port {port}, but Sentinel, cluster and etcd \
+                     clients are then told to use {peer_host}: set client-announce to the HOST:PORT at which \
+                     they reach this node"
+                );
+            }
+            host = peer_host;
+        }
+    }
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// The cluster versions that this node supports. Tests of upgrades set `TEST_CLUSTER_VERSION`, so that a
+/// build with debug assertions behaves like another release.
+fn supported_versions() -> SupportedVersions {
+    let mut versions = SupportedVersions::default();
+    if cfg!(debug_assertions)
+        && let Some(latest) = std::env::var("TEST_CLUSTER_VERSION").ok().and_then(|text| text.parse().ok())
+    {
+        versions.latest = ClusterVersion(latest);
+    }
+    versions
+}
+
+/// The hash of the password that the user `default` gets if the cluster has no users yet. `None` if the
+/// settings contain no password.
+pub(super) fn read_first_password(settings: &Settings) -> Result<Option<PasswordHash>, Failure> {
+    let file = Some(settings.password_file.as_path()).filter(|file| !file.as_os_str().is_empty());
+    let Some(password) = password::read(file)? else { return Ok(None) };
+    let source = file.map_or(PASSWORD_VARIABLE.into(), |file| file.display().to_string());
+    password::check_ends(&password, &source, settings.is_new_cluster())?;
+    Ok(Some(quorate_commands::hash_password(&password)))
+}
+
+/// The paths of the Unix sockets on which this node listens.
+fn socket_files(settings: &Settings) -> Vec<PathBuf> {
+    let path = |address: &Address| match address {
+        Address::Unix(path) => Some(path.clone()),
+        Address::Tcp(_) | Address::Tls(_) => None,
+    };
+    settings.listen_addresses().filter_map(|(_, address)| path(address)).collect()
+}
+
+/// Reads the certificates in the settings, if there are any.
+pub(super) fn load_certificates(settings: &Settings) -> Result<Option<Certificates>, Failure> {
+    if settings.tls_cert.as_os_str().is_empty() {
+        return Ok(None);
+    }
+    let files = TlsFiles {
+        certificate: settings.tls_cert.clone(),
+        key: settings.tls_key.clone(),
+        ca: settings.tls_ca.clone(),
+    };
+    let peer_host = match own_peer_address(settings) {
+        Some(Address::Tls(endpoint)) => Some(endpoint.host().to_owned()),
+        _ => None,
+    };
+    let loaded = Certificates::load(files, settings.tls_client_certificates, peer_host);
+    loaded.map(Some).map_err(|error| Failure::usage_of("serve", error))
+}
+
+/// Listens on all addresses in the settings.
+pub(super) fn listen(settings: &Settings, tls: Option<Tls>) -> Result<Listeners, Failure> {
+    let (peers, clients) = (listen_on(&settings.peer)?, listen_on(&settings.client)?);
+    let (http, etcd) = (listen_on(&settings.http)?, listen_on(&settings.etcd)?);
+    Ok(Listeners { peers, clients, http, etcd, tls })
+}
+
+pub(super) fn listen_on(addresses: &[Address]) -> Result<Vec<Listener>, Failure> {
+    crate::listen(addresses).map_err(|error| Failure::io(error.to_string()))
+}
+
+/// The members in the newest stored configuration, committed or not.
+fn members(recovered: &Recovered, founders: &[NodeId]) -> Vec<NodeId> {
+    let in_log = recovered.entries.iter().rev().find_map(|entry| match &entry.payload {
+        Payload::Membership(membership) => Some(&**membership),
+        _ => None,
+    });
+    match in_log.or(recovered.membership.as_ref()) {
+        Some(membership) => membership.members().iter().map(|member| member.id).collect(),
+        None => founders.to_vec(),
+    }
+}
+
+/// The interval at which a leader sends entries to followers that are not needed for a majority. It is long
+/// enough to batch most single writes under load, and short enough that these followers can replace a slow
+/// voter in the majority.
+const BATCH_INTERVAL: Span = Span::milliseconds(5);
+
+fn raft_config(settings: &Settings, founders: Vec<NodeId>) -> Config {
+    let election_timeout = settings.election_timeout;
+    let milliseconds = election_timeout.0 / 1_000;
+    Config {
+        id: NodeId(settings.id),
+        voters: founders,
+        election_timeout,
+        // In a new cluster, there is no leader whose heartbeats could be late. So elections can start
+        // earlier.
+        initial_election_timeout: Span::milliseconds(milliseconds / 5),
+        heartbeat: settings.heartbeat,
+        // An open connection loses no messages, and a closed one is reported. So an early retry is useless.
+        reply_timeout_min: election_timeout.min(Span::milliseconds(1_000)),
+        vote_retry_interval: Span::milliseconds((milliseconds / 20).clamp(1, 1_000)),
+        replication: Replication::All { batch_interval: BATCH_INTERVAL.min(settings.heartbeat) },
+        reads: if settings.leases { ReadMode::Lease } else { ReadMode::ReadIndex },
+        next_leader_commit_delay: None,
+        append_bytes_max: 1 << 20,
+        inflight_max: 256,
+        inflight_bytes_max: FOLLOWER_INFLIGHT_BYTES_MAX,
+        transport: Transport::Stream,
+        uncommitted_bytes_max: UNCOMMITTED_BYTES_MAX,
+        cached_log_bytes_max: 8 << 20,
+        write_timeout: (election_timeout + election_timeout).max(Span::milliseconds(1_000)),
+    }
+}
+
+/// The secret that all nodes of the cluster share. Empty if the settings name no file.
+pub(crate) fn read_peer_secret(settings: &Settings) -> Result<Vec<u8>, Failure> {
+    password::read_peer_secret(&settings.peer_secret_file, settings.is_new_cluster())
+}

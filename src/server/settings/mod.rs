@@ -1,0 +1,589 @@
+//! The settings of `quorate serve`.
+//!
+//! `SETTINGS` has one row per setting. The flag, the environment variable, the key in the configuration
+//! file, `--help`, `--check-config`, errors, the example of a configuration file, and the table in
+//! `docs/configuration.md` are derived from it. To add a setting, add a field to [`Settings`], a row that
+//! refers to it, and a test.
+
+mod example;
+mod sources;
+mod value;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+pub use example::example_file;
+use log::warn;
+use quorate_base::limits::{
+    CLIENT_ADDRESS_BYTES_MAX, CLIENT_CONNECTIONS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX,
+};
+use quorate_base::time::Span;
+use quorate_console::{Failure, path, to_utf8};
+use quorate_net::{Address, ClientCertificates, Endpoint, Url};
+use quorate_raft::NodeId;
+use quorate_runtime::Placement;
+use quorate_storage::node_files::IDENTITY;
+use quorate_store::EvictionPolicy;
+use sources::Given;
+use value::{Unit, Value};
+
+/// The values of all settings.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Settings {
+    /// The id of this node.
+    pub id: u16,
+    /// The data directory.
+    pub data: String,
+    pub(super) client: Vec<Address>,
+    pub(super) peer: Vec<Address>,
+    pub(super) http: Vec<Address>,
+    pub(super) etcd: Vec<Address>,
+    /// All nodes in the order of their ids, this node included.
+    pub(super) peers: Vec<(NodeId, Address)>,
+    pub(super) peer_secret_file: PathBuf,
+    pub(super) cluster: String,
+    pub(super) client_announce: String,
+    pub(super) bootstrap: bool,
+    pub(super) join: bool,
+    pub(super) election_timeout: Span,
+    pub(super) heartbeat: Span,
+    pub(super) snapshot_bytes: u64,
+    pub(super) value_bytes_max: usize,
+    pub(super) maxmemory: u64,
+    pub(super) maxmemory_policy: EvictionPolicy,
+    pub(super) subscriber_bytes_max: usize,
+    pub(super) clients_max: usize,
+    pub(super) placement: Placement,
+    pub(super) leases: bool,
+    pub(super) tls_cert: PathBuf,
+    pub(super) tls_key: PathBuf,
+    pub(super) tls_ca: PathBuf,
+    pub(super) tls_client_certificates: ClientCertificates,
+    pub(super) password_file: PathBuf,
+    pub(super) reset_password: bool,
+    pub(super) protected_mode: bool,
+}
+
+struct Setting {
+    /// The flag without its dashes, and the key in the configuration file.
+    name: &'static str,
+    /// The type, the range, and the field that stores the value.
+    value: Value,
+    default: DefaultValue,
+    help: &'static str,
+}
+
+enum DefaultValue {
+    /// This text, which is parsed like the text of a flag.
+    Text(&'static str),
+    /// The field keeps the value of `Settings::default()`, or [`Settings::derive_defaults`] computes it. The
+    /// first text describes this default, and the second text is an example of a value.
+    Derived(&'static str, &'static str),
+    /// There is no default: the setting must be set. The text is an example of a value.
+    Required(&'static str),
+}
+
+impl DefaultValue {
+    fn description(&self) -> &'static str {
+        match self {
+            DefaultValue::Text(text) | DefaultValue::Derived(text, _) => text,
+            DefaultValue::Required(_) => "none, required",
+        }
+    }
+}
+
+/// All settings, in the order of the help text.
+static SETTINGS: &[Setting] = &[
+    Setting {
+        name: "id",
+        value: Value::Number(Unit::One, 0..=65_534, |settings| &mut settings.id),
+        default: DefaultValue::Derived("1 without --peers, else required", "1"),
+        help: "id of this node",
+    },
+    Setting {
+        name: "data",
+        value: Value::Text("DIR", 4095, |settings| &mut settings.data),
+        default: DefaultValue::Required("/var/lib/quorate"),
+        help: "data directory",
+    },
+    Setting {
+        name: "client",
+        value: Value::Addresses(Url::Redis, |settings| &mut settings.client),
+        default: DefaultValue::Text("tcp:localhost:6379"),
+        help: "listen addresses for clients",
+    },
+    Setting {
+        name: "client-announce",
+        value: Value::Text("HOST:PORT", CLIENT_ADDRESS_BYTES_MAX, |settings| &mut settings.client_announce),
+        default: DefaultValue::Derived("host in --peers, port in --client", "10.0.0.1:6379"),
+        help: "address at which Sentinel, cluster and etcd clients reach this node",
+    },
+    Setting {
+        name: "peer",
+        value: Value::Addresses(Url::Peer, |settings| &mut settings.peer),
+        default: DefaultValue::Derived("as in --peers, else tcp:127.0.0.1:16379", "tcp:10.0.0.1:16379"),
+        help: "listen addresses for the other nodes",
+    },
+    Setting {
+        name: "http",
+        value: Value::Addresses(Url::Http, |settings| &mut settings.http),
+        default: DefaultValue::Derived("none", "tcp:127.0.0.1:7379"),
+        help: "listen addresses for monitoring: metrics and a dashboard",
+    },
+    Setting {
+        name: "etcd",
+        value: Value::Addresses(Url::Http, |settings| &mut settings.etcd),
+        default: DefaultValue::Derived("none", "tcp:127.0.0.1:2379"),
+        help: "listen addresses for clients of the etcd v3 API, such as Patroni",
+    },
+    Setting {
+        name: "peers",
+        value: Value::Peers(|settings| &mut settings.peers),
+        default: DefaultValue::Derived(
+            "this node",
+            "1=tcp:10.0.0.1:16379,2=tcp:10.0.0.2:16379,3=tcp:10.0.0.3:16379",
+        ),
+        help: "ids and addresses of all nodes, including this one",
+    },
+    Setting {
+        name: "peer-secret-file",
+        value: Value::File(|settings| &mut settings.peer_secret_file),
+        default: DefaultValue::Derived("none; required between machines", "/etc/quorate/secret"),
+        help: "file with a secret that only the nodes have; must be equal on all nodes",
+    },
+    Setting {
+        name: "cluster",
+        value: Value::Text("NAME", 64, |settings| &mut settings.cluster),
+        default: DefaultValue::Text("quorate"),
+        help: "name of the cluster; must be equal on all nodes",
+    },
+    Setting {
+        name: "bootstrap",
+        value: Value::Switch(|settings| &mut settings.bootstrap),
+        default: DefaultValue::Text("false"),
+        help: "create a new cluster if the data directory is empty",
+    },
+    Setting {
+        name: "join",
+        value: Value::Switch(|settings| &mut settings.join),
+        default: DefaultValue::Text("false"),
+        help: "join an existing cluster if the data directory is empty",
+    },
+    Setting {
+        name: "election-timeout",
+        value: Value::Number(Unit::Milliseconds, 50..=60_000, |settings| &mut settings.election_timeout),
+        default: DefaultValue::Text("1000"),
+        help: "time without a heartbeat before an election; must be equal on all nodes",
+    },
+    Setting {
+        name: "heartbeat",
+        value: Value::Number(Unit::Milliseconds, 1..=20_000, |settings| &mut settings.heartbeat),
+        default: DefaultValue::Derived("a tenth of --election-timeout", "100"),
+        help: "heartbeat interval when idle; at most a third of --election-timeout",
+    },
+    Setting {
+        name: "snapshot-bytes",
+        value: Value::Number(Unit::Bytes, 64 << 10..=1 << 40, |settings| &mut settings.snapshot_bytes),
+        default: DefaultValue::Text("64m"),
+        help: "log growth that triggers a snapshot",
+    },
+    Setting {
+        name: "value-bytes-max",
+        value: Value::Number(Unit::Bytes, KEY_BYTES_MAX as u64..=VALUE_BYTES_MAX as u64, |settings| {
+            &mut settings.value_bytes_max
+        }),
+        default: DefaultValue::Text("16m"),
+        help: "longest value that clients may send; should be equal on all nodes",
+    },
+    Setting {
+        name: "maxmemory",
+        value: Value::Number(Unit::Bytes, 0..=1 << 50, |settings| &mut settings.maxmemory),
+        default: DefaultValue::Text("0"),
+        help: "limit for the memory of all keys; 0: no limit",
+    },
+    Setting {
+        name: "maxmemory-policy",
+        value: Value::EvictionPolicy(|settings| &mut settings.maxmemory_policy),
+        default: DefaultValue::Derived("noeviction", "allkeys-lru"),
+        help: "which keys are evicted when --maxmemory is reached",
+    },
+    Setting {
+        name: "clients-max",
+        value: Value::Number(Unit::One, 1..=CLIENT_CONNECTIONS_MAX as u64, |settings| {
+            &mut settings.clients_max
+        }),
+        default: DefaultValue::Text("10000"),
+        help: "maximum number of client connections; reduced if ulimit -n is too low",
+    },
+    Setting {
+        name: "subscriber-bytes-max",
+        value: Value::Number(Unit::Bytes, 64 << 10..=1 << 30, |settings| &mut settings.subscriber_bytes_max),
+        default: DefaultValue::Text("8m"),
+        help: "disconnect subscribers with more than this size of unread messages",
+    },
+    Setting {
+        name: "placement",
+        value: Value::Placement(|settings| &mut settings.placement),
+        default: DefaultValue::Text("split"),
+        help: "write the log in its own thread (split) or in the node's thread (fused)",
+    },
+    Setting {
+        name: "leases",
+        value: Value::Switch(|settings| &mut settings.leases),
+        default: DefaultValue::Text("false"),
+        help: "serve reads from the leader's lease; clocks must run at the same rate",
+    },
+    Setting {
+        name: "tls-cert",
+        value: Value::File(|settings| &mut settings.tls_cert),
+        default: DefaultValue::Derived("none", "/etc/quorate/node.crt"),
+        help: "certificate of this node, for tls: addresses",
+    },
+    Setting {
+        name: "tls-key",
+        value: Value::File(|settings| &mut settings.tls_key),
+        default: DefaultValue::Derived("none", "/etc/quorate/node.key"),
+        help: "private key of --tls-cert",
+    },
+    Setting {
+        name: "tls-ca",
+        value: Value::File(|settings| &mut settings.tls_ca),
+        default: DefaultValue::Derived("none", "/etc/quorate/ca.crt"),
+        help: "certificates of the CAs that sign node and client certificates",
+    },
+    Setting {
+        name: "tls-client-certificates",
+        value: Value::ClientCertificates(|settings| &mut settings.tls_client_certificates),
+        default: DefaultValue::Text("required"),
+        help: "whether clients at tls: addresses need a certificate; nodes always do",
+    },
+    Setting {
+        name: "password-file",
+        value: Value::File(|settings| &mut settings.password_file),
+        default: DefaultValue::Derived("none", "/etc/quorate/password"),
+        help: "file with the first password of user 'default'; ignored if users exist",
+    },
+    Setting {
+        name: "reset-password",
+        value: Value::Switch(|settings| &mut settings.reset_password),
+        default: DefaultValue::Text("false"),
+        help: "for a lost password: set the one in --password-file although users exist",
+    },
+    Setting {
+        name: "protected-mode",
+        value: Value::Switch(|settings| &mut settings.protected_mode),
+        default: DefaultValue::Text("true"),
+        help: "while no password is set, accept only clients on this machine",
+    },
+];
+
+/// The parsed command line of `quorate serve`.
+#[derive(Debug)]
+pub enum Action {
+    /// Run a node.
+    Serve(Box<Settings>),
+    /// Check the files that the settings name, and print the settings.
+    Check(Box<Settings>, String),
+}
+
+/// Reads the settings from the command line, the environment and the configuration file.
+pub fn read(
+    arguments: &[String],
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<Action, Failure> {
+    let flags = sources::read_flags(arguments)?;
+    let (variables, config) = sources::read_variables(environment)?;
+    let mut given = match flags.config.or(config) {
+        Some(path) => sources::read_file(&path)?,
+        None => Given::default(),
+    };
+    // A variable replaces the value from the file, and a flag replaces both.
+    given.0.extend(variables.0);
+    given.0.extend(flags.given.0);
+    let mut settings = Settings::parse(&given)?;
+    Ok(match flags.is_check {
+        true => {
+            let text = settings.print(&given);
+            Action::Check(Box::new(settings), text)
+        }
+        false => Action::Serve(Box::new(settings)),
+    })
+}
+
+impl Settings {
+    fn parse(given: &Given) -> Result<Settings, Failure> {
+        let mut settings = Settings::default();
+        for Setting { name, value, default, .. } in SETTINGS {
+            let text = match (given.0.get(name), default) {
+                (Some((text, _)), _) => text,
+                (None, DefaultValue::Text(text)) => *text,
+                (None, DefaultValue::Derived(..) | DefaultValue::Required(_)) => continue,
+            };
+            let parsed = value.parse(text, &mut settings);
+            parsed.map_err(|invalid| given.error(name, &invalid, &value.range()))?;
+        }
+        settings.derive_defaults(given)?;
+        settings.resolve_own_addresses()?;
+        settings.check(given)?;
+        Ok(settings)
+    }
+
+    /// Sets the defaults that depend on other settings.
+    fn derive_defaults(&mut self, given: &Given) -> Result<(), Failure> {
+        if self.data.is_empty() {
+            return Err(usage("data is not set; use --data DIR"));
+        }
+        self.data = to_utf8(path(&self.data).into())?;
+        if !given.has("id") {
+            if given.has("peers") {
+                return Err(usage("id is not set, but required with peers; use --id N"));
+            }
+            self.id = 1;
+        }
+        let own_entry = self.peers.iter().find(|(id, _)| id.0 == self.id);
+        let own_address = own_entry.map(|(_, address)| address.clone());
+        if own_address.is_none() && given.has("peers") {
+            return Err(given.error_of("peers", &format!("a list with node {}", self.id)));
+        }
+        if !given.has("peer") {
+            let default_address = || "tcp:127.0.0.1:16379".parse::<Address>().expect("an address");
+            self.peer = vec![own_address.unwrap_or_else(default_address)];
+        }
+        if !given.has("peers") {
+            self.peers = vec![(NodeId(self.id), self.peer[0].clone())];
+        }
+        if !given.has("heartbeat") {
+            self.heartbeat = Span::milliseconds(self.election_timeout.0 / 10_000);
+        }
+        Ok(())
+    }
+
+    /// Looks up the host names in the addresses of this node. Those of other nodes are looked up when this
+    /// node connects to them. A failure is an I/O error and not a usage error, so that a service manager
+    /// starts the node again: the next lookup may succeed.
+    fn resolve_own_addresses(&mut self) -> Result<(), Failure> {
+        let in_peers = self.peers.iter_mut().filter(|(id, _)| id.0 == self.id).map(|(_, address)| address);
+        let listening = [&mut self.client, &mut self.peer, &mut self.http, &mut self.etcd];
+        for address in in_peers.chain(listening.into_iter().flatten()) {
+            address.resolve().map_err(|error| {
+                Failure::io(format!("cannot look up {address}, an address of this node: {error}"))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The addresses at which this node listens, with the names of their settings.
+    pub(crate) fn listen_addresses(&self) -> impl Iterator<Item = (&'static str, &Address)> {
+        let lists =
+            [("client", &self.client), ("peer", &self.peer), ("http", &self.http), ("etcd", &self.etcd)];
+        lists.into_iter().flat_map(|(name, list)| list.iter().map(move |address| (name, address)))
+    }
+
+    /// Checks the rules that involve several settings.
+    fn check(&self, given: &Given) -> Result<(), Failure> {
+        if self.heartbeat.times(3) > self.election_timeout {
+            let range =
+                format!("at most {} ms, a third of election-timeout", self.election_timeout.0 / 3_000);
+            return Err(given.error_of("heartbeat", &range));
+        }
+        if let Some(message) = self.missing_secret()
+            && !self.has_node()
+        {
+            return Err(usage(message));
+        }
+        let announced = Address::parse_only(&format!("tcp:{}", self.client_announce), Url::Redis);
+        let is_valid = matches!(announced, Ok(Address::Tcp(endpoint)) if endpoint.port() > 0);
+        if !self.client_announce.is_empty() && !is_valid {
+            return Err(given.error("client-announce", &format!("{:?}", self.client_announce), "HOST:PORT"));
+        }
+        if self.join && self.bootstrap {
+            let (join, bootstrap) = (given.source("join"), given.source("bootstrap"));
+            return Err(usage(format!(
+                "join and bootstrap exclude each other; set by {join} and {bootstrap}"
+            )));
+        }
+        if self.reset_password && self.password_file.as_os_str().is_empty() {
+            return Err(usage(
+                "reset-password needs a new password: write it into a file, and add --password-file FILE",
+            ));
+        }
+        let mut addresses = BTreeSet::new();
+        for (name, address) in self.listen_addresses() {
+            let address = address.to_string();
+            // The operating system chooses a different port for each port 0.
+            if !address.ends_with(":0") && !addresses.insert(address.clone()) {
+                return Err(given.error(
+                    name,
+                    &format!("{address:?}"),
+                    "different from all other listen addresses",
+                ));
+            }
+        }
+        self.check_tls()
+    }
+
+    /// Why the nodes need a secret; `None` if they have one or need none.
+    fn missing_secret(&self) -> Option<String> {
+        // The host names of other nodes are not looked up yet. They count as remote, with two exceptions:
+        // `localhost`, and the host name of this node if that is a loopback address.
+        let is_loopback =
+            |endpoint: &Endpoint| endpoint.socket().is_ok_and(|socket| socket.ip().is_loopback());
+        let own_name = self.peers.iter().find_map(|(id, address)| match address {
+            Address::Tcp(own) if id.0 == self.id && is_loopback(own) => Some(own.host()),
+            _ => None,
+        });
+        let is_local = |endpoint: &Endpoint| {
+            endpoint.host() == "localhost" || is_loopback(endpoint) || Some(endpoint.host()) == own_name
+        };
+        let is_remote = |address: &Address| matches!(address, Address::Tcp(endpoint) if !is_local(endpoint));
+        let mut nodes = self.peer.iter().chain(self.peers.iter().map(|(_, address)| address));
+        if let Some(remote) = nodes.find(|address| is_remote(address))
+            && self.peer_secret_file.as_os_str().is_empty()
+        {
+            return Some(format!(
+                "{remote} can be reached from other machines, so the nodes need a secret: run 'head -c 32 \
+                 /dev/urandom | base64 > FILE', copy FILE to all nodes, and set --peer-secret-file FILE"
+            ));
+        }
+        None
+    }
+
+    /// Builds before 0.2.0 have no setting for the secret. So a node of such a cluster starts without one.
+    pub(crate) fn warn_of_missing_secret(&self) {
+        if let Some(message) = self.missing_secret() {
+            warn!(
+                "THE CLUSTER IS NOT PROTECTED: any program that can connect to the port for nodes can read \
+                 and delete all data. {message}. This node only starts because its data directory exists \
+                 already"
+            );
+        }
+    }
+
+    /// Whether this start creates a node of a new cluster.
+    pub(crate) fn is_new_cluster(&self) -> bool {
+        self.bootstrap && !self.has_node()
+    }
+
+    /// Whether the data directory contains a node.
+    fn has_node(&self) -> bool {
+        Path::new(&self.data).join(IDENTITY).exists()
+    }
+
+    /// Checks that the files for TLS are set if an address needs them, and only then.
+    fn check_tls(&self) -> Result<(), Failure> {
+        let is_tls = |address: &&Address| matches!(address, Address::Tls(..));
+        let client_address = self.client.iter().chain(&self.http).chain(&self.etcd).find(is_tls);
+        let mut peer_addresses = self.peer.iter().chain(self.peers.iter().map(|(_, address)| address));
+        let peer_address = peer_addresses.find(is_tls);
+        let Some(address) = peer_address.or(client_address) else {
+            let files = [&self.tls_cert, &self.tls_key, &self.tls_ca];
+            return if files.iter().all(|file| file.as_os_str().is_empty()) {
+                Ok(())
+            } else {
+                Err(usage(
+                    "there are files for TLS, but no address begins with tls:, so nothing is encrypted",
+                ))
+            };
+        };
+        for (name, file) in [("tls-cert", &self.tls_cert), ("tls-key", &self.tls_key)] {
+            if file.as_os_str().is_empty() {
+                return Err(usage(format!("{name} is not set, but required for {address}")));
+            }
+        }
+        // Nodes always check the certificates of each other. Those of clients are checked by default.
+        let checks_clients = self.tls_client_certificates != ClientCertificates::None;
+        let Some(address) = peer_address.or(client_address.filter(|_| checks_clients)) else {
+            return Ok(());
+        };
+        if self.tls_ca.as_os_str().is_empty() {
+            let remedy = match peer_address {
+                Some(_) => "",
+                None => "; to accept clients without a certificate, use --tls-client-certificates none",
+            };
+            return Err(usage(format!("tls-ca is not set, but required for {address}{remedy}")));
+        }
+        Ok(())
+    }
+
+    /// The output of `--check-config`: a configuration file, with the source of each value as a comment.
+    fn print(&mut self, given: &Given) -> String {
+        let line = |setting: &Setting| {
+            let value = setting.value.to_toml(self);
+            if EMPTY.contains(&value.as_str()) {
+                return format!("# {} is not set\n", setting.name);
+            }
+            let line = format!("{} = {value}", setting.name);
+            format!("{line:30}  # {}\n", given.source(setting.name))
+        };
+        SETTINGS.iter().map(line).collect()
+    }
+}
+
+/// The TOML values of settings that are not set: an empty text and an empty list.
+const EMPTY: [&str; 2] = ["\"\"", "[]"];
+
+fn usage(message: impl Into<String>) -> Failure {
+    Failure::usage_of("serve", message)
+}
+
+/// A line break in the description of a setting, with the indentation of the next line.
+const NEXT_LINE: &str = "\n                            ";
+
+/// The help text of `quorate serve`.
+pub fn help() -> String {
+    let describe = |setting: &Setting| {
+        let flag = format!("--{} {}", setting.name, setting.value.placeholder());
+        // A longer flag would reach into the column of the descriptions.
+        let line_break = if flag.len() < 26 { "" } else { NEXT_LINE };
+        let line = format!("  {flag:26}{line_break}{}\n", setting.help);
+        match setting.value {
+            Value::Switch(_) => line,
+            _ => {
+                let (range, default) = (setting.value.range(), setting.default.description());
+                // Otherwise the line would have more than 100 columns.
+                let line_break = if range.len() + default.len() < 60 { "" } else { NEXT_LINE };
+                format!("{line}{:28}({range};{line_break} default: {default})\n", "")
+            }
+        }
+    };
+    let settings: String = SETTINGS.iter().map(describe).collect();
+    format!("{HELP_START}{settings}{HELP_END}")
+}
+
+const HELP_START: &str = "\
+quorate serve: run one node of a durable cluster that any Redis client can use
+
+Usage: quorate serve --data DIR [OPTIONS]
+
+A single node:
+  quorate serve --data /var/lib/quorate --bootstrap
+
+One of three nodes (--peers is the same on all of them, --bootstrap is for the first start only):
+  quorate serve --id 1 --data /var/lib/quorate --client tcp:127.0.0.1:6379 --bootstrap \\
+    --peer-secret-file /etc/quorate/secret \\
+    --peers 1=tcp:10.0.0.1:16379,2=tcp:10.0.0.2:16379,3=tcp:10.0.0.3:16379
+
+Settings:
+";
+
+const HELP_END: &str = "
+Options:
+  --config FILE             read settings from a TOML file, with the names above as keys
+  --check-config            print all settings with their sources, and exit
+  --help                    show this text
+
+An ADDRESS is unix:PATH, tcp:HOST:PORT or tls:HOST:PORT. To set several, repeat the flag or use
+commas.
+A flag overrides the environment variable (QUORATE_ELECTION_TIMEOUT for --election-timeout), which
+overrides the configuration file. QUORATE_CONFIG can name that file.
+QUORATE_PASSWORD can contain the first password instead of --password-file.
+SIGTERM or SIGINT stops the node. SIGHUP reloads the certificates.
+QUORATE_LOG sets the log level (error, warn, info, debug, off).
+
+Exit codes: 0 stopped by a signal, 64 invalid arguments, 65 damaged data, 70 internal error,
+74 input/output error
+";

@@ -1,0 +1,151 @@
+//! `quorate-sim`: runs seeds of the simulator until one fails.
+//!
+//! A failure is printed with the end of its trace and the command that reproduces it. An assertion that fails
+//! in a node panics, which the simulator cannot catch (the release profile aborts). So the panic hook runs
+//! the seed again on another thread to record the trace.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
+
+mod options;
+mod report;
+mod shrink;
+
+use std::ffi::OsString;
+use std::panic::{
+    PanicHookInfo, {self},
+};
+use std::process::{
+    ExitCode, {self},
+};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+
+use options::{HELP, SimOptions};
+use quorate_console::{
+    EXIT_FAILED, EXIT_INTERNAL, EXIT_USAGE, Failure, asks_for_help, show, show_progress, to_utf8,
+};
+use quorate_runtime::Clock;
+use report::{Failed, hours};
+
+use crate::{RunResult, RunStatistics, TraceBuffer, run as run_seed};
+
+/// Default number of trace lines to print.
+const LINES: usize = 60;
+
+/// One seed in this many is run twice to verify that runs are reproducible.
+const REPEAT_INTERVAL: u64 = 100;
+
+pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
+    if asks_for_help(arguments) {
+        return show(HELP);
+    }
+    let options = SimOptions::parse(arguments).map_err(|error| Failure {
+        code: EXIT_USAGE,
+        message: format!("{error} (see 'quorate-sim --help')"),
+    })?;
+    if options.shrinks {
+        return shrink::run(&options);
+    }
+    let (first, seeds) = options.seeds();
+    let clock = Clock::start();
+    let (mut sum, mut repeated) = (RunStatistics::default(), 0);
+    let hook_options = options.clone();
+    panic::set_hook(Box::new(move |panic| report_panic(&hook_options, panic)));
+    for seed in first..first.saturating_add(seeds) {
+        SEED.store(seed, Ordering::Relaxed);
+        let outcome = run_seed(&options.run(seed));
+        sum += outcome.summary;
+        let is_repeated = seed.is_multiple_of(REPEAT_INTERVAL) && outcome.violation.is_none();
+        repeated += u64::from(is_repeated);
+        let traces_differ = is_repeated && run_seed(&options.run(seed)).trace != outcome.trace;
+        if let Some(failed) = failure(&options, seed, outcome, traces_differ) {
+            show_progress("");
+            let text = if options.is_json {
+                report::json(&sum, repeated, clock.now().0.max(1), Some(&failed))
+            } else {
+                failed.text(&trace_of(&options, seed))
+            };
+            return show(&text).map(|_| ExitCode::from(EXIT_FAILED));
+        }
+        let hours = hours(sum.time.0);
+        let (runs, events) = (sum.runs, sum.events);
+        show_progress(&format!("{runs} of {seeds} seeds, {events} events, {hours:.2} simulated hours"));
+    }
+    show_progress("");
+    let real_micros = clock.now().0.max(1);
+    show(&match options.is_json {
+        true => report::json(&sum, repeated, real_micros, None),
+        false => report::table(&sum, repeated, real_micros),
+    })
+}
+
+/// The failure of a run, if there is one: a violated invariant, or a different trace when the seed was run
+/// again.
+fn failure(options: &SimOptions, seed: u64, outcome: RunResult, traces_differ: bool) -> Option<Failed> {
+    let (id, sentence, detail) = match outcome.violation {
+        Some(violation) => (violation.id, violation.sentence(), violation.detail),
+        None if traces_differ => {
+            let detail = "two runs of this seed have different traces";
+            ("repeatable", "equal arguments give equal runs", detail.to_owned())
+        }
+        None => return None,
+    };
+    Some(Failed { run: options.run(seed), size: outcome.size, id, sentence, detail })
+}
+
+/// The current seed, for the panic hook.
+static SEED: AtomicU64 = AtomicU64::new(0);
+
+/// Whether the panic hook is running the seed again.
+static IS_REPLAY: AtomicBool = AtomicBool::new(false);
+
+/// The trace of the seed that was run again.
+static TRACE: Mutex<Option<TraceBuffer>> = Mutex::new(None);
+
+/// Reports a failed assertion and ends the process. The first call runs the seed again; that run panics at
+/// the same point, and the second call prints its trace.
+fn report_panic(options: &SimOptions, panic: &PanicHookInfo<'_>) {
+    let seed = SEED.load(Ordering::Relaxed);
+    if !IS_REPLAY.swap(true, Ordering::SeqCst) {
+        let options = options.clone();
+        drop(thread::spawn(move || trace_of(&options, seed)).join());
+    }
+    let trace = TRACE.lock().map(|trace| trace.clone()).ok().flatten();
+    let location = panic.location().map_or_else(String::new, |location| format!(" at {location}"));
+    let reason = panic.payload_as_str().unwrap_or("no reason given");
+    let failed = Failed {
+        run: options.run(seed),
+        size: trace.as_ref().map(TraceBuffer::size).unwrap_or_default(),
+        id: "stopped",
+        sentence: "no assertion fails in a node",
+        detail: format!("panic{location}: {reason}"),
+    };
+    let text = if options.is_json {
+        report::json(&RunStatistics::default(), 0, 1, Some(&failed))
+    } else {
+        failed.text(&trace.map_or_else(Vec::new, |trace| trace.lines()))
+    };
+    // The exit code reports the failure even if stdout is closed.
+    let _ = show(&text);
+    process::exit(i32::from(EXIT_INTERNAL));
+}
+
+/// Runs a seed again and returns the end of its trace.
+fn trace_of(options: &SimOptions, seed: u64) -> Vec<String> {
+    let buffer = TraceBuffer::new(options.lines.unwrap_or(LINES).max(1));
+    if let Ok(mut trace) = TRACE.lock() {
+        *trace = Some(buffer.clone());
+    }
+    let mut run = options.run(seed);
+    run.trace = Some(buffer.clone());
+    run_seed(&run);
+    buffer.lines()
+}
+
+/// Runs `quorate-sim`. Returns its exit code.
+pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
+    let arguments: Result<Vec<_>, _> = arguments.map(to_utf8).collect();
+    let result = arguments.and_then(|arguments| run(&arguments));
+    result.unwrap_or_else(|failure| failure.report("quorate-sim"))
+}

@@ -1,0 +1,287 @@
+//! The options of `quorate-sim`, and their reconstruction for the command that reproduces a run.
+
+use lexopt::{Arg, Parser, ValueExt};
+use quorate_runtime::arbitrary_seed;
+
+use crate::{Bug, Fault, RunOptions};
+
+pub(super) const HELP: &str = "\
+quorate-sim: test clusters in a simulator that injects faults
+
+Usage: quorate-sim [--seed N] [--seeds COUNT] [OPTIONS]
+
+Runs real nodes with a simulated network, disks, clocks and clients. The seed determines the faults.
+All invariants are checked after every event, and the cluster must recover when the faults end. The
+same arguments give the same run; one seed in a hundred is run twice to verify that.
+
+Runs:
+  --seed N        the first seed (default: random)
+  --seeds COUNT   number of seeds (default: 1 with --seed, else 100)
+
+Parameters (default: chosen by the seed):
+  --nodes N       number of nodes, 1 to 7
+  --clients N     number of clients, 1 to 100
+  --operations N  maximum number of client operations
+  --events N      number of events before the faults end
+  --faults A,B    only these types of faults, or none: crash, crash-all, pause, slow, partition,
+                  isolate, bridge, flap, clog, lag, fail-disk, fill-disk, flip-bit, damage-tail,
+                  interrupt-snapshot, transfer-leadership, change-members, jump-clock,
+                  change-release, lose, duplicate, delay, corrupt, other-cluster, skew,
+                  stall-disk, interrupt-recovery
+  --injections A,B-C
+                  inject only the faults with these numbers in the trace of the run, or none
+  --bug NAME      inject a bug that the checks must find, such as forget-vote or lying-disk
+  --defused       use the same conditions as with --bug, but do not inject the bug
+
+Output:
+  --lines N       number of trace lines to print for a violation (default: 60)
+  --json          print the result as one line of JSON
+  --shrink        find and print a smaller run with the same violation
+  --attempts N    maximum number of runs for --shrink (default: 600)
+  --help          show this text
+
+Exit codes: 0 no violation, 1 a violation, 64 invalid arguments, 70 a failed assertion in a node
+";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct SimOptions {
+    seed: Option<u64>,
+    seeds: Option<u64>,
+    /// The parameters of every run except the seed.
+    run: RunOptions,
+    /// Number of trace lines to print.
+    pub(super) lines: Option<usize>,
+    pub(super) is_json: bool,
+    /// Whether to find a smaller run with the same failure.
+    pub(super) shrinks: bool,
+    /// Maximum number of runs to find it.
+    pub(super) attempts: Option<u64>,
+}
+
+impl SimOptions {
+    pub(super) fn parse(arguments: &[String]) -> Result<SimOptions, String> {
+        let mut options = SimOptions::default();
+        let run = &mut options.run;
+        let mut parser = Parser::from_args(arguments);
+        while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
+            match argument {
+                Arg::Long("seed") => options.seed = Some(value(&mut parser)?),
+                Arg::Long("seeds") => options.seeds = Some(value(&mut parser)?),
+                Arg::Long("nodes") => {
+                    run.nodes = Some(value(&mut parser)?);
+                    if !run.nodes.is_some_and(|nodes| (1..=7).contains(&nodes)) {
+                        return Err("--nodes must be from 1 to 7".to_owned());
+                    }
+                }
+                Arg::Long("clients") => {
+                    run.clients = Some(value(&mut parser)?);
+                    if !run.clients.is_some_and(|clients| (1..=100).contains(&clients)) {
+                        return Err("--clients must be from 1 to 100".to_owned());
+                    }
+                }
+                Arg::Long("operations") => run.operations = Some(value(&mut parser)?),
+                Arg::Long("events") => run.events = Some(value(&mut parser)?),
+                Arg::Long("faults") => run.faults = Some(parse_faults(&value::<String>(&mut parser)?)?),
+                Arg::Long("injections" | "strikes") => {
+                    run.injections = Some(parse_injections(&value::<String>(&mut parser)?)?);
+                }
+                Arg::Long("bug" | "planted") => {
+                    let name: String = value(&mut parser)?;
+                    let known = || Bug::ALL.iter().map(|bug| bug.name());
+                    let bug = Bug::named(current_name(&name))
+                        .ok_or_else(|| unknown_name("--bug", &name, known()))?;
+                    run.bug = Some(bug);
+                }
+                Arg::Long("defused") => run.is_bug_disabled = true,
+                Arg::Long("lines") => options.lines = Some(value(&mut parser)?),
+                Arg::Long("json") => options.is_json = true,
+                Arg::Long("shrink") => options.shrinks = true,
+                Arg::Long("attempts") => options.attempts = Some(value(&mut parser)?),
+                other => return Err(other.unexpected().to_string()),
+            }
+        }
+        Ok(options)
+    }
+
+    /// The first seed and the number of seeds.
+    pub(super) fn seeds(&self) -> (u64, u64) {
+        match self.seed {
+            Some(seed) => (seed, self.seeds.unwrap_or(1)),
+            None => (arbitrary_seed() % 1_000_000_000, self.seeds.unwrap_or(100)),
+        }
+    }
+
+    /// The parameters of the run with this seed.
+    pub(super) fn run(&self, seed: u64) -> RunOptions {
+        RunOptions { seed, ..self.run.clone() }
+    }
+}
+
+/// Names of faults and bugs before release 0.2.0, with the current ones. The options `--bug` and
+/// `--injections` were `--planted` and `--strikes`.
+const OLD_NAMES: [(&str, &str); 31] = [
+    ("split", "partition"),
+    ("rot", "flip-bit"),
+    ("hand-over", "transfer-leadership"),
+    ("double", "duplicate"),
+    ("late", "delay"),
+    ("damage", "corrupt"),
+    ("stray", "other-cluster"),
+    ("stall", "stall-disk"),
+    ("break-recovery", "interrupt-recovery"),
+    ("receipt-before-sync", "durable-before-sync"),
+    ("receipt-of-another-life", "accept-old-ack"),
+    ("skip-mark", "skip-log-start"),
+    ("keep-store", "keep-old-store"),
+    ("read-at-once", "unconfirmed-read"),
+    ("answer-before-commit", "reply-before-commit"),
+    ("send-twice", "forward-twice"),
+    ("drop-name", "drop-token"),
+    ("take-refusal-for-success", "ignore-log-mismatch"),
+    ("tickets-begin-anew", "reuse-request-numbers"),
+    ("bless-later-writes", "acknowledge-newest-write"),
+    ("retry-sync", "retry-failed-sync"),
+    ("swallow-full", "ignore-full-disk"),
+    ("confirm-with-any-answer", "confirm-with-any-reply"),
+    ("deny-at-step-down", "reject-at-step-down"),
+    ("rename-retry", "change-token-on-retry"),
+    ("swap-answers", "misroute-response"),
+    ("believe-deposed", "accept-stale-term"),
+    ("count-late-votes", "count-stale-votes"),
+    ("believe-other-cluster", "accept-other-cluster"),
+    ("believe-damaged", "skip-checksum"),
+    ("sleep-through", "ignore-timers"),
+];
+
+/// Translates an old name of a fault or bug, so that old command lines still work. Returns other names
+/// unchanged.
+fn current_name(name: &str) -> &str {
+    OLD_NAMES.iter().find(|(old, _)| *old == name).map_or(name, |(_, current)| current)
+}
+
+fn value<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
+    parser: &mut Parser,
+) -> Result<T, String> {
+    let word = parser.value().map_err(|error| error.to_string())?;
+    word.parse().map_err(|error: lexopt::Error| error.to_string())
+}
+
+/// The error for an option whose value is not one of the `known` names.
+fn unknown_name(option: &str, name: &str, known: impl Iterator<Item = &'static str>) -> String {
+    format!("{option} is {name:?}, must be one of {}", known.collect::<Vec<_>>().join(", "))
+}
+
+/// Parses the value of `--faults`: names like `crash,lose`, or `none`.
+fn parse_faults(text: &str) -> Result<Vec<Fault>, String> {
+    let known = || Fault::ALL.iter().map(|fault| fault.name());
+    let words = text.split(',').filter(|word| *word != "none");
+    let parse =
+        |word| Fault::named(current_name(word)).ok_or_else(|| unknown_name("--faults", word, known()));
+    words.map(parse).collect()
+}
+
+/// Parses the value of `--injections`: numbers and ranges like `3,7-9`, or `none`.
+fn parse_injections(text: &str) -> Result<Vec<u64>, String> {
+    let mut numbers = Vec::new();
+    for word in text.split(',').filter(|word| *word != "none") {
+        let (first, last) = word.split_once('-').unwrap_or((word, word));
+        match (first.parse::<u64>(), last.parse::<u64>()) {
+            (Ok(first), Ok(last)) if first <= last && last < INJECTIONS_MAX => numbers.extend(first..=last),
+            _ => {
+                return Err(format!(
+                    "--injections contains {word:?}, must be a number less than {INJECTIONS_MAX} or a \
+                     range like 3-7"
+                ));
+            }
+        }
+    }
+    Ok(numbers)
+}
+
+/// `--injections` accepts only lower numbers, because no run injects this many faults.
+const INJECTIONS_MAX: u64 = 1_000_000;
+
+/// The arguments that reproduce this run.
+pub(super) fn arguments(run: &RunOptions) -> Vec<String> {
+    let mut arguments = vec!["--seed".to_owned(), run.seed.to_string()];
+    let mut add = |flag: &str, value: Option<String>| {
+        if let Some(value) = value {
+            arguments.extend([format!("--{flag}"), value]);
+        }
+    };
+    add("nodes", run.nodes.map(|number| number.to_string()));
+    add("clients", run.clients.map(|number| number.to_string()));
+    add("operations", run.operations.map(|number| number.to_string()));
+    add("events", run.events.map(|number| number.to_string()));
+    let names = |faults: &Vec<Fault>| faults.iter().map(|fault| fault.name().to_owned()).collect::<Vec<_>>();
+    add("faults", run.faults.as_ref().map(|faults| list_or_none(&names(faults))));
+    add("injections", run.injections.as_ref().map(|injections| list_or_none(&ranges(injections))));
+    add("bug", run.bug.map(|bug| bug.name().to_owned()));
+    if run.is_bug_disabled {
+        arguments.push("--defused".to_owned());
+    }
+    arguments
+}
+
+/// The words separated by commas. `none` if there are no words.
+fn list_or_none(words: &[String]) -> String {
+    if words.is_empty() { "none".to_owned() } else { words.join(",") }
+}
+
+/// Formats ascending numbers. Consecutive numbers become a range: 3, 7, 8 and 9 become `3` and `7-9`.
+fn ranges(numbers: &[u64]) -> Vec<String> {
+    let mut ranges = Vec::new();
+    for consecutive in numbers.chunk_by(|left, right| left + 1 == *right) {
+        match consecutive {
+            [] => {}
+            [number] => ranges.push(number.to_string()),
+            [first, .., last] => ranges.push(format!("{first}-{last}")),
+        }
+    }
+    ranges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn split(text: &str) -> Vec<String> {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn arguments_are_parsed() {
+        let options = SimOptions::parse(&split("--seed 7 --nodes 5 --events 900 --faults crash,lose"))
+            .expect("the arguments are valid");
+        assert_eq!((options.seed, options.run.nodes, options.run.events), (Some(7), Some(5), Some(900)));
+        assert_eq!(options.run.faults, Some(vec![Fault::Crash, Fault::Lose]));
+        let options = SimOptions::parse(&split("--bug skip-log-start --injections 3,7-9"))
+            .expect("the arguments are valid");
+        assert_eq!(options.run.bug, Some(Bug::SkipLogStart));
+        assert_eq!(options.run.injections, Some(vec![3, 7, 8, 9]));
+        let old = SimOptions::parse(&split("--planted skip-mark --strikes 3 --faults split,crash"))
+            .expect("the names of earlier releases are valid");
+        assert_eq!((old.run.bug, old.run.injections), (Some(Bug::SkipLogStart), Some(vec![3])));
+        assert_eq!(old.run.faults, Some(vec![Fault::Partition, Fault::Crash]));
+        for (_, name) in OLD_NAMES {
+            assert!(Bug::named(name).is_some() || Fault::named(name).is_some(), "{name}");
+        }
+        for nonsense in ["--bug nothing", "--nodes 8", "--seed x", "seven", "--faults x", "--injections 9-3"]
+        {
+            assert!(SimOptions::parse(&split(nonsense)).is_err(), "{nonsense}");
+        }
+    }
+
+    #[test]
+    fn arguments_reproduce_a_run() {
+        for text in [
+            "--seed 7",
+            "--seed 7 --nodes 3 --clients 2 --operations 9 --events 800 --faults none --injections none",
+            "--seed 1 --faults crash,lose --injections 0-3,5,7-8 --bug forget-vote --defused",
+        ] {
+            let options = SimOptions::parse(&split(text)).expect("the arguments are valid");
+            let run = options.run(options.seed.expect("it is named"));
+            assert_eq!(arguments(&run).join(" "), text);
+        }
+    }
+}

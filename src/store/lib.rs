@@ -1,0 +1,75 @@
+//! The store: the replicated state machine, with keys, values, expiry times and the replies of completed
+//! requests.
+//!
+//! The store is deterministic. It only changes when a log entry is applied, and its clock is the timestamp in
+//! the latest entry. The `commands` module implements the commands; this module contains
+//! the data.
+//!
+//! * A [`Keyspace`] maps each [`Key`] to an [`Entry`]: a value with its expiry time and revision.
+//! * [`Databases`] are sixteen keyspaces, of which most clusters use one.
+//! * [`etcd`] adds revisions, leases and a history to the keys of one database, for the etcd API.
+//! * An [`Object`] is the value of a key: a string, list, hash, set or sorted set.
+//! * [`Settings`] apply to the whole cluster, such as the memory limit.
+//! * [`Users`] are the users and their permissions.
+//! * [`BlockedClients`] wait for elements of lists and sorted sets.
+//! * A [`Message`] was published in a channel, for the subscribers of this node.
+//! * A [`Change`] says how a log entry has changed a key. [`EventClasses`] select the changes that are
+//!   published as keyspace notifications.
+//! * An [`Excerpt`] has copies of a few keys, with which another thread executes a large command.
+//! * `session` remembers replies, so that a retried request takes effect only once ([`RequestId`]).
+//! * [`version`] says which features the nodes of a cluster may use, and how to gate a new one.
+//! * `snapshot` saves a [`Store`] in blocks while it continues to change. A [`Restorer`] loads it.
+
+mod access_times;
+mod blocked;
+mod bucket;
+mod bytes;
+mod changes;
+mod databases;
+mod deleted;
+mod entry;
+pub mod etcd;
+mod event_classes;
+mod eviction;
+mod excerpt;
+mod garbage;
+mod key;
+mod keyspace;
+mod messages;
+mod object;
+pub mod scripts;
+mod session;
+mod settings;
+mod snapshot;
+mod state_machine;
+mod table;
+mod types;
+mod undo;
+mod users;
+mod value;
+pub mod version;
+
+pub use blocked::{BlockedClient, BlockedClients, BlockedId, BlockingEvent, TooManyBlocked};
+pub use bytes::Bytes;
+pub use changes::{Change, Effect, OutdatedKey};
+pub use databases::Databases;
+pub use entry::{Entry, Revision};
+pub use event_classes::EventClasses;
+pub use eviction::Victims;
+pub use excerpt::{Excerpt, Precomputed};
+pub use key::Key;
+pub use keyspace::{Expiry, Keyspace};
+pub use messages::Message;
+pub use object::{
+    Collection, ExpiringHash, Hash, List, Map, Object, ObjectType, Removed, Score, Set, SortedSet, Stream,
+    WrongType, stream,
+};
+pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
+pub use snapshot::{KeyReader, Restorer};
+pub use state_machine::Store;
+pub use types::{ClientId, ClusterTime, Database, Origin, RequestId, Token, WallOffset};
+pub use users::{
+    CommandRule, DEFAULT_USER, KeyPattern, PasswordHash, Permissions, TooManyUsers, User, UserId, Users,
+};
+pub use value::Value;
+pub use version::{ClusterVersion, NodeVersions, SupportedVersions, UnsupportedVersion};

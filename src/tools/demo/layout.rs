@@ -1,0 +1,217 @@
+//! Directories, ports and arguments of the nodes of a demo.
+//!
+//! The directories `node1` to `nodeN` are created together before the first start, and determine the number
+//! of nodes of later starts. Ports may differ from start to start.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+use quorate_console::ownership::create_private_directory;
+use quorate_console::{Failure, lock_failure};
+use quorate_net::Address;
+use quorate_storage::disk::Directory;
+
+use super::certificates;
+use super::options::DemoOptions;
+
+/// The preferred client port of node 1.
+const PORT_DEFAULT: u16 = 6379;
+
+/// Difference between the peer port and the client port of a node, as in Redis Cluster.
+const PEER_PORT_OFFSET: u16 = 10_000;
+
+/// Difference between the HTTP port and the client port of a node.
+const HTTP_PORT_OFFSET: u16 = 1_000;
+
+/// The number of nodes of a new demo.
+const NODES_DEFAULT: u16 = 3;
+
+pub(super) struct Layout {
+    /// The directory of the demo, as an absolute path.
+    pub(super) directory: PathBuf,
+    pub(super) program: PathBuf,
+    pub(super) nodes: Vec<NodeLayout>,
+    /// The certificate of the authority, if the demo uses TLS.
+    pub(super) ca: Option<PathBuf>,
+    /// Prevents a second demo in the same directory.
+    _lock: Directory,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct NodeLayout {
+    pub(super) id: u16,
+    pub(super) client_port: u16,
+    /// The port of the dashboard, if there is one.
+    pub(super) http_port: Option<u16>,
+    has_tls: bool,
+    /// The working directory of the process. Relative to it, the paths of Unix sockets are short, as the
+    /// operating system requires.
+    pub(super) directory: PathBuf,
+    pub(super) program: PathBuf,
+    pub(super) arguments: Vec<String>,
+}
+
+impl Layout {
+    /// Creates and locks the directory, and finds free ports.
+    pub(super) fn open(options: &DemoOptions) -> Result<Layout, Failure> {
+        let shown = options.directory.display();
+        let unusable = |error| Failure::io(format!("cannot use the directory {shown}: {error}"));
+        fs::create_dir_all(&options.directory).map_err(unusable)?;
+        let directory = fs::canonicalize(&options.directory).map_err(unusable)?;
+        let lock = Directory::open(&directory).map_err(|error| lock_failure(&error))?;
+        let count = choose_node_count(&directory, options.nodes)?;
+        for id in 1..=count {
+            create_private_directory(&directory.join(format!("node{id}"))).map_err(unusable)?;
+        }
+        // With `--program`, the nodes may be of an older release without HTTP.
+        let has_http = options.program.is_none();
+        let mut offsets = vec![0];
+        offsets.extend(options.has_tcp_peers.then_some(PEER_PORT_OFFSET));
+        offsets.extend(has_http.then_some(HTTP_PORT_OFFSET));
+        let first_port = find_ports(options.port, count, &offsets)?;
+        let program = options.program.clone().map_or_else(std::env::current_exe, fs::canonicalize);
+        let program = program.map_err(|error| Failure::io(format!("cannot find the program: {error}")))?;
+        if options.has_tls {
+            certificates::create(&directory)?;
+        }
+        let scheme = if options.has_tls { "tls" } else { "tcp" };
+        let peer = |id: u16| match options.has_tcp_peers {
+            true => format!("{scheme}:127.0.0.1:{}", client_port(first_port, id) + PEER_PORT_OFFSET),
+            false => format!("unix:node{id}.peer.sock"),
+        };
+        let peers: Vec<String> = (1..=count).map(|id| format!("{id}={}", peer(id))).collect();
+        let node = |id: u16| {
+            let client_port = client_port(first_port, id);
+            let mut arguments = vec!["serve".to_owned(), "--bootstrap".to_owned()];
+            for (name, value) in [
+                ("--id", id.to_string()),
+                ("--data", format!("node{id}")),
+                ("--client", format!("{scheme}:localhost:{client_port}")),
+                ("--client", format!("unix:node{id}.sock")),
+                ("--peer", peer(id)),
+                ("--peers", peers.join(",")),
+            ] {
+                arguments.extend([name.to_owned(), value]);
+            }
+            let http_port = has_http.then_some(client_port + HTTP_PORT_OFFSET);
+            if let Some(port) = http_port {
+                arguments.extend(["--http".to_owned(), format!("tcp:localhost:{port}")]);
+            }
+            if options.has_tls {
+                for (name, value) in [
+                    ("--tls-cert", certificates::CERTIFICATE),
+                    ("--tls-key", certificates::KEY),
+                    ("--tls-ca", certificates::CA),
+                    ("--tls-client-certificates", "none"),
+                ] {
+                    arguments.extend([name.to_owned(), value.to_owned()]);
+                }
+            }
+            arguments.extend(options.serve_options.iter().cloned());
+            let (directory, program) = (directory.clone(), program.clone());
+            NodeLayout { id, client_port, http_port, has_tls: options.has_tls, directory, program, arguments }
+        };
+        let ca = options.has_tls.then(|| directory.join(certificates::CA));
+        Ok(Layout { nodes: (1..=count).map(node).collect(), ca, directory, program, _lock: lock })
+    }
+}
+
+impl NodeLayout {
+    /// The TCP address for clients.
+    pub(super) fn client_address(&self) -> Address {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, self.client_port)).into();
+        if self.has_tls { Address::Tls(address) } else { Address::Tcp(address) }
+    }
+
+    /// The Unix socket for clients.
+    pub(super) fn client_socket(&self) -> PathBuf {
+        self.directory.join(format!("node{}.sock", self.id))
+    }
+
+    /// The file that receives the output of the process.
+    pub(super) fn log_file(&self) -> PathBuf {
+        self.directory.join(format!("node{}.log", self.id))
+    }
+}
+
+/// The number of nodes: that of the existing demo in the directory, else `wanted` or the default.
+fn choose_node_count(directory: &Path, wanted: Option<u16>) -> Result<u16, Failure> {
+    let existing = (1..).take_while(|id| directory.join(format!("node{id}")).exists()).count();
+    let existing = u16::try_from(existing).expect("a demo has few nodes");
+    match wanted {
+        Some(wanted) if existing != 0 && wanted != existing => Err(Failure::usage_of(
+            "demo",
+            format!(
+                "--nodes is {wanted}, but the cluster in {} has {existing} nodes; choose another --dir",
+                directory.display()
+            ),
+        )),
+        _ if existing != 0 => Ok(existing),
+        wanted => Ok(wanted.unwrap_or(NODES_DEFAULT)),
+    }
+}
+
+/// The client port of a node, if that of node 1 is `first`.
+fn client_port(first: u16, id: u16) -> u16 {
+    // Without the parentheses, this would overflow if the result is the highest port.
+    first + (id - 1)
+}
+
+/// Returns the first of `count` consecutive free ports, one for each node. For each of the `offsets`, the
+/// ports that are higher by this number are free, too. `wanted` is the first port if the user has chosen it.
+fn find_ports(wanted: Option<u16>, count: u16, offsets: &[u16]) -> Result<u16, Failure> {
+    let is_free = |port: u32| {
+        u16::try_from(port).is_ok_and(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
+    };
+    // All ports that the nodes need if the first one is `first`.
+    let ports = |first: u16| {
+        offsets.iter().flat_map(move |offset| {
+            let start = u32::from(first) + u32::from(*offset);
+            start..start + u32::from(count)
+        })
+    };
+    if let Some(first) = wanted {
+        return match ports(first).find(|port| !is_free(*port)) {
+            None => Ok(first),
+            Some(port) => {
+                let reason = if port > u32::from(u16::MAX) { "does not exist" } else { "is in use" };
+                let message = format!("the demo needs port {port}, which {reason}; choose another --port");
+                Err(Failure::usage_of("demo", message))
+            }
+        };
+    }
+    let found = (PORT_DEFAULT..=u16::MAX).find(|first| ports(*first).all(is_free));
+    found.ok_or_else(|| Failure::io(format!("there are no {count} consecutive free ports")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_directory_determines_the_number_of_nodes() {
+        let directory = std::env::temp_dir().join(format!("quorate-demo-{}", std::process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        assert_eq!(choose_node_count(&directory, None).unwrap(), 3);
+        assert_eq!(choose_node_count(&directory, Some(5)).unwrap(), 5);
+        fs::create_dir_all(directory.join("node1")).unwrap();
+        fs::create_dir_all(directory.join("node2")).unwrap();
+        assert_eq!(choose_node_count(&directory, None).unwrap(), 2);
+        let error = choose_node_count(&directory, Some(3)).unwrap_err().message;
+        assert!(error.contains("has 2 nodes"), "{error}");
+        fs::remove_dir_all(directory).unwrap();
+    }
+
+    #[test]
+    fn ports_in_use_are_skipped_or_named() {
+        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let port = taken.local_addr().unwrap().port();
+        let error = find_ports(Some(port), 1, &[0]).unwrap_err().message;
+        assert!(error.contains(&format!("port {port}, which is in use")), "{error}");
+        let error = find_ports(Some(65_000), 3, &[HTTP_PORT_OFFSET]).unwrap_err().message;
+        assert!(error.contains("port 66000, which does not exist"), "{error}");
+        assert!(find_ports(None, 3, &[0, PEER_PORT_OFFSET]).unwrap() >= PORT_DEFAULT);
+        assert_eq!(client_port(65_533, 3), u16::MAX);
+    }
+}

@@ -1,0 +1,198 @@
+//! `quorate demo`: starts and supervises a cluster on this machine.
+//!
+//! Each node is a `quorate serve` process with its own data and log file, so killing one causes a real
+//! failover. A killed node is restarted after a few seconds. A node that exits by itself is not, and the end
+//! of its log is printed.
+
+mod certificates;
+mod layout;
+mod options;
+mod process;
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::thread;
+use std::time::Duration;
+
+use quorate_base::time::{Instant, Span};
+use quorate_client::Access;
+use quorate_console::{EXIT_FAILED, Failure, shell_word, show};
+use quorate_net::TlsFiles;
+use quorate_runtime::Clock;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+
+use self::layout::{Layout, NodeLayout};
+use self::options::DemoOptions;
+pub use self::options::HELP;
+use self::process::{Exit, NodeProcess};
+use super::status;
+
+/// Time limit for the nodes to start and elect a leader.
+const START_TIMEOUT: Span = Span::milliseconds(30_000);
+
+/// Delay before a killed node is restarted.
+const RESTART_DELAY: Span = Span::milliseconds(5_000);
+
+/// Interval between checks of the processes.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Interval between queries for the leader.
+const LEADER_INTERVAL: Span = Span::milliseconds(1_000);
+
+/// How long to wait for the replies to queries for the leader. A node whose process is stopped does not
+/// reply, and the demo handles no signal while it waits.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs a cluster until a signal arrives or all nodes have exited.
+pub fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
+    let options = DemoOptions::parse(arguments).map_err(|error| Failure::usage_of("demo", error))?;
+    let signals = Signals::new([SIGINT, SIGTERM, SIGHUP]);
+    let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
+    let layout = Layout::open(&options)?;
+    let clock = Clock::start();
+    show(&format!("starting {} nodes\n", layout.nodes.len()))?;
+    let mut demo = Demo::start(&layout, clock)?;
+    let is_ready = demo.wait_until_ready(&mut signals)?;
+    if is_ready {
+        show(&guide(&layout, &demo.nodes))?;
+        demo.watch(&mut signals)?;
+    }
+    let is_running = demo.nodes.iter().any(NodeProcess::is_running);
+    show(if is_running { "stopping the nodes\n" } else { "no node is running\n" })?;
+    process::stop_all(&mut demo.nodes, clock);
+    Ok(if is_running { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
+}
+
+struct Demo {
+    nodes: Vec<NodeProcess>,
+    /// For connections to the nodes.
+    access: Access,
+    /// The leader that was printed last.
+    leader: Option<String>,
+    next_leader_check: Instant,
+    clock: Clock,
+}
+
+impl Demo {
+    fn start(layout: &Layout, clock: Clock) -> Result<Demo, Failure> {
+        let nodes = layout.nodes.iter().map(NodeProcess::start).collect::<Result<_, _>>()?;
+        let tls = TlsFiles { ca: layout.ca.clone().unwrap_or_default(), ..TlsFiles::default() };
+        let access = Access { tls: tls.connector().map_err(Failure::io)?, login: None };
+        Ok(Demo { nodes, access, leader: None, next_leader_check: clock.now(), clock })
+    }
+
+    /// Waits until every node can serve clients, which requires a leader. Returns `false` if a signal arrived
+    /// first.
+    fn wait_until_ready(&mut self, signals: &mut Signals) -> Result<bool, Failure> {
+        let deadline = self.clock.now() + START_TIMEOUT;
+        while !self.nodes.iter().all(NodeProcess::is_ready) {
+            if signals.pending().next().is_some() {
+                return Ok(false);
+            }
+            let is_late = self.clock.now() >= deadline;
+            for node in &mut self.nodes {
+                let exit = node.take_exit()?;
+                if exit.is_some() || (is_late && !node.is_ready()) {
+                    let why = exit.map_or("was not ready after 30 s".to_owned(), |exit| exit.to_string());
+                    let message = format!("node {} {why}; its log ends with:\n{}", node.id(), node.log_end());
+                    return Err(Failure { code: EXIT_FAILED, message });
+                }
+            }
+            thread::sleep(CHECK_INTERVAL);
+        }
+        Ok(true)
+    }
+
+    /// Prints exits, restarts and leader changes until a signal arrives or all nodes have exited.
+    fn watch(&mut self, signals: &mut Signals) -> Result<(), Failure> {
+        while signals.pending().next().is_none() && self.nodes.iter().any(NodeProcess::is_active) {
+            let now = self.clock.now();
+            for node in &mut self.nodes {
+                if let Some(event) = supervise(node, now)? {
+                    show(&format!("{event}\n"))?;
+                }
+            }
+            if self.next_leader_check <= now {
+                self.next_leader_check = now + LEADER_INTERVAL;
+                self.check_leader()?;
+            }
+            thread::sleep(CHECK_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Asks the running nodes for the leader, and prints it if it has changed.
+    fn check_leader(&mut self) -> Result<(), Failure> {
+        let running = self.nodes.iter().filter(|node| node.is_running());
+        let addresses: Vec<_> = running.map(|node| node.layout().client_address()).collect();
+        let leader = status::find_leader(&addresses, &self.access, LEADER_TIMEOUT);
+        if leader != self.leader {
+            let text = leader
+                .as_ref()
+                .map_or("there is no leader".to_owned(), |id| format!("node {id} is the leader"));
+            show(&format!("{text}\n"))?;
+            self.leader = leader;
+        }
+        Ok(())
+    }
+}
+
+/// Restarts a killed node after a delay. Returns a description of an exit or restart, if there was one.
+fn supervise(node: &mut NodeProcess, now: Instant) -> Result<Option<String>, Failure> {
+    let id = node.id();
+    Ok(match node.take_exit()? {
+        Some(exit @ Exit::Killed(_)) => {
+            node.restart_at(now + RESTART_DELAY);
+            Some(format!("node {id} {exit}, restarting in 5 s"))
+        }
+        Some(exit @ Exit::Status(_)) => {
+            Some(format!("node {id} {exit}; its log ends with:\n{}", node.log_end()))
+        }
+        None if node.restart_if_due(now)? => Some(format!("node {id} restarted, pid {}", node.process_id())),
+        None => None,
+    })
+}
+
+/// Instructions with commands to copy and paste.
+fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
+    let quoted = |path: &Path| shell_word(path.as_os_str().as_encoded_bytes());
+    let (first, program) = (&layout.nodes[0], quoted(&layout.program));
+    let row = |node: &NodeProcess| {
+        let NodeLayout { id, client_port, .. } = node.layout();
+        let (process, socket) = (node.process_id(), node.layout().client_socket());
+        format!("  node {id}  pid {process}  port {client_port}  {}\n", socket.display())
+    };
+    let rows: String = nodes.iter().map(row).collect();
+    let addresses: Vec<String> = layout.nodes.iter().map(|node| node.client_address().to_string()).collect();
+    let (port, socket) = (first.client_port, first.client_socket());
+    let dashboard = first.http_port.map(|port| format!("The dashboard: http://127.0.0.1:{port}/\n\n"));
+    // The options with which each client uses TLS, and the scheme of URLs.
+    let (redis_cli_tls, quorate_tls, python_tls, scheme) = match &layout.ca {
+        None => (String::new(), String::new(), String::new(), "redis"),
+        Some(ca) => {
+            // A text in JSON is valid Python.
+            let python_tls = format!(", ssl=True, ssl_ca_certs={}", serde_json::json!(ca.to_string_lossy()));
+            let ca = quoted(ca);
+            (format!(" --tls --cacert {ca}"), format!(" --tls-ca {ca}"), python_tls, "rediss")
+        }
+    };
+    format!(
+        "\n{} nodes are running; their data and logs are in {}\n\n{rows}\n\
+         Every node accepts every command. To talk to node 1:\n\n  \
+         redis-cli{redis_cli_tls} -p {port}\n  \
+         redis-cli -s {}\n  \
+         {program} cli{quorate_tls} --connect {}\n  \
+         {program} status --watch{quorate_tls} --connect {}\n\n  \
+         Python  redis.Redis(port={port}{python_tls})\n  \
+         Rust    redis::Client::open(\"{scheme}://127.0.0.1:{port}/\")\n\n\
+         {}To see a failover, kill a node (kill -9 PID) while you write through another one.\n\
+         Ctrl-C stops the nodes; the next start uses the same data.\n\n",
+        nodes.len(),
+        layout.directory.display(),
+        quoted(&socket),
+        addresses[0],
+        addresses.join(","),
+        dashboard.unwrap_or_default(),
+    )
+}

@@ -1,0 +1,734 @@
+//! `quorate status`: shows the state of each node of a cluster.
+//!
+//! All nodes are queried at the same time, so that the command waits only once if several do not reply.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::time::Duration;
+use std::{iter, slice, thread};
+
+use query::{Problem, TIMEOUT, query};
+use quorate_client::{Access, AccessOptions, default_addresses, parse_addresses, parse_database};
+use quorate_console::{
+    EXIT_FAILED, Failure, show_bytes, stdout_has_colors, stdout_is_terminal, wrong_argument,
+};
+use quorate_net::Address;
+use serde_json::json;
+
+mod query;
+mod ready;
+
+/// The help text.
+pub const HELP: &str = "\
+quorate status: show the state of each node of a cluster
+
+Usage: quorate status [--connect ADDRESS,ADDRESS,...] [--watch] [--json] [--user NAME]
+
+Options:
+  --connect ADDRESS,...  client addresses of the nodes; or set QUORATE_CONNECT
+                         (default: tcp:127.0.0.1:6379)
+  --tls-ca FILE          for tls: addresses: certificates of the trusted CAs
+  --tls-cert FILE        certificate of this client, if the nodes require one
+  --tls-key FILE         private key of --tls-cert
+  --watch                refresh until interrupted: every second, or slower if a node does not reply
+  --json                 print the result as JSON
+  --ready ADDRESS        only ask the node with this HTTP address whether it can serve clients;
+                         needs no password (exit codes: 0 yes, 1 no, 74 no reply)
+  --user NAME            authenticate as this user (default: 'default', if there is a password)
+  --password-file FILE   file with the password; or set QUORATE_PASSWORD
+  --help                 show this text
+
+On a terminal, problems have colors unless NO_COLOR is set.
+
+Columns: node id, client address, role, term, leader, commit index, entries behind the leader,
+number of keys, space for the log (ok or full), memory.
+
+Roles: leader and follower are voters. A learner has no vote, or not yet. A joining node still
+receives the data for the first time. A candidate knows no leader. A removed node does not belong to
+the cluster any more, and can be stopped.
+
+Exit codes for monitoring:
+  0  the cluster works and survives as many failures as its number of voters allows
+  1  there is no leader, writes are impossible, or the nodes belong to different clusters
+  2  the cluster works, but survives fewer failures: a voter is down, far behind or has a full disk
+  64 invalid arguments
+";
+
+/// The cluster works, but survives fewer failures than it could.
+const EXIT_DEGRADED: u8 = 2;
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Moves the cursor to the upper left and clears the terminal.
+const CLEAR: &str = "\x1b[H\x1b[2J";
+
+#[derive(Debug, Default)]
+struct StatusOptions {
+    addresses: Vec<Address>,
+    access: AccessOptions,
+    is_watch: bool,
+    is_json: bool,
+    /// The HTTP address of the node for `--ready`.
+    ready: Option<Address>,
+}
+
+/// A node's report, or why there is none.
+type Row = (Address, Result<Report, Problem>);
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct Report {
+    /// The fields of INFO.
+    fields: BTreeMap<String, String>,
+    /// The number of keys. `None` if the node knows no leader.
+    keys: Option<u64>,
+}
+
+/// Runs the command.
+pub fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
+    let options = StatusOptions::parse(arguments)?;
+    let access =
+        options.access.read(options.ready.as_ref().map_or(&options.addresses[..], slice::from_ref))?;
+    if let Some(address) = &options.ready {
+        return ready::run(address, &access.tls);
+    }
+    let has_colors = stdout_has_colors();
+    let clear = if options.is_watch && stdout_is_terminal() { CLEAR } else { "" };
+    loop {
+        let rows = query_all(&options.addresses, &access, TIMEOUT);
+        let text = match options.is_json {
+            true => format!("{}\n", to_json(&rows)),
+            false => describe(&rows, has_colors),
+        };
+        let is_open = show_bytes(format!("{clear}{text}").as_bytes())?;
+        if !options.is_watch || !is_open {
+            return Ok(ExitCode::from(Health::of(&rows).exit_code()));
+        }
+        thread::sleep(REFRESH_INTERVAL);
+    }
+}
+
+impl StatusOptions {
+    fn parse(arguments: &[String]) -> Result<StatusOptions, Failure> {
+        use lexopt::prelude::{Long, ValueExt};
+        let usage = |message: String| Failure::usage_of("status", message);
+        let wrong = |error: lexopt::Error| wrong_argument("status", HELP, &error);
+        let mut options = StatusOptions::default();
+        let mut parser = lexopt::Parser::from_args(arguments);
+        while let Some(argument) = parser.next().map_err(wrong)? {
+            match argument {
+                Long("connect") => {
+                    let text = parser.value().and_then(ValueExt::string).map_err(wrong)?;
+                    options.addresses.extend(parse_addresses(&text).map_err(usage)?);
+                }
+                Long("ready") => {
+                    let text = parser.value().and_then(ValueExt::string).map_err(wrong)?;
+                    options.ready = Some(text.parse().map_err(usage)?);
+                }
+                Long("watch") => options.is_watch = true,
+                Long("json") => options.is_json = true,
+                Long(name) => {
+                    let name = name.to_owned();
+                    if !options.access.parse(&name, &mut parser).map_err(wrong)? {
+                        return Err(wrong(Long(&name).unexpected()));
+                    }
+                }
+                other => return Err(wrong(other.unexpected())),
+            }
+        }
+        if options.addresses.is_empty() {
+            options.addresses = default_addresses().map_err(usage)?;
+        }
+        Ok(options)
+    }
+}
+
+/// The id of the leader, if one of these nodes knows it. Ignores nodes that do not reply before the timeout.
+pub(super) fn find_leader(addresses: &[Address], access: &Access, timeout: Duration) -> Option<String> {
+    leader(&query_all(addresses, access, timeout)).map(str::to_owned)
+}
+
+fn query_all(addresses: &[Address], access: &Access, timeout: Duration) -> Vec<Row> {
+    thread::scope(|scope| {
+        let threads: Vec<_> = addresses
+            .iter()
+            .map(|address| scope.spawn(move || query(address, access, timeout).map(Report::new)))
+            .collect();
+        let reports = threads.into_iter().map(|thread| thread.join().expect("a query does not panic"));
+        addresses.iter().cloned().zip(reports).collect()
+    })
+}
+
+/// The number of keys in all databases.
+fn key_count(fields: &BTreeMap<String, String>) -> u64 {
+    fields.iter().filter_map(|(name, text)| parse_database(name, text)).map(|(_, keys)| keys).sum()
+}
+
+impl Report {
+    fn new(fields: BTreeMap<String, String>) -> Report {
+        let mut report = Report { fields, keys: None };
+        // Without a leader, the node may not have applied its whole log, so the number could be wrong.
+        report.keys = report.leader().map(|_| key_count(&report.fields));
+        report
+    }
+
+    /// The value of a field of `INFO`, or a dash for the table if the node has not sent the field.
+    fn text(&self, name: &str) -> &str {
+        self.fields.get(name).map_or("-", String::as_str)
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
+        self.fields.get(name)?.parse().ok()
+    }
+
+    /// The id, peer address and role of each member in this node's configuration, from fields of `INFO` like
+    /// `member1:address=ADDRESS,ROLE`.
+    fn members(&self) -> impl Iterator<Item = (&str, &str, &str)> {
+        self.fields.iter().filter_map(|(name, value)| {
+            let id = name.strip_prefix("member").filter(|id| id.parse::<u16>().is_ok())?;
+            let (address, role) = value.strip_prefix("address=")?.rsplit_once(',')?;
+            Some((id, address, role))
+        })
+    }
+
+    /// The leader that this node follows.
+    fn leader(&self) -> Option<&str> {
+        self.fields.get("leader").map(String::as_str).filter(|leader| *leader != "none")
+    }
+
+    /// The role of the node. A new member reports the state `removed` until its log contains the entry that
+    /// has added it.
+    fn role(&self) -> &str {
+        match self.text("state") {
+            "removed" if self.leader().is_some() => "joining",
+            state => state,
+        }
+    }
+}
+
+/// The reports of the nodes that know a leader.
+fn reports_with_leader(rows: &[Row]) -> impl Iterator<Item = &Report> {
+    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
+    reports.filter(|report| report.leader().is_some())
+}
+
+/// The leader that the nodes report. If they report several, the one with the latest term.
+fn leader(rows: &[Row]) -> Option<&str> {
+    reports_with_leader(rows).max_by_key(|report| report.number("term")).and_then(Report::leader)
+}
+
+/// The report of the leader, or of another node that knows it.
+fn best_report(rows: &[Row]) -> Option<&Report> {
+    let leader = leader(rows)?;
+    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
+    let with_this_leader = reports.filter(|report| report.leader() == Some(leader));
+    with_this_leader.max_by_key(|report| (report.text("node") == leader, report.number("term")))
+}
+
+/// A node that was started less than this time ago may know no leader although nothing is wrong.
+const START_SECONDS: u64 = 10;
+
+/// Whether a node was removed from the cluster: it is neither in its own configuration nor in that of the
+/// leader. After a restart, such a node does not report the state `removed`: its removal is in its log, but
+/// no other node tells it that the removal was committed. A new member is not in its own configuration at
+/// first either, but it follows a leader.
+fn is_removed(rows: &[Row], report: &Report) -> bool {
+    let lists_only_others = |configuration: &Report| {
+        let mut members = configuration.members().peekable();
+        members.peek().is_some() && members.all(|(id, ..)| id != report.text("node"))
+    };
+    report.leader().is_none()
+        && (report.text("state") == "removed"
+            || (lists_only_others(report) && best_report(rows).is_some_and(lists_only_others)))
+}
+
+/// The address of a node that runs, but knows no leader.
+fn node_without_leader(rows: &[Row]) -> Option<&Address> {
+    let lacks_leader = |report: &Result<Report, Problem>| match report {
+        Ok(report) => {
+            let has_just_started =
+                report.number("uptime_in_seconds").is_some_and(|seconds| seconds < START_SECONDS);
+            report.leader().is_none() && !is_removed(rows, report) && !has_just_started
+        }
+        // LOADING: the node needs a leader to set the first password of the cluster, or to learn that it is
+        // set.
+        Err(Problem::Rejected(error)) => error.starts_with("LOADING"),
+        Err(problem) => *problem == Problem::NoLeader,
+    };
+    rows.iter().find(|(_, report)| lacks_leader(report)).map(|(address, _)| address)
+}
+
+/// The latest change of the leader: the term, the seconds since then, and the cause. Uses the node that has
+/// known this leader for longest: a node that was started later does not know the cause.
+fn last_leader_change(rows: &[Row]) -> Option<(u64, u64, &str)> {
+    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
+    let changes = reports.filter_map(|report| {
+        let (term, age) =
+            (report.number("last_leader_change_term")?, report.number("last_leader_change_seconds_ago")?);
+        Some((term, age, report.text("last_leader_change_cause")))
+    });
+    changes.max_by_key(|(term, age, _)| (*term, *age))
+}
+
+/// Whether the cluster works, and how close it is to an outage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Health {
+    has_leader: bool,
+    /// How many more voters can fail before the cluster stops working. `None` if it does not work now.
+    tolerated: Option<u64>,
+    /// How many voters could fail if all of them worked now.
+    possible: u64,
+}
+
+/// The addresses of the nodes of each cluster. A node that has just started with an empty disk, and has found
+/// no other node, does not count.
+fn clusters(rows: &[Row]) -> Vec<Vec<String>> {
+    let mut clusters: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (address, report) in rows {
+        let report = report.as_ref().ok();
+        let report = report.filter(|it| it.leader().is_some() || it.number("commit") > Some(0));
+        // Nodes before release 0.2.0 do not report their cluster.
+        if let Some(cluster) = report.and_then(|report| report.fields.get("cluster_id")) {
+            clusters.entry(cluster).or_default().push(address.to_string());
+        }
+    }
+    clusters.into_values().collect()
+}
+
+impl Health {
+    fn of(rows: &[Row]) -> Health {
+        let report = best_report(rows).filter(|_| clusters(rows).len() <= 1);
+        let Some(report) = report else { return Health { has_leader: false, tolerated: None, possible: 0 } };
+        let voters =
+            report.members().filter(|(_, _, role)| !["learner", "staging"].contains(role)).count() as u64;
+        let (tolerated, possible) = (report.number("tolerated_failures"), voters.saturating_sub(1) / 2);
+        Health { has_leader: true, tolerated, possible }
+    }
+
+    fn exit_code(self) -> u8 {
+        match self.tolerated {
+            None => EXIT_FAILED,
+            Some(count) if count < self.possible => EXIT_DEGRADED,
+            Some(_) => 0,
+        }
+    }
+
+    fn describe(self) -> String {
+        match self.tolerated {
+            None if self.has_leader => {
+                "the cluster cannot store writes: too many voters are down, far behind or have full disks"
+                    .into()
+            }
+            None => "the nodes do not form one working cluster".to_owned(),
+            Some(0) if self.possible > 0 => "the next failure of a voter stops the cluster".to_owned(),
+            Some(count) => {
+                let failures = if count == 1 { "failure" } else { "failures" };
+                let possible = match self.possible {
+                    possible if possible > count => format!("; if all voters worked, {possible}"),
+                    _ => String::new(),
+                };
+                format!("the cluster survives {count} {failures}{possible}")
+            }
+        }
+    }
+}
+
+/// How many log entries the node is behind the leader of its cluster. `None` if this leader was not queried.
+fn lag(rows: &[Row], node: &Report) -> Option<u64> {
+    let with_leader = reports_with_leader(rows);
+    let of_cluster = with_leader.filter(|report| report.text("cluster_id") == node.text("cluster_id"));
+    let is_leader = |report: &Report| report.leader() == Some(report.text("node"));
+    let latest = of_cluster.max_by_key(|report| (report.number("term"), is_leader(report)))?;
+    let commit = latest.number("commit").filter(|_| is_leader(latest))?;
+    Some(commit.saturating_sub(node.number("commit")?))
+}
+
+/// The result for `--json`.
+fn to_json(rows: &[Row]) -> serde_json::Value {
+    let health = Health::of(rows);
+    let node = |(address, report): &Row| match report {
+        Err(problem) => json!({ "address": address.to_string(), "error": problem.to_string() }),
+        Ok(report) => json!({
+            "address": address.to_string(),
+            "node": report.number("node"),
+            "role": report.role(),
+            "term": report.number("term"),
+            "commit": report.number("commit"),
+            "lag": lag(rows, report),
+            "keys": report.keys,
+            "log_is_full": report.text("log_is_full") == "1",
+            "memory": report.number("used_memory_rss"),
+        }),
+    };
+    let member = |(id, address, role): (&str, &str, &str)| {
+        let id = id.parse::<u16>().ok();
+        json!({ "node": id, "address": address, "role": role })
+    };
+    let change =
+        |(term, age, cause): (u64, u64, &str)| json!({ "term": term, "seconds_ago": age, "cause": cause });
+    json!({
+        "leader": leader(rows).filter(|_| !has_several_clusters(rows)).and_then(|id| id.parse::<u16>().ok()),
+        "tolerated_failures": health.tolerated,
+        "is_healthy": health.exit_code() == 0,
+        "last_leader_change": last_leader_change(rows).map(change),
+        "members": best_report(rows).map(|report| report.members().map(member).collect::<Vec<_>>()),
+        "nodes": rows.iter().map(node).collect::<Vec<_>>(),
+    })
+}
+
+/// Whether nodes of different clusters have a leader.
+fn has_several_clusters(rows: &[Row]) -> bool {
+    let mut clusters = reports_with_leader(rows).filter_map(|report| report.fields.get("cluster_id"));
+    clusters.next().is_some_and(|first| clusters.any(|other| other != first))
+}
+
+/// Says which node is the leader, or why that is unknown.
+fn describe_leader(rows: &[Row]) -> String {
+    let is_denied = |(_, report): &Row| matches!(report, Err(Problem::AccessDenied(_)));
+    let is_unreachable = |(_, report): &Row| matches!(report, Err(Problem::Unreachable(_)));
+    match leader(rows) {
+        Some(_) if has_several_clusters(rows) => {
+            "several, because these nodes belong to different clusters".into()
+        }
+        Some(id) => format!("node {id}"),
+        None if rows.iter().any(is_denied) => {
+            "unknown, because this command needs a password or certificate".into()
+        }
+        None if rows.iter().all(is_unreachable) => "unknown, because no node has replied".into(),
+        None => "none known".into(),
+    }
+}
+
+/// The colors of lines, as escape sequences of the terminal.
+const RED: &str = "\x1b[31m";
+const YELLOW: &str = "\x1b[33m";
+const GREEN: &str = "\x1b[32m";
+const PLAIN: &str = "";
+
+/// The result for people: a table with a line for each node, and a summary of the cluster.
+fn describe(rows: &[Row], has_colors: bool) -> String {
+    let leader = leader(rows);
+    let mut text = String::new();
+    let mut add = |color: &str, line: &str| match has_colors && !color.is_empty() {
+        true => text.push_str(&format!("{color}{line}\x1b[0m\n")),
+        false => text.push_str(&format!("{line}\n")),
+    };
+    let head = ["node", "address", "role", "term", "leader", "commit", "lag", "keys", "log", "memory"];
+    let mut table = vec![head.map(str::to_owned).to_vec()];
+    table.extend(rows.iter().map(|(address, report)| cells(rows, address, report)));
+    let colors = iter::once(PLAIN).chain(rows.iter().map(|(_, report)| color_of(report)));
+    colors.zip(aligned(&table).lines()).for_each(|(color, line)| add(color, line));
+    add(PLAIN, "");
+    add(if leader.is_some() { PLAIN } else { RED }, &format!("leader: {}", describe_leader(rows)));
+    warnings(rows).iter().for_each(|warning| add(RED, warning));
+    for (address, _) in rows.iter().filter(|(_, report)| report.as_ref().is_ok_and(|it| is_removed(rows, it)))
+    {
+        add(YELLOW, &format!("the node at {address} was removed from the cluster"));
+    }
+    if let Some((term, age, cause)) = last_leader_change(rows) {
+        let age = humantime::format_duration(Duration::from_secs(age));
+        add(PLAIN, &format!("last change of the leader: {age} ago, in term {term}: {cause}"));
+    }
+    if leader.is_some() {
+        let health = Health::of(rows);
+        let color = match health.exit_code() {
+            0 => GREEN,
+            EXIT_DEGRADED => YELLOW,
+            _ => RED,
+        };
+        add(color, &health.describe());
+    }
+    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
+    if let Some(version) = reports.filter_map(|report| report.number("cluster_version")).max() {
+        add(PLAIN, &format!("cluster version: {version}"));
+    }
+    let disconnected = best_report(rows).map_or("", |report| report.text("disconnected_members"));
+    for (id, (address, role)) in missing_nodes(rows) {
+        let (color, state) = match disconnected.split(',').any(|other| other == id) {
+            true => (RED, "not connected to the leader"),
+            false => (PLAIN, "not queried (missing in --connect)"),
+        };
+        add(color, &format!("{state}: node {id} ({role}), peer address {address}"));
+    }
+    text
+}
+
+/// Situations in which stopping or replacing a node can lose the only copy of the data.
+fn warnings(rows: &[Row]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let clusters = clusters(rows);
+    if clusters.len() > 1 {
+        let clusters: Vec<String> = clusters.iter().map(|nodes| nodes.join(", ")).collect();
+        warnings.push(format!(
+            "WARNING: these nodes belong to different clusters: {}. Before you stop any of them, see \
+             'Which nodes have the data?' in docs/operations.md.",
+            clusters.join(" | ")
+        ));
+    }
+    if leader(rows).is_some()
+        && let Some(address) = node_without_leader(rows)
+    {
+        warnings.push(format!(
+            "WARNING: the leader does not accept the node at {address}. It may have the only copy of the \
+             data: before you replace it, see 'Which nodes have the data?' in docs/operations.md."
+        ));
+    }
+    warnings
+}
+
+/// The color of a node's row: red if the node does not reply or has a full disk, yellow if it is no working
+/// member.
+fn color_of(report: &Result<Report, Problem>) -> &'static str {
+    match report {
+        Ok(report) if report.text("log_is_full") == "1" => RED,
+        Ok(report) if report.leader().is_none() || report.role() == "joining" => YELLOW,
+        Ok(_) => PLAIN,
+        Err(_) => RED,
+    }
+}
+
+/// The row of a node in the table. If the node has sent no report, the row has only three cells, and the last
+/// one says why.
+fn cells(rows: &[Row], address: &Address, report: &Result<Report, Problem>) -> Vec<String> {
+    let report = match report {
+        Ok(report) => report,
+        Err(problem) => return vec!["-".into(), address.to_string(), problem.to_string()],
+    };
+    let or_dash = |number: Option<String>| number.unwrap_or_else(|| "-".to_owned());
+    vec![
+        report.text("node").to_owned(),
+        address.to_string(),
+        report.role().to_owned(),
+        report.text("term").to_owned(),
+        report.text("leader").to_owned(),
+        report.text("commit").to_owned(),
+        or_dash(lag(rows, report).map(|lag| lag.to_string())),
+        or_dash(report.keys.map(|keys| keys.to_string())),
+        if report.text("log_is_full") == "1" { "full".to_owned() } else { "ok".to_owned() },
+        or_dash(report.number("used_memory_rss").map(megabytes)),
+    ]
+}
+
+fn megabytes(bytes: u64) -> String {
+    format!("{}.{} MB", bytes / 1_000_000, bytes / 100_000 % 10)
+}
+
+/// Aligns the columns. The last cell of a short row is an error, which does not widen its column.
+fn aligned(table: &[Vec<String>]) -> String {
+    let widths: Vec<usize> = (0..table[0].len())
+        .map(|column| {
+            let rows = table.iter().filter(|row| row.len() > column + 1 || row.len() == table[0].len());
+            rows.map(|row| row[column].chars().count()).max().unwrap_or(0)
+        })
+        .collect();
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
+    };
+    table.iter().map(line).collect()
+}
+
+/// Members of the cluster that were not queried, with their peer addresses and roles.
+fn missing_nodes(rows: &[Row]) -> BTreeMap<&str, (&str, &str)> {
+    if rows.iter().any(|(_, report)| report.is_err()) {
+        // The id of a node that did not reply is unknown, so it would look like a member that was not
+        // queried.
+        return BTreeMap::new();
+    }
+    let reports = || rows.iter().filter_map(|(_, report)| report.as_ref().ok());
+    let members = reports().flat_map(Report::members).map(|(id, address, role)| (id, (address, role)));
+    let mut members: BTreeMap<&str, (&str, &str)> = members.collect();
+    members.retain(|id, _| reports().all(|report| report.text("node") != *id));
+    members
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+    use std::time::Instant;
+
+    use super::query::fields;
+    use super::*;
+
+    fn report(node: u16, term: u64, leader: &str, commit: u64) -> Report {
+        let info = format!(
+            "# Raft\r\nnode:{node}\r\nstate:follower\r\nterm:{term}\r\nleader:{leader}\r\ncommit:{commit}\r\n\
+             log_is_full:0\r\nused_memory_rss:2650000\r\ncluster_version:3\r\n\
+             member1:address=unix:/1,voter\r\nmember2:address=unix:/2,voter\r\n\
+             member3:address=unix:/3,voter\r\n\
+             member4:address=unix:/4,learner\r\ntolerated_failures:0\r\n\
+             last_leader_change_term:{term}\r\nlast_leader_change_seconds_ago:{commit}\r\n\
+             last_leader_change_cause:node {node} says so\r\ncluster_id:0000000000000001\r\n"
+        );
+        let keys = Some(key_count(&fields("db0:keys=4,expires=2,avg_ttl=0\r\ndb12:keys=3,expires=0\r\n")));
+        Report { fields: fields(&info), keys }
+    }
+
+    fn address(name: &str) -> Address {
+        format!("unix:/{name}").parse().unwrap()
+    }
+
+    #[test]
+    fn the_leader_of_the_latest_term_is_shown() {
+        let rows = [
+            (address("a"), Ok(report(1, 3, "1", 90))),
+            (address("b"), Ok(report(2, 4, "2", 100))),
+            (address("c"), Err(Problem::Unreachable("gone".to_owned()))),
+        ];
+        assert_eq!(leader(&rows), Some("2"));
+        let text = describe(&rows, false);
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines[0], "node  address  role      term  leader  commit  lag  keys  log  memory");
+        assert_eq!(lines[1], "1     unix:/a  follower  3     1       90      10   7     ok   2.6 MB");
+        assert_eq!(lines[3], "-     unix:/c  unreachable: gone");
+        let summary = [
+            "leader: node 2",
+            "last change of the leader: 1m 40s ago, in term 4: node 2 says so",
+            "the next failure of a voter stops the cluster",
+            "cluster version: 3",
+        ];
+        assert_eq!(lines[5..], summary);
+        assert_eq!(Health::of(&rows), Health { has_leader: true, tolerated: Some(0), possible: 1 });
+        assert_eq!(Health::of(&rows).exit_code(), EXIT_DEGRADED);
+        let json = to_json(&rows);
+        assert_eq!((&json["leader"], &json["is_healthy"]), (&json!(2), &json!(false)));
+        assert_eq!(json["nodes"][0]["lag"], json!(10));
+        assert_eq!(json["members"][3], json!({ "node": 4, "address": "unix:/4", "role": "learner" }));
+    }
+
+    #[test]
+    fn problems_have_colors() {
+        let rows = [(address("a"), Ok(report(1, 3, "1", 90))), (address("b"), Err(Problem::NoLeader))];
+        let text = describe(&rows, true);
+        let line = |part: &str| text.lines().find(|line| line.contains(part)).unwrap();
+        assert!(line("unix:/a").starts_with('1'), "{text}");
+        assert!(line("unix:/b").starts_with(RED) && line("unix:/b").ends_with("\x1b[0m"), "{text}");
+        assert!(line("the next failure").starts_with(YELLOW), "{text}");
+        let escapes = [RED, YELLOW, GREEN, "\x1b[0m"];
+        let plain = escapes.iter().fold(text.clone(), |text, escape| text.replace(escape, ""));
+        assert_eq!(plain, describe(&rows, false));
+    }
+
+    /// `quorate demo` handles no signal while it waits for the leader.
+    #[test]
+    fn a_node_that_does_not_reply_delays_the_search_for_the_leader_only_until_the_timeout() {
+        let path = std::env::temp_dir().join(format!("quorate-silent-{}", std::process::id()));
+        let _listener = UnixListener::bind(&path).unwrap();
+        let address = format!("unix:{}", path.display()).parse().unwrap();
+        let start = Instant::now();
+        assert_eq!(find_leader(&[address], &Access::default(), Duration::from_millis(10)), None);
+        assert!(start.elapsed() < TIMEOUT / 2, "{:?}", start.elapsed());
+        std::fs::remove_file(path).unwrap();
+    }
+
+    #[test]
+    fn there_may_be_no_known_leader() {
+        let rows = [(address("a"), Ok(report(1, 3, "none", 90))), (address("b"), Err(Problem::NoLeader))];
+        assert_eq!(leader(&rows), None);
+        assert_eq!(Health::of(&rows).exit_code(), EXIT_FAILED);
+        assert!(describe(&rows, false).contains("\nleader: none known\n"));
+        let dead = [(address("a"), Err(Problem::Unreachable("gone".to_owned())))];
+        assert!(describe(&dead, false).contains("\nleader: unknown, because no node has replied\n"));
+        assert_eq!(leader(&[]), None);
+    }
+
+    #[test]
+    fn nodes_of_different_clusters_are_reported() {
+        let mut old = report(2, 3, "2", 190);
+        old.fields.insert("cluster_id".to_owned(), "0000000000000007".to_owned());
+        let rows = [(address("a"), Ok(report(1, 2, "1", 100))), (address("b"), Ok(old))];
+        let text = describe(&rows, false);
+        assert!(text.contains("\nleader: several, because these nodes"), "{text}");
+        assert!(text.contains("belong to different clusters: unix:/a | unix:/b. Before"), "{text}");
+        let json = to_json(&rows);
+        assert_eq!((&json["nodes"][0]["lag"], &json["nodes"][1]["lag"]), (&json!(0), &json!(0)));
+        assert_eq!(Health::of(&rows).exit_code(), EXIT_FAILED);
+        // A node that is rejected by the others, because it was started with an empty disk.
+        let mut empty = report(2, 0, "none", 0);
+        empty.fields.insert("cluster_id".to_owned(), "0000000000000007".to_owned());
+        let rows = [(address("a"), Ok(report(1, 2, "1", 100))), (address("b"), Ok(empty))];
+        assert_eq!(Health::of(&rows).exit_code(), EXIT_DEGRADED);
+    }
+
+    #[test]
+    fn a_node_that_may_have_the_only_data_is_reported() {
+        let leader = (address("a"), Ok(report(1, 2, "1", 100)));
+        let mut started = report(2, 3, "none", 90);
+        started.fields.insert("uptime_in_seconds".to_owned(), "2".to_owned());
+        for (rejected, is_reported) in [
+            (Ok(report(2, 3, "none", 90)), true),
+            (Ok(started), false),
+            (Err(Problem::NoLeader), true),
+            (Err(Problem::Unreachable("gone".to_owned())), false),
+        ] {
+            let text = describe(&[leader.clone(), (address("b"), rejected)], false);
+            assert_eq!(text.contains("does not accept the node at unix:/b"), is_reported, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_removed_node_is_not_reported_as_the_only_one_with_data() {
+        let leader = (address("a"), Ok(report(1, 2, "1", 100)));
+        let mut joining = report(5, 2, "1", 90);
+        joining.fields.insert("state".to_owned(), "removed".to_owned());
+        let text = describe(&[leader.clone(), (address("b"), Ok(joining))], false);
+        assert!(!text.contains("was removed") && text.contains("joining"), "{text}");
+        let removed = report(5, 2, "none", 90);
+        let mut unknown = removed.clone();
+        unknown.fields.insert("member5".to_owned(), "address=unix:/5,voter".to_owned());
+        for (other, is_removed) in [(removed, true), (unknown, false)] {
+            let text = describe(&[leader.clone(), (address("b"), Ok(other))], false);
+            assert_eq!(
+                text.contains("the node at unix:/b was removed from the cluster\n"),
+                is_removed,
+                "{text}"
+            );
+            assert_eq!(text.contains("does not accept the node at unix:/b"), !is_removed, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_cluster_that_cannot_write_is_not_healthy() {
+        let mut full = report(1, 3, "1", 90);
+        full.fields.remove("tolerated_failures");
+        let rows = [(address("a"), Ok(full))];
+        assert!(describe(&rows, false).contains("the cluster cannot store writes"));
+        assert_eq!(Health::of(&rows).exit_code(), EXIT_FAILED);
+    }
+
+    #[test]
+    fn a_missing_password_does_not_look_like_a_failure_of_the_cluster() {
+        let rows = [(address("a"), Err(Problem::AccessDenied("NOAUTH Authentication required.".to_owned())))];
+        let text = describe(&rows, false);
+        assert!(
+            text.contains("access denied: NOAUTH") && text.contains("leader: unknown, because"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn members_missing_in_the_arguments_are_listed() {
+        let mut leader = report(1, 3, "1", 90);
+        leader.fields.insert("disconnected_members".to_owned(), "3".to_owned());
+        let text = describe(&[(address("a"), Ok(leader))], false);
+        for line in [
+            "not queried (missing in --connect): node 2 (voter), peer address unix:/2\n",
+            "not connected to the leader: node 3 (voter), peer address unix:/3\n",
+        ] {
+            assert!(text.contains(line), "{text}");
+        }
+        assert!(
+            text.ends_with("not queried (missing in --connect): node 4 (learner), peer address unix:/4\n"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn addresses_can_be_separated_by_commas() {
+        let words = ["--connect", "unix:/a, tcp:127.0.0.1:1", "--connect=/b", "--watch"].map(str::to_owned);
+        let options = StatusOptions::parse(&words).unwrap();
+        assert_eq!(options.addresses.len(), 3);
+        assert!(options.is_watch);
+        assert!(StatusOptions::parse(&["more".to_owned()]).is_err());
+        assert_eq!(StatusOptions::parse(&[]).unwrap().addresses.len(), 1);
+    }
+}

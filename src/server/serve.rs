@@ -43,12 +43,8 @@ pub fn serve(settings: &Settings) -> Result<(), Failure> {
     let mut certificates = load_certificates(settings)?;
     let tls = certificates.as_ref().map(|certificates| certificates.loaded.clone());
     let mut listeners = Listeners { tls, ..Listeners::default() };
-    let Some(opened) =
-        data_directory::open(settings, &secret, (&mut listeners, &mut certificates), &mut signals)?
-    else {
-        return Ok(());
-    };
-    let Opened { mut files, node, is_new } = opened;
+    let opened = data_directory::open(settings, &secret, (&mut listeners, &mut certificates), &mut signals)?;
+    let Some(Opened { mut files, node, is_new }) = opened else { return Ok(()) };
     let NodeIdentity { identity, founders } = node;
     let recorded_peers = files.read_peers().map_err(|error| data_directory::file_failure(data, &error))?;
     let versions = supported_versions();

@@ -18,7 +18,7 @@ use std::path::Path;
 
 use log::{info, warn};
 use quorate_base::identity::{ClusterId, Incarnation};
-use quorate_console::{Failure, lock_failure, ownership, password};
+use quorate_console::{Failure, lock_failure, ownership};
 use quorate_net::Address;
 use quorate_node::recovery::{Storage, StorageError};
 use quorate_raft::NodeId;

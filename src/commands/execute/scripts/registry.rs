@@ -73,9 +73,7 @@ impl Registered {
                                 "function_name argument given to redis.register_function must be a string",
                             ));
                         }
-                        (b"description", lua::Value::String(_)) => {
-                            description = machine.to_bytes(value);
-                        }
+                        (b"description", lua::Value::String(_)) => description = machine.to_bytes(value),
                         (b"description", _) => {
                             return Err(Error::new(
                                 "description argument given to redis.register_function must be a string",

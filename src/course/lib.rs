@@ -21,7 +21,7 @@ pub use envelope::{DecodeError, Incoming, decode};
 pub use link::{Lines, Link, Received};
 use quorate_base::limits::COURSE_APPEND_BYTES_MAX;
 use quorate_base::time::Span;
-use quorate_raft::{Config, NodeId, ReadMode, Replication, Transport};
+use quorate_raft::{Config, NodeId, ReadMode, Replication};
 pub use run::{run, turn_in_memory};
 
 /// The Raft configuration for a simulator: all replicas run on one machine, the simulator counts messages,
@@ -29,8 +29,6 @@ pub use run::{run, turn_in_memory};
 pub fn raft_config(id: NodeId, voters: &[NodeId]) -> Config {
     let replicas = voters.len() as u64;
     Config {
-        id,
-        voters: voters.to_vec(),
         // The simulator counts all messages, including heartbeats, but does not measure elections.
         election_timeout: Span::milliseconds(1500),
         heartbeat: Span::milliseconds(500),
@@ -45,12 +43,10 @@ pub fn raft_config(id: NodeId, voters: &[NodeId]) -> Config {
         reads: ReadMode::Lease,
         next_leader_commit_delay: Some(Span::milliseconds(2)),
         append_bytes_max: COURSE_APPEND_BYTES_MAX,
-        inflight_max: 16,
         inflight_bytes_max: usize::MAX,
-        transport: Transport::Datagram,
-        uncommitted_bytes_max: 4 << 20,
         // There is no log file from which entries could be read.
         cached_log_bytes_max: usize::MAX,
         write_timeout: Span::milliseconds(3000),
+        ..Config::new(id, voters.to_vec())
     }
 }

@@ -214,7 +214,7 @@ mod tests {
             applied: last.index,
             ..Recovered::default()
         };
-        let config = Config::for_tests(NodeId(1), vec![NodeId(1)]);
+        let config = Config::new(NodeId(1), vec![NodeId(1)]);
         let mut replica = Replica::new(config, recovered, Store::default(), Instant(0), 1);
         let mut schedule = SnapshotSchedule::new(u64::MAX, id.bytes, 0);
         let now = Now { monotonic: Instant(0), wall: WallClock(0) };

@@ -287,7 +287,7 @@ mod tests {
             applied: Index(9),
             ..Recovered::default()
         };
-        let mut raft = Raft::new(Config::for_tests(NodeId(1), vec![NodeId(1)]), recovered, Instant(0), 1);
+        let mut raft = Raft::new(Config::new(NodeId(1), vec![NodeId(1)]), recovered, Instant(0), 1);
         assert_eq!(read_damaged(&mut raft, 0..5_000), []);
         raft.change(Instant(5_000_000), &Change::Add { id: FOLLOWER, note: "".into() });
         let read = read_damaged(&mut raft, 5_000..10_000);
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn many_entries_only_stay_in_memory_while_a_follower_needs_them() {
-        let config = Config { cached_log_bytes_max: 64_500, ..Config::for_tests(NodeId(1), vec![NodeId(1)]) };
+        let config = Config { cached_log_bytes_max: 64_500, ..Config::new(NodeId(1), vec![NodeId(1)]) };
         let mut raft = Raft::new(config, Recovered::default(), Instant(0), 1);
         let now = Instant(5_000_000);
         let cached_after_writes = |raft: &mut Raft| {
@@ -325,8 +325,7 @@ mod tests {
 
     #[test]
     fn a_leader_caches_few_entries_that_are_fully_replicated() {
-        let config =
-            Config { cached_log_bytes_max: 1 << 20, ..Config::for_tests(NodeId(1), vec![NodeId(1)]) };
+        let config = Config { cached_log_bytes_max: 1 << 20, ..Config::new(NodeId(1), vec![NodeId(1)]) };
         let mut raft = Raft::new(config, Recovered::default(), Instant(0), 1);
         read_damaged(&mut raft, 0..5_000);
         for _ in 0..20 {
@@ -339,7 +338,7 @@ mod tests {
     #[test]
     fn entries_that_a_snapshot_removes_are_not_acknowledged() {
         let (id, leader, now) = (NodeId(1), NodeId(2), Instant(0));
-        let mut raft = Raft::new(Config::for_tests(id, vec![id, leader]), Recovered::default(), now, 1);
+        let mut raft = Raft::new(Config::new(id, vec![id, leader]), Recovered::default(), now, 1);
         let header = LeaderHeader { stamp: MessageStamp::default(), priority: 0 };
         let entries = vec![Entry { term: Term(1), payload: Payload::Noop }; 3];
         let message = Message::Append { header, previous: Position::default(), entries, commit: Index(0) };

@@ -1,12 +1,15 @@
 //! Settings of the consensus core. They do not change while a node runs.
 
+use std::fmt;
+
+use quorate_base::limits::REPLICAS_MAX;
 use quorate_base::time::Span;
 
 use super::membership::Membership;
 use super::types::NodeId;
 
 /// Initial members, timeouts and limits. Equal on all nodes, except for `id`, and for `voters` on a node that
-/// joins an existing cluster.
+/// joins an existing cluster. [`Config::new`] has defaults.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This node.
@@ -90,7 +93,63 @@ pub enum ReadMode {
     Lease,
 }
 
+/// Why [`Raft::try_new`](super::Raft::try_new) has rejected a [`Config`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum ConfigError {
+    /// The setting with this name is zero.
+    Zero(&'static str),
+    /// `heartbeat` is more than a third of `election_timeout`, so two lost heartbeats could cause an
+    /// election.
+    HeartbeatTooLong,
+    /// `reply_timeout_min` exceeds `election_timeout`, so an election could start before the leader retries.
+    ReplyTimeoutTooLong,
+    /// `voters` has more than 64 nodes.
+    TooManyVoters,
+}
+
+impl fmt::Display for ConfigError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ConfigError::Zero(setting) => write!(formatter, "{setting} must not be zero"),
+            ConfigError::HeartbeatTooLong => {
+                formatter.write_str("heartbeat must be at most a third of election_timeout")
+            }
+            ConfigError::ReplyTimeoutTooLong => {
+                formatter.write_str("reply_timeout_min must be at most election_timeout")
+            }
+            ConfigError::TooManyVoters => write!(formatter, "voters must have at most {REPLICAS_MAX} nodes"),
+        }
+    }
+}
+
+impl std::error::Error for ConfigError {}
+
 impl Config {
+    /// Defaults for a local network that may lose messages: a heartbeat every 100 ms, an election timeout of
+    /// 1 s, and reads that do not depend on clocks. All followers receive new entries immediately.
+    pub fn new(id: NodeId, voters: Vec<NodeId>) -> Config {
+        Config {
+            id,
+            voters,
+            election_timeout: Span::milliseconds(1_000),
+            initial_election_timeout: Span::milliseconds(100),
+            heartbeat: Span::milliseconds(100),
+            reply_timeout_min: Span::milliseconds(100),
+            vote_retry_interval: Span::milliseconds(50),
+            replication: Replication::All { batch_interval: Span(0) },
+            reads: ReadMode::ReadIndex,
+            next_leader_commit_delay: None,
+            append_bytes_max: 1 << 20,
+            inflight_max: 16,
+            inflight_bytes_max: 1 << 20,
+            transport: Transport::Datagram,
+            uncommitted_bytes_max: 4 << 20,
+            cached_log_bytes_max: 8 << 20,
+            write_timeout: Span::milliseconds(2_000),
+        }
+    }
+
     /// How long a lease is valid: 10 % shorter than the time for which followers refuse to vote, to allow for
     /// clock drift (R20).
     pub(super) fn lease_duration(&self) -> Span {
@@ -108,48 +167,55 @@ impl Config {
         Membership::of_voters(&self.voters)
     }
 
-    /// Panics if the settings contradict each other.
-    pub(super) fn assert_valid(&self) {
-        assert!(
-            self.heartbeat.times(3) <= self.election_timeout,
-            "two lost heartbeats must not cause an election"
-        );
-        assert!(
-            self.reply_timeout_min <= self.election_timeout,
-            "the leader must retry before an election timeout"
-        );
-        assert!(
-            self.reply_timeout_min > Span(0) && self.vote_retry_interval > Span(0),
-            "retry intervals must not be zero"
-        );
-        assert!(
-            self.inflight_max.min(self.inflight_bytes_max).min(self.append_bytes_max) > 0,
-            "limits for appends must not be zero"
-        );
+    /// Checks the range of each setting, and that the settings do not contradict each other.
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        let rules = [
+            (self.heartbeat > Span(0), ConfigError::Zero("heartbeat")),
+            (self.reply_timeout_min > Span(0), ConfigError::Zero("reply_timeout_min")),
+            (self.vote_retry_interval > Span(0), ConfigError::Zero("vote_retry_interval")),
+            (self.write_timeout > Span(0), ConfigError::Zero("write_timeout")),
+            (self.append_bytes_max > 0, ConfigError::Zero("append_bytes_max")),
+            (self.inflight_max > 0, ConfigError::Zero("inflight_max")),
+            (self.inflight_bytes_max > 0, ConfigError::Zero("inflight_bytes_max")),
+            (self.heartbeat.times(3) <= self.election_timeout, ConfigError::HeartbeatTooLong),
+            (self.reply_timeout_min <= self.election_timeout, ConfigError::ReplyTimeoutTooLong),
+            (self.voters.len() <= REPLICAS_MAX, ConfigError::TooManyVoters),
+        ];
+        rules.into_iter().try_for_each(|(holds, error)| if holds { Ok(()) } else { Err(error) })
     }
 }
 
-impl Config {
-    /// A configuration for tests that do not depend on the values.
-    pub fn for_tests(id: NodeId, voters: Vec<NodeId>) -> Config {
-        Config {
-            id,
-            voters,
-            election_timeout: Span::milliseconds(1_000),
-            initial_election_timeout: Span::milliseconds(100),
-            heartbeat: Span::milliseconds(100),
-            reply_timeout_min: Span::milliseconds(100),
-            vote_retry_interval: Span::milliseconds(50),
-            replication: Replication::Majority,
-            reads: ReadMode::ReadIndex,
-            next_leader_commit_delay: None,
-            append_bytes_max: 1 << 20,
-            inflight_max: 16,
-            inflight_bytes_max: 1 << 20,
-            transport: Transport::Datagram,
-            uncommitted_bytes_max: 1 << 20,
-            cached_log_bytes_max: 0,
-            write_timeout: Span::milliseconds(2_000),
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Instant, Raft, Recovered};
+
+    /// The error for the default settings with this change. Empty if there is none.
+    fn error(change: fn(&mut Config)) -> String {
+        let mut config = Config::new(NodeId(1), vec![NodeId(1)]);
+        change(&mut config);
+        let result = Raft::try_new(config, Recovered::default(), Instant(0), 1);
+        result.err().map(|error| error.to_string()).unwrap_or_default()
+    }
+
+    #[test]
+    fn an_error_names_the_setting_that_is_zero() {
+        assert_eq!(error(|c| c.heartbeat = Span(0)), "heartbeat must not be zero");
+        assert_eq!(error(|c| c.reply_timeout_min = Span(0)), "reply_timeout_min must not be zero");
+        assert_eq!(error(|c| c.vote_retry_interval = Span(0)), "vote_retry_interval must not be zero");
+        assert_eq!(error(|c| c.write_timeout = Span(0)), "write_timeout must not be zero");
+        assert_eq!(error(|c| c.append_bytes_max = 0), "append_bytes_max must not be zero");
+        assert_eq!(error(|c| c.inflight_max = 0), "inflight_max must not be zero");
+        assert_eq!(error(|c| c.inflight_bytes_max = 0), "inflight_bytes_max must not be zero");
+    }
+
+    #[test]
+    fn settings_are_accepted_up_to_their_limits() {
+        assert_eq!(error(|c| c.heartbeat = Span(333_333)), "");
+        assert!(error(|c| c.heartbeat = Span(333_334)).starts_with("heartbeat must be at most"));
+        assert_eq!(error(|c| c.reply_timeout_min = Span(1_000_000)), "");
+        assert!(error(|c| c.reply_timeout_min = Span(1_000_001)).starts_with("reply_timeout_min must be"));
+        assert_eq!(error(|c| c.voters = (1..=64).map(NodeId).collect()), "");
+        assert_eq!(error(|c| c.voters = (1..=65).map(NodeId).collect()), "voters must have at most 64 nodes");
     }
 }

@@ -6,7 +6,7 @@
 use quorate_base::prng::Prng;
 use quorate_base::time::Instant;
 
-use super::config::{Config, ReadMode};
+use super::config::{Config, ConfigError, ReadMode};
 use super::effects::{Committed, Effects, LogStart, LogWrite, SnapshotChunk, WriteAck};
 use super::election::Campaign;
 use super::leader::Leader;
@@ -120,9 +120,28 @@ pub struct Status {
 }
 
 impl Raft {
-    /// Creates a node from the state on its disk. The same inputs and seed always give the same behaviour.
+    /// Like [`Raft::try_new`], but panics if the settings are invalid.
     pub fn new(config: Config, recovered: Recovered, now: Instant, seed: u64) -> Raft {
-        config.assert_valid();
+        Raft::try_new(config, recovered, now, seed).unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    /// Creates a node from the state on its disk; a new node has `Recovered::default()`. `seed` randomizes
+    /// the election timeouts. The same inputs and seed always give the same behaviour.
+    ///
+    /// # Errors
+    ///
+    /// If the settings are invalid.
+    ///
+    /// # Panics
+    ///
+    /// If `recovered` is not a state that the log writes of a node can have left.
+    pub fn try_new(
+        config: Config,
+        recovered: Recovered,
+        now: Instant,
+        seed: u64,
+    ) -> Result<Raft, ConfigError> {
+        config.validate()?;
         let Recovered { hard_state, start, entries, snapshot, applied, membership } = recovered;
         let log = Log::recovered(start, entries);
         assert!(log.position(applied).is_some(), "the log must reach back to the applied index (S22)");
@@ -166,7 +185,7 @@ impl Raft {
         };
         let deadline = now + raft.randomized_election_timeout();
         raft.role = Role::Follower { leader: None, deadline };
-        raft
+        Ok(raft)
     }
 
     /// This node's id.

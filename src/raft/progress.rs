@@ -565,7 +565,7 @@ mod tests {
     const HEARTBEAT: Span = Span::milliseconds(100);
 
     fn config() -> Config {
-        Config { transport: Transport::Stream, ..Config::for_tests(NodeId(0), vec![NodeId(0), NodeId(1)]) }
+        Config { transport: Transport::Stream, ..Config::new(NodeId(0), vec![NodeId(0), NodeId(1)]) }
     }
 
     fn snapshot(index: u64) -> SnapshotId {

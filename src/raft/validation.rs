@@ -214,7 +214,7 @@ mod tests {
 
     /// A node in term 3 with the entries 1 (term 1), 2 and 3 (term 3), of which two are committed.
     fn follower() -> Raft {
-        let config = Config::for_tests(NodeId(1), vec![NodeId(1), OTHER, NodeId(3)]);
+        let config = Config::new(NodeId(1), vec![NodeId(1), OTHER, NodeId(3)]);
         let recovered = Recovered {
             hard_state: HardState { term: Term(3), vote: None },
             entries: vec![noop(1), noop(3), noop(3)],
@@ -227,7 +227,7 @@ mod tests {
     /// The leader of a cluster with one voter, which has added node 2 as a learner.
     fn leader() -> Raft {
         let mut raft =
-            Raft::new(Config::for_tests(NodeId(1), vec![NodeId(1)]), Recovered::default(), Instant(0), 1);
+            Raft::new(Config::new(NodeId(1), vec![NodeId(1)]), Recovered::default(), Instant(0), 1);
         while !raft.is_leader() {
             flush(&mut raft, NOW);
         }

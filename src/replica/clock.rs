@@ -317,7 +317,7 @@ mod tests {
 
     /// A replica with an entry of term 1 that follows node 2 in this term.
     fn follower() -> Raft {
-        let config = Config::for_tests(NodeId(1), vec![NodeId(1), LEADER, NodeId(3)]);
+        let config = Config::new(NodeId(1), vec![NodeId(1), LEADER, NodeId(3)]);
         let mut raft = Raft::new(config, recovered(), at(0), 1);
         append(&mut raft, LEADER, 1, Vec::new());
         raft
@@ -366,7 +366,7 @@ mod tests {
     /// Lets nodes 2 and 3 of five elect node 1, which has restarted. Only the deciding vote contains
     /// `reading`; the others contain no time.
     fn elect(clock: &mut ClusterClock, reading: ClockReading) -> (Raft, Instant) {
-        let config = Config::for_tests(NodeId(1), (1..=5).map(NodeId).collect());
+        let config = Config::new(NodeId(1), (1..=5).map(NodeId).collect());
         let mut raft = Raft::new(config, recovered(), at(0), 1);
         let (mut effects, mut now) = (Effects::default(), at(0));
         while !raft.is_leader() {

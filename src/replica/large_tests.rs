@@ -20,7 +20,7 @@ impl Leader {
     }
 
     fn with_version(version: ClusterVersion) -> Leader {
-        let config = Config::for_tests(NodeId(1), vec![NodeId(1)]);
+        let config = Config::new(NodeId(1), vec![NodeId(1)]);
         let replica = Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1);
         let mut leader = Leader { replica, output: Output::default(), milliseconds: 0 };
         (0..200).for_each(|_| drop(leader.replies()));

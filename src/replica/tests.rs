@@ -9,7 +9,7 @@ use super::*;
 
 /// A replica that is the only member of its cluster.
 fn replica() -> Replica {
-    let config = Config::for_tests(NodeId(1), vec![NodeId(1)]);
+    let config = Config::new(NodeId(1), vec![NodeId(1)]);
     Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1)
 }
 

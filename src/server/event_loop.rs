@@ -590,7 +590,7 @@ mod tests {
     /// A new node that is alone in its cluster.
     fn node(now: Now) -> Node {
         let id = NodeId(1);
-        let config = Config::for_tests(id, vec![id]);
+        let config = Config::new(id, vec![id]);
         let peers = PeerSettings {
             key: ClusterKey::new(ClusterId(1), b""),
             cluster_name: Box::default(),

@@ -276,8 +276,6 @@ fn raft_config(settings: &Settings, founders: Vec<NodeId>) -> Config {
     let election_timeout = settings.election_timeout;
     let milliseconds = election_timeout.0 / 1_000;
     Config {
-        id: NodeId(settings.id),
-        voters: founders,
         election_timeout,
         // In a new cluster, there is no leader whose heartbeats could be late. So elections can start
         // earlier.
@@ -288,14 +286,12 @@ fn raft_config(settings: &Settings, founders: Vec<NodeId>) -> Config {
         vote_retry_interval: Span::milliseconds((milliseconds / 20).clamp(1, 1_000)),
         replication: Replication::All { batch_interval: BATCH_INTERVAL.min(settings.heartbeat) },
         reads: if settings.leases { ReadMode::Lease } else { ReadMode::ReadIndex },
-        next_leader_commit_delay: None,
-        append_bytes_max: 1 << 20,
         inflight_max: 256,
         inflight_bytes_max: FOLLOWER_INFLIGHT_BYTES_MAX,
         transport: Transport::Stream,
         uncommitted_bytes_max: UNCOMMITTED_BYTES_MAX,
-        cached_log_bytes_max: 8 << 20,
         write_timeout: (election_timeout + election_timeout).max(Span::milliseconds(1_000)),
+        ..Config::new(NodeId(settings.id), founders)
     }
 }
 

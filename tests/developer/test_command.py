@@ -82,8 +82,10 @@ STEPS = (
     Step("lint and types of Python files",
          [sys.executable, "-B", "-m", "developer.python_checks"], (("PYTHONPATH", "tests"),),
          is_background=True),
-    Step("unit tests", CARGO_TEST + ["--lib"], UNOPTIMIZED),
+    Step("unit tests", CARGO_TEST + ["--lib", "--examples"], UNOPTIMIZED),
     Step("building the other tests", TESTS + ["--no-run"]),
+    Step("examples in the documentation",
+         CARGO_TEST + ["--doc", "-p", "quorate", "-p", "quorate-raft"]),
     Step("simulated clusters",
          [sys.executable, "-B", "run.py", "sim", "--seeds", "1500", "--first", "0", "--jobs", "2"],
          BINARIES, is_background=True),
@@ -105,7 +107,7 @@ STEPS = (
 QUICK_STEPS = (
     FORMATTING,
     Step("unit tests, consensus, and rules for code and documentation",
-         ["cargo", "test", "--locked", "--lib", "--test", "paper", "--test", "scripts",
+         ["cargo", "test", "--locked", "--lib", "--examples", "--test", "paper", "--test", "scripts",
           "--test", "tidy", "--test", "documentation"]),
 )
 

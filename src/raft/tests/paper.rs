@@ -3,6 +3,8 @@
 //! Each test plays all peers and the disk of the node. Its name starts with the rule that it tests, and it
 //! fails if the rule is broken.
 
+#![allow(clippy::unwrap_used, reason = "these are tests")]
+
 #[path = "paper/batching.rs"]
 mod batching;
 #[path = "paper/catch_up.rs"]

@@ -1,7 +1,7 @@
 //! R2 (durability), R3 (appends of the leader), R4 (appends on the follower), R5 (commits), R10 (batches and
 //! windows) and R11 (limits).
 
-use quorate::raft::{
+use quorate_raft::{
     AppendOutcome, Config, Envelope, Index, Message, NodeId, ProposalOutcome, ReadMode, Replication, Span,
     Term,
 };

@@ -1,6 +1,6 @@
 //! R14 (leadership transfer) and R8 (stalled disks).
 
-use quorate::raft::{Message, NodeId, ProposalOutcome};
+use quorate_raft::{Message, NodeId, ProposalOutcome};
 
 use super::node::{Node, TIMEOUT, at, config, is_granted};
 

@@ -1,6 +1,6 @@
 //! R10: batches for followers that the majority does not need.
 
-use quorate::raft::{Change, ChangeOutcome, Config, Index, Message, NodeId, Replication, Span};
+use quorate_raft::{Change, ChangeOutcome, Config, Index, Message, NodeId, Replication, Span};
 
 use super::node::{Node, appends_to, config};
 

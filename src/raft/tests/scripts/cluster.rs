@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorate::raft::{
+use quorate_raft::{
     Change, ChangeOutcome, Config, Effects, Entry, Envelope, HardState, Instant, LogWrite, NodeId, Payload,
     ProposalOutcome, Raft, ReadId, ReadMode, Recovered, Replication, Span, Status, Term, Transport, WriteAck,
 };

@@ -1,8 +1,6 @@
 //! R1 (terms), R6 (elections), R7 (a leader needs a majority) and R23 (the known leader).
 
-use quorate::raft::{
-    AppendOutcome, Config, Envelope, Index, Instant, Message, NodeId, Span, Term, Transport,
-};
+use quorate_raft::{AppendOutcome, Config, Envelope, Index, Instant, Message, NodeId, Span, Term, Transport};
 
 use super::node::{
     HEARTBEAT, Node, TIMEOUT, append, at, config, heartbeat, is_granted, pre_vote, pre_vote_reply, vote,
@@ -170,8 +168,8 @@ fn r6_a_rejected_pre_vote_spreads_a_higher_term() {
 fn r6_election_timeouts_are_random_and_ordered_by_priority() {
     let timeouts = |priority| {
         let mut node = Node::fresh(5);
-        let header = quorate::raft::LeaderHeader { stamp: quorate::raft::MessageStamp::default(), priority };
-        let stamp = |header| Message::Heartbeat { header, commit: quorate::raft::Index(0), reply: false };
+        let header = quorate_raft::LeaderHeader { stamp: quorate_raft::MessageStamp::default(), priority };
+        let stamp = |header| Message::Heartbeat { header, commit: quorate_raft::Index(0), reply: false };
         (0..100)
             .map(|_| {
                 node.receive(1, 1, stamp(header));

@@ -1,6 +1,6 @@
 //! Figure 2 of the paper, in its order.
 
-use quorate::raft::{AppendOutcome, Index, Message, NodeId, Payload, ProposalOutcome, Span, Term};
+use quorate_raft::{AppendOutcome, Index, Message, NodeId, Payload, ProposalOutcome, Span, Term};
 
 use super::node::{
     HEARTBEAT, Node, TIMEOUT, append, appends_to, at, config, entries, heartbeat, is_granted, matched,

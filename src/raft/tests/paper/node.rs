@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate::raft::{
+use quorate_raft::{
     AppendOutcome, Config, Effects, Entry, Envelope, HardState, Index, Instant, LeaderHeader, LogWrite,
     Message, MessageStamp, NodeId, Payload, Position, ProposalOutcome, Raft, ReadId, ReadMode, Recovered,
     Replication, Span, Term, Transport, WriteAck,

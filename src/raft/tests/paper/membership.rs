@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::raft::{
+use quorate_raft::{
     Change, ChangeOutcome, ChangeRejection, Entry, Index, MemberRole, Membership, Message, NodeId, Payload,
     Position, ProposalOutcome, SnapshotId, Term,
 };

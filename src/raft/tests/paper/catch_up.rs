@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::raft::{Effects, LeaderHeader, Message, MessageStamp, Round, SnapshotId};
+use quorate_raft::{Effects, LeaderHeader, Message, MessageStamp, Round, SnapshotId};
 
 use super::node::{Node, at};
 

@@ -1,6 +1,6 @@
 //! R9 (reads with confirmation rounds) and R20 (reads with leases).
 
-use quorate::raft::{
+use quorate_raft::{
     AppendOutcome, Config, Index, LeaderHeader, Message, MessageStamp, ReadMode, Round, Span,
 };
 

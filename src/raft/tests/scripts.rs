@@ -32,6 +32,8 @@
 //! with the text `x`. The first entry of each term has the text `-`. `3@t2` is the position of entry 3, of
 //! term 2.
 
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "these are tests, which read files")]
+
 #[path = "scripts/cluster.rs"]
 mod cluster;
 #[path = "scripts/words.rs"]

@@ -1,6 +1,6 @@
 //! Formats the output of scripts.
 
-use quorate::raft::{
+use quorate_raft::{
     AppendOutcome, Entry, Envelope, HardState, LeaderHeader, LogWrite, Member, MemberRole, Membership,
     Message, Payload, Position,
 };

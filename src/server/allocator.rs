@@ -64,6 +64,8 @@ pub(super) fn return_own_memory() {
 
 /// The size of the memory pages of a node.
 pub struct Pages {
+    /// Whether the node controls the allocator. Inside another program, it does not.
+    is_managed: bool,
     /// Whether the process may use huge pages. An administrator can forbid them.
     may_be_huge: bool,
     is_store_large: bool,
@@ -81,7 +83,7 @@ impl Pages {
     pub fn start(data_bytes: usize) -> io::Result<Pages> {
         mimalloc::option_set(mi_option_purge_delay, PURGE_DELAY_MS);
         let may_be_huge = has_huge_pages() || env::var_os(IS_RESTARTED).is_some();
-        let mut pages = Pages { may_be_huge, is_store_large: true, next_collection: Instant(0) };
+        let mut pages = Pages { is_managed: true, may_be_huge, ..Pages::unmanaged() };
         pages.choose_size(data_bytes);
         quorate_runtime::spawn("memory", || -> io::Result<()> {
             loop {
@@ -92,9 +94,17 @@ impl Pages {
         Ok(pages)
     }
 
+    /// Leaves the allocator and the page size as they are.
+    pub(super) fn unmanaged() -> Pages {
+        Pages { is_managed: false, may_be_huge: false, is_store_large: true, next_collection: Instant(0) }
+    }
+
     /// Chooses the page size for the store, and regularly returns the node thread's unused memory while the
     /// store is small. To be called after each turn, with the size of the keys and values, in bytes.
     pub(super) fn adapt(&mut self, now: Instant, data_bytes: usize) {
+        if !self.is_managed {
+            return;
+        }
         self.choose_size(data_bytes);
         // Each thread keeps some memory that only it can return. With a large store, that would take long.
         if !self.is_store_large && self.next_collection <= now {
@@ -148,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_node_asks_for_a_turn_after_its_store_has_become_small() {
-        let mut pages = Pages { may_be_huge: false, is_store_large: true, next_collection: Instant(0) };
+        let mut pages = Pages { is_managed: true, ..Pages::unmanaged() };
         pages.adapt(Instant(1), HUGE_PAGES_FROM_BYTES + 1);
         assert_eq!(pages.deadline(), None);
         pages.adapt(Instant(2), 0);

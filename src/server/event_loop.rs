@@ -31,14 +31,13 @@ use quorate_storage::node_files::{MemberIdentity, NodeFiles};
 use super::allocator::Pages;
 use super::commit_wait::CommitWait;
 use super::handshakes::Handshakes;
+use super::host::Host;
 use super::host_names::HostNames;
 use super::job_threads::JobThreads;
 use super::listeners::{Caller, Listeners};
 use super::log_handle::LogHandle;
 use super::report::Report;
-use super::service_manager::{
-    ServiceState, {self},
-};
+use super::service_manager::ServiceState;
 use super::spin::SpinPolicy;
 
 /// The longest wait for an event.
@@ -70,6 +69,7 @@ const FIRST_CONNECTION: usize = 1 << 8;
 
 /// A node with its sockets, its clock, and access to the other threads.
 pub(super) struct EventLoop {
+    pub(super) host: Host,
     pub(super) poll: Poll,
     pub(super) clock: Clock,
     pub(super) node: Node,
@@ -107,6 +107,8 @@ pub(super) struct LoopState {
     has_log_reports: bool,
     /// Whether `on_ready` was called.
     is_ready: bool,
+    /// Whether the loop ends after this turn, without a shutdown.
+    is_halted: bool,
     spin: SpinPolicy,
     commit_wait: CommitWait,
     /// The buffer for every read from a socket.
@@ -153,6 +155,7 @@ impl Default for LoopState {
             accept_pause_end: None,
             has_log_reports: false,
             is_ready: false,
+            is_halted: false,
             spin: SpinPolicy::default(),
             commit_wait: CommitWait::default(),
             scratch: vec![0; SCRATCH_BYTES],
@@ -167,6 +170,7 @@ impl EventLoop {
     ///
     /// An error of the event loop or of the log.
     pub(super) fn run(mut self) -> io::Result<()> {
+        self.host.notify(ServiceState::Started);
         self.listeners.register(self.poll.registry(), FIRST_LISTENER)?;
         let mut events = Events::with_capacity(256);
         loop {
@@ -179,7 +183,7 @@ impl EventLoop {
             if self.state.has_log_reports && !self.node.is_resuming() {
                 self.await_commit()?;
             }
-            if self.node.is_shut_down(now) {
+            if self.state.is_halted || self.node.is_shut_down(now) {
                 return Ok(());
             }
         }
@@ -378,8 +382,9 @@ impl EventLoop {
                     }
                 }
                 Report::Certificates(tls) => self.listeners.tls = Some(*tls),
+                Report::Halt => self.state.is_halted = true,
                 Report::Terminate => {
-                    service_manager::notify(ServiceState::Stopping);
+                    self.host.notify(ServiceState::Stopping);
                     self.node.shut_down(now);
                 }
             }
@@ -396,13 +401,17 @@ impl EventLoop {
         self.node.log_report(now, report);
     }
 
-    /// Calls `on_ready` when the node can serve clients for the first time.
+    /// Calls `on_ready` when the node can serve clients for the first time, and reports the leader from
+    /// then on.
     fn note_readiness(&mut self) {
         let status = self.node.group.replica.status();
         if !self.state.is_ready && status.leader.is_some() && !self.node.awaits_password() {
             self.state.is_ready = true;
-            service_manager::notify(ServiceState::Ready);
+            self.host.notify(ServiceState::Ready);
             (self.on_ready)();
+        }
+        if self.state.is_ready {
+            self.host.report_leader(status.leader);
         }
     }
 }

@@ -10,6 +10,7 @@ use log::warn;
 use quorate_node::Job;
 use quorate_runtime::MailboxSender;
 
+use super::host::Host;
 use super::report::Report;
 
 /// Passes jobs to other threads.
@@ -19,10 +20,11 @@ pub(super) struct JobThreads {
 
 impl JobThreads {
     /// Starts the dispatcher thread, which starts a thread for each job. These send their results to `node`.
-    pub(super) fn start_first(node: MailboxSender<Report>) -> io::Result<JobThreads> {
+    pub(super) fn start_first(host: &Host, node: MailboxSender<Report>) -> io::Result<JobThreads> {
         let (jobs, queue) = crossbeam_channel::unbounded();
-        quorate_runtime::spawn("jobs", move || {
-            queue.iter().for_each(|job| run_on_new_thread(job, &node));
+        let for_jobs = host.clone();
+        host.spawn("jobs", move || {
+            queue.iter().for_each(|job| run_on_new_thread(&for_jobs, job, &node));
             Ok(())
         })?;
         Ok(JobThreads { jobs })
@@ -30,17 +32,18 @@ impl JobThreads {
 
     /// Passes a job to the dispatcher thread, without waiting. A result arrives later as `Report::Job`.
     pub(super) fn start(&self, job: Job) {
-        self.jobs.send(job).expect("the process ends if one of its threads does");
+        // This fails only if the dispatcher has failed, which ends the node.
+        let _ = self.jobs.send(job);
     }
 }
 
 /// Begins a job. If the system has no further thread, executes it on this one.
-fn run_on_new_thread(job: Job, node: &MailboxSender<Report>) {
+fn run_on_new_thread(host: &Host, job: Job, node: &MailboxSender<Report>) {
     // A closure that owns the job would drop it if its thread cannot be started.
     let (sender, receiver) = crossbeam_channel::bounded(1);
     sender.send(job).expect("there is room for one job");
     let (for_thread, to_node) = (receiver.clone(), node.clone());
-    let started = quorate_runtime::spawn("job", move || {
+    let started = host.spawn("job", move || {
         run(&for_thread, &to_node);
         Ok(())
     });

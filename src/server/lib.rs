@@ -8,6 +8,8 @@
 //! in [`workers`](quorate_node::workers). Other threads execute large commands (see `job_threads`), wait
 //! for signals, look up host names, read changed certificates, and return unused memory to the system.
 //!
+//! A [`Cluster`] runs nodes inside another program; `host` has what differs then.
+//!
 //! Known limitation: the node thread executes all other commands, so more processor cores do not make them
 //! faster.
 
@@ -15,10 +17,12 @@
 
 pub mod allocator;
 mod certificates;
+mod cluster;
 mod commit_wait;
 pub mod data_directory;
 mod event_loop;
 mod handshakes;
+mod host;
 mod host_names;
 mod job_threads;
 mod joining;
@@ -36,6 +40,7 @@ mod spin;
 mod start;
 
 pub use certificates::Certificates;
+pub use cluster::{Cluster, ClusterBuilder};
 pub use joining::wait_for_cluster;
 pub use listeners::{Listeners, listen};
 pub use serve::{check_files, serve};

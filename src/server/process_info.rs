@@ -1,6 +1,7 @@
 //! Memory, uptime and CPU time of this process, from the proc file system, and the space on its disk. Values
 //! that the operating system does not provide are zero.
 
+use std::cell::RefCell;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -21,13 +22,14 @@ pub(super) fn set_certificate_expiry(at: Option<u64>) {
     CERTIFICATE_EXPIRES_AT.store(at.unwrap_or(0), Ordering::Relaxed);
 }
 
-/// The data directory of this process.
-static DATA: OnceLock<PathBuf> = OnceLock::new();
+thread_local! {
+    /// The data directory of the node that runs on this thread. A process can have several nodes.
+    static DATA: RefCell<PathBuf> = RefCell::default();
+}
 
-/// Sets the directory for whose disk the space is reported.
+/// Sets the directory for whose disk the space is reported. To be called on the node thread.
 pub(super) fn set_data_directory(path: PathBuf) {
-    // If a process runs several nodes, the first one determines the directory.
-    let _ = DATA.set(path);
+    DATA.set(path);
 }
 
 /// When this process was started, in seconds since 1970. Calculated only once, because the result depends on
@@ -51,8 +53,7 @@ pub(super) fn read() -> ProcessInfo {
         started_at: *STARTED_AT.get_or_init(|| now.saturating_sub(uptime)),
         cpu: processor_time(&stat).unwrap_or_default(),
         disk: DATA
-            .get()
-            .and_then(|data| statvfs(data).ok())
+            .with_borrow(|data| statvfs(data))
             .map_or((0, 0), |found| (found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)),
     }
 }

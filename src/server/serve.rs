@@ -1,7 +1,8 @@
 //! From the settings to a running node: secrets, certificates, listeners and the data directory.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
 
 use log::{LevelFilter, warn};
 use quorate_base::limits::{FOLLOWER_INFLIGHT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
@@ -14,8 +15,11 @@ use quorate_raft::{Config, NodeId, Payload, ReadMode, Recovered, Replication, Tr
 use quorate_runtime::arbitrary_seed;
 use quorate_storage::node_files::NodeIdentity;
 use quorate_store::{ClusterVersion, MemoryLimit, PasswordHash, SupportedVersions};
+use signal_hook::iterator::Signals;
 
+use super::host::{EmbeddedNode, Host};
 use super::settings::Settings;
+use super::start::run_in;
 use crate::allocator::Pages;
 use crate::data_directory::{Opened, open_storage, snapshot_bytes};
 use crate::{Certificates, Listeners, Setup, data_directory};
@@ -31,15 +35,32 @@ pub fn check_files(settings: &Settings) -> Result<(), Failure> {
 /// Opens the data directory and the listeners, and runs the node. The first start also formats the data
 /// directory; with `--join`, it first waits until the node is added to a cluster.
 pub fn serve(settings: &Settings) -> Result<(), Failure> {
-    let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
-    let pages = Pages::start(snapshot_bytes(data));
+    let pages = Pages::start(snapshot_bytes(Path::new(&settings.data)));
     let pages = pages.map_err(|error| Failure::io(format!("cannot start a thread: {error}")))?;
-    start_log(&id.0.to_string(), LevelFilter::Info)?;
-    let mut signals =
-        crate::catch_signals().map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
+    start_log(&settings.id.to_string(), LevelFilter::Info)?;
+    serve_in(Host::Process, settings, pages, crate::catch_signals())
+}
+
+/// Like [`serve`], but leaves the allocator, the logger and the signals to the program that contains the
+/// node.
+pub(super) fn serve_embedded(settings: &Settings, node: Arc<EmbeddedNode>) -> Result<(), Failure> {
+    serve_in(Host::Embedded(node), settings, Pages::unmanaged(), Signals::new([0; 0]))
+}
+
+fn serve_in(
+    host: Host,
+    settings: &Settings,
+    pages: Pages,
+    signals: io::Result<Signals>,
+) -> Result<(), Failure> {
+    let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
+    let owns_process = matches!(host, Host::Process);
+    let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     settings.warn_of_missing_secret();
     let secret = read_peer_secret(settings)?;
-    let first_password = read_first_password(settings)?;
+    // Without a file, the password is that of an environment variable, which an embedded node ignores.
+    let may_have_password = owns_process || !settings.password_file.as_os_str().is_empty();
+    let first_password = if may_have_password { read_first_password(settings)? } else { None };
     let mut certificates = load_certificates(settings)?;
     let tls = certificates.as_ref().map(|certificates| certificates.loaded.clone());
     let mut listeners = Listeners { tls, ..Listeners::default() };
@@ -89,14 +110,19 @@ pub fn serve(settings: &Settings) -> Result<(), Failure> {
         resets_password: settings.reset_password,
         versions,
         signals,
-        on_ready: Box::new(move || announce(&format!("ready: node {}", id.0))),
+        on_ready: Box::new(move || announce_ready(owns_process, id)),
     };
-    crate::run(setup).map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
-    for path in socket_files(settings) {
-        // The next start replaces a file that could not be removed.
-        let _ = fs::remove_file(path);
-    }
+    run_in(host, setup).map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
+    // The next start replaces a file that could not be removed.
+    socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));
     Ok(())
+}
+
+/// Prints that the node serves clients, unless the output belongs to another program.
+fn announce_ready(owns_process: bool, id: NodeId) {
+    if owns_process {
+        announce(&format!("ready: node {}", id.0));
+    }
 }
 
 /// The address of this node in `--peers`.

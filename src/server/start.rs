@@ -28,6 +28,7 @@ use signal_hook::iterator::Signals;
 use super::allocator::Pages;
 use super::certificates::Certificates;
 use super::event_loop::{EventLoop, LoopState, WAKE};
+use super::host::Host;
 use super::host_names::{
     HostNames, {self},
 };
@@ -35,9 +36,9 @@ use super::job_threads::JobThreads;
 use super::listeners::{Listeners, clients_max};
 use super::log_handle::LogHandle;
 use super::log_thread::LogThread;
+use super::process_info;
 use super::report::Report;
 use super::snapshot_thread::SnapshotThread;
-use super::{process_info, service_manager};
 
 /// The settings and open files of a node.
 pub struct Setup {
@@ -107,6 +108,11 @@ const REQUEST_TIMEOUT_MAX: Span = Span::milliseconds(8_000);
 ///
 /// An error of the event loop, of a disk, or of a thread that cannot be started.
 pub fn run(setup: Setup) -> io::Result<()> {
+    run_in(Host::Process, setup)
+}
+
+/// Runs a node on this thread until it has shut down or halted.
+pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
@@ -121,21 +127,20 @@ pub fn run(setup: Setup) -> io::Result<()> {
     let waker = Waker::new(poll.registry(), WAKE)?;
     let (to_node, reports) = mailbox(MAILBOX_BATCHES_MAX, Some(waker));
     let (to_snapshots, for_snapshots) = mailbox(SNAPSHOT_REQUESTS_MAX, None);
-    let log = start_log(setup.placement, LogWorker::new(writer, ENTRY_READ_BYTES), &to_node, clock)?;
+    let log = start_log(&host, setup.placement, LogWorker::new(writer, ENTRY_READ_BYTES), &to_node, clock)?;
     let snapshots = SnapshotWorker::new(snapshots, SNAPSHOT_CHUNK_BYTES);
     let snapshot_thread = SnapshotThread::new(snapshots, for_snapshots, to_node.clone(), clock);
-    quorate_runtime::spawn("snapshots", move || snapshot_thread.run())?;
+    host.spawn("snapshots", move || snapshot_thread.run())?;
     let (to_lookups, names) = mailbox(REPLICAS_MAX, None);
     let node = to_node.clone();
-    quorate_runtime::spawn("host names", move || host_names::run(&names, &node, clock))?;
-    let (to_certificates, reload_requests) = mailbox(1, None);
-    let has_certificates = setup.certificates.is_some();
-    if let Some(certificates) = setup.certificates {
-        let node = to_node.clone();
-        quorate_runtime::spawn("certificates", move || certificates.watch(&reload_requests, &node, clock))?;
+    host.spawn("host names", move || host_names::run(&names, &node, clock))?;
+    // The thread for the certificates ends when this sender is dropped.
+    let to_certificates = start_certificates(&host, setup.certificates, to_node.clone(), clock)?;
+    let jobs = JobThreads::start_first(&host, to_node.clone())?;
+    match &host {
+        Host::Process => listen_to_signals(signals, to_node, to_certificates.clone())?,
+        Host::Embedded(embedded) => embedded.attach(to_node),
     }
-    let jobs = JobThreads::start_first(to_node.clone())?;
-    listen_to_signals(signals, to_node, has_certificates.then_some(to_certificates))?;
     let request_timeout = config.election_timeout.times(2).clamp(REQUEST_TIMEOUT_MIN, REQUEST_TIMEOUT_MAX);
     let node = quorate_node::Setup {
         config,
@@ -159,8 +164,8 @@ pub fn run(setup: Setup) -> io::Result<()> {
     };
     let node = Node::new(node, clock.present());
     let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
-    service_manager::notify(service_manager::ServiceState::Started);
     EventLoop {
+        host,
         poll,
         clock,
         node,
@@ -201,6 +206,7 @@ fn fill_randomly(bytes: &mut [u8]) {
 
 /// Starts the log thread, unless the settings say that the node thread does its work.
 fn start_log(
+    host: &Host,
     placement: Placement,
     worker: LogWorker<Directory>,
     node: &MailboxSender<Report>,
@@ -212,8 +218,21 @@ fn start_log(
     }
     let (log, for_log) = mailbox(MAILBOX_BATCHES_MAX, None);
     let thread = LogThread::new(Arc::clone(&worker), for_log, node.clone(), clock);
-    quorate_runtime::spawn("log", move || thread.run())?;
+    host.spawn("log", move || thread.run())?;
     Ok(LogHandle::new(worker, Some(log), clock))
+}
+
+/// Starts the thread that reloads the certificates, if there are any. Returns its mailbox.
+fn start_certificates(
+    host: &Host,
+    certificates: Option<Certificates>,
+    node: MailboxSender<Report>,
+    clock: Clock,
+) -> io::Result<Option<MailboxSender<()>>> {
+    let Some(certificates) = certificates else { return Ok(None) };
+    let (sender, reload_requests) = mailbox(1, None);
+    host.spawn("certificates", move || certificates.watch(&reload_requests, &node, clock))?;
+    Ok(Some(sender))
 }
 
 /// Starts the thread that handles signals. The first SIGTERM or SIGINT shuts the node down, and the second

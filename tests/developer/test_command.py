@@ -107,8 +107,8 @@ STEPS = (
 QUICK_STEPS = (
     FORMATTING,
     Step("unit tests, consensus, and rules for code and documentation",
-         ["cargo", "test", "--locked", "--lib", "--examples", "--test", "paper", "--test", "scripts",
-          "--test", "tidy", "--test", "documentation"]),
+         ["cargo", "test", "--locked", "--lib", "--examples", "--test", "paper",
+          "--test", "scripts", "--test", "tidy", "--test", "documentation"]),
 )
 
 LOWEST_PRIORITY = ["nice", "-n", "19"]

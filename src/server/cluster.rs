@@ -305,3 +305,21 @@ fn io_error(failure: Failure) -> io::Error {
     };
     io::Error::new(kind, failure.message)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dropping_a_cluster_waits_for_a_slow_thread() {
+        let cluster = Cluster::start(1).unwrap();
+        let (has_ended, ended) = crossbeam_channel::bounded(1);
+        let job = move || {
+            thread::sleep(Duration::from_millis(500));
+            has_ended.send(()).map_err(io::Error::other)
+        };
+        cluster.nodes[0].run.as_ref().unwrap().spawn("job", job).unwrap();
+        drop(cluster);
+        assert_eq!(ended.try_recv(), Ok(()));
+    }
+}

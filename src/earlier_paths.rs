@@ -31,13 +31,13 @@ pub mod cli {
 }
 
 pub mod commands {
+    pub use quorate_commands::etcd::allows_watch;
     pub use quorate_commands::*;
     pub use quorate_wire::resp::errors::REMOVED;
 }
 
 pub mod course {
-    pub use quorate_course::*;
-    pub use quorate_course::{Adapter as Desk, DecodeError as Kind, SimulatorAddress as Dialect};
+    pub use quorate_course::{Adapter as Desk, DecodeError as Kind, SimulatorAddress as Dialect, *};
 }
 
 pub mod lincheck {
@@ -45,8 +45,7 @@ pub mod lincheck {
 }
 
 pub mod net {
-    pub use quorate_net::Socket as Connection;
-    pub use quorate_net::*;
+    pub use quorate_net::{Socket as Connection, *};
     pub use quorate_wire::frame::*;
 }
 
@@ -60,48 +59,45 @@ pub mod node {
 }
 
 pub mod raft {
-    pub use quorate_raft::*;
     pub use quorate_raft::{
         ChangeOutcome as Changed, ChangeRejection as Refusal, EntryRange as Stretch, LeaderHeader as Reign,
         MemberRole as Standing, MessageStamp as Beat, ProposalOutcome as Proposal,
-        SnapshotChunk as SnapshotPart, StorageRead as Fetch, StoredData as Wanted, WriteAck as Receipt,
+        SnapshotChunk as SnapshotPart, StorageRead as Fetch, StoredData as Wanted, WriteAck as Receipt, *,
     };
 }
 
 pub mod replica {
     pub use quorate_base::time::Now;
-    pub use quorate_replica::*;
     pub use quorate_replica::{
         AdminRequest as Order, ReplyTo as Asker, Request as Returned, Request as Unexecuted,
-        RequestNumber as Ticket, Response as Answer,
+        RequestNumber as Ticket, Response as Answer, *,
     };
 }
 
 pub mod resp {
-    pub use super::commands::{COMMANDS, Categories, Command as CommandSpec, Flags, Keys, find, find_name};
     pub use quorate_wire::resp::*;
+
+    pub use super::commands::{COMMANDS, Categories, Command as CommandSpec, Flags, Keys, find, find_name};
 }
 
 pub mod runtime {
     pub use quorate_course::{run as run_course, turn_in_memory};
-    pub use quorate_runtime::MailboxSender as Address;
-    pub use quorate_runtime::*;
+    pub use quorate_runtime::{MailboxSender as Address, *};
 }
 
 pub mod server {
+    pub use quorate_server::{Listeners as Doors, wait_for_cluster as wait_to_be_taken_in, *};
+
     pub use super::node::peers::handshake::{NotForUs, PeerStream as Hearing, cluster_of_caller as greeting};
     pub use super::node::peers::{Forwarded, Hello, PeerIdentities as Acquaintances, PeerMessage};
-    pub use quorate_server::*;
-    pub use quorate_server::{Listeners as Doors, wait_for_cluster as wait_to_be_taken_in};
 }
 
 #[cfg(feature = "simulator")]
 pub mod sim {
-    pub use quorate_sim::*;
     pub use quorate_sim::{
         Bug as Planted, DataDirectory as Node, FailingRun as Failing, NodeSettings as Make,
         RunFailure as ShrinkFailure, RunOptions as Order, RunResult as Outcome, RunSize as Size,
-        RunStatistics as Summary, TraceBuffer as Lines, Workers as Life,
+        RunStatistics as Summary, TraceBuffer as Lines, Workers as Life, *,
     };
 }
 

@@ -7,10 +7,9 @@ use std::ops::Add;
 
 use quorate_store::Store;
 
-use super::etcd;
 use super::invocation::Invocation;
 use super::keyspace::work;
-use super::spec::{Flags, Run};
+use super::spec::Run;
 
 /// The memory for a key or an element in addition to its bytes, for each argument of a command.
 const BYTES_PER_ARGUMENT: usize = 48;
@@ -49,7 +48,7 @@ impl Growth {
 fn of_command(store: &Store, invocation: &Invocation<'_>) -> Growth {
     let (command, arguments) = (invocation.command, invocation.arguments());
     let is_script = matches!(command.run, Run::Script { .. }) && !command.name.ends_with("_ro");
-    if !is_script && !command.flags.has(Flags::DENYOOM) && !etcd::may_grow(invocation) {
+    if !is_script && !invocation.may_grow() {
         return Growth::default();
     }
     let own_bytes: usize = arguments.iter().map(|argument| argument.len() + BYTES_PER_ARGUMENT).sum();

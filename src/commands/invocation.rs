@@ -5,6 +5,7 @@ use quorate_store::{Database, Origin, UserId};
 
 use super::arguments::{Arguments, Words};
 use super::spec::Command;
+use crate::spec::{Flags, Run};
 
 /// One command of a batch.
 #[derive(Clone)]
@@ -45,6 +46,14 @@ impl<'a> Invocation<'a> {
 }
 
 impl Invocation<'_> {
+    /// Whether the command may need more memory, so that it is rejected if the memory is full.
+    pub(crate) fn may_grow(&self) -> bool {
+        match self.command.run {
+            Run::WriteGuarded(_, may_grow) => may_grow(self),
+            _ => self.command.flags.has(Flags::DENYOOM),
+        }
+    }
+
     /// The arguments.
     pub fn arguments(&self) -> Arguments<'_> {
         let mut arguments = Arguments::new(self.command.name, &self.words);

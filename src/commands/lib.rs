@@ -9,7 +9,7 @@
 //! is not in the last release also gets the flag of a cluster version, so that nodes of that release never
 //! receive it: see [`version`](quorate_store::version).
 //!
-//! A module uses those in its own row and above; only `etcd::command` also uses the last three rows.
+//! A module uses those in its own row and above; only `etcd` also uses the last three rows.
 //!
 //! | module | contents |
 //! |---|---|
@@ -45,6 +45,7 @@ mod info;
 mod introspection;
 mod invocation;
 mod keyspace;
+mod leader_state;
 mod memory_limit;
 mod monitoring;
 mod pubsub;
@@ -59,7 +60,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use acl::{Access, allows_subscriptions, allows_watch, authentication, check_local, hash_password};
+pub use acl::{Access, allows_subscriptions, authentication, check_local, hash_password};
 pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
     Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password, new_version,
@@ -83,6 +84,7 @@ pub use invocation::Invocation;
 pub use keyspace::blocking::{may_wait, timeout};
 pub use keyspace::payloads::{ObjectBuilder, visit};
 pub use keyspace::transactions::{WatchedKey, revision_of};
+pub use leader_state::{LeaderState, leader_states};
 pub use pubsub::write_message;
 pub use sentinel::switch_master;
 pub use server::parse_wait;

@@ -148,7 +148,7 @@ fn swap(databases: &mut Databases, _: Database, args: &Arguments<'_>) -> Outcome
     let second = to_number(args[1], "invalid second DB index")?;
     let selected = Database::new(first).zip(Database::new(second));
     let (one, other) = selected.ok_or_else(|| CommandError::new("DB index is out of range"))?;
-    if [one, other].iter().any(|database| databases.get(*database).etcd().is_some()) {
+    if [one, other].iter().any(|database| databases.is_extended(*database)) {
         return Err(CommandError::new("the database of the etcd API cannot be swapped"));
     }
     databases.swap(one, other);

@@ -11,6 +11,7 @@ use quorate_wire::resp::number::parse_i64;
 use super::arguments::Arguments;
 use super::context::Call;
 use super::error::CommandError;
+use crate::invocation::Invocation;
 
 /// The reply of a command, or the error with which it failed.
 pub type Outcome = Result<Value, CommandError>;
@@ -80,8 +81,13 @@ pub enum Run {
     WriteDatabases(fn(&mut Databases, Database, &Arguments<'_>) -> Outcome),
     /// Counts the other nodes that have an entry of the log, on the leader. For WAIT.
     CountReplicas,
-    /// Renews a lease of the etcd API or returns its remaining time, on the leader.
+    /// Uses the [`LeaderState`](crate::LeaderState), on the leader. For the leases of the etcd API.
     Lease,
+    /// Like [`Run::Read`], for an internal command that checks the permissions itself, because only it can
+    /// decode which keys it uses.
+    ReadGuarded(fn(&Store, &Invocation<'_>) -> Outcome),
+    /// The same for [`Run::Write`]. The second function says whether the command may need more memory.
+    WriteGuarded(fn(&mut Store, &Invocation<'_>) -> Outcome, fn(&Invocation<'_>) -> bool),
     /// Reads the users, on the leader.
     ReadUsers(fn(&Users, &Arguments<'_>) -> Outcome),
     /// Changes the users on every node, through the log. What it does can depend on the cluster version.
@@ -578,6 +584,7 @@ impl Command {
             | Run::WriteUsers(_)
             | Run::Transaction
             | Run::WriteStore(_)
+            | Run::WriteGuarded(..)
             | Run::LoadScript
             | Run::Block
             | Run::Script { is_readonly: false }
@@ -588,6 +595,7 @@ impl Command {
             | Run::ReadUsers(_)
             | Run::CountReplicas
             | Run::Lease
+            | Run::ReadGuarded(_)
             | Run::Local(_)
             | Run::Subscription(_)
             | Run::Special(_) => false,

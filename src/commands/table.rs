@@ -10,12 +10,12 @@ use super::keyspace::{
 };
 use super::spec::{Command, Flags};
 use super::{
-    acl, clients, cluster, cluster_settings, connection, etcd, introspection, memory_limit, monitoring,
-    pubsub, scripts, sentinel, server,
+    acl, clients, cluster, cluster_settings, connection, introspection, memory_limit, monitoring, pubsub,
+    scripts, sentinel, server,
 };
 
 /// The rows of all families. COMMAND returns the commands in this order.
-const FAMILIES: [&[Command]; 32] = [
+const FAMILIES: &[&[Command]] = &[
     connection::COMMANDS,
     acl::COMMANDS,
     introspection::COMMANDS,
@@ -47,7 +47,7 @@ const FAMILIES: [&[Command]; 32] = [
     pubsub::COMMANDS,
     scripts::COMMANDS,
     scripts::FUNCTION_COMMANDS,
-    etcd::COMMANDS,
+    super::etcd::COMMANDS,
 ];
 
 const COUNT: usize = count();

@@ -1,8 +1,11 @@
 //! When the leader changed, and why, as far as this node can tell.
 
-use quorate_base::time::{Instant, WallClock};
+use quorate_base::time::{Instant, Now, WallClock};
 use quorate_commands::LeaderChange;
+use quorate_group::{LeaderLoss, Notice};
 use quorate_raft::{Envelope, Message, NodeId, Status, Term};
+
+use crate::Node;
 
 /// What this node remembers to notice and explain the next change of the leader, and to measure commits.
 #[derive(Debug, Default)]
@@ -76,6 +79,59 @@ impl LeaderHistory {
             )
         } else {
             format!("node {previous_id} could not be reached: its process ended, or the network failed")
+        }
+    }
+}
+
+impl Node {
+    /// If the leader or the term has changed, reports this to subscribers, in the statistics, and to the
+    /// operator.
+    pub(super) fn note_leader(&mut self, now: Now) {
+        let status = self.group.replica.status();
+        let last = std::mem::replace(&mut self.leaders.last_status, status);
+        if (last.leader, last.term) == (status.leader, status.term) || self.shared.is_removed {
+            return;
+        }
+        if let Some(former) = self.leaders.previous
+            && status.leader.is_some_and(|leader| leader != former)
+        {
+            let (ports, cluster) = self.parts();
+            ports.redis.announce_leader(now, former, &cluster);
+        }
+        let Node { leaders, peers, group, .. } = self;
+        let change = leaders.record_change(now.wall, status, |previous| FormerLeader {
+            is_this_node: previous == group.id(),
+            is_connected: peers.is_connected(previous),
+            is_disk_full: group.has_full_disk(previous),
+        });
+        change
+            .into_iter()
+            .for_each(|change| self.shared.clients.statistics.borrow_mut().leader_changed(change));
+        let Status { term, .. } = status;
+        let cause = if term > last.term { LeaderLoss::Election(term) } else { LeaderLoss::Timeout };
+        self.shared.notices.extend(match (last.leader, status.leader) {
+            (_, Some(leader)) if leader == self.id => Some(Notice::BecameLeader { term }),
+            (_, Some(leader)) => Some(Notice::NewLeader { leader, term }),
+            (Some(leader), None) if leader == self.id => Some(Notice::SteppedDown { cause }),
+            (Some(leader), None) => Some(Notice::LostLeader { leader, cause }),
+            (None, None) => None,
+        });
+    }
+
+    /// On a leader, measures the time from appending an entry to its commit. This is a sample: the next entry
+    /// is measured only after the last one was committed.
+    pub(super) fn measure_commit(&mut self, now: Instant) {
+        let status = self.group.replica.status();
+        let uncommitted = &mut self.leaders.uncommitted;
+        if status.leader != Some(self.id) {
+            *uncommitted = None;
+        } else if let Some((index, since)) = *uncommitted {
+            if index <= status.commit.0 {
+                self.shared.clients.statistics.borrow_mut().commits.record((now - since).0, 1);
+                *uncommitted = None;
+            }
+        } else if status.last.index > status.commit {
+            *uncommitted = Some((status.last.index.0, now));
         }
     }
 }

@@ -17,19 +17,9 @@
 
 use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_BYTES_MAX, READ_BYTES_PER_TURN};
 use quorate_base::time::{Instant, Now, Span};
+use quorate_group::{ClientPort, ConnectionId, ConnectionKind, Notice, Read, arrival_time};
 
-use super::buffers::{ConnectionId, ConnectionKind};
-use super::output::{Action, Read};
-use super::{Node, Notice};
-
-/// The reply to the first command that is discarded, for a client that has closed only its side.
-const DISCARDED: &[u8] = b"-TRYAGAIN nothing was done: this node was paused, and the client has closed its \
-side of the connection\r\n";
-
-/// How long to wait for data that was sent before or during a pause, and is still on its way.
-pub(super) fn arrival_time(election_timeout: Span) -> Span {
-    Span::milliseconds(50).min(election_timeout.divided(4))
-}
+use super::Node;
 
 /// Detects pauses, and decides how long requests are held after them.
 #[derive(Debug)]
@@ -122,41 +112,41 @@ impl Node {
 
     /// Begins or ends a hold. At its end, discards the connections that their clients have closed.
     pub(super) fn check_pause(&mut self, now: Now) {
-        let Some(pause) = self.pause.begin_turn(now.monotonic) else { return };
-        let clients = self.clients.iter().filter(|(_, client)| client.has_closed_with_requests());
-        let mut closed: Vec<ConnectionId> = clients.map(|(id, _)| id).chain(self.etcd.closed()).collect();
+        let pause = self.pause.begin_turn(now.monotonic);
+        self.shared.is_resuming = self.is_resuming();
+        let Some(pause) = pause else { return };
+        let mut closed: Vec<ConnectionId> =
+            self.ports.for_clients().flat_map(ClientPort::abandoned).collect();
         closed.sort_unstable();
         if !closed.is_empty() {
-            self.notices.push(Notice::Paused { milliseconds: pause.0 / 1_000, closed: closed.len() });
+            self.shared.notices.push(Notice::Paused { milliseconds: pause.0 / 1_000, closed: closed.len() });
         }
-        closed.into_iter().for_each(|connection| self.discard(now, connection));
+        closed.into_iter().for_each(|connection| self.discard_if_abandoned(connection));
     }
 
     /// Discards the requests that a leader has returned after a long time, if their clients have closed their
     /// connections meanwhile. That leader was probably paused.
-    pub(super) fn check_returned_requests(&mut self, now: Now) {
-        while let Some((connection, delay)) = self.group.pending.returned.pop() {
-            let is_closed = match self.clients.get_mut(connection) {
-                Some(client) => client.has_closed_with_requests(),
-                None => self.etcd.is_closed(connection),
-            };
-            if is_closed && delay > self.pause.election_timeout.divided(4) {
-                self.discard(now, connection);
+    pub(super) fn check_returned_requests(&mut self) {
+        while let Some((requester, delay)) = self.group.pending.returned.pop() {
+            if let Some(connection) = requester.client()
+                && delay > self.pause.election_timeout.divided(4)
+            {
+                self.discard_if_abandoned(connection);
             }
         }
     }
 
-    /// Closes a connection, and drops its requests that were not passed to a leader yet.
-    fn discard(&mut self, now: Now, connection: ConnectionId) {
-        let may_reply = self.clients.get_mut(connection).is_some_and(|client| client.is_between_batches());
-        self.disconnected(now, connection, "closed by the client");
-        self.actions.push(Action::Close(connection, if may_reply { DISCARDED.to_vec() } else { Vec::new() }));
+    fn discard_if_abandoned(&mut self, connection: ConnectionId) {
+        let (ports, mut cluster) = self.parts();
+        if let Some(port) = ports.of_client(connection).filter(|port| port.is_abandoned(connection)) {
+            port.discard(connection, &mut cluster);
+        }
     }
 
     /// During a hold: appends the connections of clients to read from. They share the room for this input.
     pub(super) fn read_ahead(&self, reads: &mut Vec<Read>) {
         let Some(hold) = &self.pause.hold else { return };
-        let readable: Vec<ConnectionId> = self.clients.readable().chain(self.etcd.readable()).collect();
+        let readable: Vec<ConnectionId> = self.ports.for_clients().flat_map(ClientPort::readable).collect();
         let budget = (hold.room_bytes / readable.len().max(1)).min(READ_BYTES_PER_TURN);
         if budget > 0 {
             reads.extend(readable.into_iter().map(|connection| Read { connection, budget }));
@@ -166,8 +156,9 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
+    use quorate_group::ConnectionIds;
+
     use super::*;
-    use crate::buffers::ConnectionIds;
 
     const TIMEOUT: Span = Span::milliseconds(1_000);
 

@@ -1,10 +1,10 @@
 //! Ends a node without a long pause for the cluster, and without lost replies.
 
 use quorate_base::time::{Instant, Now, Span};
+use quorate_group::{ClientPort, End, Notice};
 use quorate_raft::NodeId;
 
-use crate::blocking::End;
-use crate::{Node, Notice};
+use crate::Node;
 
 /// How long a node that is shutting down waits for the end of requests and for its successor.
 const SHUTDOWN_TIMEOUT: Span = Span::milliseconds(3_000);
@@ -22,7 +22,8 @@ impl Node {
     pub fn shut_down(&mut self, now: Now) {
         if self.shutdown.is_none() {
             self.group.blocked.end_all(End::Shutdown);
-            self.etcd.shut_down(&mut self.unsent);
+            self.shared.is_shutting_down = true;
+            self.for_each_port(|port, cluster| port.shut_down(cluster));
             self.shutdown = Some(Shutdown { deadline: now.monotonic + SHUTDOWN_TIMEOUT, successor: None });
             self.choose_successor(now);
         }
@@ -32,7 +33,7 @@ impl Node {
     /// called again.
     pub(super) fn choose_successor(&mut self, now: Now) {
         let successor = self.group.replica.transfer_leadership(now);
-        self.notices.push(Notice::ShuttingDown { successor });
+        self.shared.notices.push(Notice::ShuttingDown { successor });
         self.shutdown = self.shutdown.map(|shutdown| Shutdown { successor, ..shutdown });
     }
 
@@ -44,10 +45,8 @@ impl Node {
         let is_replaced = successor.is_none() || leader.is_some_and(|leader| leader != self.id);
         let is_done = is_replaced
             && self.group.is_idle()
-            && self.long_replies.is_empty()
             && self.peers.is_flushed()
-            && self.clients.is_flushed()
-            && self.etcd.is_flushed();
+            && self.ports.for_clients().all(ClientPort::is_flushed);
         is_done || deadline <= now.monotonic
     }
 }

@@ -42,15 +42,12 @@ pub use events::{
 use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands as commands;
-use quorate_commands::{Batch, Invocation, Run, Update, large};
+use quorate_commands::{Batch, Invocation, LeaderState, Update, large, leader_states};
 use quorate_raft::{
     Change, Config, Effects, EntryRange, Index, Membership, NodeId, Payload, Position, ProposalOutcome, Raft,
     ReadId, Recovered, SnapshotId, Status, Term, WriteAck,
 };
-use quorate_store::etcd::{Leases, LoggedRenewals, Renewals};
-use quorate_store::{
-    BlockingEvent, ClusterTime, ClusterVersion, Database, MemoryLimit, OutdatedKey, RequestId, Store, Value,
-};
+use quorate_store::{BlockingEvent, ClusterVersion, MemoryLimit, OutdatedKey, RequestId, Store, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::clock::ClusterClock;
@@ -105,8 +102,8 @@ pub struct Replica {
     /// The commands that other threads execute.
     pub large: LargeCommands,
     clock: ClusterClock,
-    /// The renewals of leases that the store does not contain yet, if this replica leads.
-    pub renewals: Renewals,
+    /// What this replica knows beside the store while it leads.
+    pub leader_states: Vec<Box<dyn LeaderState>>,
     /// The last entry that this replica has proposed to delete expired keys or to correct the wall offset.
     /// There is at most one such entry that is not committed.
     last_internal: Option<Index>,
@@ -187,7 +184,7 @@ impl Replica {
             reads_after_entries: VecDeque::new(),
             large: LargeCommands::default(),
             clock,
-            renewals: Renewals::default(),
+            leader_states: leader_states(),
             last_internal: None,
             last_unblocking: None,
             last_eviction: None,
@@ -520,14 +517,10 @@ impl Replica {
         // error: if an earlier attempt is in the log, the client must get the reply to that attempt.
         let is_read = batch.is_read_only() && !(is_write && once.is_some())
             || is_write && once.is_none() && self.changes_nothing(now, batch);
-        // If a lease has ended, but its keys are not deleted yet, reads of its database go through the log,
-        // which deletes them first. So no client reads a lock that already belongs to another client.
-        let may_read_leased = |read: Invocation<'_>| {
-            read.database == Database::ETCD && matches!(read.command.run, Run::Read(_))
-        };
-        let has_ended_lease =
-            is_read && self.may_have_ended_lease(now) && batch.commands().any(may_read_leased);
-        if batch.is_empty() || is_read && !has_ended_lease {
+        let time = self.clock.time(now.monotonic);
+        let is_stale =
+            is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
+        if batch.is_empty() || is_read && !is_stale {
             let id = self.add_read(reply_to, request);
             self.raft.read(id);
         } else if self.must_wait_for_memory(batch) {
@@ -588,36 +581,20 @@ impl Replica {
     /// lease would end when the entry is applied, first proposes another entry that contains the renewals.
     fn propose(&mut self, now: Now, once: Option<&RequestId>, batch: &Batch) -> ProposalOutcome {
         let time = self.clock.time(now.monotonic);
-        if let Some((stamp, renewals)) = self.due_renewals(time) {
-            let command = commands::etcd::renewals_command(&renewals);
-            let outcome = self.raft.propose(Payload::Command(Update::encode(stamp, None, &command)));
-            if !matches!(outcome, ProposalOutcome::Appended(_)) {
+        let is_behind = !self.has_applied_term() && self.version() >= ClusterVersion::V4;
+        let mut rejection = None;
+        for state in &mut self.leader_states {
+            state.log_before(&self.store, time, is_behind, &mut |stamp, command| {
+                let outcome = self.raft.propose(Payload::Command(Update::encode(stamp, None, command)));
+                let is_appended = matches!(outcome, ProposalOutcome::Appended(_));
+                rejection = (!is_appended).then_some(outcome);
+                is_appended
+            });
+            if let Some(outcome) = rejection {
                 return outcome;
             }
-            self.renewals.set_logged(&renewals);
         }
         self.raft.propose(Payload::Command(Update::encode(time, once, batch)))
-    }
-
-    /// The renewals of leases that must be in the log before an entry with the timestamp `time`; see
-    /// [`Renewals::due`].
-    fn due_renewals(&self, time: ClusterTime) -> Option<(ClusterTime, LoggedRenewals)> {
-        match self.store.databases().get(Database::ETCD).etcd() {
-            Some(etcd) => self.renewals.due(etcd.leases(), time),
-            // This new leader has not applied all entries of earlier terms yet, and these can create leases.
-            None if !self.has_applied_term() && self.version() >= ClusterVersion::V4 => {
-                self.renewals.due(&Leases::default(), time)
-            }
-            None => None,
-        }
-    }
-
-    /// Whether a lease may have ended, although its keys are not deleted yet.
-    fn may_have_ended_lease(&self, now: Now) -> bool {
-        let etcd = self.store.databases().get(Database::ETCD).etcd();
-        etcd.is_some_and(|etcd| {
-            self.renewals.may_have_ended_lease(etcd.leases(), self.clock.time(now.monotonic))
-        })
     }
 
     /// Proposes the first `count` commands of a client, or fewer if they need much memory, or all if the
@@ -670,7 +647,7 @@ impl Replica {
     fn update_clock(&mut self, now: Now) {
         if !self.raft.is_leader() {
             (self.last_internal, self.last_unblocking, self.last_eviction) = (None, None, None);
-            self.renewals = Renewals::default();
+            self.leader_states = leader_states();
             self.proposed_version = ClusterVersion::default();
             return self.clock.reset();
         }
@@ -687,16 +664,16 @@ impl Replica {
         }
     }
 
-    /// If a key has expired, proposes an entry that deletes it on all replicas. If there are leases, a new
-    /// leader does this at once, because `propose` then first renews all leases.
+    /// If a key has expired, proposes an entry that deletes it on all replicas. Also if a
+    /// [`LeaderState`] needs an entry, because `propose` writes that first.
     fn propose_expiry(&mut self, now: Now) {
         if !self.raft.is_leader() || !self.clock.allows_writes() {
             return;
         }
         let time = self.clock.time(now.monotonic);
-        let must_renew_leases = self.renewals.is_new_leader() && self.store.next_lease_end().is_some();
+        let needs_entry = self.leader_states.iter().any(|state| state.needs_entry(&self.store));
         let has_expired = self.store.next_expiry().is_some_and(|expiry| expiry <= time);
-        if must_renew_leases || has_expired {
+        if needs_entry || has_expired {
             self.propose_internal(now, &Batch::one(&["_expire"]));
         }
     }

@@ -103,13 +103,12 @@ impl Replica {
             let value = match invocation.command.run {
                 Run::CountReplicas => self.count_replicas(&invocation),
                 Run::Lease => {
-                    let value =
-                        commands::etcd::execute_lease_request(&self.store, &invocation, &mut self.renewals);
-                    let Some(value) = value else {
+                    let mut states = self.leader_states.iter_mut();
+                    let Some(value) = states.find_map(|state| state.execute(&self.store, &invocation)) else {
                         // The lease may have ended, so the request must be repeated. `NotLeader` makes the
                         // node that has forwarded it do that, but also stops that node's other requests for a
                         // moment. So it is only used right after an election.
-                        let response = if self.renewals.is_new_leader() {
+                        let response = if self.leader_states.iter().any(|state| state.is_new()) {
                             Response::NotLeader(Request::new(batch))
                         } else {
                             Response::Busy

@@ -17,7 +17,7 @@ impl World {
         for (connection, (wire, side)) in &machine.wires {
             if self.network.wires.get(wire).is_some_and(|wire| wire.pipes[*side].has_ended) {
                 let mut requests = process.node.group.pending.requests.iter();
-                let in_progress = requests.find(|(_, request)| request.client == *connection);
+                let in_progress = requests.find(|(_, request)| request.client.client() == Some(*connection));
                 machine.abandoned.insert(*connection, in_progress.map(|(number, _)| *number));
             }
         }
@@ -28,7 +28,8 @@ impl World {
         let machine = &self.machines[at];
         let Some(process) = &machine.process else { return Ok(()) };
         for (number, request) in &process.node.group.pending.requests {
-            if machine.abandoned.get(&request.client).is_some_and(|earlier| *earlier != Some(*number)) {
+            let abandoned = request.client.client().and_then(|client| machine.abandoned.get(&client));
+            if abandoned.is_some_and(|earlier| *earlier != Some(*number)) {
                 return fail("C19", format!("node {at} begins {number:?} for {:?}", request.client));
             }
         }

@@ -14,7 +14,7 @@
 //!
 //! Known limitation: nodes cannot repair their disks from other nodes.
 
-use quorate_node::recovery::Storage;
+use quorate_group::recovery::Storage;
 use quorate_raft::{NodeId, Payload};
 use quorate_storage::disk::{Disk, SimDisk, Survival};
 

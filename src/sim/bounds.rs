@@ -3,8 +3,8 @@
 
 use quorate_base::limits::{MAILBOX_BATCHES_MAX, REPLY_BYTES_MAX, SNAPSHOT_REQUESTS_MAX, VALUE_BYTES_MAX_V3};
 use quorate_base::time::{Now, Span};
-use quorate_node::FollowerReads;
-use quorate_node::pending::{Pending, additional_timeout};
+use quorate_group::FollowerReads;
+use quorate_group::pending::{Pending, additional_timeout};
 use quorate_raft::{Envelope, Message, NodeId};
 use quorate_store::Database;
 

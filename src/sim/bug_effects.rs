@@ -3,21 +3,23 @@
 //! The simulator injects them from outside, so the node has no code for them. It changes the state of a node
 //! between two turns, the results of a turn, the bytes on a connection, or the recovered state.
 
+use std::any::Any;
+
 use quorate_base::codec;
 use quorate_base::limits::FRAME_BYTES_MAX;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::etcd::{EtcdRequest, Operation, PutRequest, Txn};
 use quorate_commands::{Batch, Update};
-use quorate_node::peers::{Caller, Hello, PeerMessage};
-use quorate_node::pending::Outcome;
-use quorate_node::workers::{LogReport, SnapshotReport, SnapshotRequest};
-use quorate_node::{Action, BlockedRequest, ClientBatch, ConnectionId, Group, Node, pending};
+use quorate_group::peers::{Caller, Hello, PeerMessage};
+use quorate_group::workers::{LogReport, SnapshotReport, SnapshotRequest};
+use quorate_group::{Action, BlockedRequest, ClientBatch, ConnectionId, Group, Outcome, Requester, pending};
+use quorate_node::Node;
 use quorate_raft::{
     AppendOutcome, Entry, Envelope, HardState, LogStart, Message, NodeId, Payload, Position, Recovered,
     WriteAck,
 };
 use quorate_replica::{Event as ReplicaEvent, Replica, Request, RequestNumber, Response};
-use quorate_store::etcd::{LeaseId, LoggedRenewals};
+use quorate_store::etcd::{LeaseId, LoggedRenewals, Renewals};
 use quorate_store::{BlockingEvent, ClusterTime, EvictionPolicy, MemoryLimit, Value};
 use quorate_wire::frame::{FRAME_HEAD_BYTES, Frames, append_frame};
 use quorate_wire::resp::{Protocol, ReplyWriter};
@@ -89,15 +91,20 @@ impl World {
                 node.group.replica.configure_memory_limit(MemoryLimit { policy, ..memory_limit });
             }
             // The node never notices that it is cut off.
-            Bug::KeepCachesWhenCutOff => node.up_to_date.confirmed = now.monotonic,
+            Bug::KeepCachesWhenCutOff => node.ports.redis.up_to_date.confirmed = now.monotonic,
             Bug::IgnorePause => node.pause.last_turn = now.monotonic,
             Bug::AcceptOldAck => {
                 if let Some(ack) = bug_state.ack_before_restart {
                     node.group.replica.write_completed(ack);
                 }
             }
-            Bug::TrustLoggedLeases if node.group.replica.renewals.is_new_leader() => {
-                node.group.replica.renewals.set_logged(&LoggedRenewals::All(ClusterTime::default()));
+            Bug::TrustLoggedLeases => {
+                let states = node.group.replica.leader_states.iter_mut().filter(|state| state.is_new());
+                for renewals in
+                    states.filter_map(|state| (&mut **state as &mut dyn Any).downcast_mut::<Renewals>())
+                {
+                    renewals.set_logged(&LoggedRenewals::All(ClusterTime::default()));
+                }
             }
             Bug::SubmitTwice => {
                 let queue = &mut node.group.pending.queue;
@@ -180,7 +187,7 @@ impl World {
             Bug::ResendAfterLostConnection => {
                 let pending = &mut node.group.pending;
                 for (number, request) in std::mem::take(&mut bug_state.requests) {
-                    let is_lost = |outcome: &(ConnectionId, Outcome)| {
+                    let is_lost = |outcome: &(Requester, Outcome)| {
                         let is_uncertain =
                             matches!(&outcome.1, Outcome::Failed(error) if error.starts_with("UNCERTAIN"));
                         outcome.0 == request.client && is_uncertain
@@ -493,7 +500,7 @@ impl World {
             quorate_commands::read(process.replica().store(), &read)
         });
         let mut reply = Vec::new();
-        quorate_node::write_value(&mut ReplyWriter::new(&mut reply, Protocol::default()), &value);
+        quorate_redis::write_value(&mut ReplyWriter::new(&mut reply, Protocol::default()), &value);
         Some(reply)
     }
 }
@@ -626,7 +633,7 @@ fn with_hidden_entries(mut bytes: &[u8]) -> Vec<u8> {
     let mut altered = Vec::new();
     while let Some((mut reply, used)) = parse(bytes) {
         if hide_delivered_entries(&mut reply) {
-            quorate_node::write_value(&mut ReplyWriter::new(&mut altered, Protocol::default()), &reply);
+            quorate_redis::write_value(&mut ReplyWriter::new(&mut altered, Protocol::default()), &reply);
         } else {
             altered.extend_from_slice(&bytes[..used]);
         }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_base::time::Instant;
 use quorate_commands::Batch;
-use quorate_node::ConnectionId;
-use quorate_node::pending::Pending;
+use quorate_group::ConnectionId;
+use quorate_group::pending::Pending;
 use quorate_raft::{MessageStamp, WriteAck};
 use quorate_replica::RequestNumber;
 

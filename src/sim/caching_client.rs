@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Span};
-use quorate_node::up_to_date;
+use quorate_redis::up_to_date;
 use quorate_store::Value;
 
 use super::clients;

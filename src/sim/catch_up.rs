@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_node::Notice;
+use quorate_group::Notice;
 use quorate_raft::{AppendOutcome, Entry, Envelope, Index, Message, NodeId, SnapshotId, Term, Transport};
 
 use super::events::Event;

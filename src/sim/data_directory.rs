@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::io;
 
 use quorate_base::limits::MAILBOX_BATCHES_MAX;
-use quorate_node::StorageRequests;
-use quorate_node::recovery::{Storage, StorageError};
-use quorate_node::workers::{
+use quorate_group::StorageRequests;
+use quorate_group::recovery::{Storage, StorageError};
+use quorate_group::workers::{
     IDLE, LogReport, LogRequest, LogWorker, SnapshotReport, SnapshotRequest, SnapshotWorker,
 };
 use quorate_raft::{Config, Index, Recovered};

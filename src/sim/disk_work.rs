@@ -2,7 +2,7 @@
 
 use quorate_base::limits::SNAPSHOTS_KEPT;
 use quorate_base::time::Span;
-use quorate_node::workers::{LogReport, SnapshotReport};
+use quorate_group::workers::{LogReport, SnapshotReport};
 use quorate_raft::NodeId;
 
 use super::bug::Bug;

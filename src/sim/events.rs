@@ -1,8 +1,8 @@
 //! The events of a run.
 
 use quorate_base::time::Span;
-use quorate_node::JobResult;
-use quorate_node::workers::{LogReport, SnapshotReport};
+use quorate_group::JobResult;
+use quorate_group::workers::{LogReport, SnapshotReport};
 
 use super::wires::{Path, Side, WireId};
 

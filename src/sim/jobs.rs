@@ -1,7 +1,7 @@
 //! The jobs of simulated nodes: large commands, and the encoding of long replies.
 
 use quorate_base::time::Span;
-use quorate_node::Job;
+use quorate_group::Job;
 
 use super::bug::Bug;
 use super::events::{Event, Report};

@@ -10,7 +10,7 @@
 //! * `caching_client.rs`: a client that caches values
 //! * `etcd_clients.rs`: clients of the etcd port, with locks, transactions and watches
 //! * `data_directory.rs`: log, snapshots and small files on a [`SimDisk`](quorate_storage::disk::SimDisk),
-//!   and the server's storage [`workers`](quorate_node::workers). Each of their steps takes a random time.
+//!   and the server's storage [`workers`](quorate_group::workers). Each of their steps takes a random time.
 //! * `world.rs`: the queue of events (`events.rs`), and the machines with their clocks
 //! * `turn.rs`: the event loop of each node
 //!

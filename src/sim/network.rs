@@ -11,10 +11,10 @@
 use quorate_base::codec;
 use quorate_base::identity::ClusterId;
 use quorate_base::time::{Instant, Span};
+use quorate_group::peers::handshake::Greeting;
+use quorate_group::peers::{ClusterKey, PeerMessage};
+use quorate_group::{ConnectionId, Received};
 use quorate_net::Address;
-use quorate_node::peers::handshake::Greeting;
-use quorate_node::peers::{ClusterKey, PeerMessage};
-use quorate_node::{ConnectionId, Received};
 use quorate_raft::Transport;
 use quorate_wire::frame::{FRAME_HEAD_BYTES, append_frame};
 

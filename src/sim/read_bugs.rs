@@ -1,8 +1,8 @@
 //! Injected bugs in reads on nodes that do not lead.
 
+use quorate_group::Outcome;
+use quorate_group::peers::PeerMessage;
 use quorate_node::Node;
-use quorate_node::peers::PeerMessage;
-use quorate_node::pending::Outcome;
 use quorate_raft::{Index, NodeId};
 use quorate_replica::{Reply, ReplyTo, Response};
 use quorate_store::Value;

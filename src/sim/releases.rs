@@ -6,7 +6,7 @@
 //! it does not support the version of its cluster, the administrator upgrades it.
 
 use quorate_base::time::Span;
-use quorate_node::Notice;
+use quorate_group::Notice;
 use quorate_store::SupportedVersions;
 
 use super::events::Event;

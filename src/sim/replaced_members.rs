@@ -2,7 +2,7 @@
 
 use quorate_base::identity::Incarnation;
 use quorate_base::time::Span;
-use quorate_node::peers::{Hello, PeerIdentities, Process};
+use quorate_group::peers::{Hello, PeerIdentities, Process};
 use quorate_raft::{Change, Index, NodeId};
 use quorate_storage::disk::SimDisk;
 use quorate_storage::node_files::{FileError, NodeFiles, NodeIdentity};

@@ -70,7 +70,7 @@ impl World {
         let count_max = self.clients.len();
         let Some(process) = &mut self.machines[at].process else { return };
         let queue = &mut process.node.group.pending.queue;
-        let is_copied = |batch: &quorate_node::ClientBatch| {
+        let is_copied = |batch: &quorate_group::ClientBatch| {
             batch.request.once.is_none() && has_script(batch.request.batch.commands())
         };
         let copies: Vec<_> = queue.iter().filter(|(_, batch)| is_copied(batch)).cloned().collect();

@@ -3,9 +3,10 @@
 use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::time::Span;
 use quorate_commands::{ProcessInfo, hash_password};
-use quorate_node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process as ProcessId};
-use quorate_node::recovery::{Storage, StorageError};
-use quorate_node::{Node, SnapshotSchedule};
+use quorate_group::SnapshotSchedule;
+use quorate_group::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process as ProcessId};
+use quorate_group::recovery::{Storage, StorageError};
+use quorate_node::Node;
 use quorate_raft::{Index, NodeId, Recovered};
 use quorate_storage::disk::{DurabilityBug, SimDisk, Survival};
 

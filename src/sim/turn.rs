@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 
 use quorate_base::time::{Now, Span};
 use quorate_base::work;
+use quorate_group::{Action, ConnectionId, Job, Notice};
+use quorate_node::Node;
 use quorate_node::turn::{
     Step, Surroundings, {self},
 };
-use quorate_node::{Action, ConnectionId, Job, Node, Notice};
 use quorate_raft::{NodeId, Status};
 use quorate_storage::node_files::{MemberIdentity, NodeFiles};
 use quorate_store::UnsupportedVersion;

@@ -2,8 +2,8 @@
 //! commands.
 
 use quorate_base::work;
+use quorate_group::workers::LogReport;
 use quorate_node::turn::Step;
-use quorate_node::workers::LogReport;
 
 use super::bug::Bug;
 use super::machine::Process;

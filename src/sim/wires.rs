@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_base::time::{Instant, Span};
+use quorate_group::ConnectionId;
 use quorate_net::Address;
-use quorate_node::ConnectionId;
 use quorate_wire::frame::FRAME_HEAD_BYTES;
 
 /// A network path in one direction: the numbers of the sending and the receiving machine.

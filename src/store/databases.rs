@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::changes::Change;
 use super::deleted::DeletedKeys;
 use super::entry::{Entry, Revision};
-use super::etcd::Part;
+use super::extension;
 use super::key::Key;
 use super::keyspace::{Count, Keyspace};
 use super::settings::Settings;
@@ -238,18 +238,27 @@ impl Databases {
                 count_max -= self.change(database, |space| space.remove_expired_fields(count_max));
             }
         }
-        while let Some(lease) = self.get(Database::ETCD).ended_lease() {
-            self.change(Database::ETCD, |space| space.end_lease(lease));
-        }
-        if self.get(Database::ETCD).has_expired_etcd_keys() {
-            self.change(Database::ETCD, |space| space.remove_expired(usize::MAX));
+        for database in Database::all().take(self.spaces.len()) {
+            while self.get(database).extension_expiry().is_some_and(|expiry| expiry <= self.clock()) {
+                self.change(database, Keyspace::expire_in_extension);
+            }
+            // An extension shows a key until it is deleted.
+            if self.is_extended(database) && self.get(database).has_expired_keys() {
+                self.change(database, |space| space.remove_expired(usize::MAX));
+            }
         }
     }
 
-    /// Adds metadata of the etcd API from a snapshot. `None` if it is invalid.
-    pub(super) fn restore_etcd(&mut self, part: Part) -> Option<()> {
-        self.create_up_to(index_of(Database::ETCD));
-        self.spaces[index_of(Database::ETCD)].restore_etcd(part)
+    /// Whether another API uses the keys of a database. Then they are neither evicted nor swapped.
+    pub fn is_extended(&self, database: Database) -> bool {
+        self.get(database).extension.is_some()
+    }
+
+    /// Adds a block of an extension from a snapshot. `None` if it is invalid.
+    pub(super) fn restore_extension(&mut self, block: &[u8]) -> Option<()> {
+        let (database, load) = *extension::IN_SNAPSHOTS.first()?;
+        self.create_up_to(index_of(database));
+        self.spaces[index_of(database)].restore_extension(block, load)
     }
 
     /// Adds the record of deleted keys from a snapshot. `None` if it is invalid.

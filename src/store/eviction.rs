@@ -44,7 +44,7 @@ impl Databases {
 
     /// The databases whose keys may be evicted.
     fn evictable(&self) -> impl Iterator<Item = Database> {
-        Database::all().filter(|database| self.get(*database).etcd().is_none())
+        Database::all().filter(|database| !self.is_extended(*database))
     }
 
     /// The number of keys that may be evicted.

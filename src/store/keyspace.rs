@@ -20,7 +20,7 @@ use super::bytes::Bytes;
 use super::changes::{Change, Changes, Effect};
 use super::deleted::DeletedKeys;
 use super::entry::{Entry, Revision};
-use super::etcd::{EtcdKeys, LeaseId, Part};
+use super::extension::{Extension, Load};
 use super::garbage::{FREED_PER_TURN, Garbage};
 use super::key::Key;
 use super::object::{Collection, ExpiringHash, Object, Removed, WrongType};
@@ -37,7 +37,7 @@ const SEPARATELY_MARKED_KEYS_MAX: usize = 10_000;
 /// the same clock, wall-clock offset and revision counter; see [`Databases`](super::Databases).
 #[derive(Clone, Debug, Default)]
 pub struct Keyspace {
-    entries: Table,
+    pub(super) entries: Table,
     /// The keys that expire, by expiry time.
     expirations: BTreeSet<(ClusterTime, Key)>,
     /// The hashes with fields that expire, by the expiry time of the next field.
@@ -54,7 +54,7 @@ pub struct Keyspace {
     /// record them.
     deleted: DeletedKeys,
     /// The sum of the digests of all entries.
-    digest: u64,
+    pub(super) digest: u64,
     /// The number of random choices since the last log entry.
     choices: Choices,
     /// How often [`Keyspace::get`] has not found a key, and how often it has.
@@ -76,8 +76,8 @@ pub struct Keyspace {
     pub(super) old_entries: OldEntries,
     /// All writes, if this is an [`Excerpt`](super::Excerpt).
     pub(super) writes: Option<Vec<Write>>,
-    /// What the etcd API needs to know about the keys. `None` until an etcd client has used this database.
-    etcd: Option<Box<EtcdKeys>>,
+    /// What another API knows about the keys. `None` until one of its clients has used this database.
+    pub(super) extension: Option<Box<dyn Extension>>,
 }
 
 /// A call of [`Keyspace::put`], [`Keyspace::change`] or [`Keyspace::take`], with the new value.
@@ -211,16 +211,10 @@ impl Keyspace {
         mem::take(&mut self.changes.list)
     }
 
-    /// The sum of the digests of all entries, of the deleted keys, and of the metadata for the etcd API.
+    /// The sum of the digests of all entries, of the deleted keys, and of the extension.
     pub(super) fn digest(&self) -> u64 {
-        let etcd = self.etcd.as_ref().map_or(0, |etcd| etcd.digest());
-        self.digest.wrapping_add(self.deleted.digest()).wrapping_add(etcd)
-    }
-
-    /// The hash for the hash requests of the etcd maintenance API. It covers all entries, and is equal on all
-    /// nodes that have executed the same commands. Leases do not count: their renewals have no revision.
-    pub fn etcd_hash(&self) -> u32 {
-        u32::try_from(self.digest >> 32).expect("32 bits")
+        let extension = self.extension.as_ref().map_or(0, |extension| extension.digest());
+        self.digest.wrapping_add(self.deleted.digest()).wrapping_add(extension)
     }
 
     /// Recalculates the sum of the digests of all entries. `digest_of` returns the digest of an entry:
@@ -341,90 +335,37 @@ impl Keyspace {
         self.entries.range(from)
     }
 
-    /// When the next key, field of a hash, or lease of the etcd API expires.
+    /// When the next key, field of a hash, or part of the extension expires.
     pub(super) fn next_expiry(&self) -> Option<ClusterTime> {
         let first = [&self.expirations, &self.field_expirations].map(BTreeSet::first);
         let keys = first.into_iter().flatten().map(|(expires_at, _)| *expires_at);
-        keys.chain(self.next_lease_end()).min()
+        keys.chain(self.extension_expiry()).min()
     }
 
-    /// When the next lease ends.
-    pub(super) fn next_lease_end(&self) -> Option<ClusterTime> {
-        self.etcd.as_ref()?.leases().first().map(|(end, _)| end)
+    /// When the next part of the extension expires.
+    pub(super) fn extension_expiry(&self) -> Option<ClusterTime> {
+        self.extension.as_ref()?.next_expiry()
     }
 
-    /// What the etcd API needs to know about the keys. `None` if it was never used with this database.
-    pub fn etcd(&self) -> Option<&EtcdKeys> {
-        self.etcd.as_deref()
-    }
-
-    /// Like [`Keyspace::etcd`], to change leases or to delete old changes.
-    pub fn etcd_mut(&mut self) -> Option<&mut EtcdKeys> {
-        self.etcd.as_deref_mut()
-    }
-
-    /// From now on, records what the etcd API needs to know about the keys. The first call takes time
-    /// proportional to the number of keys.
-    pub fn enable_etcd(&mut self) {
-        if self.etcd.is_none() {
-            let strings = self.entries.iter().filter(|(_, entry)| matches!(entry.value(), Object::String(_)));
-            self.etcd = Some(Box::new(EtcdKeys::new(strings.map(|(key, _)| key.as_bytes()))));
-        }
-    }
-
-    /// Adds the changes since the previous call of this function to the history for the etcd API. From now
-    /// on, the keys that were written belong to `lease`, or to no lease if it is `None`.
-    pub fn record_etcd_changes(&mut self, lease: Option<LeaseId>) {
-        let Keyspace { entries, etcd, .. } = self;
-        if let Some(etcd) = etcd {
-            etcd.record(lease, |key| match entries.get(&Key::new(key)).map(Entry::value) {
-                Some(Object::String(bytes)) => Some(&**bytes),
-                _ => None,
-            });
-        }
-    }
-
-    /// Must be called after each command: for the etcd API, all changes of a command are one revision.
-    /// From cluster version 6 on, a whole script counts as one command, because it may still be undone.
-    pub(super) fn end_command(&mut self) {
-        if self.etcd.is_some() {
-            self.end_etcd_command();
-        }
-    }
-
-    /// The part of [`Keyspace::end_command`] that is only needed if the etcd API is in use. It is not
-    /// inlined.
-    fn end_etcd_command(&mut self) {
-        if self.old_entries.is_recording() && self.version >= ClusterVersion::V6 {
-            return;
-        }
-        self.record_etcd_changes(None);
-        let (clock, version) = (self.clock, self.version());
-        if let Some(etcd) = &mut self.etcd {
-            etcd.end_command(clock, version);
-        }
-    }
-
-    /// A lease whose time has passed, and whose keys must now be deleted.
-    pub(super) fn ended_lease(&self) -> Option<LeaseId> {
-        let (end, id) = self.etcd.as_ref()?.leases().first()?;
-        (end <= self.clock).then_some(id)
-    }
-
-    /// Deletes a lease with its keys.
-    pub fn end_lease(&mut self, id: LeaseId) {
-        let Some(etcd) = &mut self.etcd else { return };
-        let keys: Vec<Key> = etcd.keys_of(id).map(|key| Key::new(key)).collect();
-        etcd.remove_lease(id);
+    /// Removes the part of the extension that expires next, and the keys that end with it.
+    pub(super) fn expire_in_extension(&mut self) {
+        let keys = self.extension.as_mut().map(|extension| extension.expire_next()).unwrap_or_default();
         keys.iter().for_each(|key| drop(self.take(key)));
-        self.record_etcd_changes(None);
     }
 
-    /// Whether the etcd API is in use and keys have expired. That API shows a key until it is deleted, so
-    /// these keys must be deleted at once.
-    pub(super) fn has_expired_etcd_keys(&self) -> bool {
-        let first = self.expirations.first().filter(|_| self.etcd.is_some());
-        first.is_some_and(|(expires_at, _)| *expires_at <= self.clock)
+    /// Must be called after each command. From cluster version 6 on, a whole script counts as one command,
+    /// because it may still be undone.
+    pub(super) fn end_command(&mut self) {
+        if let Some(extension) = &mut self.extension
+            && !(self.old_entries.is_recording() && self.version >= ClusterVersion::V6)
+        {
+            extension.end_command(&self.entries, self.clock, self.version);
+        }
+    }
+
+    /// Whether keys have expired, and are not deleted yet.
+    pub(super) fn has_expired_keys(&self) -> bool {
+        self.expirations.first().is_some_and(|(expires_at, _)| *expires_at <= self.clock)
     }
 
     /// Whether fields of hashes have expired.
@@ -478,13 +419,13 @@ impl Keyspace {
             snapshot,
             changes,
             old_entries,
-            etcd,
+            extension,
             garbage,
             ..
         } = self;
         entries.update(key, |key, found| {
             old_entries.save(key, found.as_deref());
-            note_for_etcd(etcd, key, found.as_deref());
+            before_change(extension, key, found.as_deref());
             changes.add_written(key, found.as_deref(), clock, expiry);
             let old_expiry = found.as_ref().and_then(|entry| entry.expires_at());
             // If the old value has expired, the key counts as new and does not keep the old expiry time.
@@ -517,8 +458,8 @@ impl Keyspace {
             }
             None => drop(self.take(&key)),
         }
-        if let Some(etcd) = self.etcd.as_mut().filter(|_| self.version >= ClusterVersion::V6) {
-            etcd.forget_noted();
+        if let Some(extension) = self.extension.as_mut().filter(|_| self.version >= ClusterVersion::V6) {
+            extension.forget_changes();
         }
     }
 
@@ -622,7 +563,7 @@ impl Keyspace {
         if let Some(times) = &self.access_times {
             times.record(key.hash(), clock);
         }
-        note_for_etcd(&mut self.etcd, &key, Some(entry));
+        before_change(&mut self.extension, &key, Some(entry));
         self.old_entries.save(&key, Some(entry));
         self.changes.add_written(&key, Some(entry), clock, Expiry::Keep);
         if let Some(snapshot) = &mut self.snapshot {
@@ -663,7 +604,7 @@ impl Keyspace {
     /// Removes an entry, without recording for WATCH that the key was deleted.
     fn remove(&mut self, key: &Key) -> Option<Entry> {
         let (key, entry) = self.entries.remove_entry(key)?;
-        note_for_etcd(&mut self.etcd, &key, Some(&entry));
+        before_change(&mut self.extension, &key, Some(&entry));
         self.old_entries.save(&key, Some(&entry));
         self.digest = self.digest.wrapping_sub(entry.digest(&key));
         self.memory -= entry.memory(&key);
@@ -703,8 +644,8 @@ impl Keyspace {
         if marks_each {
             self.entries.iter().for_each(|(key, entry)| self.deleted.add(key.hash(), entry.revision()));
         }
-        if self.etcd.is_some() {
-            self.entries.iter().for_each(|(key, entry)| note_for_etcd(&mut self.etcd, key, Some(entry)));
+        if self.extension.is_some() {
+            self.entries.iter().for_each(|(key, entry)| before_change(&mut self.extension, key, Some(entry)));
         }
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.save_all(&mut self.entries);
@@ -765,9 +706,9 @@ impl Keyspace {
     /// Starts a snapshot in blocks of about this size. `database` is the present number of this keyspace,
     /// which SWAPDB can change before the snapshot is complete.
     pub(super) fn begin_snapshot(&mut self, database: Database, bytes: usize) {
-        let etcd = self.etcd.as_ref().map(|etcd| etcd.snapshot());
+        let extension = self.extension.as_ref().map(|extension| extension.snapshot());
         let deleted = Block::of_deleted(database, &self.deleted);
-        self.snapshot = Some(Box::new(KeySnapshot::new(database, self.revision, bytes, etcd, deleted)));
+        self.snapshot = Some(Box::new(KeySnapshot::new(database, self.revision, bytes, extension, deleted)));
     }
 
     /// The number of this database when the snapshot in progress began.
@@ -821,14 +762,11 @@ impl Keyspace {
         self.entries.split_large_buckets();
     }
 
-    /// Adds metadata of the etcd API from a snapshot. `None` if it is invalid.
-    pub(super) fn restore_etcd(&mut self, part: Part) -> Option<()> {
-        match &mut self.etcd {
-            Some(etcd) => etcd.restore(part),
-            None => {
-                self.etcd = Some(Box::new(EtcdKeys::of_first(&part)?));
-                Some(())
-            }
+    /// Adds a block of the extension from a snapshot. `None` if it is invalid.
+    pub(super) fn restore_extension(&mut self, block: &[u8], load: Load) -> Option<()> {
+        match &mut self.extension {
+            Some(extension) => extension.restore(block),
+            None => load(block).map(|extension| self.extension = Some(extension)),
         }
     }
 
@@ -872,14 +810,14 @@ impl PartialEq for Keyspace {
             deleted,
             digest,
             memory,
-            etcd,
+            extension,
             ..
         } = self;
         (entries, expirations, field_expirations)
             == (&other.entries, &other.expirations, &other.field_expirations)
             && (clock, wall_offset) == (&other.clock, &other.wall_offset)
             && (revision, deleted, digest) == (&other.revision, &other.deleted, &other.digest)
-            && (memory, etcd) == (&other.memory, &other.etcd)
+            && (memory, extension) == (&other.memory, &other.extension)
     }
 }
 
@@ -901,20 +839,11 @@ impl Expiry {
     }
 }
 
-/// Must be called before a key changes. If the etcd API is in use, remembers the old value for its history.
-fn note_for_etcd(etcd: &mut Option<Box<EtcdKeys>>, key: &Key, old: Option<&Entry>) {
-    if let Some(etcd) = etcd {
-        note_old_value(etcd, key, old);
+/// Must be called before a key changes.
+fn before_change(extension: &mut Option<Box<dyn Extension>>, key: &Key, old: Option<&Entry>) {
+    if let Some(extension) = extension {
+        extension.before_change(key, old);
     }
-}
-
-/// The part of [`note_for_etcd`] that is only needed if the etcd API is in use. It is not inlined.
-fn note_old_value(etcd: &mut EtcdKeys, key: &Key, old: Option<&Entry>) {
-    let string = match old.map(Entry::value) {
-        Some(Object::String(bytes)) => Some(&**bytes),
-        _ => None,
-    };
-    etcd.note(key.as_bytes(), string);
 }
 
 /// Updates an index of expiry times if the expiry time of a key has changed from `old` to `new`.

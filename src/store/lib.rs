@@ -32,6 +32,7 @@ pub mod etcd;
 mod event_classes;
 mod eviction;
 mod excerpt;
+mod extension;
 mod garbage;
 mod key;
 mod keyspace;

@@ -267,11 +267,6 @@ impl Store {
         self.databases.next_expiry()
     }
 
-    /// When the next lease of the etcd API ends.
-    pub fn next_lease_end(&self) -> Option<ClusterTime> {
-        self.databases.get(Database::ETCD).next_lease_end()
-    }
-
     /// A digest of the whole state, equal on all nodes that have applied the same entries. It is updated with
     /// every change, so this call is cheap.
     pub fn digest(&self) -> u64 {

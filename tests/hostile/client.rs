@@ -135,6 +135,8 @@ fn execute(request: &OwnedRequest) {
         | Run::Block
         | Run::CountReplicas
         | Run::Lease
+        | Run::ReadGuarded(_)
+        | Run::WriteGuarded(..)
         | Run::Publish { .. } => {
             let mut batch = Batch::default();
             if let Err(error) = batch.push(command, command.arguments(&words)) {

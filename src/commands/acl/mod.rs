@@ -19,10 +19,10 @@
 //! * Names of users are UTF-8 text.
 
 mod missing;
-mod permissions;
+pub(crate) mod permissions;
 mod rules;
 
-pub use permissions::{Access, allows_subscriptions, allows_watch, check_local};
+pub use permissions::{Access, allows_subscriptions, check_local};
 pub(super) use permissions::{Denial, check};
 use quorate_base::hexadecimal;
 use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, User, Users, Value};

@@ -6,7 +6,6 @@
 use std::fmt;
 
 use quorate_base::limits::KEY_BYTES_MAX;
-use quorate_store::etcd::{KeyRange, RangeEnd};
 use quorate_store::{Bytes, KeyPattern, Permissions, Store, User, UserId, Users};
 use quorate_wire::resp::number::matches;
 
@@ -14,9 +13,9 @@ use crate::context::subscriptions::{Kind, Subscriptions};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::{bitfields, sort};
+use crate::pubsub;
 use crate::spec::{CATEGORY_NAMES, Command, Flags, KeyUse};
 use crate::table::find_name;
-use crate::{etcd, pubsub};
 
 /// Why a command is not executed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -93,11 +92,6 @@ pub(crate) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), Co
 /// The part of `check` that decides, before the denial becomes an error reply.
 fn find_denial(store: &Store, invocation: &Invocation<'_>) -> Result<(), Denial> {
     let users = store.users();
-    // A request of the etcd API needs permissions for the ranges of keys that it accesses.
-    if let Some(accesses) = etcd::accesses(store.databases(), invocation) {
-        let user = find_user(users, invocation.user).ok_or(Denial::NotAuthenticated)?;
-        return accesses.iter().try_for_each(|(name, range)| check_range(user, name, range));
-    }
     // An internal command needs the permissions for the commands that the client has sent.
     let names: &[&[u8]] = match invocation.command.name {
         "_exec" => &[b"multi", b"exec"],
@@ -118,7 +112,7 @@ fn find_denial(store: &Store, invocation: &Invocation<'_>) -> Result<(), Denial>
 
 /// The user as which a client sends commands: without authentication, the default user if it needs no
 /// password. `None` if the user was disabled or deleted, even if there is a new user with the same name.
-fn find_user<'a>(users: &'a Users, id: Option<UserId<'_>>) -> Option<&'a User> {
+pub(crate) fn find_user<'a>(users: &'a Users, id: Option<UserId<'_>>) -> Option<&'a User> {
     let user = match id {
         None => Some(users.default_user()).filter(|user| user.needs_no_password),
         Some(UserId { name, created }) => users.get(name).filter(|user| user.created == created),
@@ -171,7 +165,7 @@ pub(super) fn check_user(user: &User, command: &Command, arguments: &[&[u8]]) ->
 
 /// Whether `check` succeeds for one of the user's sets of permissions. If not, returns the error that was
 /// found latest in the order of the checks, or for the last argument.
-fn any_permits(
+pub(crate) fn any_permits(
     user: &User,
     arguments: &[&[u8]],
     check: impl Fn(&Permissions) -> Result<(), Denial>,
@@ -228,45 +222,8 @@ fn check_permissions(
     }
 }
 
-/// For the etcd API: checks whether a user may access every key in a range. `name` is the Redis command with
-/// the same effect on one key, such as `get`.
-fn check_range(user: &User, name: &str, range: &KeyRange) -> Result<(), Denial> {
-    let command = find_name(name.as_bytes()).expect("it is in the table");
-    let needs = Needs { read: name == "get", write: name != "get" };
-    any_permits(user, &[], |permissions| {
-        if !allows_command(permissions, command) {
-            return Err(Denial::Command(command.name));
-        }
-        let mut keys = permissions.keys.iter();
-        let is_allowed = match range.end {
-            RangeEnd::Single => allows_key(permissions, &range.start, needs),
-            _ => keys.any(|keys| needs.are_met_by(keys) && includes(&keys.pattern, range)),
-        };
-        if is_allowed { Ok(()) } else { Err(Denial::Key(range.start.to_vec())) }
-    })
-}
-
-/// Whether a pattern surely matches all keys in a range. Only a prefix with a star at the end is recognized.
-fn includes(pattern: &[u8], range: &KeyRange) -> bool {
-    let Some((b'*', prefix)) = pattern.split_last() else { return false };
-    if prefix.iter().any(|byte| b"*?[\\".contains(byte)) || !range.start.starts_with(prefix) {
-        return false;
-    }
-    let mut after_prefix = prefix.to_vec();
-    let Some(last) = after_prefix.last_mut() else { return true };
-    *last = last.wrapping_add(1);
-    // The range starts with a key that has the prefix. So all its keys have it if the end has it, too. The
-    // end is exclusive, so it can also be the first key after those with the prefix: `ac` for `ab*`.
-    match &range.end {
-        RangeEnd::Before(end) => {
-            end.len() > prefix.len() && end.starts_with(prefix) || **end == *after_prefix
-        }
-        RangeEnd::Single | RangeEnd::Unbounded => false,
-    }
-}
-
 /// Whether the rules permit a command. As in Redis, the last rule about the command decides.
-fn allows_command(permissions: &Permissions, command: &Command) -> bool {
+pub(crate) fn allows_command(permissions: &Permissions, command: &Command) -> bool {
     let rule = permissions.commands.iter().rev().find(|rule| concerns(&rule.subject, command));
     rule.map_or(permissions.allows_other_commands, |rule| rule.allows)
 }
@@ -284,9 +241,9 @@ fn concerns(subject: &str, command: &Command) -> bool {
 
 /// Which access to a key a command needs. For SET and BITFIELD, this depends on the other arguments.
 #[derive(Clone, Copy)]
-struct Needs {
-    read: bool,
-    write: bool,
+pub(crate) struct Needs {
+    pub(crate) read: bool,
+    pub(crate) write: bool,
 }
 
 impl Needs {
@@ -304,7 +261,7 @@ impl Needs {
     }
 
     /// Whether a rule about keys permits this access.
-    fn are_met_by(self, keys: &KeyPattern) -> bool {
+    pub(crate) fn are_met_by(self, keys: &KeyPattern) -> bool {
         (keys.is_readable || !self.read) && (keys.is_writable || !self.write)
     }
 }
@@ -346,13 +303,6 @@ pub fn allows_subscriptions(access: Access<'_>, client: u64, subscriptions: &Sub
     })
 }
 
-/// For watches of the etcd API: whether a client may watch the keys in a range.
-pub fn allows_watch(access: Access<'_>, range: &KeyRange) -> bool {
-    let Access { users, user } = access;
-    user.is_none() && users.is_open()
-        || find_user(users, user).is_some_and(|user| check_range(user, "get", range).is_ok())
-}
-
-fn allows_key(permissions: &Permissions, key: &[u8], needs: Needs) -> bool {
+pub(crate) fn allows_key(permissions: &Permissions, key: &[u8], needs: Needs) -> bool {
     permissions.keys.iter().any(|keys| needs.are_met_by(keys) && matches(&keys.pattern, key))
 }

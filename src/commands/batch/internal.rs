@@ -8,11 +8,10 @@ use super::Batch;
 use super::update::Update;
 use crate::cluster::to_version;
 use crate::error::CommandError;
-use crate::etcd;
 use crate::invocation::Invocation;
 use crate::keyspace::blocking::BLOCK;
 use crate::keyspace::transactions::{EXEC, WatchedKey};
-use crate::spec::{Flags, Run};
+use crate::spec::Run;
 use crate::table::find_name;
 
 /// The command `_exec` that executes `commands` if the watched keys have not changed.
@@ -85,12 +84,9 @@ pub fn without_growth(batch: &Batch) -> Batch {
             altered.set_memory_full();
         }
         altered.select(invocation.database);
-        let may_grow = |invocation: Invocation<'_>| {
-            invocation.command.flags.has(Flags::DENYOOM) || etcd::may_grow(&invocation)
-        };
         let is_rejected = match invocation.transaction().or_else(|| invocation.blocking()) {
-            Some(mut inner) => inner.any(may_grow),
-            None => may_grow(invocation.clone()),
+            Some(mut inner) => inner.any(|invocation| invocation.may_grow()),
+            None => invocation.may_grow(),
         };
         let pushed = if is_rejected {
             // With the argument `exec`, `_oom` returns the error of a transaction.
@@ -186,7 +182,7 @@ mod tests {
 
     #[test]
     fn requests_of_the_etcd_api_are_rejected_if_they_put_keys() {
-        use etcd::{DeleteRequest, EtcdRequest, Operation, PutRequest, Txn};
+        use crate::etcd::{self, DeleteRequest, EtcdRequest, Operation, PutRequest, Txn};
         let (key, value) = ("a".into(), Some("1".into()));
         let put = PutRequest { key, value, lease: None, keeps_lease: false, prev_kv: false };
         let range = quorate_store::etcd::KeyRange::single("a".into());

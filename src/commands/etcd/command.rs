@@ -5,10 +5,9 @@ use quorate_store::etcd::{LoggedRenewals, Renewals};
 use quorate_store::{Database, Store, Value};
 
 use super::requests::EtcdRequest;
-use super::{decode, encode, execute};
+use super::{encode, execute, permitted_request};
 use crate::batch::Batch;
 use crate::error::CommandError;
-use crate::execute::check;
 use crate::invocation::Invocation;
 use crate::table::find_name;
 
@@ -37,7 +36,7 @@ pub fn execute_lease_request(
     renewals: &mut Renewals,
 ) -> Option<Value> {
     let space = store.databases().get(Database::ETCD);
-    match check(store, invocation).and_then(|()| decode(&invocation.arguments())) {
+    match permitted_request(store, invocation) {
         Ok(request) => execute::lease_request(space, &request, renewals).map(|reply| encode(&reply)),
         Err(error) => Some(error.into()),
     }

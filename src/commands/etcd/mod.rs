@@ -1,9 +1,9 @@
 //! The requests of the etcd API, as internal commands.
 //!
-//! The node that receives a request translates it from JSON to one of three internal commands (`node::etcd`).
-//! `_etcd` is executed by all nodes, through the log. `_etcd_read` and `_etcd_lease` are executed by the
-//! leader. Each has one argument, an encoded [`EtcdRequest`], and returns an encoded [`EtcdReply`]. They use
-//! database 15; see [`store::etcd`](quorate_store::etcd).
+//! The node that receives a request translates it from JSON to one of three internal commands (in the etcd
+//! port). `_etcd` is executed by all nodes, through the log. `_etcd_read` and `_etcd_lease` are executed by
+//! the leader. Each has one argument, an encoded [`EtcdRequest`], and returns an encoded [`EtcdReply`]. They
+//! use database 15; see [`store::etcd`](quorate_store::etcd).
 //!
 //! `_etcd_lease` renews leases. The leader remembers the renewals, and writes them to the log from time to
 //! time with the internal command `_renewals`; see [`Renewals`](quorate_store::etcd::Renewals).
@@ -13,6 +13,8 @@
 //! | `requests` | the types of requests and replies |
 //! | `command` | the commands for these requests |
 //! | `check` | checks before a request is executed, with the limits of etcd |
+//! | `permissions` | whether a user may access a range of keys |
+//! | `leases` | what only the leader knows about leases |
 //! | `range` | reads, also of earlier revisions |
 //! | `selection` | reads in steps, for large responses |
 //! | `execute` | all other requests |
@@ -22,6 +24,8 @@
 mod check;
 mod command;
 mod execute;
+mod leases;
+mod permissions;
 mod range;
 mod requests;
 mod selection;
@@ -31,9 +35,9 @@ mod tests;
 
 pub use check::{check, check_duration};
 pub use command::{command, execute_lease_request, renewals_command};
+pub use permissions::allows_watch;
 use quorate_base::codec;
-use quorate_store::etcd::KeyRange;
-use quorate_store::{Database, Databases, Keyspace, Value};
+use quorate_store::{Database, Databases, Store, Value};
 use range::Room;
 pub use requests::{
     Comparison, DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation,
@@ -50,11 +54,11 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "_etcd" 2 [WRITE INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "Depends on the request"
         "Executes a request of the etcd API."
-        => Run::Write(write);
+        => Run::WriteGuarded(write, may_grow);
     "_etcd_read" 2 [READONLY INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(N) with N keys in the range"
         "Executes a request of the etcd API that only reads."
-        => Run::Read(read);
+        => Run::ReadGuarded(read);
     "_etcd_lease" 2 [READONLY INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(log N) with N leases"
         "Renews a lease, or returns its remaining time."
@@ -84,46 +88,39 @@ pub fn decode_reply(value: &Value) -> Option<EtcdReply> {
     codec::decode(bytes).ok()
 }
 
-fn decode(args: &Arguments<'_>) -> Result<EtcdRequest, CommandError> {
-    codec::decode(args[0]).map_err(|_| CommandError::new("invalid request of the etcd API"))
+fn decode(invocation: &Invocation<'_>) -> Result<EtcdRequest, CommandError> {
+    codec::decode(invocation.arguments()[0]).map_err(|_| CommandError::new("invalid request of the etcd API"))
+}
+
+/// The request in a command, if its user may access the keys.
+fn permitted_request(store: &Store, invocation: &Invocation<'_>) -> Result<EtcdRequest, CommandError> {
+    let request = decode(invocation)?;
+    permissions::check(store, invocation, &request).map(|()| request)
 }
 
 /// `_etcd request`: executes any request. The first one creates the metadata of the etcd API.
-fn write(space: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let request = decode(args)?;
-    space.enable_etcd();
-    Ok(encode(&execute::write(space, &request)))
+fn write(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
+    let request = permitted_request(store, invocation)?;
+    Ok(store.databases_mut().change(invocation.database, |space| {
+        space.enable_etcd();
+        encode(&execute::write(space, &request))
+    }))
 }
 
 /// `_etcd_read request`: executes a request that only reads.
-fn read(space: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    Ok(encode(&execute::read(space, &decode(args)?, Room::of_read())))
+fn read(store: &Store, invocation: &Invocation<'_>) -> Outcome {
+    let request = permitted_request(store, invocation)?;
+    Ok(encode(&execute::read(store.databases().get(invocation.database), &request, Room::of_read())))
+}
+
+/// Whether a request may need more memory, because it puts keys. As in etcd, this is also so for a
+/// transaction that may put keys only under a condition.
+fn may_grow(invocation: &Invocation<'_>) -> bool {
+    // `accesses` returns the name `set` only for puts. With `None`, it omits the keys of leases, which do not
+    // matter here.
+    decode(invocation).is_ok_and(|request| request.accesses(None).iter().any(|(name, _)| *name == "set"))
 }
 
 fn encode(reply: &EtcdReply) -> Value {
     Value::Bytes(codec::encode(reply).into())
-}
-
-/// The keys that a request of the etcd API accesses; see [`EtcdRequest::accesses`]. `None`: the command is
-/// not a request of the etcd API.
-pub(super) fn accesses(
-    databases: &Databases,
-    invocation: &Invocation<'_>,
-) -> Option<Vec<(&'static str, KeyRange)>> {
-    if !matches!(invocation.command.name, "_etcd" | "_etcd_read" | "_etcd_lease") {
-        return None;
-    }
-    let etcd = databases.get(invocation.database).etcd();
-    // An invalid request accesses no keys: it fails when it is executed.
-    Some(decode(&invocation.arguments()).map_or_else(|_| Vec::new(), |request| request.accesses(etcd)))
-}
-
-/// Whether a command is a request of the etcd API that may need more memory, because it puts keys. As in
-/// etcd, this is also so for a transaction that may put keys only under a condition.
-pub(super) fn may_grow(invocation: &Invocation<'_>) -> bool {
-    // `accesses` returns the name `set` only for puts. With `None`, it omits the keys of leases, which do not
-    // matter here.
-    invocation.command.name == "_etcd"
-        && decode(&invocation.arguments())
-            .is_ok_and(|request| request.accesses(None).iter().any(|(name, _)| *name == "set"))
 }

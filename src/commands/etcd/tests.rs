@@ -2,8 +2,8 @@
 
 use quorate_base::limits::ETCD_HISTORY_CHANGES_MAX;
 use quorate_base::prng::Prng;
-use quorate_store::etcd::{Change, KeyValue, LeaseId, LoggedRenewals, RangeEnd, Renewals};
-use quorate_store::{Bytes, ClusterTime, ClusterVersion, Restorer, Store};
+use quorate_store::etcd::{Change, KeyRange, KeyValue, LeaseId, LoggedRenewals, RangeEnd, Renewals};
+use quorate_store::{Bytes, ClusterTime, ClusterVersion, Keyspace, Restorer, Store};
 
 use super::*;
 use crate::{Batch, Update, apply, read as execute_read};

@@ -175,6 +175,7 @@ fn reply_limit(room: usize) -> usize {
 pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
     let outcome = check(store, invocation).and_then(|()| match invocation.command.run {
         Run::Read(run) => lookups::read(store, invocation, run),
+        Run::ReadGuarded(run) => run(store, invocation),
         Run::ReadUsers(run) => run(store.users(), &invocation.arguments()),
         Run::ReadStore(run) => run(store, &invocation.arguments()),
         Run::Script { .. } => scripts::read(store, invocation),
@@ -273,11 +274,13 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
             store.databases_mut().change(database, |space| run(space, &invocation.arguments()))
         }
         Run::WriteDatabases(run) => run(store.databases_mut(), database, &invocation.arguments()),
+        Run::ReadGuarded(run) => run(store, invocation),
         Run::ReadUsers(run) => run(store.users(), &invocation.arguments()),
         Run::WriteUsers(run) => {
             let version = store.version();
             run(store.users_mut(), version, &invocation.arguments())
         }
+        Run::WriteGuarded(run, _) => run(store, invocation),
         Run::Transaction => transaction::execute(store, invocation),
         Run::WriteStore(run) => run(store, &invocation.arguments()),
         Run::ReadStore(run) => run(store, &invocation.arguments()),

@@ -38,7 +38,10 @@ pub fn may_only_read(store: &Store, batch: &Batch) -> bool {
 
 /// Whether a command needs only the store, and does not change it.
 fn is_read(invocation: &Invocation<'_>) -> bool {
-    matches!(invocation.command.run, Run::Read(_) | Run::ReadUsers(_) | Run::ReadStore(_))
+    matches!(
+        invocation.command.run,
+        Run::Read(_) | Run::ReadGuarded(_) | Run::ReadUsers(_) | Run::ReadStore(_)
+    )
 }
 
 /// Whether none of these commands would change anything now. That can be different when the leadership is

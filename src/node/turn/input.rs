@@ -1,15 +1,12 @@
 //! The first part of a turn: the input from other nodes and from clients.
 
-use std::rc::Rc;
-
 use quorate_base::time::Now;
 use quorate_commands::Member;
-use quorate_raft::Status;
+use quorate_group::peers::PeerMessage;
+use quorate_group::{ClientPort, ConnectionKind};
 use quorate_store::NodeVersions;
 
-use crate::buffers::ConnectionKind;
-use crate::peers::PeerMessage;
-use crate::{Action, Node, Notice};
+use crate::Node;
 
 impl Node {
     /// The first part of a turn: handles the input from other nodes and from clients, and lets the consensus
@@ -17,28 +14,29 @@ impl Node {
     pub(super) fn process(&mut self, now: Now) {
         self.check_pause(now);
         self.activate_version(now);
-        self.peers.open_connections(now.monotonic, &mut || self.connection_ids.next(ConnectionKind::Peer));
+        self.peers
+            .open_connections(now.monotonic, &mut || self.shared.connection_ids.next(ConnectionKind::Peer));
         self.receive_from_peers(now);
-        self.check_returned_requests(now);
+        self.check_returned_requests();
         if self.shutdown.is_none() {
-            self.group.transfer_leadership_if_disk_full(now, &mut self.notices);
+            self.group.transfer_leadership_if_disk_full(now, &mut self.shared.notices);
         }
         if self.shutdown.is_none() && !self.is_resuming() {
-            self.receive_from_clients(now);
-            self.receive_from_etcd(now);
+            self.for_each_port(|port, cluster| port.handle_requests(now, cluster));
         }
         self.set_first_password(now);
-        self.check_up_to_date(now);
+        let (ports, mut cluster) = self.parts();
+        ports.redis.check_up_to_date(now, &mut cluster);
         self.group.pending.end_pause(now.monotonic);
         if !self.is_resuming() {
             self.group.submit_queue(now, &mut self.peers);
         }
         self.group.continue_reads(now, &mut self.peers);
-        let has_caches = !self.clients.tracking.borrow().is_empty();
-        self.group.set_caches(has_caches || self.etcd.awaits_changes(), &mut self.peers);
+        let awaits_changes = self.ports.for_clients().any(ClientPort::awaits_changes);
+        self.group.set_caches(awaits_changes, &mut self.peers);
         // The store collects published messages and changed keys only while clients of this node need them.
-        let has_subscribers = !self.clients.subscriptions.borrow().is_empty();
-        self.group.replica.set_subscribers_and_caches(has_subscribers, has_caches);
+        let redis = &self.ports.redis;
+        self.group.replica.set_subscribers_and_caches(redis.has_subscribers(), redis.awaits_changes());
         self.group.flush(now, &mut self.storage);
     }
 
@@ -55,7 +53,7 @@ impl Node {
             Some(supported) => supported.latest,
             None => active.unwrap_or(supported.latest),
         };
-        let common = self.members.iter().map(latest).min();
+        let common = self.shared.members.iter().map(latest).min();
         self.group.replica.activate(now, common.unwrap_or_default());
     }
 
@@ -85,8 +83,8 @@ impl Node {
         self.group.unblock(now, &mut self.peers);
         for (from, message) in others {
             match message {
-                PeerMessage::ReportRequest => self.send_report(now, from),
-                PeerMessage::Report(text) => self.receive_report(now, from, &text),
+                PeerMessage::ReportRequest => quorate_monitor::send_report(now, from, &mut self.parts().1),
+                PeerMessage::Report(text) => self.ports.monitor.receive_report(now, from, &text),
                 PeerMessage::ClientAddress(address) => {
                     // `members` contains the address, so `configure` has to update it.
                     self.group.output.members_changed |= self.peers.set_client_address(from, address);
@@ -112,58 +110,13 @@ impl Node {
         }
     }
 
-    /// Handles the requests of clients, and closes connections: those that have kept a permit for too long,
-    /// and those that CLIENT KILL has selected.
-    fn receive_from_clients(&mut self, now: Now) {
-        while let Some(connection) = self.clients.find_expired_permit(now.monotonic) {
-            let address = self.clients.get_mut(connection).map(|client| client.state().address.clone());
-            self.notices.push(Notice::SlowClient { address: address.unwrap_or_default() });
-            self.forget_client(connection);
-            self.actions.push(Action::Close(connection, Vec::new()));
-        }
-        self.clients.resume(now.monotonic);
-        self.clients.remove_idle(now.monotonic);
-        if self.clients.has_work() {
-            self.fine_clock.update(now.monotonic, self.wall_clocks(now).time());
-            let info = self.info(now);
-            let tracking = Rc::clone(&self.clients.tracking);
-            self.clients.handle_requests(now, &info, &mut |client, batch| {
-                let has_cache = tracking.borrow().contains(client.0 as u64);
-                self.group.request_of_client(now, client, batch, has_cache, &mut self.peers)
-            });
-            self.deliver_monitored();
-            if self.clients.modes.wants_snapshot.take() {
-                self.request_snapshot(now);
-            }
-        }
-        self.notices.append(&mut self.clients.notices);
-        for (number, end) in std::mem::take(&mut self.clients.unblocked) {
-            self.group.blocked.end(number, end);
-        }
-        for connection in std::mem::take(&mut self.clients.killed) {
-            self.forget_client(connection);
-            self.actions.push(Action::Close(connection, Vec::new()));
-        }
-    }
-
-    /// Takes a snapshot for BGSAVE, unless the last one is up to date.
-    fn request_snapshot(&mut self, now: Now) {
-        let Status { applied, snapshot, .. } = self.group.replica.status();
-        if applied > snapshot {
-            // If the disk was full, the first request only clears this state.
-            let _ = self.group.snapshots.request(applied) || self.group.snapshots.request(applied);
-        } else {
-            self.last_save = now.wall;
-        }
-    }
-
     /// Asks the leader to set the password in `password-file`. Repeats this until the password is set, or is
     /// ignored because the cluster already has users.
     fn set_first_password(&mut self, now: Now) {
-        let Some(password) = &mut self.first_password else { return };
+        let Some(password) = &mut self.shared.first_password else { return };
         if self.group.replica.status().leader.is_some() {
             let users = self.group.replica.store().users();
-            self.notices.extend(password.check_users(now.monotonic, users));
+            self.shared.notices.extend(password.check_users(now.monotonic, users));
         }
         if let Some((client, batch)) = password.request(now.monotonic) {
             self.group.request(now, client, batch, &mut self.peers);

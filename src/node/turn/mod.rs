@@ -6,11 +6,12 @@ mod output;
 use std::collections::BTreeMap;
 
 use quorate_base::time::Now;
+use quorate_group::{Action, Job, Notice};
 use quorate_raft::NodeId;
 use quorate_storage::node_files::MemberIdentity;
 use quorate_store::UnsupportedVersion;
 
-use super::{Action, Job, Node, Notice};
+use super::Node;
 
 /// How far a turn is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,11 +1,10 @@
 //! The rest of a turn: messages for other nodes, the execution of commands, and replies.
 
 use quorate_base::time::{Instant, Now, Span};
+use quorate_group::{Changes, Requester};
 use quorate_store::UnsupportedVersion;
 
-use crate::buffers::ConnectionKind;
-use crate::pending::Outcome;
-use crate::{Node, first_password, follower_reads, up_to_date};
+use crate::Node;
 
 /// After this time without a leader, a node may have been removed from the cluster without learning it. So it
 /// disconnects its subscribers, and ends the waits of its blocked clients.
@@ -22,7 +21,7 @@ impl Node {
         let has_messages = is_possible && !self.group.output.peers.is_empty();
         if has_messages {
             self.group.send_messages(&mut self.peers);
-            self.peers.end_turn(now.monotonic, &mut self.unsent);
+            self.peers.end_turn(now.monotonic, &mut self.shared.unsent);
         }
         has_messages
     }
@@ -57,51 +56,58 @@ impl Node {
         if is_cut_off {
             self.group.blocked.give_up_all(&mut self.group.pending.outcomes);
         }
-        // Before the first change of the users, the store denies nothing.
-        if self.group.replica.store().users().revision() > 0 {
-            self.note_denials(now);
-        }
-        for (client, index) in self.group.pending.read_at.drain(..) {
-            self.clients.tracking.borrow_mut().set_read_at(client.0 as u64, index);
-        }
-        let mut outcomes = std::mem::take(&mut self.group.pending.outcomes);
-        for (client, outcome) in outcomes.drain(..) {
-            // The first two ids do not belong to clients: this node itself has sent these requests.
-            if client == up_to_date::ASKING_CLIENT {
-                self.up_to_date.handle_answer(&outcome);
-            } else if client == follower_reads::READING_CLIENT {
-                self.group.reads.set_answer(outcome);
-            } else if client == first_password::RESETTING_CLIENT {
-                let password = self.first_password.as_mut();
-                self.notices.extend(password.and_then(|password| password.finish_reset(&outcome)));
-            } else if client.kind() == ConnectionKind::Etcd {
-                self.answer_etcd(now, client, &outcome);
-            } else {
-                self.reply_to_client(now, client, outcome);
-            }
-        }
-        // The next request of an etcd call may have failed at once. The next turn delivers its outcome.
-        outcomes.append(&mut self.group.pending.outcomes);
-        self.group.pending.outcomes = outcomes;
-        self.deliver_encoded(now);
-        self.end_etcd_turn();
-        // With a gap, some changed keys and published messages are unknown: this node has installed a
-        // snapshot, or has restarted.
-        let has_gap = std::mem::take(&mut self.group.output.has_message_gap);
-        let has_stale_caches = std::mem::take(&mut self.group.has_stale_caches);
-        self.deliver_invalidations(has_gap || has_stale_caches);
-        self.deliver_messages(has_gap, is_cut_off);
-        self.deliver_changes(now.monotonic, is_cut_off);
+        self.deliver_outcomes(now);
+        let output = &mut self.group.output;
+        let changes = Changes {
+            messages: std::mem::take(&mut output.messages),
+            outdated: std::mem::take(&mut output.outdated),
+            has_gap: std::mem::take(&mut output.has_message_gap),
+            has_stale_caches: std::mem::take(&mut self.group.has_stale_caches),
+            is_cut_off,
+        };
+        self.for_each_port(|port, cluster| port.deliver_changes(now, &changes, cluster));
         self.measure_commit(now.monotonic);
         self.note_leader(now);
-        self.notices.extend(self.clock_check.update(now.monotonic, self.wall_clocks(now)));
-        self.answer_http(now);
-        self.peers.end_turn(now.monotonic, &mut self.unsent);
-        self.clients.end_turn(&mut self.actions, &mut self.unsent);
+        let (ports, mut cluster) = self.parts();
+        let clocks = cluster.wall_clocks(now);
+        ports.monitor.answer(now, &mut cluster);
+        self.shared.notices.extend(self.clock_check.update(now.monotonic, clocks));
+        self.peers.end_turn(now.monotonic, &mut self.shared.unsent);
+        let (ports, mut cluster) = self.parts();
+        ports.redis.end_turn(&mut cluster);
         // New identities of other nodes must be on disk before this turn's output is sent.
         if !self.peers.storing.is_empty() {
             self.storage.identities = Some(self.peers.identities.recorded().clone());
         }
+    }
+
+    /// Passes the outcomes of this turn to their requesters.
+    fn deliver_outcomes(&mut self, now: Now) {
+        for (requester, index) in self.group.pending.read_at.drain(..) {
+            requester.client().into_iter().for_each(|client| self.ports.redis.set_read_at(client, index));
+        }
+        let mut outcomes = std::mem::take(&mut self.group.pending.outcomes);
+        for (requester, outcome) in outcomes.drain(..) {
+            match requester {
+                Requester::Client(client) => {
+                    let (ports, mut cluster) = self.parts();
+                    if let Some(port) = ports.of_client(client) {
+                        port.answer(now, client, outcome, &mut cluster);
+                    }
+                }
+                Requester::Nobody => {}
+                Requester::FollowerReads => self.group.reads.set_answer(outcome),
+                Requester::CacheCheck => self.ports.redis.up_to_date.handle_answer(&outcome),
+                Requester::PasswordReset => {
+                    let password = self.shared.first_password.as_mut();
+                    self.shared.notices.extend(password.and_then(|password| password.finish_reset(&outcome)));
+                }
+            }
+        }
+        // A port may have submitted a request that has failed at once. The next turn delivers its outcome.
+        outcomes.append(&mut self.group.pending.outcomes);
+        self.group.pending.outcomes = outcomes;
+        self.for_each_port(|port, cluster| port.end_answers(now, cluster));
     }
 
     /// Whether this node has known no leader for so long that it may have been removed without learning it.
@@ -118,17 +124,5 @@ impl Node {
             *since = now;
         }
         is_cut_off
-    }
-
-    /// Records the requests that were denied, for ACL LOG.
-    fn note_denials(&mut self, now: Now) {
-        let time = self.wall_clocks(now).time();
-        for (client, outcome) in &self.group.pending.outcomes {
-            if let Outcome::Done(replies) | Outcome::Partial(replies, _) = outcome
-                && let Some(client) = self.clients.get_mut(*client)
-            {
-                client.note_denials(replies, &self.denials, time);
-            }
-        }
     }
 }

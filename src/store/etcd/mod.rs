@@ -26,6 +26,7 @@
 
 mod at_revision;
 mod history;
+mod keyspace;
 mod leases;
 mod renewals;
 mod snapshot;
@@ -36,13 +37,14 @@ use std::ops::Range;
 pub use at_revision::KeysAtRevision;
 pub use history::Change;
 use history::History;
+pub(crate) use keyspace::load;
 pub use leases::{Lease, LeaseId, Leases};
 pub use renewals::{LoggedRenewals, Renewals};
 use serde::{Deserialize, Serialize};
-pub(super) use snapshot::{EtcdSnapshot, Part};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::bytes::Bytes;
+use super::key::Key;
 use super::object::OrderedMap;
 use super::types::ClusterTime;
 use super::version::ClusterVersion;
@@ -230,9 +232,10 @@ impl EtcdKeys {
         self.leased.range(first..).take_while(move |(other, _)| *other == lease).map(|(_, key)| key)
     }
 
-    /// Removes a lease. Its keys must have been deleted.
-    pub(super) fn remove_lease(&mut self, id: LeaseId) {
+    /// Removes a lease. Returns its keys, which must be deleted.
+    fn take_lease(&mut self, id: LeaseId) -> Vec<Key> {
         self.leases.remove(id);
+        self.keys_of(id).map(|key| Key::new(key)).collect()
     }
 
     /// Remembers the old value of a key until [`EtcdKeys::record`] is called. Must be called with every

@@ -1,15 +1,13 @@
 //! Encodes and decodes the blocks of a snapshot. `mod.rs` describes the format.
 
 use quorate_base::bounded;
-use quorate_base::codec::{
-    DecodeError, {self},
-};
+use quorate_base::codec::DecodeError;
 use quorate_base::limits::LIST_DEPTH_MAX;
 
 use crate::blocked::BlockedClients;
 use crate::deleted::DeletedKeys;
 use crate::entry::{Entry, Revision};
-use crate::etcd::Part;
+use crate::extension::ExtensionSnapshot;
 use crate::key::Key;
 use crate::object::{ObjectType, Removed, Score};
 use crate::scripts::Scripts;
@@ -29,7 +27,7 @@ const KIND_COLLECTIONS: u8 = 6;
 const KIND_DATABASE: u8 = 7;
 const KIND_SETTINGS: u8 = 8;
 const KIND_BLOCKED: u8 = 9;
-const KIND_ETCD: u8 = 10;
+const KIND_EXTENSION: u8 = 10;
 const KIND_DELETED: u8 = 11;
 const KIND_SCRIPTS: u8 = 12;
 
@@ -149,11 +147,10 @@ impl Block {
         (!scripts.is_empty()).then(|| [&[KIND_SCRIPTS][..], &scripts.encode()].concat())
     }
 
-    /// Encodes metadata of the etcd API.
-    pub(crate) fn of_etcd(part: &Part) -> Vec<u8> {
-        let mut block = vec![KIND_ETCD];
-        codec::encode_into(part, &mut block);
-        block
+    /// Encodes the next part of an extension. `None` after the last one.
+    pub(crate) fn of_extension(extension: &mut dyn ExtensionSnapshot, bytes_max: usize) -> Option<Vec<u8>> {
+        let mut block = vec![KIND_EXTENSION];
+        extension.write_next(bytes_max, &mut block).map(|()| block)
     }
 
     /// Encodes the record of deleted keys. `None` if there were none.
@@ -327,7 +324,7 @@ pub(super) enum Content<'a> {
     Blocked(BlockedClients),
     Version(ClusterVersion),
     Settings(Settings),
-    Etcd(Part),
+    Extension(&'a [u8]),
     Deleted(Database, DeletedKeys),
     Scripts(Scripts),
 }
@@ -359,7 +356,7 @@ impl<'a> Content<'a> {
             KIND_BLOCKED => BlockedClients::decode(rest).map(Content::Blocked),
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),
             KIND_SETTINGS => Settings::decode(rest).map(Content::Settings),
-            KIND_ETCD => codec::decode(rest).map(Content::Etcd),
+            KIND_EXTENSION => Ok(Content::Extension(rest)),
             KIND_DELETED => {
                 let [number] = reader.array()?;
                 let database = Database::new(number).ok_or(DecodeError)?;

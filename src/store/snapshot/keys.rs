@@ -13,7 +13,7 @@ use std::mem;
 use super::block::{Block, PartialCollection};
 use super::iterator::Remaining;
 use crate::entry::{Entry, Revision};
-use crate::etcd::EtcdSnapshot;
+use crate::extension::ExtensionSnapshot;
 use crate::key::Key;
 use crate::object::{Object, Removed};
 use crate::table::Table;
@@ -44,20 +44,20 @@ pub(crate) struct KeySnapshot {
     /// The memory of collections that are written completely. If such a collection was deleted meanwhile, the
     /// snapshot had the last copy.
     garbage: Removed,
-    /// The metadata of the etcd API, if there is any.
-    etcd: Option<EtcdSnapshot>,
+    /// The extension of the database, if it has one.
+    extension: Option<Box<dyn ExtensionSnapshot>>,
     /// A block about deleted keys, if there were any.
     deleted: Option<Vec<u8>>,
 }
 
 impl KeySnapshot {
-    /// Starts a snapshot of all entries up to `revision`, in blocks of about `bytes` bytes. The metadata in
-    /// `etcd` and the encoded block in `deleted` follow the keys.
+    /// Starts a snapshot of all entries up to `revision`, in blocks of about `bytes` bytes. The
+    /// `extension` and the encoded block in `deleted` follow the keys.
     pub(crate) fn new(
         database: Database,
         revision: Revision,
         bytes: usize,
-        etcd: Option<EtcdSnapshot>,
+        extension: Option<Box<dyn ExtensionSnapshot>>,
         deleted: Option<Vec<u8>>,
     ) -> KeySnapshot {
         KeySnapshot {
@@ -71,7 +71,7 @@ impl KeySnapshot {
             collections: Block::of_collections(database, bytes),
             incomplete_collections: VecDeque::new(),
             garbage: Removed::default(),
-            etcd,
+            extension,
             deleted,
         }
     }
@@ -130,7 +130,7 @@ impl KeySnapshot {
         (self.complete_blocks.pop_front())
             .or_else(|| mem::replace(strings, Block::of_strings(database, bytes)).finish())
             .or_else(|| mem::replace(collections, Block::of_collections(database, bytes)).finish())
-            .or_else(|| self.etcd.as_mut()?.next_part(bytes).map(|part| Block::of_etcd(&part)))
+            .or_else(|| Block::of_extension(self.extension.as_deref_mut()?, bytes))
             .or_else(|| self.deleted.take())
     }
 

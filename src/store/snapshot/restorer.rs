@@ -68,7 +68,7 @@ impl Restorer {
                 *self.databases.settings_mut() = settings;
                 Ok(())
             }
-            (Content::Etcd(part), Some(_)) => self.databases.restore_etcd(part).ok_or(DecodeError),
+            (Content::Extension(part), Some(_)) => self.databases.restore_extension(part).ok_or(DecodeError),
             (Content::Deleted(database, deleted), Some(_)) => {
                 self.databases.restore_deleted(database, deleted).ok_or(DecodeError)
             }
@@ -199,7 +199,7 @@ impl KeyReader {
         block: &[u8],
         mut give: impl FnMut(Database, &Keyspace, &Key, &Entry),
     ) -> Result<(), DecodeError> {
-        if matches!(Content::of(block)?, Content::Etcd(_) | Content::Deleted(..) | Content::Replies(_)) {
+        if matches!(Content::of(block)?, Content::Extension(_) | Content::Deleted(..) | Content::Replies(_)) {
             return Ok(());
         }
         self.restorer.add_block(block)?;

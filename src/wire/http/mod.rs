@@ -11,4 +11,4 @@ mod response;
 
 pub use body::{DecodedBody, PartialBody, read_body};
 pub use request::{Body, HEAD_BYTES_MAX, Invalid, Request, parse};
-pub use response::{Response, Status, write_chunk, write_stream_head};
+pub use response::{Response, Status, last_response, write_chunk, write_stream_head};

@@ -113,3 +113,10 @@ pub fn write_chunk(output: &mut Vec<u8>, bytes: &[u8]) {
     output.extend_from_slice(bytes);
     output.extend_from_slice(b"\r\n");
 }
+
+/// Encodes a response that announces the end of the connection.
+pub fn last_response(status: Status, reason: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    Response::text(status, reason).write(&mut bytes, true, false);
+    bytes
+}

@@ -1,0 +1,215 @@
+//! Reads on a node that does not lead.
+//!
+//! The node asks the leader for the read index: the last log entry that the leader had executed when a
+//! majority confirmed its leadership. In a cluster of three, the question itself confirms it, because these
+//! two nodes are a majority. When this node has executed that entry, too, it answers the reads from its own
+//! store. So every node answers the reads of its clients, and they are as linearizable as those of the
+//! leader.
+//!
+//! One question serves all reads that have arrived before it was sent. There is one question at a time;
+//! `question_pacing` decides when the next one is sent.
+//!
+//! A node that is too far behind forwards its reads to the leader for a while, like writes. It forwards all
+//! of them if the leader has to know which keys are used, because it evicts the others.
+
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::Run;
+use quorate_raft::{Index, NodeId};
+use quorate_replica::RequestNumber;
+use quorate_store::{ClusterVersion, Database, Value};
+
+use super::peers::Peers;
+use super::question_pacing::QuestionPacing;
+use crate::request::Requester;
+use crate::{ClientBatch, ConnectionId, Group, Outcome};
+
+/// If this node has not executed the entry at the read index after this time, the leader gets the reads.
+const PATIENCE: Span = Span::milliseconds(50);
+
+/// How long the leader then gets all reads.
+const PAUSE: Span = Span::milliseconds(1_000);
+
+/// The reads of this node's clients, while another node leads.
+#[derive(Debug, Default)]
+pub struct FollowerReads {
+    /// Reads that have arrived since the present question was sent.
+    pub waiting: Vec<(RequestNumber, ClientBatch)>,
+    /// The question for the read index that has no answer yet.
+    pub question: Option<Question>,
+    /// The answer to the question.
+    answer: Option<Outcome>,
+    /// Until then, reads are forwarded to the leader.
+    paused_until: Instant,
+    pacing: QuestionPacing,
+}
+
+/// A question to the leader.
+#[derive(Debug)]
+pub struct Question {
+    pub number: RequestNumber,
+    leader: Option<NodeId>,
+    pub reads: Vec<(RequestNumber, ClientBatch)>,
+}
+
+impl FollowerReads {
+    /// Records the leader's answer to the question for the read index. `continue_reads` handles it in the
+    /// next turn.
+    pub fn set_answer(&mut self, outcome: Outcome) {
+        self.answer = Some(outcome);
+    }
+
+    /// Adds a read of this client. It waits for the next question.
+    fn add(&mut self, now: Instant, client: ConnectionId, read: (RequestNumber, ClientBatch)) {
+        self.pacing.record_read(now, client);
+        self.waiting.push(read);
+    }
+
+    /// Takes the waiting reads, if the next question is due.
+    fn take_for_question(&mut self, now: Instant) -> Option<Vec<(RequestNumber, ClientBatch)>> {
+        if self.question.is_some() || self.pacing.question_at(now, self.waiting.len())? > now {
+            return None;
+        }
+        self.pacing.record_question(now);
+        Some(std::mem::take(&mut self.waiting))
+    }
+
+    /// When `continue_reads` has to handle the answer, or to send the next question.
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        match (&self.answer, &self.question) {
+            (Some(_), _) => Some(now),
+            (None, Some(_)) => None,
+            (None, None) => self.pacing.question_at(now, self.waiting.len()),
+        }
+    }
+}
+
+/// Whether any node can execute these commands. Only the leader knows which leases were renewed, and which
+/// nodes have which log entries.
+fn can_follower_execute(batch: &ClientBatch) -> bool {
+    let is_read = |run| {
+        matches!(
+            run,
+            Run::Read(_) | Run::ReadUsers(_) | Run::ReadStore(_) | Run::Script { is_readonly: true }
+        )
+    };
+    let has_only_commands =
+        batch.admin.is_none() && batch.request.once.is_none() && batch.blocks_until.is_none();
+    has_only_commands
+        && !batch.request.batch.is_empty()
+        && batch
+            .request
+            .batch
+            .commands()
+            .all(|read| is_read(read.command.run) && read.database != Database::ETCD)
+}
+
+impl Group {
+    /// Keeps a request to execute it on this node, if it only reads. Otherwise returns it, to be forwarded to
+    /// the leader.
+    pub(super) fn read_on_follower(
+        &mut self,
+        now: Instant,
+        (number, batch): (RequestNumber, ClientBatch),
+        leader: NodeId,
+        peers: &Peers,
+    ) -> Option<ClientBatch> {
+        // Earlier releases would only send the commit index with their next heartbeat.
+        let is_supported = peers.version(leader).is_some_and(|version| version >= ClusterVersion::V5);
+        let is_leader_needed = now < self.reads.paused_until || self.replica.needs_access_times();
+        if !is_supported || is_leader_needed || !can_follower_execute(&batch) {
+            return Some(batch);
+        }
+        self.pending.record_sent(now, number, self.id(), false);
+        if let Some(client) = self.pending.requests.get(&number).and_then(|pending| pending.client.client()) {
+            self.reads.add(now, client, (number, batch));
+        }
+        None
+    }
+
+    /// Handles the answer of the leader, and asks it again if reads are waiting.
+    pub fn continue_reads(&mut self, now: Now, peers: &mut Peers) {
+        let answers = self.pending.outcomes.extract_if(.., |(client, _)| *client == Requester::FollowerReads);
+        self.reads.answer = answers.last().map(|(_, outcome)| outcome).or(self.reads.answer.take());
+        let leader = self.replica.status().leader;
+        if let Some(Question { number, leader: asked, reads }) = self.reads.question.take() {
+            match self.reads.answer.take() {
+                Some(answer) => self.handle_answer(now, &answer, reads, peers),
+                // A new leader does not know the question.
+                None if asked != leader => {
+                    self.pending.forget(number);
+                    self.submit_all(now, reads, peers);
+                }
+                None => self.reads.question = Some(Question { number, leader: asked, reads }),
+            }
+        }
+        // An answer never belongs to a later question.
+        self.reads.answer = None;
+        let late = self.replica.take_late_reads(now.monotonic);
+        if !late.is_empty() {
+            let late = late.into_iter().map(|(number, request)| (number, request.into()));
+            self.forward_all(now, late.collect(), peers);
+        }
+        if let Some(reads) = self.reads.take_for_question(now.monotonic) {
+            let number = self.request(now, Requester::FollowerReads, ClientBatch::default(), peers);
+            self.reads.question = Some(Question { number, leader, reads });
+        }
+    }
+
+    /// Passes reads to the replica, which executes them when it has applied the read index in `answer`. If
+    /// the answer contains no index, forwards them to the leader.
+    fn handle_answer(
+        &mut self,
+        now: Now,
+        answer: &Outcome,
+        reads: Vec<(RequestNumber, ClientBatch)>,
+        peers: &mut Peers,
+    ) {
+        let index = match answer {
+            Outcome::Done(values) => match values[..] {
+                [Value::Integer(index)] => Some(Index(index.unsigned_abs())),
+                _ => None,
+            },
+            Outcome::Partial(..) | Outcome::Blocked | Outcome::Failed(_) => None,
+        };
+        let Some(index) = index else { return self.forward_all(now, reads, peers) };
+        for (number, batch) in reads {
+            self.replica.read_at(index, now.monotonic + PATIENCE, number, batch.request);
+        }
+    }
+
+    /// Forwards these reads to the leader, because this node is too far behind or has got no read index. New
+    /// reads are forwarded, too, until `PAUSE` has passed.
+    fn forward_all(&mut self, now: Now, reads: Vec<(RequestNumber, ClientBatch)>, peers: &mut Peers) {
+        self.reads.paused_until = now.monotonic + PAUSE;
+        self.submit_all(now, reads, peers);
+    }
+
+    /// Submits reads again, unless their clients do not wait any more.
+    fn submit_all(&mut self, now: Now, reads: Vec<(RequestNumber, ClientBatch)>, peers: &mut Peers) {
+        for (number, batch) in reads {
+            if self.pending.requests.contains_key(&number) {
+                self.submit(now, number, batch, peers);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_follower_asks_once_for_many_reads_and_forgets_none() {
+        let (mut reads, mut questions) = (FollowerReads::default(), Vec::new());
+        // Each of 40 clients reads once in a millisecond, and the leader answers at once.
+        for read in 0..1_003 {
+            let now = Instant(25 * read as u64);
+            reads.add(now, ConnectionId(read % 40), (RequestNumber(now.0), ClientBatch::default()));
+            questions.extend(reads.take_for_question(now).map(|reads| reads.len()));
+        }
+        assert_eq!((questions.first(), questions.last()), (Some(&1), Some(&20)));
+        let deadline = reads.deadline(Instant(25 * 1_003)).expect("the last reads still wait");
+        questions.extend(reads.take_for_question(deadline).map(|reads| reads.len()));
+        assert_eq!((questions.iter().sum(), reads.deadline(deadline)), (1_003_usize, None));
+    }
+}

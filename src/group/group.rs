@@ -1,0 +1,705 @@
+//! One Raft group: its replica, the requests of this node's clients, and the snapshot schedule.
+//!
+//! Any node accepts any command. If this node leads, its replica executes the command; otherwise the command
+//! is sent to the leader, once, and the reply comes back the same way.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_base::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::{Access, AuthenticatedUser};
+use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, StorageRead, StoredData};
+use quorate_replica::{
+    AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
+};
+use quorate_store::{BlockedId, ClusterVersion, Value};
+use quorate_wire::resp::errors::REMOVED;
+use smallvec::SmallVec;
+
+use super::backup::{
+    Backups, {self},
+};
+use super::blocking::BlockedRequests;
+use super::peers::{PeerMessage, Peers};
+use super::pending::{BUSY, DISK_FULL, PendingRequests, UNCERTAIN};
+use crate::request::{Requester, check_administration};
+use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
+use crate::{
+    BackupRequest, ClientBatch, ConnectionId, FollowerReads, Job, Notice, Silence, SnapshotSchedule,
+    StorageRequests,
+};
+
+/// How often a leader whose disk is full tries to transfer the leadership.
+const TRANSFER_RETRY: Span = Span::milliseconds(2_000);
+
+/// A Raft group as one of its nodes sees it.
+#[derive(Debug)]
+pub struct Group {
+    /// This node.
+    id: NodeId,
+    /// Consensus and store.
+    pub replica: Replica,
+    /// The requests of this node's clients that are in progress.
+    pub pending: PendingRequests,
+    /// Commands of clients that wait for an element.
+    pub blocked: BlockedRequests,
+    /// Reads that this node executes while another one leads.
+    pub reads: FollowerReads,
+    /// When the other nodes have sent their last messages.
+    pub silence: Silence,
+    /// When snapshots are taken.
+    pub snapshots: SnapshotSchedule,
+    backups: Backups,
+    /// The output of the replica's last turn, until it is delivered.
+    pub output: Output,
+    /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
+    has_flushed: bool,
+    /// Whether a request was submitted since the replica's last turn began, so that it needs another turn.
+    has_new_requests: bool,
+    /// The clock reading of this turn. Every message to another replica contains it.
+    clocks: ClockReading,
+    /// Whether the log's disk is full.
+    pub is_disk_full: bool,
+    /// Whether another node may not know `is_disk_full` yet.
+    must_report_disk: bool,
+    /// The other nodes whose disks are full.
+    full_peers: BTreeSet<NodeId>,
+    /// Whether clients of this node cache values (CLIENT TRACKING), wait for changes at the etcd port, or
+    /// wait until this node has executed their writes.
+    has_caches: bool,
+    /// The other nodes whose clients cache values. While there are any, this node sends new commit indexes at
+    /// once if it leads.
+    peers_with_caches: BTreeSet<NodeId>,
+    /// The followers that have stopped replying, and the leader that has reported them to all nodes. `None`
+    /// if this leader has to repeat the report.
+    unresponsive: Option<(NodeId, Vec<NodeId>)>,
+    /// The last node that has sent the index of the last log entry that it has executed, and this index.
+    executed_by_leader: Option<(NodeId, Index)>,
+    /// Whether clients must empty their caches, because this node is too far behind.
+    pub has_stale_caches: bool,
+    /// Nodes that have asked for votes in this turn although they were removed, and the log entries that have
+    /// removed them.
+    removed_candidates: Vec<(NodeId, Index)>,
+    /// When a leader whose disk is full tries again to transfer the leadership.
+    next_transfer: Instant,
+    /// When the timeouts of requests that wait for large commands begin again.
+    next_timeout_restart: Instant,
+    /// The number of replies and log entries since the last `Node::take_activity`.
+    pub activity: usize,
+    /// The number of questions for the read index in this turn.
+    questions: usize,
+}
+
+impl Group {
+    /// The group of a node that has just started.
+    pub fn new(
+        id: NodeId,
+        replica: Replica,
+        snapshots: SnapshotSchedule,
+        request_timeout: Span,
+        seed: u64,
+    ) -> Group {
+        Group {
+            id,
+            replica,
+            pending: PendingRequests::new(request_timeout, seed),
+            blocked: BlockedRequests::new(request_timeout),
+            reads: FollowerReads::default(),
+            silence: Silence::default(),
+            snapshots,
+            backups: Backups::default(),
+            output: Output::default(),
+            has_flushed: false,
+            has_new_requests: false,
+            clocks: ClockReading::default(),
+            is_disk_full: false,
+            must_report_disk: false,
+            full_peers: BTreeSet::new(),
+            has_caches: false,
+            peers_with_caches: BTreeSet::new(),
+            unresponsive: None,
+            executed_by_leader: None,
+            has_stale_caches: false,
+            removed_candidates: Vec::new(),
+            next_transfer: Instant(0),
+            next_timeout_restart: Instant(0),
+            activity: 0,
+            questions: 0,
+        }
+    }
+
+    /// The id of this node.
+    pub fn id(&self) -> NodeId {
+        self.id
+    }
+
+    /// Whether the disk of a node is full, as far as it is known.
+    pub fn has_full_disk(&self, node: NodeId) -> bool {
+        if node == self.id { self.is_disk_full } else { self.full_peers.contains(&node) }
+    }
+
+    /// Whether this leader rejects a write because of full disks: if its own disk is full, or if fewer than a
+    /// majority of the nodes have space. A retried write that was executed before is not rejected: its client
+    /// gets the stored reply.
+    fn rejects_write(&self, request: &Request) -> bool {
+        let was_executed =
+            request.once.as_ref().is_some_and(|id| self.replica.store().recorded_replies(id).is_some());
+        if request.batch.is_read_only() || was_executed {
+            return false;
+        }
+        let has_space = |node| !self.has_full_disk(node);
+        self.is_disk_full || !self.full_peers.is_empty() && !self.replica.membership().has_quorum(has_space)
+    }
+
+    /// Whether a request has no outcome yet.
+    pub fn is_pending(&self, number: RequestNumber) -> bool {
+        self.pending.requests.contains_key(&number)
+    }
+
+    /// Whether this node leads.
+    pub fn leads(&self) -> bool {
+        self.replica.status().leader == Some(self.id)
+    }
+
+    /// The last entry on the disk of this node, if it leads and needs followers to commit that entry.
+    pub fn awaited_from_followers(&self) -> Option<Index> {
+        let status = self.replica.status();
+        let is_alone = || self.replica.membership().has_quorum(|node| node == self.id);
+        (self.leads() && status.commit < status.durable && !is_alone()).then_some(status.durable)
+    }
+
+    /// Whether the leader gets no replies from a node any more, although the connection may still be open.
+    pub(super) fn has_stopped_replying(&self, now: Instant, node: NodeId) -> bool {
+        let leader = self.replica.status().leader;
+        let reported = self.unresponsive.as_ref().filter(|(by, _)| Some(*by) == leader && *by != self.id);
+        self.replica.has_stopped_replying(now, node)
+            || reported.is_some_and(|(_, nodes)| nodes.contains(&node))
+    }
+
+    /// If this node leads, tells the others which followers have stopped replying, when that has changed.
+    fn report_unresponsive(&mut self, now: Instant, peers: &mut Peers) {
+        if !self.leads() {
+            self.unresponsive.take_if(|(by, _)| *by == self.id);
+            return;
+        }
+        let members = self.replica.membership().members().iter().map(|member| member.id);
+        let nodes = members.filter(|id| self.replica.has_stopped_replying(now, *id)).collect();
+        let report = Some((self.id, nodes));
+        if self.unresponsive != report {
+            self.unresponsive = report;
+            let nodes = self.unresponsive.iter().flat_map(|(_, nodes)| nodes.clone()).collect();
+            let message = PeerMessage::Unresponsive(nodes);
+            for peer in self.replica.peers() {
+                send_if_supported(peer, ClusterVersion::V5, &message, peers);
+            }
+        }
+    }
+
+    /// Updates from which nodes messages are expected. During an election, they remain the same.
+    pub fn expect_messages(&mut self, now: Instant) {
+        match self.replica.status().leader {
+            Some(leader) if leader == self.id => {
+                let members = self.replica.membership().members().iter().map(|member| member.id);
+                self.silence.expect(now, members.filter(|member| *member != leader));
+            }
+            Some(leader) => self.silence.expect(now, std::iter::once(leader)),
+            None => {}
+        }
+    }
+
+    /// Passes a message of another node's consensus core to the replica.
+    pub fn receive_raft(&mut self, now: Now, from: NodeId, envelope: Envelope, clocks: ClockReading) {
+        if matches!(envelope.message, Message::PreVote { .. }) {
+            self.removed_candidates.extend(self.replica.removed_at(from).map(|index| (from, index)));
+        }
+        self.replica.on(now, Event::Peer(envelope));
+        self.replica.receive_clocks(now, from, clocks);
+    }
+
+    /// Handles a message of another node that does not come from its consensus core, such as a forwarded
+    /// request or the reply to one.
+    pub fn receive(&mut self, now: Now, from: NodeId, message: PeerMessage, peers: &mut Peers) {
+        match message {
+            PeerMessage::Request(_, Request { batch, .. })
+                if batch.size() > FORWARDED_BYTES_MAX || batch.len() > FORWARDED_COMMANDS_MAX =>
+            {
+                peers.reject_sender(from, "invalid message: it forwards a request that is too large");
+            }
+            PeerMessage::Request(number, request) => self.receive_request(now, from, number, request, peers),
+            PeerMessage::ReadIndex(number, term) => {
+                self.questions += 1;
+                self.replica.on(now, Event::ReadIndex(from, number, term));
+            }
+            PeerMessage::Admin(number, admin, user) => {
+                self.administrate(now, ReplyTo::Peer(from, number), admin, user.as_ref());
+            }
+            PeerMessage::Response(number, response) if self.pending.was_sent_to(number, from) => {
+                self.activity += 1;
+                let executed = self.executed_by_leader.filter(|(node, _)| *node == from);
+                self.pending.executed = executed.map(|(_, index)| index);
+                self.pending.respond(now.monotonic, number, response);
+                self.pending.executed = None;
+            }
+            PeerMessage::NoSpace(number) if self.pending.was_sent_to(number, from) => {
+                self.pending.fail(number, DISK_FULL);
+            }
+            PeerMessage::InProgress(numbers) => {
+                numbers
+                    .into_iter()
+                    .for_each(|number| self.pending.restart_timeout(now.monotonic, number, from));
+            }
+            PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
+            PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
+            PeerMessage::HasCaches(true) => drop(self.peers_with_caches.insert(from)),
+            PeerMessage::HasCaches(false) => drop(self.peers_with_caches.remove(&from)),
+            PeerMessage::Executed(index) => self.executed_by_leader = Some((from, index)),
+            PeerMessage::Unresponsive(nodes) => self.unresponsive = Some((from, nodes)),
+            PeerMessage::Removed(index) => self.replica.report_removal(index),
+            // Replies to requests that have timed out, and messages that `Node` or `Peers` handles.
+            PeerMessage::Response(..)
+            | PeerMessage::NoSpace(_)
+            | PeerMessage::Hello(_)
+            | PeerMessage::Challenge(..)
+            | PeerMessage::Proof(_)
+            | PeerMessage::Rejected(_)
+            | PeerMessage::Address(..)
+            | PeerMessage::ReportRequest
+            | PeerMessage::Report(_)
+            | PeerMessage::ClientAddress(_)
+            | PeerMessage::ClientAddresses(_)
+            | PeerMessage::EtcdUrl(_)
+            | PeerMessage::Raft(..) => {}
+        }
+    }
+
+    /// Handles a request that another node has forwarded.
+    fn receive_request(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        number: RequestNumber,
+        request: Request,
+        peers: &mut Peers,
+    ) {
+        let reply_to = ReplyTo::Peer(from, number);
+        if !request.batch.is_read_only() && self.silence.may_be_old(now.monotonic, from) {
+            // The client may have left long ago. If not, its node sends the request again.
+            self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
+        } else if self.leads() && self.rejects_write(&request) {
+            // If the request has an id, an earlier attempt may still be in the log. So the outcome is
+            // unknown.
+            let message = match request.once {
+                Some(_) => PeerMessage::Response(number, Response::Dropped),
+                None => PeerMessage::NoSpace(number),
+            };
+            peers.send(from, &message);
+        } else {
+            self.replica.on(now, Event::Request(reply_to, request));
+        }
+    }
+
+    /// A connection to another node was opened. All messages that were in flight on the previous connection
+    /// are lost. Tells the other node whether the disk of this one is full and whether its clients cache
+    /// values, and sends the known addresses.
+    pub fn connected(&mut self, now: Now, peer: NodeId, peers: &mut Peers) {
+        self.replica.on(now, Event::ConnectionChanged(peer));
+        // If this node leads, the other node gets the present report.
+        self.unresponsive.take_if(|(by, _)| *by == self.id);
+        peers.send(peer, &PeerMessage::DiskFull(self.is_disk_full));
+        if self.has_caches {
+            send_if_supported(peer, ClusterVersion::V4, &PeerMessage::HasCaches(true), peers);
+        }
+        peers.send_addresses(peer);
+    }
+
+    /// The connection to another node was lost. Removes what that node has reported about itself, and fails
+    /// the requests that wait for its reply.
+    pub fn disconnected(&mut self, now: Now, peer: NodeId) {
+        self.full_peers.remove(&peer);
+        self.peers_with_caches.remove(&peer);
+        self.executed_by_leader.take_if(|(node, _)| *node == peer);
+        self.replica.on(now, Event::ConnectionChanged(peer));
+        self.pending.connection_lost(peer);
+    }
+
+    /// Tells the other nodes whether clients of this node cache values, or wait until this node has executed
+    /// their writes. If another node has such clients, this node sends every new commit index at once while
+    /// it leads, so that they do not wait for long.
+    pub fn set_caches(&mut self, has_caches: bool, peers: &mut Peers) {
+        let has_caches = has_caches || self.pending.awaits_changes();
+        if std::mem::replace(&mut self.has_caches, has_caches) != has_caches {
+            let message = PeerMessage::HasCaches(has_caches);
+            for peer in self.replica.peers() {
+                send_if_supported(peer, ClusterVersion::V4, &message, peers);
+            }
+        }
+        self.replica.announce_commits(!self.peers_with_caches.is_empty());
+    }
+
+    /// Records a request of a Redis client as pending, and submits it. `has_cache`: whether the client caches
+    /// values.
+    pub(super) fn request_of_client(
+        &mut self,
+        now: Now,
+        client: ConnectionId,
+        mut batch: ClientBatch,
+        has_cache: bool,
+        peers: &mut Peers,
+    ) -> RequestNumber {
+        let number = self.pending.next_number();
+        if batch.blocks_until.is_some() {
+            // The store must know which client waits.
+            let id = BlockedId { node: self.id.0, request: number.0 };
+            batch.request.batch = quorate_commands::blocking(id, &batch.request.batch);
+        }
+        // Commands that change what this node reads itself, such as settings and users, end their batch.
+        let changes_node = batch.admin.is_some() || batch.is_complete && batch.blocks_until.is_none();
+        if !self.leads() && batch.is_write() && (has_cache || changes_node) {
+            self.pending.awaiting_changes.insert(number);
+        }
+        self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
+        self.submit(now, number, batch, peers);
+        number
+    }
+
+    /// Records any other request as pending, and submits it.
+    pub fn request(
+        &mut self,
+        now: Now,
+        client: Requester,
+        batch: ClientBatch,
+        peers: &mut Peers,
+    ) -> RequestNumber {
+        let number = self.pending.next_number();
+        self.pending.add(now.monotonic, number, client, &batch);
+        self.submit(now, number, batch, peers);
+        number
+    }
+
+    /// Sends a request to the leader, or queues it until there is one. Only requests to copy a snapshot (see
+    /// [`backup`]) are handled by this node itself.
+    pub(super) fn submit(&mut self, now: Now, number: RequestNumber, batch: ClientBatch, peers: &mut Peers) {
+        self.has_new_requests = true;
+        if self.replica.is_removed() {
+            return self.pending.fail(number, REMOVED);
+        }
+        if let Some(request) = batch.backup {
+            return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max);
+        }
+        let Some(leader) = self.leader(now.monotonic, peers) else {
+            return self.pending.enqueue(number, batch);
+        };
+        if leader != self.id {
+            if let Some(batch) = self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
+                self.forward(now.monotonic, number, batch, leader, peers);
+            }
+            return;
+        }
+        let is_write = batch.is_write();
+        if self.rejects_write(&batch.request) {
+            // If the request has an id, an earlier attempt may still be in the log. So the outcome is
+            // unknown.
+            return self
+                .pending
+                .fail(number, if batch.request.once.is_some() { UNCERTAIN } else { DISK_FULL });
+        }
+        self.pending.record_sent(now.monotonic, number, leader, is_write);
+        let reply_to = ReplyTo::Local(number);
+        match batch.admin {
+            Some(admin) => self.administrate(now, reply_to, admin.request, admin.user.as_ref()),
+            None => self.replica.on(now, Event::Request(reply_to, batch.request)),
+        }
+    }
+
+    /// Passes a request of an administrator to the replica, if the user has the permission. If this node does
+    /// not lead, it may not know the latest permissions, so the replica rejects the request instead.
+    fn administrate(
+        &mut self,
+        now: Now,
+        reply_to: ReplyTo,
+        request: AdminRequest,
+        user: Option<&AuthenticatedUser>,
+    ) {
+        let access = Access { users: self.replica.store().users(), user: user.map(AuthenticatedUser::id) };
+        match check_administration(access, &request) {
+            Err(error) if self.leads() => {
+                let response = Response::Done(vec![error.into()]);
+                self.output.replies.push(Reply { reply_to, response });
+            }
+            _ => self.replica.on(now, Event::Admin(reply_to, request)),
+        }
+    }
+
+    /// Handles a request of a client that copies a snapshot; see [`backup`].
+    fn back_up(&mut self, now: Instant, number: RequestNumber, request: BackupRequest, bytes_max: usize) {
+        let value = match request {
+            BackupRequest::Read(last, offset) => {
+                match self.backups.read(now, number, (last, offset), bytes_max) {
+                    Ok(()) => return,
+                    Err(error) => return self.pending.fail(number, error),
+                }
+            }
+            BackupRequest::Find(index) => match self.replica.snapshot() {
+                Some(id) if id.last.index >= index => {
+                    self.backups.keep(now, id);
+                    let numbers = [id.last.index.0, id.last.term.0, id.bytes];
+                    let value = |number| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
+                    Value::Array(numbers.map(value).to_vec())
+                }
+                // The client repeats the request until the snapshot is complete.
+                _ if self.snapshots.request(index) => Value::Nil,
+                _ => return self.pending.fail(number, backup::NOT_TAKEN),
+            },
+        };
+        self.pending.respond(now, number, Response::Done(vec![value]));
+    }
+
+    /// Forwards a request to the leader. The request fails if the leader's release lacks one of the commands,
+    /// or if too much output waits for the leader.
+    fn forward(
+        &mut self,
+        now: Instant,
+        number: RequestNumber,
+        batch: ClientBatch,
+        leader: NodeId,
+        peers: &mut Peers,
+    ) {
+        let needed_version = batch.request.batch.version();
+        if let Some(version) = peers.version(leader).filter(|version| needed_version > *version) {
+            return self.pending.fail_too_new(number, version);
+        }
+        let is_write = batch.is_write();
+        let message = match batch.admin {
+            Some(admin) => PeerMessage::Admin(number, admin.request, admin.user),
+            None if batch.request.batch.is_empty() && peers.version(leader) >= Some(ClusterVersion::V5) => {
+                PeerMessage::ReadIndex(number, self.replica.status().term)
+            }
+            None => PeerMessage::Request(number, batch.request),
+        };
+        if peers.send(leader, &message) {
+            self.pending.record_sent(now, number, leader, is_write);
+        } else {
+            self.pending.fail(number, BUSY);
+        }
+    }
+
+    /// The leader, if it can be reached and has not just replied that it does not lead.
+    fn leader(&self, now: Instant, peers: &Peers) -> Option<NodeId> {
+        let leader = self.replica.status().leader?;
+        let is_reachable = leader == self.id || peers.is_connected(leader);
+        (is_reachable && !self.pending.has_denied_leading(now, leader)).then_some(leader)
+    }
+
+    /// Submits the requests that wait for a leader, if there is one now.
+    pub fn submit_queue(&mut self, now: Now, peers: &mut Peers) {
+        if !self.pending.queue.is_empty() && self.leader(now.monotonic, peers).is_some() {
+            for (number, batch) in self.pending.take_queue() {
+                self.submit(now, number, batch, peers);
+            }
+        }
+    }
+
+    /// Collects the next log write, the log entries to read, and the messages for other nodes. While the log
+    /// worker has not accepted the last write, the turn of the replica is skipped.
+    pub fn flush(&mut self, now: Now, storage: &mut StorageRequests) {
+        self.has_flushed = storage.write.is_none();
+        if self.has_flushed {
+            self.has_new_requests = false;
+            self.replica.flush(now, &mut self.output);
+            storage.write = self.output.write.take();
+            self.activity += storage.write.as_ref().map_or(0, LogWrite::entry_count);
+        }
+        for StorageRead { to, wanted } in self.output.storage_reads.drain(..) {
+            match wanted {
+                StoredData::Entries(first) => storage.reads.push_back((to, first)),
+                StoredData::SnapshotChunk(id, offset) => {
+                    storage.snapshots.push(SnapshotRequest::Read { to, id, offset });
+                }
+            }
+        }
+        self.clocks = self.replica.clock_reading(now);
+    }
+
+    /// Sends the messages of the consensus core.
+    pub fn send_messages(&mut self, peers: &mut Peers) {
+        for envelope in self.output.peers.drain(..) {
+            peers.send(envelope.to, &PeerMessage::Raft(envelope, self.clocks));
+        }
+    }
+
+    /// Executes committed entries, unless `flush` skipped the replica's turn. Then collects the requests for
+    /// the snapshot worker.
+    pub fn apply(&mut self, now: Now, storage: &mut StorageRequests) {
+        if self.has_flushed {
+            self.replica.apply(now, &mut self.output);
+        }
+        storage.snapshots.extend(self.output.snapshot_chunks.drain(..).map(SnapshotRequest::Store));
+        storage.jobs.extend(self.output.jobs.drain(..).map(Job::from));
+        storage.snapshots.append(&mut self.backups.requests);
+        let mut next = self.snapshots.next(&mut self.replica);
+        if let Some(SnapshotRequest::Finish { pinned }) = &mut next {
+            // Backups in progress still read these snapshots, so they must not be deleted.
+            pinned.extend(self.backups.pinned(now.monotonic));
+        }
+        storage.snapshots.extend(next);
+    }
+
+    /// Handles a report of the log worker.
+    pub fn log_report(&mut self, now: Now, report: LogReport) {
+        match report {
+            LogReport::Written { ack, envelopes, written_bytes, .. } => {
+                self.replica.write_completed(ack);
+                // These messages had to wait until the write was synced.
+                self.output.peers.extend(envelopes);
+                self.snapshots.log_written(written_bytes);
+            }
+            LogReport::Read(to, first, entries) => self.replica.entries_loaded(now, to, first, entries),
+            LogReport::DiskFull => self.set_disk_full(true),
+            LogReport::SpaceAvailable => self.set_disk_full(false),
+        }
+    }
+
+    /// Records whether the disk is full. `report_disk` then tells the other nodes.
+    fn set_disk_full(&mut self, is_full: bool) {
+        (self.is_disk_full, self.must_report_disk) = (is_full, true);
+    }
+
+    /// After a change, tells the other nodes whether the disk is full: a leader has to know whether a
+    /// majority has space. If too much output waits for one of them, all are told again in the next turn.
+    fn report_disk(&mut self, peers: &mut Peers) {
+        if self.must_report_disk {
+            self.must_report_disk = !peers.send_to_all(&PeerMessage::DiskFull(self.is_disk_full));
+        }
+    }
+
+    /// Handles a report of the snapshot worker.
+    pub fn snapshot_report(&mut self, now: Now, report: SnapshotReport, storage: &mut StorageRequests) {
+        if let SnapshotReport::ReadForBackup { request, bytes } = report {
+            self.backups.read_completed();
+            let value =
+                bytes.map_or(Value::Error(backup::DELETED.into()), |bytes| Value::Bytes(bytes.into()));
+            return self.pending.respond(now.monotonic, RequestNumber(request), Response::Done(vec![value]));
+        }
+        storage.snapshots.extend(self.snapshots.report(now, &mut self.replica, report));
+    }
+
+    /// Sends the replies and messages of this turn, and ends the requests that have timed out.
+    pub fn deliver(&mut self, now: Now, peers: &mut Peers) {
+        // A follower asks for the read index once for all its clients, so the question says nothing about
+        // their number.
+        self.activity += self.output.replies.len().saturating_sub(std::mem::take(&mut self.questions));
+        let executed = self.replica.status().applied;
+        let mut replies = std::mem::take(&mut self.output.replies);
+        self.deliver_replies(now, executed, &mut replies, peers);
+        self.output.replies = replies;
+        for (read_at, reply) in std::mem::take(&mut self.output.read_replies) {
+            self.deliver_replies(now, read_at, &mut vec![reply], peers);
+        }
+        self.restart_timeouts(now.monotonic, peers);
+        self.has_stale_caches |= self.pending.release(now.monotonic, executed);
+        self.handle_blocking_events(now.monotonic);
+        self.report_disk(peers);
+        self.report_unresponsive(now.monotonic, peers);
+        // A node that was down when it was removed does not know it.
+        self.removed_candidates.drain(..).for_each(|(node, index)| peers.report_removal(node, index));
+        for (from, reason) in self.output.invalid.drain(..) {
+            peers.reject_sender(from, &format!("invalid message: {reason}"));
+        }
+        self.send_messages(peers);
+        self.pending.enforce_timeouts(now.monotonic);
+    }
+
+    /// Passes replies to the clients of this node, or to the nodes that have forwarded their requests.
+    /// `executed`: the last log entry that the replies take into account.
+    fn deliver_replies(&mut self, now: Now, executed: Index, replies: &mut Vec<Reply>, peers: &mut Peers) {
+        self.pending.executed = Some(executed);
+        let mut informed = SmallVec::<[NodeId; 8]>::new();
+        for Reply { reply_to, response } in replies.drain(..) {
+            match reply_to {
+                ReplyTo::Local(number) => self.pending.respond(now.monotonic, number, response),
+                ReplyTo::Peer(node, number) => {
+                    if !informed.contains(&node) {
+                        informed.push(node);
+                        send_if_supported(node, ClusterVersion::V5, &PeerMessage::Executed(executed), peers);
+                    }
+                    // If too much output waits for that node, it only learns that the response was dropped.
+                    // Without a connection it learns nothing, and its client gets an error after a timeout.
+                    if !peers.send(node, &PeerMessage::Response(number, response)) {
+                        peers.send_short(node, &PeerMessage::Response(number, Response::Dropped));
+                    }
+                }
+                // An entry of an earlier leader: no connection of this node waits for the reply. If the
+                // client repeats the request, it gets the recorded reply.
+                ReplyTo::ByRequestId(_) => {}
+            }
+        }
+        self.pending.executed = None;
+    }
+
+    /// Keeps requests from timing out while they wait for large commands, which other threads execute, or for
+    /// eviction. For forwarded requests, tells the nodes of their clients to do the same.
+    fn restart_timeouts(&mut self, now: Instant, peers: &mut Peers) {
+        if !self.replica.has_delayed_requests() || now < self.next_timeout_restart {
+            return;
+        }
+        self.next_timeout_restart = now + self.pending.restart_interval();
+        let mut forwarded: BTreeMap<NodeId, Vec<RequestNumber>> = BTreeMap::new();
+        for reply_to in self.replica.delayed_requests() {
+            match *reply_to {
+                ReplyTo::Local(number) => self.pending.restart_timeout(now, number, self.id),
+                ReplyTo::Peer(node, number) => forwarded.entry(node).or_default().push(number),
+                ReplyTo::ByRequestId(_) => {}
+            }
+        }
+        for (node, numbers) in forwarded {
+            send_if_supported(node, ClusterVersion::V5, &PeerMessage::InProgress(numbers), peers);
+        }
+    }
+
+    /// A leader whose disk is full prevents all writes, so it transfers the leadership. It does not if the
+    /// disk of another node is full, too: that node could become the leader, and the two would transfer the
+    /// leadership back and forth.
+    pub fn transfer_leadership_if_disk_full(&mut self, now: Now, notices: &mut Vec<Notice>) {
+        let is_due = self.is_disk_full && self.full_peers.is_empty() && self.next_transfer <= now.monotonic;
+        if is_due && self.leads() {
+            self.next_transfer = now.monotonic + TRANSFER_RETRY;
+            if let Some(to) = self.replica.transfer_leadership(now) {
+                notices.push(Notice::TransferBecauseDiskFull { to });
+            }
+        }
+    }
+
+    /// Removes the state of nodes that are no longer peers.
+    pub fn configure(&mut self, peers: &[NodeId]) {
+        self.full_peers.retain(|id| peers.contains(id));
+        self.peers_with_caches.retain(|id| peers.contains(id));
+    }
+
+    /// The time at which the group needs a turn if no event occurs before. While the log worker has not
+    /// accepted the last write, the deadline of the replica does not count, because its turns are skipped.
+    pub fn deadline(&self, now: Instant, storage: &StorageRequests) -> Option<Instant> {
+        let replica = if self.has_new_requests { now } else { self.replica.deadline() };
+        let replica = storage.write.is_none().then_some(replica);
+        replica
+            .into_iter()
+            .chain(self.pending.deadline(now))
+            .chain(self.blocked.deadline())
+            .chain(self.reads.deadline(now))
+            .min()
+    }
+
+    /// Whether every request of a client has ended, so that the node can shut down.
+    pub fn is_idle(&self) -> bool {
+        self.pending.requests.is_empty()
+            && !self.pending.awaits_changes()
+            && self.blocked.is_empty()
+            && !self.replica.has_waiting_writes()
+    }
+}
+
+/// Sends a message to another node, unless its release does not know this message.
+fn send_if_supported(to: NodeId, since: ClusterVersion, message: &PeerMessage, peers: &mut Peers) {
+    if peers.version(to).is_some_and(|version| version >= since) {
+        peers.send(to, message);
+    }
+}

@@ -1,0 +1,107 @@
+//! The state of a node, for commands such as INFO and for the monitor.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use quorate_base::time::Now;
+use quorate_commands::{
+    ClientsInfo, ClockInfo, DenialLog, KeyspaceInfo, Link, NodeInfo, PersistenceInfo, SharedModes,
+    SharedStatistics, SharedSubscriptions, SharedTracking,
+};
+
+use crate::clock_check::WallClocks;
+use crate::view::ClusterView;
+
+/// The part of the state of a node that belongs to the Redis port, which keeps it up to date.
+#[derive(Clone, Debug)]
+pub struct ClientsState {
+    /// The numbers of clients. `blocked` lacks those that wait for an element: the group counts them.
+    pub counts: ClientsInfo,
+    /// CLIENT PAUSE and MONITOR.
+    pub modes: SharedModes,
+    /// Counters and latencies. The other parts of the node add theirs.
+    pub statistics: SharedStatistics,
+    /// The channels of subscribers.
+    pub subscriptions: SharedSubscriptions,
+    /// The keys that clients have cached.
+    pub tracking: SharedTracking,
+    /// The latest denied requests.
+    pub denials: Arc<DenialLog>,
+}
+
+impl ClusterView<'_> {
+    /// The clock of this machine, and the time on which most nodes agree.
+    pub fn wall_clocks(&self, now: Now) -> WallClocks {
+        WallClocks { own: now.wall, agreed: self.group.replica.agreed_wall(now) }
+    }
+
+    /// Updates the microseconds in [`ClusterView::info`]. Called before clients can ask for the time.
+    pub fn update_clock(&mut self, now: Now) {
+        let time = self.wall_clocks(now).time();
+        self.shared.fine_clock.update(now.monotonic, time);
+    }
+
+    /// Updates the numbers of clients in [`ClusterView::info`].
+    pub fn count_clients(&mut self, counts: ClientsInfo) {
+        self.shared.clients.counts = counts;
+    }
+
+    /// The state of this node, for commands such as INFO.
+    pub fn info(&self, now: Now) -> NodeInfo {
+        let clients = &self.shared.clients;
+        let clocks = self.wall_clocks(now);
+        let others = self.shared.members.iter().map(|member| member.id).filter(|id| *id != self.id());
+        let links = others.map(|to| Link {
+            to,
+            is_connected: self.peers.is_connected(to) && !self.group.has_stopped_replying(now.monotonic, to),
+            has_full_disk: self.group.has_full_disk(to),
+            matched: self.group.replica.matched(to),
+        });
+        let databases = self.group.replica.store().databases();
+        NodeInfo {
+            id: self.id(),
+            cluster: Arc::clone(&self.peers.cluster_name),
+            cluster_id: self.peers.cluster(),
+            members: Arc::clone(&self.shared.members),
+            members_for_tls: Arc::clone(&self.shared.members_for_tls),
+            links: links.collect(),
+            is_removed: self.shared.is_removed,
+            status: self.group.replica.status(),
+            clients: ClientsInfo {
+                blocked: clients.counts.blocked + self.group.blocked.len(),
+                ..clients.counts
+            },
+            now: now.monotonic,
+            clock: ClockInfo {
+                time: clocks.time(),
+                microseconds: self.shared.fine_clock.microseconds,
+                ahead: clocks.ahead(),
+                is_ignored: clocks.is_ignored(),
+            },
+            process: self.shared.process,
+            modes: Rc::clone(&clients.modes),
+            persistence: PersistenceInfo {
+                is_disk_full: self.group.is_disk_full,
+                log_bytes: self.shared.log_bytes,
+                snapshot_bytes: self.group.snapshots.last_bytes(),
+                is_taking_snapshot: self.group.snapshots.is_in_progress(),
+                last_save: self.shared.last_save,
+                has_failed_to_save: self.group.snapshots.has_failed(),
+            },
+            keyspace: KeyspaceInfo {
+                databases: databases.stored().collect(),
+                memory: databases.memory(),
+                memory_limit: self.group.replica.memory_limit(),
+                key_counts: clients.statistics.borrow().key_counts(databases),
+            },
+            statistics: Rc::clone(&clients.statistics),
+            subscriptions: Rc::clone(&clients.subscriptions),
+            tracking: Rc::clone(&clients.tracking),
+            users: Arc::clone(self.group.replica.store().users()),
+            awaits_password: self.awaits_password(),
+            denials: Arc::clone(&clients.denials),
+            version: self.group.replica.store().version(),
+            events: self.group.replica.store().events(),
+        }
+    }
+}

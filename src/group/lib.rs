@@ -1,0 +1,47 @@
+//! One Raft group as one of its nodes sees it: the replica, the connections with the other nodes, and the
+//! requests of this node's clients.
+//!
+//! The group knows no protocol of clients. Those belong to the ports, which implement [`Port`], and see the
+//! group only through [`ClusterView`].
+
+mod backup;
+mod blocking;
+mod buffers;
+mod clock_check;
+
+mod first_password;
+mod follower_reads;
+mod group;
+mod info;
+mod jobs;
+mod notice;
+mod output;
+pub mod peers;
+pub mod pending;
+mod port;
+mod question_pacing;
+pub mod recovery;
+mod request;
+mod silence;
+mod snapshot_schedule;
+mod view;
+pub mod workers;
+
+pub use backup::BackupRequest;
+pub use blocking::{BlockedRequest, End};
+pub use buffers::{Buffers, ConnectionId, ConnectionIds, ConnectionKind, Received};
+pub use clock_check::ClockCheck;
+pub use first_password::FirstPassword;
+pub use follower_reads::FollowerReads;
+pub use group::Group;
+pub use info::ClientsState;
+pub use jobs::{Job, JobResult};
+pub use notice::{LeaderLoss, Notice, SubscriberLoss};
+pub use output::{Action, Read, StorageRequests};
+pub use pending::Outcome;
+pub use port::{Caller, Changes, ClientPort, DISCARD_TIMEOUT, Port};
+pub use quorate_replica::{AdminRequest, Request, RequestNumber};
+pub use request::{Administration, ClientBatch, Requester};
+pub use silence::{Silence, arrival_time};
+pub use snapshot_schedule::SnapshotSchedule;
+pub use view::{ClusterView, Shared};

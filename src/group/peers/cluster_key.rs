@@ -1,0 +1,71 @@
+//! The secret of a cluster, with which nodes prove to each other that they belong to it.
+//!
+//! All nodes have the same secret and never send it. They send message authentication codes (HMAC-SHA-256)
+//! that can only be computed with it (see [`handshake`](super::handshake)). Without a configured secret it is
+//! empty, so that there is only one kind of handshake.
+//!
+//! Known limitation: only the handshake is protected. Someone who can change packets between two nodes can
+//! take over a connection afterwards. TLS prevents that.
+
+use quorate_base::codec;
+use quorate_base::identity::ClusterId;
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+
+/// A cluster with its secret.
+#[derive(Clone, Debug)]
+pub struct ClusterKey {
+    /// The cluster.
+    pub cluster: ClusterId,
+    key: hmac::Key,
+}
+
+/// A message authentication code, which proves that its sender knows the secret of the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Mac([u8; 32]);
+
+impl Mac {
+    /// A MAC that a client has sent as bytes. It may be wrong.
+    pub fn of_bytes(bytes: [u8; 32]) -> Mac {
+        Mac(bytes)
+    }
+
+    /// The bytes of the MAC, to send them to a client.
+    pub fn to_bytes(self) -> [u8; 32] {
+        self.0
+    }
+}
+
+impl ClusterKey {
+    /// The key for a cluster with this secret.
+    pub fn new(cluster: ClusterId, secret: &[u8]) -> ClusterKey {
+        ClusterKey { cluster, key: hmac::Key::new(hmac::HMAC_SHA256, secret) }
+    }
+
+    /// Computes the MAC for a statement. It is not valid in another cluster with the same secret.
+    pub(super) fn sign(&self, statement: &impl Serialize) -> Mac {
+        let tag = hmac::sign(&self.key, &codec::encode(&(self.cluster, statement)));
+        Mac(tag.as_ref().try_into().expect("SHA-256 has 32 bytes"))
+    }
+
+    /// Whether the sender of this MAC knows the secret.
+    pub(super) fn verify(&self, statement: &impl Serialize, mac: Mac) -> bool {
+        hmac::verify(&self.key, &codec::encode(&(self.cluster, statement)), &mac.0).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mac_is_valid_for_one_statement_one_secret_and_one_cluster() {
+        let key = ClusterKey::new(ClusterId(7), b"secret");
+        let mac = key.sign(&1u64);
+        assert!(key.verify(&1u64, mac));
+        assert!(!key.verify(&2u64, mac));
+        assert!(!ClusterKey::new(ClusterId(7), b"other").verify(&1u64, mac));
+        assert!(!ClusterKey::new(ClusterId(8), b"secret").verify(&1u64, mac));
+        assert!(!format!("{key:?}").contains("secret"));
+    }
+}

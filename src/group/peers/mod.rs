@@ -1,0 +1,901 @@
+//! Connections with the other nodes: one in each direction for each of them.
+//!
+//! A node sends on the connections that it has opened (`Outgoing`), and receives on those that others have
+//! opened (`Incoming`). So two nodes never have to agree on which of two connections counts, and a
+//! connection that fails in one direction affects only that direction. Each connection begins with a
+//! [`handshake`].
+//!
+//! TCP delivers in order, so a lost packet delays everything after it. If a large append is delayed, so are
+//! the heartbeats after it, and the followers would elect another leader although this leader works. So while
+//! a follower has not replied to the last append, the leader sends a copy of each heartbeat on the connection
+//! that the follower has opened. The follower replies to the copy on the connection that the leader has
+//! opened. Apart from that, a node sends nothing on a connection that it has accepted after the handshake.
+//!
+//! A node connects to every node to which its consensus core may have to send messages. It also connects to
+//! nodes that have connected to it although they are not members in its configuration. That configuration may
+//! be outdated: such a node may have joined since, may even be the leader, and needs replies.
+//!
+//! Messages that cannot be sent are dropped: the consensus core repeats those that matter. So a follower that
+//! does not read its messages needs only a buffer of limited size (R24).
+//!
+//! Known limitation: a leader whose large packets never arrive, while small ones do, remains the leader and
+//! commits nothing.
+
+mod addresses;
+mod client_addresses;
+mod cluster_key;
+pub mod handshake;
+pub mod identities;
+mod incoming;
+mod message;
+mod outgoing;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use addresses::PeerAddresses;
+pub use client_addresses::ClientAddresses;
+pub use cluster_key::{ClusterKey, Mac};
+use handshake::Greeting;
+pub use identities::{Hello, PeerIdentities, Process, Rejection};
+pub use incoming::Caller;
+use incoming::Changes;
+pub(crate) use incoming::Incoming;
+pub use message::PeerMessage;
+use outgoing::{Outgoing, OutgoingState, Response, Timeouts};
+use quorate_base::codec;
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::{
+    CLIENT_ADDRESS_BYTES_MAX, FRAME_BYTES_MAX, PEER_OUTPUT_BYTES_MAX, PEER_OUTPUT_RESERVE_BYTES,
+    READ_BYTES_PER_TURN,
+};
+use quorate_base::prng::Prng;
+use quorate_base::small_map::SmallMap;
+use quorate_base::time::{Instant, Span};
+use quorate_net::Address;
+use quorate_raft::{Index, Membership, Message, NodeId};
+use quorate_store::{ClusterVersion, SupportedVersions};
+use quorate_wire::frame::{FRAME_HEAD_BYTES, append_frame, append_frame_of};
+use serde::Serialize;
+use smallvec::SmallVec;
+
+use crate::{Action, Buffers, ConnectionId, Notice, Read, Received};
+
+/// Maximum number of unauthenticated connections, in addition to one for each other node.
+const PENDING_MAX: usize = 8;
+
+/// Maximum number of connected nodes that are not members, as far as this node knows.
+const NON_MEMBERS_MAX: usize = 8;
+
+/// The cause that is reported if the other node has not answered in time.
+const NO_ANSWER: &str = "no answer";
+
+/// The identity and address of this node, and those of the others.
+#[derive(Clone, Debug)]
+pub struct PeerSettings {
+    /// The cluster and its secret.
+    pub key: ClusterKey,
+    /// The name of the cluster.
+    pub cluster_name: Box<str>,
+    /// The id of this node.
+    pub id: NodeId,
+    /// Where clients reach this node.
+    pub client_addresses: ClientAddresses,
+    /// Where clients reach the etcd port of this node, as an URL; empty if it has none.
+    pub etcd_url: Box<str>,
+    /// The identities of the other nodes.
+    pub identities: PeerIdentities,
+    /// Distinguishes this process from other processes of the same node.
+    pub process: Process,
+    /// The addresses of nodes in the settings, this node included. The node sends its own address to the
+    /// others.
+    pub addresses: Vec<(NodeId, Address)>,
+    /// The election timeout: other timeouts depend on it.
+    pub election_timeout: Span,
+}
+
+/// All connections with other nodes.
+#[derive(Debug)]
+pub struct Peers {
+    key: ClusterKey,
+    /// Which processes this node accepts as its peers.
+    pub identities: PeerIdentities,
+    /// Nodes whose identities are being stored. Until that is done, this node sends nothing, and accepts no
+    /// new connection of these nodes.
+    pub storing: BTreeSet<NodeId>,
+    /// Distinguishes this process from other processes of the same node.
+    process: Process,
+    /// The id of this node.
+    id: NodeId,
+    pub(super) cluster_name: Arc<str>,
+    /// The address at which the other nodes reach this node; empty if the settings do not contain it.
+    own_address: Box<str>,
+    addresses: PeerAddresses,
+    /// Where clients reach each node, this node included.
+    client_addresses: BTreeMap<NodeId, ClientAddresses>,
+    /// The URL of the etcd port of each node, this node included.
+    etcd_urls: BTreeMap<NodeId, Box<str>>,
+    timeouts: Timeouts,
+    /// The connections that this node opens, and on which it sends.
+    outgoing: SmallMap<NodeId, Outgoing>,
+    /// Nodes for which a missing address was reported. It is reported only once.
+    without_address: BTreeSet<NodeId>,
+    /// The connections that other nodes have opened, and on which this node receives.
+    pub incoming: Incoming,
+    /// Whether another node has rejected this node since the last turn because its data is missing.
+    pub has_lost_data: bool,
+    /// Nodes to which a connection was opened since the last turn.
+    pub connected: Vec<NodeId>,
+    /// Nodes to which the connection was lost since the last turn.
+    pub lost: Vec<NodeId>,
+    /// Nodes that are sending a large message, of which another part has arrived since the last turn.
+    pub sending_large: Vec<NodeId>,
+    prng: Prng,
+    /// Connections to open or close.
+    pub actions: Vec<Action>,
+    /// Events for the operator.
+    pub notices: Vec<Notice>,
+}
+
+/// Whether a text from another node is short and has no spaces or line ends, so that it can be part of a
+/// reply.
+fn is_address(text: &str) -> bool {
+    text.len() <= CLIENT_ADDRESS_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+impl Peers {
+    /// A node that has no connections yet.
+    pub fn new(settings: PeerSettings, seed: u64) -> Peers {
+        let PeerSettings { key, id, identities, process, addresses, election_timeout, .. } = settings;
+        let (mut prng, timeouts) = (Prng::new(seed), Timeouts::new(election_timeout));
+        let own = addresses.iter().find(|(other, _)| *other == id);
+        Peers {
+            incoming: Incoming::new(key.clone(), timeouts.answer, prng.next_u64()),
+            key,
+            identities,
+            storing: BTreeSet::new(),
+            process,
+            cluster_name: settings.cluster_name.into(),
+            client_addresses: [(id, settings.client_addresses)].into(),
+            etcd_urls: [(id, settings.etcd_url)].into(),
+            id,
+            own_address: own.map_or_else(Box::default, |(_, address)| address.to_string().into()),
+            addresses: PeerAddresses::new(&addresses),
+            timeouts,
+            outgoing: SmallMap::default(),
+            without_address: BTreeSet::new(),
+            has_lost_data: false,
+            connected: Vec::new(),
+            lost: Vec::new(),
+            sending_large: Vec::new(),
+            prng,
+            actions: Vec::new(),
+            notices: Vec::new(),
+        }
+    }
+
+    /// The address of a node: that of the connection to it, if there is one.
+    pub fn address(&self, id: NodeId) -> Option<String> {
+        let connected = self.outgoing.get(id).filter(|outgoing| outgoing.is_connected());
+        let address = connected.map(|outgoing| outgoing.address.clone()).or_else(|| self.addresses.find(id));
+        address.map(|address| address.to_string())
+    }
+
+    /// Where clients reach a node, with or without TLS; empty if that is unknown.
+    pub fn client_address(&self, id: NodeId, uses_tls: bool) -> Box<str> {
+        self.client_addresses.get(&id).map_or("", |addresses| addresses.for_client(uses_tls)).into()
+    }
+
+    /// The URL of the etcd port of a node; empty if it has none, or if that is unknown.
+    pub(super) fn etcd_url(&self, id: NodeId) -> &str {
+        self.etcd_urls.get(&id).map_or("", |url| url)
+    }
+
+    /// A member has announced the URL of its etcd port.
+    pub fn set_etcd_url(&mut self, id: NodeId, url: Box<str>) {
+        if is_address(&url) && self.identities.is_peer(id) {
+            self.etcd_urls.insert(id, url);
+        }
+    }
+
+    /// The id of the cluster.
+    pub(super) fn cluster(&self) -> ClusterId {
+        self.key.cluster
+    }
+
+    /// Computes a MAC for a statement with the secret of the cluster. The tokens of etcd clients use this, so
+    /// that every node can verify them.
+    pub(super) fn sign(&self, statement: &impl Serialize) -> Mac {
+        self.key.sign(statement)
+    }
+
+    /// Whether a node of this cluster has computed this MAC.
+    pub(super) fn verify(&self, statement: &impl Serialize, mac: Mac) -> bool {
+        self.key.verify(statement, mac)
+    }
+
+    /// A member of an earlier release has announced its only address for clients. Returns whether that is
+    /// new.
+    pub fn set_client_address(&mut self, id: NodeId, address: Box<str>) -> bool {
+        self.set_client_addresses(id, ClientAddresses::single(address))
+    }
+
+    /// A member has announced its addresses for clients. Returns whether they are new.
+    pub fn set_client_addresses(&mut self, id: NodeId, addresses: ClientAddresses) -> bool {
+        is_address(&addresses.tcp)
+            && is_address(&addresses.tls)
+            && self.identities.is_peer(id)
+            && self.client_addresses.insert(id, addresses.clone()) != Some(addresses)
+    }
+
+    /// Applies a configuration of the cluster: keeps a connection to each of `peers`, and to other nodes only
+    /// while they are connected to this node. Also checks which incoming connections are still allowed.
+    pub fn configure(&mut self, now: Instant, peers: &[NodeId], membership: &Membership) {
+        let own_added_by_before = self.identities.own_added_by();
+        self.addresses.configure(membership);
+        self.client_addresses.retain(|id, _| *id == self.id || peers.contains(id));
+        self.etcd_urls.retain(|id, _| *id == self.id || peers.contains(id));
+        self.storing.extend(self.identities.configure(peers, membership));
+        if self.identities.own_added_by() != own_added_by_before {
+            self.repeat_hellos();
+        }
+        let Peers { identities, storing, actions, notices, .. } = self;
+        self.incoming.check_again(identities, storing, actions, notices);
+        for id in peers {
+            match self.addresses.find(*id) {
+                Some(address) => self.connect(now, *id, address),
+                None if self.outgoing.contains_key(*id) => {}
+                None => {
+                    if self.without_address.insert(*id) {
+                        self.notices.push(Notice::NoAddress { of: *id });
+                    }
+                }
+            }
+        }
+        self.close_unneeded();
+    }
+
+    /// Sends the hello again, after this node has learned which log entry added it to the cluster.
+    fn repeat_hellos(&mut self) {
+        for (to, outgoing) in self.outgoing.iter_mut().filter(|(_, outgoing)| outgoing.has_sent_hello()) {
+            outgoing.repeat_hello(&self.key, self.identities.hello(to, self.process, &self.own_address));
+        }
+    }
+
+    /// Connects to the node `to`. An existing connection is kept if its address is still known and the node
+    /// was not removed and added again since. Otherwise the connection may lead to a process that hangs, or
+    /// to the former machine of the node.
+    fn connect(&mut self, now: Instant, to: NodeId, address: Address) {
+        let added_by = self.identities.added_by(to);
+        let addresses = &self.addresses;
+        let is_known = |outgoing: &&mut Outgoing| addresses.all(to).any(|known| *known == outgoing.address);
+        if let Some(outgoing) = self.outgoing.get_mut(to).filter(is_known) {
+            let is_same = added_by.is_none_or(|added_by| {
+                outgoing.added_by == Some(added_by) || self.incoming.is_connected_as(to, added_by)
+            });
+            outgoing.added_by = added_by.or(outgoing.added_by);
+            if is_same {
+                return;
+            }
+        }
+        self.close(now, to);
+        self.outgoing.insert(to, Outgoing::new(address, added_by, &self.timeouts));
+    }
+
+    /// Closes the connection to a node. This node connects again after a pause.
+    fn close(&mut self, now: Instant, to: NodeId) {
+        let Some(outgoing) = self.outgoing.get_mut(to) else { return };
+        if outgoing.is_connected() {
+            self.lost.push(to);
+        }
+        self.actions.extend(outgoing.connection().map(|connection| Action::Close(connection, Vec::new())));
+        outgoing.close(now, &self.timeouts, &mut self.prng);
+    }
+
+    /// Closes connections to nodes that are not peers and are not connected to this node.
+    fn close_unneeded(&mut self) {
+        let Peers { outgoing, incoming, identities, actions, .. } = self;
+        outgoing.retain(|id, outgoing| {
+            let is_needed = identities.is_peer(id) || incoming.is_connected(id);
+            if !is_needed {
+                actions.extend(outgoing.connection().map(|connection| Action::Close(connection, Vec::new())));
+            }
+            is_needed
+        });
+    }
+
+    /// A connection to the peer port was accepted. The caller is not authenticated yet.
+    pub fn accept(&mut self, connection: ConnectionId) {
+        self.incoming.add(connection, self.outgoing.keys().count() + PENDING_MAX, &mut self.actions);
+    }
+
+    /// The node to which this connection was opened, if this node has opened it.
+    fn outgoing_at(&mut self, connection: ConnectionId) -> Option<(NodeId, &mut Outgoing)> {
+        self.outgoing.iter_mut().find(|(_, outgoing)| outgoing.connection() == Some(connection))
+    }
+
+    /// A connection that this node requested is open.
+    pub fn opened(&mut self, now: Instant, connection: ConnectionId) {
+        let found = self.outgoing.iter_mut().find(|(_, outgoing)| outgoing.connection() == Some(connection));
+        if let Some((to, outgoing)) = found {
+            let hello = self.identities.hello(to, self.process, &self.own_address);
+            let greeting = Greeting::new(hello, self.prng.next_u64(), &self.key);
+            outgoing.opened(now, &self.key, greeting, &self.timeouts);
+        }
+    }
+
+    /// A connection has failed, or could not be opened.
+    pub fn disconnected(&mut self, now: Instant, connection: ConnectionId, cause: &str) {
+        if self.incoming.remove(connection) {
+            return;
+        }
+        let Some((to, outgoing)) = self.outgoing_at(connection) else { return };
+        let is_lost = outgoing.is_connected();
+        // A connection that was not reported as open counts as a failed attempt to connect.
+        let was_connected = outgoing.is_connection_reported();
+        if was_connected || outgoing.record_failure(cause) {
+            let (address, cause) = (outgoing.address.clone(), cause.to_owned());
+            self.notices.push(Notice::Disconnected { from: to, address, was_connected, cause });
+        }
+        self.lost.extend(is_lost.then_some(to));
+        let Peers { outgoing, timeouts, prng, .. } = self;
+        outgoing.get_mut(to).expect("the connection was just found").close(now, timeouts, prng);
+    }
+
+    /// There may be something to read from a connection with another node.
+    pub fn mark_readable(&mut self, connection: ConnectionId) {
+        if !self.incoming.mark_readable(connection)
+            && let Some((_, outgoing)) = self.outgoing_at(connection)
+        {
+            outgoing.mark_readable();
+        }
+    }
+
+    /// Appends the connections from which to read.
+    pub fn reads(&self, reads: &mut Vec<Read>) {
+        self.incoming.reads(reads);
+        let readable = self.outgoing.values().filter(|outgoing| outgoing.wants_input());
+        let readable = readable.filter_map(Outgoing::connection);
+        reads.extend(readable.map(|connection| Read { connection, budget: READ_BYTES_PER_TURN }));
+    }
+
+    /// Appends received bytes to the input of a connection. [`Peers::turn`] processes them.
+    pub fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
+        if !self.incoming.receive(connection, bytes, received)
+            && let Some((_, outgoing)) = self.outgoing_at(connection)
+        {
+            outgoing.receive(bytes, received);
+        }
+    }
+
+    /// Opens the connections whose pause is over, and gives up attempts that take too long. Reports the nodes
+    /// that accept this node again after a rejection.
+    pub fn open_connections(&mut self, now: Instant, next_id: &mut impl FnMut() -> ConnectionId) {
+        for (id, outgoing) in self.outgoing.iter_mut() {
+            if let OutgoingState::Opening(connection, until) | OutgoingState::Greeting(connection, until) =
+                outgoing.state
+                && until <= now
+            {
+                // Only the first failure with this address and cause is reported.
+                if outgoing.record_failure(NO_ANSWER) {
+                    let (address, cause) = (outgoing.address.clone(), NO_ANSWER.to_owned());
+                    let was_connected = false;
+                    self.notices.push(Notice::Disconnected { from: id, address, was_connected, cause });
+                }
+                self.actions.push(Action::Close(connection, Vec::new()));
+                outgoing.close(now, &self.timeouts, &mut self.prng);
+            }
+            if let OutgoingState::Connected(_, until) = outgoing.state
+                && until <= now
+                && !outgoing.is_connection_reported()
+            {
+                // The other node has not rejected this node again until `until`, so it accepts this node
+                // again.
+                outgoing.rejection.clear();
+                let address = outgoing.address.clone();
+                self.notices.push(Notice::Connected { to: id, address, attempts: 1 });
+            }
+            if matches!(outgoing.state, OutgoingState::Closed(at) if at <= now) {
+                let connection = next_id();
+                // After a failed attempt, try the next address.
+                if outgoing.attempts > 0
+                    && let Some(address) = self.addresses.next(id, &outgoing.address)
+                {
+                    outgoing.address = address;
+                }
+                outgoing.open(now, connection, &self.timeouts);
+                self.actions.push(Action::Connect(connection, outgoing.address.clone()));
+            }
+        }
+    }
+
+    /// Processes the input from the other nodes, and passes their messages to `take`.
+    pub fn turn(&mut self, now: Instant, take: &mut impl FnMut(NodeId, PeerMessage)) {
+        if self.incoming.has_input() {
+            let (mut answered, mut addresses) = (SmallVec::<[_; 8]>::new(), Vec::new());
+            let mut take = |from: NodeId, message: PeerMessage| {
+                if let PeerMessage::Address(id, address) = message {
+                    return addresses.push((id, address));
+                }
+                answered.extend(replied_to(&message).map(|sent_at| (from, sent_at)));
+                take(from, message);
+            };
+            let Peers { identities, storing, outgoing, incoming, actions, notices, .. } = self;
+            // Only a few nodes that are not members can be connected at the same time.
+            let may_connect = |id: NodeId, identities: &PeerIdentities| {
+                let non_members = outgoing.keys().filter(|id| !identities.is_peer(*id));
+                outgoing.contains_key(id) || non_members.count() < NON_MEMBERS_MAX
+            };
+            let changes = incoming.turn(
+                now,
+                (identities, storing),
+                &may_connect,
+                &mut take,
+                (&mut *actions, &mut *notices),
+            );
+            // A reply shows that the answered message, and all that were sent before it, have arrived.
+            for (id, sent_at) in answered {
+                if let Some(outgoing) = self.outgoing.get_mut(id) {
+                    outgoing.unanswered = outgoing.unanswered.filter(|last| *last > sent_at);
+                }
+            }
+            self.apply_changes(now, &changes);
+            self.sending_large = changes.sending_large;
+            self.record_addresses(now, addresses);
+        }
+        self.process_responses(now, take);
+    }
+
+    /// Applies the changes of incoming connections: records the addresses of the accepted callers, and
+    /// connects to these nodes, because they need replies. The addresses of callers that are not accepted are
+    /// ignored: such a caller may be a process with a copied data directory.
+    fn apply_changes(&mut self, now: Instant, changes: &Changes) {
+        if *changes == Changes::default() {
+            return;
+        }
+        for hello in changes.accepted.values() {
+            let is_new = self.addresses.record(hello.from, &hello.address);
+            if is_new {
+                self.send_to_all(&PeerMessage::Address(hello.from, hello.address.clone()));
+            }
+            // If the address is new, this node may still be connected to the old address.
+            if (is_new || !self.outgoing.contains_key(hello.from))
+                && let Some(address) = self.addresses.find(hello.from)
+            {
+                self.connect(now, hello.from, address);
+            }
+        }
+        // Report a restarted node as connected again, even if the connection to its old process still appears
+        // to be open: entries that the old process has received may be lost.
+        self.connected.extend(changes.restarted.iter().filter(|id| self.outgoing.contains_key(**id)));
+        if changes.has_ended {
+            self.close_unneeded();
+        }
+    }
+
+    /// Records the addresses of nodes that other nodes have sent, and connects to the members among them.
+    fn record_addresses(&mut self, now: Instant, relayed: Vec<(NodeId, Box<str>)>) {
+        for (id, address) in relayed {
+            self.addresses.record_relayed(id, &address);
+            if self.identities.is_peer(id) {
+                self.connect_if_needed(now, id);
+            }
+        }
+    }
+
+    /// Connects to a node if its address is known and there is no connection yet.
+    fn connect_if_needed(&mut self, now: Instant, id: NodeId) {
+        if !self.outgoing.contains_key(id)
+            && let Some(address) = self.addresses.find(id)
+        {
+            self.connect(now, id, address);
+        }
+    }
+
+    /// Sends a node the addresses of the others, and where clients reach this node.
+    pub(super) fn send_addresses(&mut self, to: NodeId) {
+        let own = self.client_addresses.get(&self.id).cloned().unwrap_or_default();
+        if self.version(to) >= Some(ClusterVersion::V5) {
+            self.send(to, &PeerMessage::ClientAddresses(own));
+        } else if self.version(to) >= Some(ClusterVersion::V4) {
+            self.send(to, &PeerMessage::ClientAddress(own.first().into()));
+        }
+        if self.version(to) >= Some(ClusterVersion::V4) {
+            self.send(to, &PeerMessage::EtcdUrl(self.etcd_url(self.id).into()));
+        }
+        for (id, address) in self.addresses.known() {
+            if id != to {
+                self.send(to, &PeerMessage::Address(id, address.to_string().into()));
+            }
+        }
+    }
+
+    /// Processes the responses of the other nodes on the connections that this node has opened.
+    fn process_responses(&mut self, now: Instant, take: &mut impl FnMut(NodeId, PeerMessage)) {
+        let mut closed = Vec::new();
+        for (id, outgoing) in self.outgoing.iter_mut().filter(|(_, outgoing)| outgoing.has_input()) {
+            let was_connected = outgoing.is_connected();
+            let response = outgoing.process(&self.key);
+            if !was_connected && outgoing.is_connected() {
+                self.connected.push(id);
+                let (address, attempts) = (outgoing.address.clone(), std::mem::take(&mut outgoing.attempts));
+                // After a rejection, `open_connections` reports this later.
+                if outgoing.is_connection_reported() {
+                    self.notices.push(Notice::Connected { to: id, address, attempts });
+                }
+            }
+            match response {
+                // Heartbeats are only processed if the node's identity was verified, which happens on the
+                // connection that it has opened.
+                Response::Heartbeats(heartbeats) if self.incoming.is_connected(id) => {
+                    let heartbeats = heartbeats.into_iter().filter(|(heartbeat, _)| heartbeat.from == id);
+                    heartbeats.for_each(|(heartbeat, clocks)| take(id, PeerMessage::Raft(heartbeat, clocks)));
+                }
+                Response::Heartbeats(_) => {}
+                Response::Closed => {
+                    if outgoing.is_connection_reported() {
+                        let (address, was_connected) = (outgoing.address.clone(), true);
+                        let cause = "closed by the other node".to_owned();
+                        self.notices.push(Notice::Disconnected { from: id, address, was_connected, cause });
+                    }
+                    closed.push(id);
+                }
+                Response::Rejected(reason) => {
+                    self.has_lost_data |= Rejection::is_about_lost_data(&reason, self.id);
+                    if outgoing.record_rejection(&reason, &self.timeouts) {
+                        let address = outgoing.address.clone();
+                        self.notices.push(Notice::RejectedBy { by: id, address, reason });
+                    }
+                    closed.push(id);
+                }
+                Response::Invalid(cause) => {
+                    if outgoing.record_rejection(&cause, &self.timeouts) {
+                        let address = outgoing.address.clone();
+                        self.notices.push(Notice::Disconnected { from: id, address, was_connected, cause });
+                    }
+                    closed.push(id);
+                }
+            }
+        }
+        closed.into_iter().for_each(|id| self.close(now, id));
+    }
+
+    /// Sends a message to another node, unless it is not connected or too much output waits for it. Returns
+    /// whether the message was sent.
+    pub(super) fn send(&mut self, to: NodeId, message: &PeerMessage) -> bool {
+        let cluster = self.key.cluster;
+        let Some(outgoing) = self.outgoing.get_mut(to).filter(|outgoing| outgoing.is_connected()) else {
+            return false;
+        };
+        if let PeerMessage::Raft(envelope, clocks) = message
+            && outgoing.keep_heartbeat(envelope, *clocks)
+        {
+            // `end_turn` sends this message, on the connection that the other node has opened.
+            return true;
+        }
+        let has_room = outgoing.buffers.unsent().len() < PEER_OUTPUT_BYTES_MAX;
+        if has_room {
+            let (version, buffer) = (outgoing.version.0, outgoing.buffers.output());
+            append_frame_of(version, buffer, cluster, |buffer| codec::encode_into(message, buffer));
+        }
+        has_room
+    }
+
+    /// Sends a short message if the node is connected. Unlike [`Peers::send`], this also works when too much
+    /// output waits for the node: [`PEER_OUTPUT_RESERVE_BYTES`] are reserved for such messages.
+    pub(super) fn send_short(&mut self, to: NodeId, message: &PeerMessage) {
+        let cluster = self.key.cluster;
+        let limit = PEER_OUTPUT_BYTES_MAX + PEER_OUTPUT_RESERVE_BYTES;
+        if let Some(buffers) = self.buffers_to(to).filter(|buffers| buffers.unsent().len() < limit) {
+            encode(buffers, cluster, message);
+            let is_bounded = buffers.unsent().len() < limit + FRAME_HEAD_BYTES + FRAME_BYTES_MAX;
+            assert!(is_bounded, "the bytes that wait for another node are limited (B1)");
+        }
+    }
+
+    /// Sends a message to every connected node. Returns whether none of them has too much unsent output.
+    pub(super) fn send_to_all(&mut self, message: &PeerMessage) -> bool {
+        let connected: Vec<NodeId> = self.outgoing.keys().filter(|id| self.is_connected(*id)).collect();
+        connected.into_iter().filter(|id| !self.send(*id, message)).count() == 0
+    }
+
+    /// The buffers of the connection to a node, if this node can send to it.
+    fn buffers_to(&mut self, to: NodeId) -> Option<&mut Buffers> {
+        self.outgoing
+            .get_mut(to)
+            .filter(|outgoing| outgoing.is_connected())
+            .map(|outgoing| &mut outgoing.buffers)
+    }
+
+    /// Whether this node can send to another node.
+    pub fn is_connected(&self, id: NodeId) -> bool {
+        self.outgoing.get(id).is_some_and(Outgoing::is_connected)
+    }
+
+    /// The latest version that this node and another node support, if this node can send to it.
+    pub fn version(&self, id: NodeId) -> Option<ClusterVersion> {
+        self.outgoing.get(id).filter(|outgoing| outgoing.is_connected()).map(|outgoing| outgoing.version)
+    }
+
+    /// The versions that another node supports, if that node is connected to this node.
+    pub fn supported(&self, id: NodeId) -> Option<SupportedVersions> {
+        self.incoming.supported(id)
+    }
+
+    /// Tells a node that the committed membership at `index` does not contain it. Does nothing if the two
+    /// nodes may belong to different clusters: then the other one can have data that exists nowhere else.
+    pub(super) fn report_removal(&mut self, to: NodeId, index: Index) {
+        let hello = self.incoming.hello_of(to);
+        if self.version(to) >= Some(ClusterVersion::V5)
+            && hello.is_some_and(|hello| self.identities.is_known_to(hello))
+        {
+            self.send(to, &PeerMessage::Removed(index));
+        }
+    }
+
+    /// Sends copies of heartbeats on the connections that the other nodes have opened, and the replies to
+    /// such copies. A heartbeat is copied only while an earlier append or heartbeat is not answered. Adds
+    /// the connections with unsent output to `unsent`.
+    pub fn end_turn(&mut self, now: Instant, unsent: &mut Vec<ConnectionId>) {
+        for outgoing in self.outgoing.values_mut() {
+            if let Some(heartbeat) = outgoing.heartbeat.take() {
+                let is_reply = matches!(heartbeat.0.message, Message::HeartbeatReply { .. });
+                if is_reply || outgoing.unanswered.is_some() {
+                    self.incoming.send_heartbeat(now, heartbeat);
+                } else if let Message::Heartbeat { header, reply: true, .. } = &heartbeat.0.message {
+                    // A forwarded request or reply of a client may be large and delay this heartbeat, too. So
+                    // the next heartbeat is copied if this one is not answered.
+                    outgoing.unanswered = Some(header.stamp.sent);
+                }
+            }
+            if !outgoing.buffers.unsent().is_empty() {
+                unsent.extend(outgoing.connection());
+            }
+        }
+        unsent.extend(self.incoming.unsent());
+    }
+
+    /// The buffers of a connection with another node, whichever of the two has opened it.
+    pub fn buffers(&mut self, connection: ConnectionId) -> Option<&mut Buffers> {
+        if self.incoming.callers.contains_key(connection) {
+            return self.incoming.buffers(connection);
+        }
+        self.outgoing_at(connection).map(|(_, outgoing)| &mut outgoing.buffers)
+    }
+
+    /// Called after the attempt to store the identities. If it has failed, the new identities are forgotten
+    /// and their nodes are rejected; these nodes connect again later.
+    pub fn identities_stored(&mut self, result: &Result<(), String>) {
+        for id in std::mem::take(&mut self.storing) {
+            if let Err(error) = result {
+                self.identities.forget(id);
+                let reason = format!("cannot record the identity of node {}: {error}", id.0);
+                self.reject_sender(id, &reason);
+            }
+        }
+    }
+
+    /// Closes the connection that a node has opened, for example because it has sent an invalid message.
+    pub(super) fn reject_sender(&mut self, id: NodeId, reason: &str) {
+        self.incoming.reject(id, reason, &mut self.actions, &mut self.notices);
+    }
+
+    /// Whether every message was passed on to the operating system, so that the node can shut down.
+    pub fn is_flushed(&self) -> bool {
+        self.outgoing
+            .values()
+            .all(|outgoing| !outgoing.is_connected() || outgoing.buffers.unsent().is_empty())
+    }
+
+    /// Whether there is work for a connection now, even if no event occurs.
+    pub fn has_work(&self) -> bool {
+        !self.connected.is_empty()
+            || !self.lost.is_empty()
+            || self.incoming.has_work(&self.storing)
+            || self.outgoing.values().any(Outgoing::wants_input)
+    }
+
+    /// The next time at which a connection has to be opened, or an attempt to connect is given up.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.outgoing.values().filter_map(Outgoing::deadline).chain(self.incoming.deadline()).min()
+    }
+}
+
+/// If this is a reply, the time at which the answered message was sent on the outgoing connection. `None` for
+/// the reply to a copy of a heartbeat: the copy was sent on the incoming connection, so it does not show
+/// whether the outgoing one works.
+fn replied_to(message: &PeerMessage) -> Option<Instant> {
+    let PeerMessage::Raft(envelope, _) = message else { return None };
+    match envelope.message {
+        Message::HeartbeatReply { stamp }
+        | Message::AppendReply { stamp, .. }
+        | Message::SnapshotReply { stamp, .. } => Some(stamp.sent).filter(|_| !stamp.is_copy),
+        _ => None,
+    }
+}
+
+/// Encodes a message in the form that all releases understand, and appends it to the output.
+fn encode(buffers: &mut Buffers, cluster: ClusterId, message: &PeerMessage) {
+    append_frame(buffers.output(), cluster, |buffer| codec::encode_into(message, buffer));
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_base::identity::Incarnation;
+
+    use super::*;
+
+    /// Node 4, whose settings contain no addresses. Node 1 is the only other member.
+    fn joined_node(key: &ClusterKey) -> Peers {
+        let (founder, joined) = (NodeId(1), NodeId(4));
+        let settings = PeerSettings {
+            key: key.clone(),
+            cluster_name: "quorate".into(),
+            id: joined,
+            client_addresses: ClientAddresses::default(),
+            etcd_url: Box::default(),
+            identities: PeerIdentities::new(joined, Incarnation(1), false, BTreeMap::new()),
+            process: Process { number: 1, pid: 1 },
+            addresses: Vec::new(),
+            election_timeout: Span::milliseconds(1_000),
+        };
+        let mut peers = Peers::new(settings, 1);
+        peers.configure(Instant(0), &[founder], &Membership::of_voters(&[founder]));
+        peers
+    }
+
+    /// The first message of node 1, which is at `unix:/founder`.
+    fn greeting(key: &ClusterKey) -> Greeting {
+        let mut caller = PeerIdentities::new(NodeId(1), Incarnation(2), true, BTreeMap::new());
+        caller.configure(&[], &Membership::of_voters(&[NodeId(1)]));
+        let hello = caller.hello(NodeId(4), Process { number: 2, pid: 2 }, "unix:/founder");
+        Greeting::new(hello, 3, key)
+    }
+
+    /// The connection that node 1 opens.
+    const CALLER: ConnectionId = ConnectionId(2);
+
+    /// Receives and processes a message of node 1.
+    fn receive(peers: &mut Peers, message: &PeerMessage) {
+        let mut bytes = Vec::new();
+        append_frame(&mut bytes, peers.cluster(), |buffer| codec::encode_into(message, buffer));
+        peers.receive(CALLER, &bytes, Received::All);
+        peers.turn(Instant(0), &mut |_, message| panic!("{message:?}"));
+    }
+
+    /// The addresses to which this node connects now.
+    fn open_connections(peers: &mut Peers) -> Vec<String> {
+        peers.open_connections(Instant(0), &mut || ConnectionId(1));
+        let actions = std::mem::take(&mut peers.actions).into_iter();
+        let addresses = actions.filter_map(|action| match action {
+            Action::Connect(_, address) => Some(address.to_string()),
+            _ => None,
+        });
+        addresses.collect()
+    }
+
+    /// A leader that joined later may not know the address of a founder, and the founder may not know the
+    /// leader. Then neither would ever connect to the other one.
+    #[test]
+    fn a_member_without_an_address_is_connected_when_another_node_has_sent_its_address() {
+        let mut peers = joined_node(&ClusterKey::new(ClusterId(7), b""));
+        assert!(open_connections(&mut peers).is_empty());
+        peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/founder".into())]);
+        assert_eq!(open_connections(&mut peers), ["unix:/founder"]);
+    }
+
+    #[test]
+    fn an_address_that_does_not_answer_is_reported_once() {
+        let mut peers = joined_node(&ClusterKey::new(ClusterId(7), b""));
+        peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/silent".into())]);
+        peers.notices.clear();
+        for second in 0..60 {
+            let now = Instant(0) + Span::milliseconds(second * 1_000);
+            peers.open_connections(now, &mut || ConnectionId(1));
+        }
+        let [Notice::Disconnected { cause, .. }] = &peers.notices[..] else { panic!("{:?}", peers.notices) };
+        assert_eq!(cause, "no answer");
+    }
+
+    #[test]
+    fn each_cause_of_an_outage_is_reported_once() {
+        let mut peers = joined_node(&ClusterKey::new(ClusterId(7), b""));
+        peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/founder".into())]);
+        peers.notices.clear();
+        let causes = ["refused", "refused", "the certificate has expired", "refused"];
+        for (attempt, cause) in (0..).zip(causes) {
+            let now = Instant(0) + Span::milliseconds(attempt * 10_000);
+            peers.open_connections(now, &mut || ConnectionId(1));
+            peers.disconnected(now, ConnectionId(1), cause);
+        }
+        let [Notice::Disconnected { cause: first, .. }, Notice::Disconnected { cause: second, .. }] =
+            &peers.notices[..]
+        else {
+            panic!("{:?}", peers.notices)
+        };
+        assert_eq!([first, second], ["refused", "the certificate has expired"]);
+    }
+
+    #[test]
+    fn a_node_that_accepts_this_one_after_a_rejection_is_reported_as_connected() {
+        let key = ClusterKey::new(ClusterId(7), b"");
+        let mut peers = joined_node(&key);
+        peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/founder".into())]);
+        peers.notices.clear();
+        let at = |second: u64| Instant(0) + Span::milliseconds(second * 1_000);
+        let connect = |peers: &mut Peers, second| {
+            peers.open_connections(at(second), &mut || ConnectionId(1));
+            peers.opened(at(second), ConnectionId(1));
+        };
+        let respond = |peers: &mut Peers, second, message: &PeerMessage| {
+            let mut bytes = Vec::new();
+            append_frame(&mut bytes, key.cluster, |buffer| codec::encode_into(message, buffer));
+            peers.receive(ConnectionId(1), &bytes, Received::All);
+            peers.turn(at(second), &mut |_, message| panic!("{message:?}"));
+        };
+        connect(&mut peers, 0);
+        respond(&mut peers, 0, &PeerMessage::Rejected("no".into()));
+        connect(&mut peers, 10);
+        let hello = peers.buffers(ConnectionId(1)).expect("it is open").unsent().to_vec();
+        let mut stream = handshake::PeerStream::default();
+        stream.parse(&hello, &key, &mut |_, message| panic!("{message:?}")).expect("it is valid");
+        let greeting = stream.greeting().expect("it was just parsed");
+        respond(&mut peers, 10, &greeting.challenge(&key, 5, ClusterVersion::default()));
+        assert_eq!((peers.notices.len(), peers.deadline()), (1, Some(at(12))), "it may be rejected again");
+        peers.open_connections(at(12), &mut || ConnectionId(2));
+        assert_eq!(peers.deadline(), None);
+        peers.disconnected(at(20), ConnectionId(1), "reset");
+        let texts: Vec<String> = peers.notices.iter().map(ToString::to_string).collect();
+        let wanted = [
+            "node 1 at unix:/founder rejects this node: no",
+            "connected to node 1 at unix:/founder",
+            "lost the connection to node 1 at unix:/founder: reset",
+        ];
+        assert_eq!(texts, wanted);
+    }
+
+    /// A node of another cluster also sends a rejection, but in a frame that this node does not accept.
+    #[test]
+    fn the_log_says_which_of_two_nodes_has_rejected_the_other() {
+        for (cluster, is_rejected) in [(7, true), (8, false)] {
+            let mut peers = joined_node(&ClusterKey::new(ClusterId(7), b""));
+            peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/founder".into())]);
+            open_connections(&mut peers);
+            peers.opened(Instant(0), ConnectionId(1));
+            peers.notices.clear();
+            let (rejection, mut bytes) = (PeerMessage::Rejected("no".into()), Vec::new());
+            append_frame(&mut bytes, ClusterId(cluster), |buffer| codec::encode_into(&rejection, buffer));
+            peers.receive(ConnectionId(1), &bytes, Received::All);
+            peers.turn(Instant(0), &mut |_, message| panic!("{message:?}"));
+            let [notice] = &peers.notices[..] else { panic!("{:?}", peers.notices) };
+            assert_eq!(matches!(notice, Notice::RejectedBy { .. }), is_rejected, "{notice}");
+        }
+    }
+
+    /// Anyone who has seen a hello can send it again.
+    #[test]
+    fn a_caller_that_repeats_its_hello_without_reading_is_disconnected() {
+        let key = ClusterKey::new(ClusterId(7), b"");
+        let mut peers = joined_node(&key);
+        peers.accept(CALLER);
+        (0..100).for_each(|_| receive(&mut peers, &PeerMessage::Hello(greeting(&key))));
+        assert!(peers.buffers(CALLER).is_none());
+    }
+
+    /// A process with a copied data directory sends the hello of the original node, and its own address.
+    #[test]
+    fn only_accepted_callers_are_connected_by_the_address_in_their_hello() {
+        let key = ClusterKey::new(ClusterId(7), b"");
+        let (mut peers, greeting) = (joined_node(&key), greeting(&key));
+        peers.accept(CALLER);
+        receive(&mut peers, &PeerMessage::Hello(greeting.clone()));
+        assert!(open_connections(&mut peers).is_empty());
+        let sent = peers.buffers(CALLER).expect("it is open").unsent().to_vec();
+        let responses = handshake::Responses::parse(&sent, key.cluster).expect("it is a challenge");
+        let answer = greeting.answer(&key, responses.challenges[0]).expect("it is genuine");
+        receive(&mut peers, &answer);
+        peers.identities_stored(&Ok(()));
+        peers.turn(Instant(0), &mut |_, message| panic!("{message:?}"));
+        assert_eq!(open_connections(&mut peers), ["unix:/founder"]);
+    }
+}

@@ -1,0 +1,464 @@
+//! Requests of this node's clients that are in progress: which node executes each of them, the timeout, and
+//! the error for the client if there is no reply.
+//!
+//! Every request ends with an outcome. An error says whether the request may have been executed: "nothing was
+//! done" is certain, and `UNCERTAIN` means that it is unknown.
+//!
+//! # Replies that wait for this node
+//!
+//! The leader replies to a write before the other nodes have executed it. But a client may then use what its
+//! own node knows: cached values, until the node tells the client that they are outdated, and replies to
+//! commands such as CONFIG GET, which the node executes itself. So the reply to such a write is held back
+//! until this node has executed the same log entries. See `PendingRequests::awaiting_changes`.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use quorate_base::limits::{CLIENT_BATCH_BYTES, QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX, REPLY_BYTES_MAX};
+use quorate_base::time::{Instant, Span};
+use quorate_raft::{Index, NodeId};
+use quorate_replica::{RequestNumber, Response};
+use quorate_store::{ClusterVersion, Value};
+use quorate_wire::resp::errors::NO_LEADER;
+
+use crate::ClientBatch;
+use crate::request::Requester;
+
+/// The reply to a write whose log entry was replaced.
+pub const OVERWRITTEN: &str = "TRYAGAIN nothing was done: the leader changed, send the request again";
+/// The reply if a queue is full.
+pub const BUSY: &str = "TRYAGAIN nothing was done: too many requests are waiting, try again later";
+/// The reply to a read that the leader, or a majority, does not answer in time.
+const NO_ANSWER: &str =
+    "CLUSTERDOWN nothing was done: the leader is slow, or cannot reach a majority; send the request again";
+pub(crate) const DISK_FULL: &str =
+    "MISCONF nothing was done: the disk of the leader, or of too many other nodes, is full; free some space";
+pub(super) const UNCERTAIN: &str =
+    "UNCERTAIN the request may or may not be executed: the leader is slow, or the connection to it was lost";
+const READ_LOST: &str = "TRYAGAIN nothing was done: the connection to the leader was lost, try again";
+
+/// How long no further requests are forwarded to a node after it has replied that it is not the leader.
+const NOT_LEADER_PAUSE: Span = Span::milliseconds(10);
+
+/// How long a reply is held back at most. Then this node is so far behind that clients must empty their
+/// caches.
+const HOLD_MAX: Span = Span::milliseconds(500);
+
+/// The lowest speed at which large requests should be replicated: 10 MB per second. So a client waits one
+/// second longer for the reply to a request of 10 MB.
+const BYTES_PER_MICROSECOND: usize = 10;
+
+/// How much longer a client waits for the reply to a request of this size. Requests of usual size, such as a
+/// full batch of short commands, get no additional time.
+pub fn additional_timeout(bytes: usize) -> Span {
+    Span(if bytes > 2 * CLIENT_BATCH_BYTES { (bytes / BYTES_PER_MICROSECOND) as u64 } else { 0 })
+}
+
+/// How a request ended.
+#[derive(Clone, Debug)]
+pub enum Outcome {
+    /// All commands were executed. These are their replies.
+    Done(Vec<Value>),
+    /// The first commands were executed. These are their replies, and the other commands.
+    Partial(Vec<Value>, Box<ClientBatch>),
+    /// The command of the request, such as BLPOP, waits for an element. The reply follows later.
+    Blocked,
+    /// The request has failed. Every command gets this error as its reply.
+    Failed(Cow<'static, str>),
+}
+
+impl Outcome {
+    /// The replies of the commands that were executed.
+    pub fn values_mut(&mut self) -> Option<&mut Vec<Value>> {
+        match self {
+            Outcome::Done(values) | Outcome::Partial(values, _) => Some(values),
+            Outcome::Blocked | Outcome::Failed(_) => None,
+        }
+    }
+}
+
+/// A request in progress.
+#[derive(Clone, Debug)]
+pub struct Pending {
+    /// Who gets the outcome.
+    pub client: Requester,
+    /// When the request times out.
+    pub deadline: Instant,
+    /// The latest time to which `deadline` can be extended while a large reply arrives.
+    deadline_max: Instant,
+    /// Whether the request or its reply is large, or it waits for a large command. Then its deadline is later
+    /// than that of a small request.
+    pub is_large: bool,
+    /// The node that executes the request; `None` while the request is in the queue.
+    pub sent_to: Option<NodeId>,
+    /// When the request was last sent there.
+    sent_at: Instant,
+    /// Whether the request may change something even if there is no reply: it is a write, and was sent.
+    pub may_take_effect: bool,
+    /// Whether this is XREAD with `BLOCK`.
+    is_blocking_read: bool,
+    /// For a command such as BLPOP: until when its client waits for an element. `None` for all others.
+    pub blocks_until: Option<Instant>,
+    /// The maximum size of the replies, in bytes.
+    reply_bytes_max: usize,
+}
+
+/// A reply that is held back.
+#[derive(Debug)]
+struct HeldReply {
+    client: Requester,
+    outcome: Outcome,
+    /// The log entry that this node has to execute first.
+    index: Index,
+    until: Instant,
+}
+
+/// All requests in progress.
+#[derive(Debug)]
+pub struct PendingRequests {
+    /// All requests in progress.
+    pub requests: BTreeMap<RequestNumber, Pending>,
+    /// The number of the latest request.
+    last_number: RequestNumber,
+    /// Requests that wait until there is a leader.
+    pub queue: VecDeque<(RequestNumber, ClientBatch)>,
+    /// The clients of the requests that were returned to the queue since they were last taken, and how long
+    /// after they were sent.
+    pub returned: Vec<(Requester, Span)>,
+    /// The last node that has replied that it is not the leader, and the time until which no requests are
+    /// forwarded to it.
+    not_leader: Option<(NodeId, Instant)>,
+    /// The clients of the requests that have ended in this turn. At its end, they get the replies.
+    pub outcomes: Vec<(Requester, Outcome)>,
+    /// The requests whose clients get the reply when this node has executed the same log entries as the
+    /// leader.
+    pub(super) awaiting_changes: BTreeSet<RequestNumber>,
+    /// Replies to such requests.
+    held: Vec<HeldReply>,
+    /// The last log entry that the node had executed whose responses are being handled. `None` if that is
+    /// unknown.
+    pub(super) executed: Option<Index>,
+    /// For reads that have ended in this turn: the last log entry that the reply takes into account.
+    pub read_at: Vec<(Requester, Index)>,
+    /// How long a client waits. This is shorter than the timeouts of client libraries, so that clients get an
+    /// answer and do not retry blindly.
+    timeout: Span,
+}
+
+impl PendingRequests {
+    /// The numbers of requests begin at a random place, which depends on `seed`. So the reply to a request of
+    /// an earlier process is not taken for that to a new one.
+    pub(crate) fn new(timeout: Span, seed: u64) -> PendingRequests {
+        PendingRequests {
+            requests: BTreeMap::new(),
+            // At most half of the largest number, so that the numbers never overflow.
+            last_number: RequestNumber(seed >> 1),
+            queue: VecDeque::new(),
+            returned: Vec::new(),
+            not_leader: None,
+            outcomes: Vec::new(),
+            awaiting_changes: BTreeSet::new(),
+            held: Vec::new(),
+            executed: None,
+            read_at: Vec::new(),
+            timeout,
+        }
+    }
+
+    /// The number for a new request.
+    pub(super) fn next_number(&mut self) -> RequestNumber {
+        self.last_number.0 += 1;
+        self.last_number
+    }
+
+    /// Adds a request that a client has sent.
+    pub(super) fn add(
+        &mut self,
+        now: Instant,
+        number: RequestNumber,
+        client: Requester,
+        batch: &ClientBatch,
+    ) {
+        let blocks_until = batch.blocks_until;
+        let additional = additional_timeout(batch.bytes());
+        let deadline = now + self.timeout + additional;
+        let pending = Pending {
+            client,
+            deadline,
+            deadline_max: deadline + additional_timeout(REPLY_BYTES_MAX),
+            is_large: additional > Span(0),
+            sent_to: None,
+            sent_at: now,
+            may_take_effect: false,
+            is_blocking_read: blocks_until.is_some() && batch.request.batch.is_blocking_read(),
+            blocks_until,
+            reply_bytes_max: batch.request.reply_bytes_max,
+        };
+        self.requests.insert(number, pending);
+    }
+
+    /// Keeps a request until there is a leader.
+    pub(crate) fn enqueue(&mut self, number: RequestNumber, mut batch: ClientBatch) {
+        let bytes: usize = self.queue.iter().map(|(_, batch)| batch.bytes()).sum();
+        if self.queue.len() >= QUEUED_REQUESTS_MAX || bytes >= QUEUED_BYTES_MAX {
+            return self.fail(number, BUSY);
+        }
+        if let Some(pending) = self.requests.get_mut(&number) {
+            (pending.sent_to, pending.may_take_effect) = (None, false);
+            // If another node has returned the batch with `NotLeader`, the batch no longer has its own limit.
+            batch.request.reply_bytes_max = pending.reply_bytes_max;
+            self.queue.push_back((number, batch));
+        }
+    }
+
+    /// Takes the queued requests whose clients are still waiting.
+    pub(crate) fn take_queue(&mut self) -> Vec<(RequestNumber, ClientBatch)> {
+        let queue = std::mem::take(&mut self.queue).into_iter();
+        queue.filter(|(number, _)| self.requests.contains_key(number)).collect()
+    }
+
+    /// A request was sent to a node, or to the replica of this node.
+    pub(crate) fn record_sent(&mut self, now: Instant, number: RequestNumber, to: NodeId, is_write: bool) {
+        if let Some(pending) = self.requests.get_mut(&number) {
+            (pending.sent_to, pending.sent_at) = (Some(to), now);
+            pending.may_take_effect = is_write && !pending.is_blocking_read;
+        }
+    }
+
+    /// Whether a request was sent to `node`. Replies of other nodes are ignored.
+    pub(crate) fn was_sent_to(&self, number: RequestNumber, node: NodeId) -> bool {
+        self.requests.get(&number).is_some_and(|pending| pending.sent_to == Some(node))
+    }
+
+    /// Whether `node` has just replied that it does not lead.
+    pub(crate) fn has_denied_leading(&self, now: Instant, node: NodeId) -> bool {
+        self.not_leader.is_some_and(|(other, until)| other == node && now < until)
+    }
+
+    /// Ends the pause after a node has replied that it does not lead, if it is over. Then the queue waits
+    /// only for a leader or a connection. Both are reported as events, so it needs no deadline.
+    pub fn end_pause(&mut self, now: Instant) {
+        self.not_leader.take_if(|(_, until)| *until <= now);
+    }
+
+    /// The leader, or the node that was taken for the leader, has responded to a request.
+    pub(crate) fn respond(&mut self, now: Instant, number: RequestNumber, response: Response) {
+        match response {
+            Response::Done(values) => self.end_executed(now, number, Outcome::Done(values)),
+            // A correct leader replies `Done` if no command is left (R27). The client gets errors for missing
+            // replies.
+            Response::Partial(values, rest) if rest.batch.is_empty() => {
+                self.end_executed(now, number, Outcome::Done(values));
+            }
+            Response::Partial(values, rest) => {
+                let outcome = Outcome::Partial(values, Box::new(rest.into()));
+                self.end_executed(now, number, outcome);
+            }
+            Response::NotLeader(request) => {
+                if let Some(pending) = self.requests.get_mut(&number)
+                    && let Some(node) = pending.sent_to.take()
+                {
+                    self.returned.push((pending.client, now - pending.sent_at));
+                    self.not_leader = Some((node, now + NOT_LEADER_PAUSE));
+                }
+                self.enqueue(number, request.into());
+            }
+            Response::Overwritten => self.fail(number, OVERWRITTEN),
+            Response::Rejected(refusal) => {
+                self.end(number, Outcome::Failed(format!("ERR nothing was done: {refusal}").into()));
+            }
+            Response::Busy => self.fail(number, BUSY),
+            Response::TooNew(active) => self.fail_too_new(number, active),
+            // A read without a reply had no effect, so nothing was done.
+            Response::Dropped => {
+                let pending = self.requests.get(&number);
+                let may_take_effect = pending.is_some_and(|pending| pending.may_take_effect);
+                self.fail(number, if may_take_effect { UNCERTAIN } else { BUSY });
+            }
+        }
+    }
+
+    /// Fails a request because one of its commands needs a later cluster version. `version` is the active
+    /// version, or the latest that the leader supports.
+    pub(crate) fn fail_too_new(&mut self, number: RequestNumber, version: ClusterVersion) {
+        let error = format!(
+            "ERR nothing was done: a command needs a later cluster version than {version}; upgrade all \
+             nodes to activate it"
+        );
+        self.end(number, Outcome::Failed(error.into()));
+    }
+
+    /// Ends a request with an error for its client.
+    pub fn fail(&mut self, number: RequestNumber, error: &'static str) {
+        self.end(number, Outcome::Failed(error.into()));
+    }
+
+    /// Ends a request that was executed. For a read, records which log entry the reply takes into account,
+    /// for CLIENT TRACKING. The reply to a write in `awaiting_changes` is held back until `release`.
+    fn end_executed(&mut self, now: Instant, number: RequestNumber, outcome: Outcome) {
+        let Some(index) = self.executed else { return self.end(number, outcome) };
+        let Some(pending) = self.requests.get(&number) else { return };
+        if !pending.may_take_effect {
+            self.read_at.push((pending.client, index));
+        } else if self.awaiting_changes.remove(&number) {
+            self.held.push(HeldReply { client: pending.client, outcome, index, until: now + HOLD_MAX });
+            self.requests.remove(&number);
+            return;
+        }
+        self.end(number, outcome);
+    }
+
+    /// Moves held replies to `outcomes` if this node has executed their log entries (up to `executed`), or
+    /// after `HOLD_MAX`. Returns whether one was released early; clients must then empty their caches.
+    pub(super) fn release(&mut self, now: Instant, executed: Index) -> bool {
+        let due = self.held.extract_if(.., |reply| reply.index <= executed || reply.until <= now);
+        let mut is_early = false;
+        for HeldReply { client, outcome, index, .. } in due {
+            is_early |= index > executed;
+            self.outcomes.push((client, outcome));
+        }
+        is_early
+    }
+
+    /// Whether a client waits until this node has executed its request.
+    pub(super) fn awaits_changes(&self) -> bool {
+        !self.awaiting_changes.is_empty() || !self.held.is_empty()
+    }
+
+    /// Ends a request. Its outcome is passed to the client at the end of the turn.
+    fn end(&mut self, number: RequestNumber, outcome: Outcome) {
+        self.awaiting_changes.remove(&number);
+        if let Some(pending) = self.requests.remove(&number) {
+            self.outcomes.push((pending.client, outcome));
+        }
+    }
+
+    /// The connection to a node was lost, and with it the replies to all requests that were sent to that
+    /// node. Commands that take an element when they are executed continue to wait, because this node also
+    /// learns their outcome from the log.
+    pub(crate) fn connection_lost(&mut self, node: NodeId) {
+        let is_lost = |pending: &Pending| {
+            let takes_element = pending.blocks_until.is_some() && !pending.is_blocking_read;
+            pending.sent_to == Some(node) && !takes_element
+        };
+        let lost = self.requests.iter().filter(|(_, pending)| is_lost(pending));
+        let lost: Vec<(RequestNumber, bool)> =
+            lost.map(|(number, pending)| (*number, pending.may_take_effect)).collect();
+        for (number, may_take_effect) in lost {
+            self.fail(number, if may_take_effect { UNCERTAIN } else { READ_LOST });
+        }
+    }
+
+    /// The client of a request has disconnected.
+    pub(crate) fn forget(&mut self, number: RequestNumber) {
+        self.requests.remove(&number);
+        self.awaiting_changes.remove(&number);
+        self.queue.retain(|(queued, _)| *queued != number);
+    }
+
+    /// Another part of a large message has arrived from `node`. The message may be the reply to any request
+    /// that was sent there, so all of these requests get more time, up to `deadline_max`.
+    pub fn extend_timeouts(&mut self, now: Instant, node: NodeId) {
+        for pending in self.requests.values_mut().filter(|pending| pending.sent_to == Some(node)) {
+            pending.deadline = pending.deadline.max((now + self.timeout).min(pending.deadline_max));
+            pending.is_large = true;
+        }
+    }
+
+    /// A request that was sent to `node` waits there for a large command. Its timeout begins again.
+    pub(super) fn restart_timeout(&mut self, now: Instant, number: RequestNumber, node: NodeId) {
+        if let Some(pending) = self.requests.get_mut(&number).filter(|it| it.sent_to == Some(node)) {
+            pending.deadline = pending.deadline.max(now + self.timeout);
+            pending.deadline_max = pending.deadline + additional_timeout(REPLY_BYTES_MAX);
+            pending.is_large = true;
+        }
+    }
+
+    /// How often [`PendingRequests::restart_timeout`] has to be called for a request that waits.
+    pub(super) fn restart_interval(&self) -> Span {
+        Span(self.timeout.0 / 4)
+    }
+
+    /// The requests that can time out next: all requests up to the oldest small one. Later requests time out
+    /// after that small request, because only large requests have a longer timeout.
+    fn next_to_time_out(&self) -> impl Iterator<Item = (&RequestNumber, &Pending)> {
+        let first_small = self.requests.values().position(|pending| !pending.is_large);
+        let count = first_small.map_or(self.requests.len(), |position| position + 1);
+        self.requests.iter().take(count)
+    }
+
+    /// Returns a request that has timed out, and the error for its client.
+    fn find_expired(&self, now: Instant) -> Option<(RequestNumber, &'static str)> {
+        let (number, pending) = self.next_to_time_out().find(|(_, pending)| pending.deadline <= now)?;
+        let unexecuted_error = if pending.sent_to.is_some() { NO_ANSWER } else { NO_LEADER };
+        Some((*number, if pending.may_take_effect { UNCERTAIN } else { unexecuted_error }))
+    }
+
+    /// Ends the requests that have timed out.
+    pub(crate) fn enforce_timeouts(&mut self, now: Instant) {
+        let before = self.requests.len();
+        while let Some((number, error)) = self.find_expired(now) {
+            self.fail(number, error);
+        }
+        if self.requests.len() < before {
+            self.queue.retain(|(number, _)| self.requests.contains_key(number));
+        }
+    }
+
+    /// When the next request times out, or when requests can again be forwarded to a node that has replied
+    /// that it is not the leader.
+    pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
+        let pause_end = self.not_leader.filter(|_| !self.queue.is_empty()).map(|(_, until)| until);
+        let timeout = self.next_to_time_out().map(|(_, pending)| pending.deadline).min();
+        let held = self.held.iter().map(|reply| reply.until);
+        pause_end.map(|until| until.max(now)).into_iter().chain(timeout).chain(held).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_store::BlockedId;
+
+    use super::*;
+    use crate::ConnectionId;
+
+    const LEADER: NodeId = NodeId(2);
+
+    /// Forwards a blocking command to the leader.
+    fn forward(pending: &mut PendingRequests, number: u64, command: &[&str]) {
+        let id = BlockedId { node: 1, request: number };
+        let commands = quorate_commands::blocking(id, &quorate_commands::Batch::one(command));
+        let batch = ClientBatch { blocks_until: Some(Instant(u64::MAX)), ..ClientBatch::new(commands) };
+        let (number, client) = (RequestNumber(number), ConnectionId(1));
+        pending.add(Instant(0), number, Requester::Client(client), &batch);
+        pending.record_sent(Instant(0), number, LEADER, true);
+    }
+
+    #[test]
+    fn a_pause_that_ends_between_two_turns_causes_another_turn() {
+        let mut pending = PendingRequests::new(Span::milliseconds(8_000), 0);
+        forward(&mut pending, 1, &["blpop", "l", "0"]);
+        let request = ClientBatch::new(quorate_commands::Batch::one(&["blpop", "l", "0"])).request;
+        pending.respond(Instant(0), RequestNumber(1), Response::NotLeader(request));
+        let later = Instant(NOT_LEADER_PAUSE.0 + 1);
+        assert_eq!(pending.deadline(later), Some(later));
+        pending.end_pause(later);
+        assert_eq!(pending.deadline(later), Some(Instant(0) + pending.timeout));
+    }
+
+    #[test]
+    fn a_lost_xread_fails_at_once_because_it_changes_nothing() {
+        let mut pending = PendingRequests::new(Span(100), 0);
+        forward(&mut pending, 1, &["xread", "block", "0", "streams", "s", "0"]);
+        forward(&mut pending, 2, &["xreadgroup", "group", "g", "c", "block", "0", "streams", "s", ">"]);
+        forward(&mut pending, 3, &["blpop", "l", "0"]);
+        pending.connection_lost(LEADER);
+        let errors = |pending: &mut PendingRequests| -> Vec<String> {
+            let outcomes = std::mem::take(&mut pending.outcomes).into_iter();
+            outcomes.map(|(_, outcome)| format!("{outcome:?}")).collect()
+        };
+        assert_eq!(errors(&mut pending), [format!("Failed({READ_LOST:?})")]);
+        pending.enforce_timeouts(Instant(100));
+        assert_eq!(errors(&mut pending), [UNCERTAIN; 2].map(|error| format!("Failed({error:?})")));
+    }
+}

@@ -1,0 +1,288 @@
+//! The cluster as a port sees it: where it submits requests, and what it may read of this node.
+
+use std::sync::Arc;
+
+use quorate_base::identity::ClusterId;
+use quorate_base::time::{Now, WallClock};
+use quorate_commands::{Member, NodeProcess, Rejection};
+use quorate_raft::{NodeId, Status};
+use quorate_replica::RequestNumber;
+use quorate_store::{ClusterVersion, Store, Value};
+use serde::Serialize;
+
+use crate::blocking::End;
+use crate::buffers::{ConnectionId, ConnectionIds, ConnectionKind};
+use crate::clock_check::FineClock;
+use crate::first_password::FirstPassword;
+use crate::group::Group;
+use crate::info::ClientsState;
+use crate::jobs::Job;
+use crate::notice::Notice;
+use crate::output::{Action, StorageRequests};
+use crate::peers::{Mac, PeerMessage, Peers};
+use crate::request::{ClientBatch, Requester};
+
+/// The state of a node that its ports share.
+#[derive(Debug)]
+pub struct Shared {
+    /// All members with their addresses, this node included.
+    pub members: Arc<[Member]>,
+    /// The same, with the addresses for clients that use TLS.
+    pub members_for_tls: Arc<[Member]>,
+    /// Whether clients on other machines are rejected while no password is set.
+    pub is_protected: bool,
+    /// The password in the settings.
+    pub first_password: Option<FirstPassword>,
+    /// Whether this node was removed from its cluster.
+    pub is_removed: bool,
+    /// Whether this node is shutting down.
+    pub is_shutting_down: bool,
+    /// Whether this process has just continued after a pause.
+    pub is_resuming: bool,
+    /// When the last snapshot was completed, or this node was started.
+    pub last_save: WallClock,
+    /// The size of the log on the disk, in bytes.
+    pub log_bytes: u64,
+    /// Assigns the ids of all connections.
+    pub connection_ids: ConnectionIds,
+    /// Connections to open or close.
+    pub actions: Vec<Action>,
+    /// Connections with unsent output.
+    pub unsent: Vec<ConnectionId>,
+    /// Events for the operator.
+    pub notices: Vec<Notice>,
+    /// What the Redis port shows of its clients.
+    pub clients: ClientsState,
+    pub(crate) process: NodeProcess,
+    pub(crate) fine_clock: FineClock,
+}
+
+impl Shared {
+    /// The state of a node that starts now.
+    pub fn new(now: Now, process: NodeProcess, clients: ClientsState) -> Shared {
+        Shared {
+            members: Arc::default(),
+            members_for_tls: Arc::default(),
+            is_protected: true,
+            first_password: None,
+            is_removed: false,
+            is_shutting_down: false,
+            is_resuming: false,
+            last_save: now.wall,
+            log_bytes: 0,
+            connection_ids: ConnectionIds::default(),
+            actions: Vec::new(),
+            unsent: Vec::new(),
+            notices: Vec::new(),
+            clients,
+            process,
+            fine_clock: FineClock::default(),
+        }
+    }
+
+    /// Whether this node rejects all commands because the first password in its settings is not replicated
+    /// yet. Any change of the users ends this state.
+    pub fn awaits_password(&self, store: &Store) -> bool {
+        self.first_password.is_some() && store.users().revision() == 0
+    }
+}
+
+/// The only way from a port to the rest of its node. A port can submit requests, and read the store; it can
+/// change neither the store nor the state of the consensus core.
+pub struct ClusterView<'a> {
+    pub(crate) group: &'a mut Group,
+    pub(crate) peers: &'a mut Peers,
+    pub(crate) shared: &'a mut Shared,
+    storage: &'a mut StorageRequests,
+}
+
+impl<'a> ClusterView<'a> {
+    /// The view of these parts of a node.
+    pub fn new(
+        group: &'a mut Group,
+        peers: &'a mut Peers,
+        shared: &'a mut Shared,
+        storage: &'a mut StorageRequests,
+    ) -> ClusterView<'a> {
+        ClusterView { group, peers, shared, storage }
+    }
+
+    /// The same view, for a shorter time.
+    pub fn reborrow(&mut self) -> ClusterView<'_> {
+        ClusterView::new(self.group, self.peers, self.shared, self.storage)
+    }
+}
+
+/// Requests.
+impl ClusterView<'_> {
+    /// Submits a request. Its outcome goes to the port of the requester.
+    pub fn submit(&mut self, now: Now, requester: Requester, batch: ClientBatch) -> RequestNumber {
+        self.group.request(now, requester, batch, self.peers)
+    }
+
+    /// Like [`ClusterView::submit`], for a client whose command may block, or that may read what it has
+    /// written from the state of this node. `has_cache`: whether the client caches values.
+    pub fn submit_for_session(
+        &mut self,
+        now: Now,
+        client: ConnectionId,
+        batch: ClientBatch,
+        has_cache: bool,
+    ) -> RequestNumber {
+        self.group.request_of_client(now, client, batch, has_cache, self.peers)
+    }
+
+    /// Whether a request has no outcome yet.
+    pub fn is_pending(&self, number: RequestNumber) -> bool {
+        self.group.is_pending(number)
+    }
+
+    /// The client of a request has disconnected.
+    pub fn forget(&mut self, number: RequestNumber) {
+        self.group.pending.forget(number);
+        self.group.blocked.forget(number);
+    }
+
+    /// Ends the wait of a command such as BLPOP.
+    pub fn unblock(&mut self, number: RequestNumber, end: End) {
+        self.group.blocked.end(number, end);
+    }
+
+    /// Takes a snapshot for BGSAVE, unless the last one is up to date.
+    pub fn request_snapshot(&mut self, now: Now) {
+        let Status { applied, snapshot, .. } = self.group.replica.status();
+        if applied > snapshot {
+            // If the disk was full, the first request only clears this state.
+            let _ = self.group.snapshots.request(applied) || self.group.snapshots.request(applied);
+        } else {
+            self.shared.last_save = now.wall;
+        }
+    }
+
+    /// Lets another thread prepare the replies to a client.
+    pub fn start_job(
+        &mut self,
+        client: ConnectionId,
+        work: impl FnOnce() -> Vec<Value> + Send + Sync + 'static,
+    ) {
+        self.storage.jobs.push(Job::for_replies(client, work));
+    }
+}
+
+/// The state of this node.
+impl ClusterView<'_> {
+    /// The id of this node.
+    pub fn id(&self) -> NodeId {
+        self.group.id()
+    }
+
+    /// The id of the cluster.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.peers.cluster()
+    }
+
+    /// The leader, the term and the positions in the log.
+    pub fn status(&self) -> Status {
+        self.group.replica.status()
+    }
+
+    /// The keys and users as this node knows them. It may lack the latest writes.
+    pub fn store(&self) -> &Store {
+        self.group.replica.store()
+    }
+
+    /// All members with their addresses, this node included.
+    pub fn members(&self) -> &[Member] {
+        &self.shared.members
+    }
+
+    /// The URL of the etcd port of a member; empty if it has none, or if that is unknown.
+    pub fn etcd_url(&self, member: NodeId) -> &str {
+        self.peers.etcd_url(member)
+    }
+
+    /// The size of the log on the disk, in bytes.
+    pub fn log_bytes(&self) -> u64 {
+        self.shared.log_bytes
+    }
+
+    /// Whether this node was removed from its cluster.
+    pub fn is_removed(&self) -> bool {
+        self.shared.is_removed
+    }
+
+    /// Whether this node is shutting down.
+    pub fn is_shutting_down(&self) -> bool {
+        self.shared.is_shutting_down
+    }
+
+    /// Whether this process has just continued after a pause.
+    pub fn is_resuming(&self) -> bool {
+        self.shared.is_resuming
+    }
+
+    /// Whether clients on other machines are rejected while no password is set.
+    pub fn is_protected(&self) -> bool {
+        self.shared.is_protected
+    }
+
+    /// See [`Shared::awaits_password`].
+    pub fn awaits_password(&self) -> bool {
+        self.shared.awaits_password(self.store())
+    }
+
+    /// Computes a code for a statement, which every node of this cluster can verify.
+    pub fn sign(&self, statement: &impl Serialize) -> Mac {
+        self.peers.sign(statement)
+    }
+
+    /// Whether a node of this cluster has computed this code for this statement.
+    pub fn verify(&self, statement: &impl Serialize, mac: Mac) -> bool {
+        self.peers.verify(statement, mac)
+    }
+}
+
+/// Output.
+impl ClusterView<'_> {
+    /// An id for one of several calls on a connection, by which the group identifies its client.
+    pub fn new_call_id(&mut self, kind: ConnectionKind) -> ConnectionId {
+        self.shared.connection_ids.next(kind)
+    }
+
+    /// Sends as many of these bytes as the socket takes at once, and closes the connection.
+    pub fn close(&mut self, connection: ConnectionId, last_output: Vec<u8>) {
+        self.shared.actions.push(Action::Close(connection, last_output));
+    }
+
+    /// The actions for connections, and the connections with unsent output, to append to them.
+    pub fn sockets(&mut self) -> (&mut Vec<Action>, &mut Vec<ConnectionId>) {
+        (&mut self.shared.actions, &mut self.shared.unsent)
+    }
+
+    /// Tells the operator about an event.
+    pub fn notify(&mut self, notice: Notice) {
+        self.shared.notices.push(notice);
+    }
+
+    /// Counts a rejected connection or request.
+    pub fn count_rejection(&self, rejection: Rejection) {
+        self.shared.clients.statistics.borrow_mut().reject(rejection);
+    }
+
+    /// Counts work for clients that is not a request. A busy node does not spin before it sleeps.
+    pub fn count_activity(&mut self, amount: usize) {
+        self.group.activity += amount;
+    }
+
+    /// Asks another node for its report for the dashboard, unless its release cannot send one.
+    pub fn request_report(&mut self, from: NodeId) {
+        if self.peers.version(from) >= Some(ClusterVersion::V4) {
+            self.peers.send(from, &PeerMessage::ReportRequest);
+        }
+    }
+
+    /// Sends the report of this node to a node that has requested it.
+    pub fn send_report(&mut self, to: NodeId, report: String) {
+        self.peers.send(to, &PeerMessage::Report(report.into()));
+    }
+}

@@ -1,0 +1,278 @@
+//! Decides how each request is answered: immediately, with a stream, or when the cluster has executed it.
+
+use quorate_base::limits::RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX;
+use quorate_base::time::Now;
+use quorate_commands as commands;
+use quorate_commands::AuthenticatedUser;
+use quorate_commands::etcd::{
+    EtcdRequest, Operation, RangeRequest, check_duration, command, estimate_response,
+};
+use quorate_group::AdminRequest;
+use quorate_store::Database;
+use quorate_store::etcd::KeyRange;
+use quorate_wire::http::{Request, Response, Status};
+use quorate_wire::resp::errors::REMOVED;
+use serde_json::json;
+
+use super::calls::Kind;
+use super::failure::{Failure, INVALID_ARGUMENT};
+use super::large_lists::LARGE_BYTES;
+use super::lists::List;
+use super::locks::{
+    Observation, {self},
+};
+use super::message::{Encoding, Fields, Object, Requests};
+use super::outcomes::decode;
+use super::{requests, status};
+use crate::handler::Handler;
+
+/// How a request is answered.
+pub(super) enum Answer {
+    /// Immediately, with this response, which is not a message.
+    Respond(Response),
+    /// Immediately, with this message.
+    Done(Object),
+    /// When the cluster has executed these commands.
+    Execute(commands::Batch, Kind),
+    /// When the cluster has executed this read, whose response can be large.
+    List(Box<List>),
+    /// With a large list, from the present keys of this node.
+    LargeList(Box<RangeRequest>),
+    /// With a stream of changes. The body has the client's requests to create or cancel watches.
+    Watch(Vec<u8>, Option<AuthenticatedUser>),
+    /// When this request of an administrator was carried out.
+    Administrate(AdminRequest, Option<AuthenticatedUser>),
+    /// With a stream of the winners of an election.
+    Observe(Observation, Option<AuthenticatedUser>),
+    /// With a copy of all keys.
+    Snapshot(Option<AuthenticatedUser>),
+}
+
+impl Handler<'_> {
+    /// Decides how to answer a request that does not use gRPC.
+    pub(super) fn answer_request(
+        &self,
+        now: Now,
+        request: &Request<'_>,
+        body: &[u8],
+        is_local: bool,
+    ) -> Result<Answer, Failure> {
+        match (request.method, request.path, api_path(request.path)) {
+            // As in etcd, which answers every OPTIONS request like this.
+            ("OPTIONS", ..) => Ok(Answer::Respond(Response::text(Status::Ok, ""))),
+            ("GET", "/version", _) => Ok(Answer::Respond(Response::json(Status::Ok, &status::version()))),
+            ("GET", "/health", _) => {
+                let is_healthy = self.cluster.status().leader.is_some();
+                let status = if is_healthy { Status::Ok } else { Status::Unavailable };
+                let body = json!({"health": is_healthy.to_string()});
+                Ok(Answer::Respond(Response::json(status, &body)))
+            }
+            ("GET", "/metrics", _) => {
+                Ok(Answer::Respond((self.metrics)(now, request, is_local, &self.cluster)))
+            }
+            (_, "/version" | "/health" | "/metrics", _) => Ok(method_not_allowed("Allow: GET\r\n")),
+            (method, _, Some(_)) if method != "POST" => Ok(method_not_allowed("")),
+            (_, _, Some(path)) => self.answer_call(request, path, Encoding::Json, body, is_local),
+            (_, _, None) => Ok(Answer::Respond(Response::text(Status::NotFound, "404 page not found"))),
+        }
+    }
+
+    /// Returns a token for a name and a password.
+    fn authenticate(&self, form: Encoding, body: &[u8]) -> Result<Answer, Failure> {
+        // Parsing needs much more memory than the text, so clients without a token can only send short ones.
+        if body.len() > RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX {
+            return Err(Failure::new(INVALID_ARGUMENT, "etcdserver: request is too large"));
+        }
+        let requests = Requests::parse(form, body)?;
+        let fields = requests.fields()?.first().copied();
+        let text = |field| fields.map_or(Ok(""), |fields| fields.text(field));
+        let token = self.new_token(text(("name", 1))?, text(("password", 2))?)?;
+        let header = self.header(form, self.etcd_revision());
+        Ok(Answer::Done(form.object().message(("header", 1), header).text(("token", 2), &token)))
+    }
+
+    /// Decides how to answer a call of the API. `path` is the part of the URL after `/v3`.
+    pub(super) fn answer_call(
+        &self,
+        request: &Request<'_>,
+        path: &str,
+        form: Encoding,
+        body: &[u8],
+        is_local: bool,
+    ) -> Result<Answer, Failure> {
+        if path == "/auth/authenticate" {
+            return self.authenticate(form, body);
+        }
+        self.check_protected_mode(request, is_local)?;
+        if path == "/cluster/member/list" {
+            // Like in etcd, this needs no token: Patroni up to 4.1.0 sends it before it authenticates.
+            return Ok(Answer::Done(self.member_list(form)));
+        }
+        let user = self.user_of_request(request)?;
+        if self.cluster.is_removed() {
+            return Err(Failure::of_reply(REMOVED));
+        }
+        if path == "/watch" {
+            // The history of changes exists only after the first etcd command. So the cluster first executes
+            // one that changes no keys.
+            return if self.etcd_keys().is_some() {
+                Ok(Answer::Watch(body.to_vec(), user))
+            } else {
+                let batch = self.etcd_batch(&[EtcdRequest::Leases], user.as_ref())?;
+                Ok(Answer::Execute(batch, Kind::Watch(body.to_vec(), user)))
+            };
+        }
+        if path == "/maintenance/snapshot" {
+            // The copy contains what a watch for all keys would return.
+            if !self.may_watch(user.as_ref(), &KeyRange::all()) {
+                return Err(Failure::permission_denied());
+            }
+            return if self.etcd_keys().is_some() {
+                Ok(Answer::Snapshot(user))
+            } else {
+                let batch = self.etcd_batch(&[EtcdRequest::Leases], user.as_ref())?;
+                Ok(Answer::Execute(batch, Kind::Snapshot(user)))
+            };
+        }
+        let is_blank = form == Encoding::Json && body.trim_ascii().is_empty();
+        let requests = Requests::parse(form, if is_blank { b"{}" } else { body })?;
+        let requests = requests.fields()?;
+        let first = requests[0];
+        if let Some(answer) = self.answer_other_service(path, first, form, &user) {
+            return answer;
+        }
+        let cluster = self.cluster.store().version();
+        let Some(translated) = requests::request(path, first, cluster) else { return Ok(not_found()) };
+        if path == "/lease/keepalive" {
+            let all = requests.iter().filter_map(|fields| requests::request(path, *fields, cluster));
+            let batch = self.etcd_batch(&all.collect::<Result<Vec<_>, _>>()?, user.as_ref())?;
+            return Ok(Answer::Execute(batch, Kind::Stream));
+        }
+        match translated? {
+            EtcdRequest::Keys(Operation::Range(range)) => {
+                self.answer_range(range, requests::is_serializable(first)?, form, user.as_ref())
+            }
+            request => {
+                // A transaction that visits very many keys would delay all other clients.
+                if let Some(keys) = self.etcd_keys() {
+                    check_duration(keys, &request)?;
+                }
+                Ok(Answer::Execute(self.etcd_batch(&[request], user.as_ref())?, Kind::Unary))
+            }
+        }
+    }
+
+    /// Decides how to answer a Range request. `is_serializable`: the client accepts an answer from the state
+    /// of this node.
+    fn answer_range(
+        &self,
+        request: RangeRequest,
+        is_serializable: bool,
+        form: Encoding,
+        user: Option<&AuthenticatedUser>,
+    ) -> Result<Answer, Failure> {
+        let store = self.cluster.store();
+        let bytes = estimate_response(store.databases().get(Database::ETCD), &request, LARGE_BYTES);
+        let is_large = bytes > LARGE_BYTES;
+        let is_list = !is_large && self.is_list(&request, bytes);
+        // For a large list, the command only checks the permission and returns the revision.
+        let mut executed = request.clone();
+        if is_large {
+            (executed.count_only, executed.revision) = (true, 0);
+        }
+        let batch = self.etcd_batch(&[EtcdRequest::Keys(Operation::Range(executed))], user)?;
+        let has_leader = self.cluster.status().leader.is_some();
+        // The first etcd command is never read-only, because it creates the history.
+        if batch.is_read_only() && is_serializable && self.knows_all_reported() && !(is_list && has_leader) {
+            let invocation = batch.commands().next().expect("the batch has one command");
+            let reply = decode(Some(&commands::read(store, &invocation)))?;
+            if is_large || reply.is_too_large() {
+                return Ok(Answer::LargeList(Box::new(request)));
+            }
+            return self.translate(form, reply).map(Answer::Done);
+        }
+        Ok(if is_large {
+            Answer::Execute(batch, Kind::LargeList(Box::new(request)))
+        } else if is_list {
+            Answer::List(Box::new(List { request, batch }))
+        } else {
+            Answer::Execute(batch, Kind::Range(Box::new(request)))
+        })
+    }
+
+    /// Whether this node may answer from its own state: it has applied all changes that its clients know of,
+    /// or there is no leader to ask.
+    pub(super) fn knows_all_reported(&self) -> bool {
+        self.etcd_revision() >= *self.reported || self.cluster.status().leader.is_none()
+    }
+
+    /// Decides how to answer a call of a service other than KV, Watch and Lease. `None`: it belongs to one of
+    /// these.
+    fn answer_other_service(
+        &self,
+        path: &str,
+        fields: Fields<'_>,
+        form: Encoding,
+        user: &Option<AuthenticatedUser>,
+    ) -> Option<Result<Answer, Failure>> {
+        if let Some(answer) = self.answer_about_node(path, form) {
+            return Some(Ok(Answer::Done(answer)));
+        }
+        if let Some(answer) = self.answer_about_users(path, fields, form, user.as_ref()) {
+            return Some(answer.map(Answer::Done));
+        }
+        if let Some(request) = self.administration(path, fields) {
+            return Some(request.map(|request| Answer::Administrate(request, user.clone())));
+        }
+        if path == "/election/observe" {
+            return Some(Observation::new(fields).and_then(|observation| {
+                let is_allowed = self.may_watch(user.as_ref(), &observation.range);
+                if !is_allowed {
+                    return Err(Failure::permission_denied());
+                }
+                Ok(Answer::Observe(observation, user.clone()))
+            }));
+        }
+        let translated = locks::request(path, fields)?;
+        Some(translated.and_then(|(request, step)| {
+            let batch = self.etcd_batch(&[request], user.as_ref())?;
+            Ok(Answer::Execute(batch, Kind::Lock(step, user.clone())))
+        }))
+    }
+
+    /// Translates requests into a batch of commands, which are executed with the permissions of `user`.
+    pub(super) fn etcd_batch(
+        &self,
+        requests: &[EtcdRequest],
+        user: Option<&AuthenticatedUser>,
+    ) -> Result<commands::Batch, Failure> {
+        // Until a log entry has created the metadata of the etcd API, reads are log entries, too.
+        let has_metadata = self.etcd_keys().is_some();
+        let mut batch = commands::Batch::default();
+        batch.set_user(user.map(AuthenticatedUser::id));
+        for request in requests {
+            command(request, has_metadata, &mut batch)
+                .map_err(|_| Failure::new(INVALID_ARGUMENT, "etcdserver: request is too large"))?;
+        }
+        Ok(batch)
+    }
+}
+
+/// The part of a path below the prefix of the JSON API.
+pub(super) fn api_path(path: &str) -> Option<&str> {
+    ["/v3beta", "/v3"].into_iter().find_map(|prefix| path.strip_prefix(prefix))
+}
+
+/// Whether the response to a request with this path below `/v3` is a stream.
+pub(super) fn is_stream(path: &str) -> bool {
+    ["/watch", "/lease/keepalive", "/election/observe", "/maintenance/snapshot"].contains(&path)
+}
+
+fn method_not_allowed(headers: &'static str) -> Answer {
+    let response = Response::text(Status::MethodNotAllowed, "Method Not Allowed");
+    Answer::Respond(Response { headers, ..response })
+}
+
+fn not_found() -> Answer {
+    Answer::Respond(Response::text(Status::NotFound, "Not Found"))
+}

@@ -1,0 +1,123 @@
+//! Requests about the node and the members, which each node answers itself.
+
+use quorate_commands::Member;
+use quorate_group::AdminRequest;
+use quorate_raft::{Change, MemberRole};
+use quorate_store::Database;
+use serde_json::{Value, json};
+
+use super::failure::{FAILED_PRECONDITION, Failure, NOT_FOUND};
+use super::message::{Encoding, Fields, Object};
+use crate::handler::Handler;
+
+/// The version of etcd that this node claims to be. Clients choose the form of their requests by it: from
+/// this version on, Kubernetes trusts the answers to progress requests.
+const VERSION: &str = "3.5.24";
+
+/// The version of the cluster, which has no third number in etcd.
+const CLUSTER_VERSION: &str = "3.5.0";
+
+/// The response to `/version`.
+pub(super) fn version() -> Value {
+    json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
+}
+
+/// The id of a member. Like those of etcd, it is never 0.
+pub(super) fn member_id(node: u16) -> u64 {
+    u64::from(node) + 1
+}
+
+/// Whether a member does not vote yet.
+fn is_learner(member: &Member) -> bool {
+    matches!(member.role, MemberRole::Learner | MemberRole::Staging { .. })
+}
+
+impl Handler<'_> {
+    /// The members with their addresses.
+    pub(super) fn member_list(&self, form: Encoding) -> Object {
+        let members = self.cluster.members().iter().map(|member| {
+            let peer_url = member.address.replace("tcp:", "http://").replace("tls:", "https://");
+            let client_url = Some(self.cluster.etcd_url(member.id)).filter(|url| !url.is_empty());
+            form.object()
+                .number(("ID", 1), member_id(member.id.0))
+                .text(("name", 2), &format!("node-{}", member.id.0))
+                .texts(("peerURLs", 3), [&*peer_url])
+                .texts(("clientURLs", 4), client_url)
+                .flag(("isLearner", 5), is_learner(member))
+        });
+        form.object().message(("header", 1), self.header(form, 0)).messages(("members", 2), members)
+    }
+
+    /// The answer to a maintenance request about this node; `None` if `path` is another path.
+    pub(super) fn answer_about_node(&self, path: &str, form: Encoding) -> Option<Object> {
+        match path {
+            "/maintenance/status" => Some(self.etcd_status(form)),
+            // There are no alarms, and nothing to defragment.
+            "/maintenance/alarm" | "/maintenance/defragment" => Some(form.object()),
+            "/maintenance/hash" | "/maintenance/hashkv" => {
+                let space = self.cluster.store().databases().get(Database::ETCD);
+                let compacted = self.etcd_keys().map_or(0, |keys| keys.history().compacted());
+                let response = form.object().message(("header", 1), self.header(form, self.etcd_revision()));
+                let response = response.short_number(("hash", 2), space.etcd_hash());
+                let revision = if path == "/maintenance/hash" { 0 } else { compacted };
+                Some(response.number(("compact_revision", 3), revision))
+            }
+            // The health service of gRPC, where 1 stands for "serving", and 2 for "not serving".
+            "/health" => {
+                let has_leader = self.cluster.status().leader.is_some();
+                Some(form.object().number(("status", 1), if has_leader { 1 } else { 2 }))
+            }
+            _ => None,
+        }
+    }
+
+    /// Translates a request that changes the members or the leader. `None` if `path` is another path.
+    pub(super) fn administration(
+        &self,
+        path: &str,
+        fields: Fields<'_>,
+    ) -> Option<Result<AdminRequest, Failure>> {
+        let member = |field| {
+            let wanted = fields.unsigned(field)?;
+            let member = self.cluster.members().iter().find(|member| member_id(member.id.0) == wanted);
+            let unknown = || match field {
+                ("targetID", _) => Failure::new(FAILED_PRECONDITION, "etcdserver: bad leader transferee"),
+                _ => Failure::new(NOT_FOUND, "etcdserver: member not found"),
+            };
+            member.ok_or_else(unknown)
+        };
+        let change = |promote, remove| AdminRequest::Change(Change::PromoteAndRemove { promote, remove });
+        Some(match path {
+            "/cluster/member/remove" => member(("ID", 1)).map(|member| change(Vec::new(), vec![member.id])),
+            "/cluster/member/promote" => member(("ID", 1)).and_then(|member| {
+                let text = "etcdserver: can only promote a learner member";
+                let is_possible = is_learner(member).then(|| change(vec![member.id], Vec::new()));
+                is_possible.ok_or_else(|| Failure::new(FAILED_PRECONDITION, text))
+            }),
+            "/maintenance/transfer-leadership" => {
+                member(("targetID", 1)).map(|member| AdminRequest::TransferLeadership(Some(member.id)))
+            }
+            _ => return None,
+        })
+    }
+
+    /// The response to `Status` of the Maintenance service (`etcdctl endpoint status`). It reports the size
+    /// of the log as that of the database.
+    fn etcd_status(&self, form: Encoding) -> Object {
+        let status = self.cluster.status();
+        let leader = status.leader.map_or(0, |leader| member_id(leader.0));
+        let is_this_learner =
+            self.cluster.members().iter().any(|member| member.id == self.cluster.id() && is_learner(member));
+        form.object()
+            .message(("header", 1), self.header(form, self.etcd_revision()))
+            .text(("version", 2), VERSION)
+            .number(("dbSize", 3), self.cluster.log_bytes())
+            .number(("leader", 4), leader)
+            .number(("raftIndex", 5), status.commit.0)
+            .number(("raftTerm", 6), status.term.0)
+            .number(("raftAppliedIndex", 7), status.applied.0)
+            .texts(("errors", 8), (leader == 0).then_some("etcdserver: no leader"))
+            .number(("dbSizeInUse", 9), self.cluster.log_bytes())
+            .flag(("isLearner", 10), is_this_learner)
+    }
+}

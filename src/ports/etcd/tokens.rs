@@ -1,0 +1,97 @@
+//! Authentication: the name and password of a user are exchanged for a token.
+//!
+//! A token contains an HMAC of the user and the hash of its password, computed with the secret of the
+//! cluster. So every node accepts it without storing it, also after a restart, until the password changes or
+//! the user is deleted.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use quorate_commands::{AuthenticatedUser, Rejection};
+use quorate_group::peers::Mac;
+use quorate_store::{PasswordHash, User};
+use quorate_wire::http::Request;
+
+use super::failure::{
+    FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, PERMISSION_DENIED, UNAUTHENTICATED, UNAVAILABLE,
+};
+use crate::handler::Handler;
+
+/// What the HMAC of a token covers: its purpose, the name of the user, the revision at which the user was
+/// created, and the hash of the password.
+type Statement<'a> = (&'static str, &'a str, u64, [u8; 32]);
+
+impl Handler<'_> {
+    /// Rejects all requests while the first password is not replicated yet, and later those that
+    /// `protected-mode` forbids.
+    pub(super) fn check_protected_mode(&self, request: &Request<'_>, is_local: bool) -> Result<(), Failure> {
+        if self.cluster.awaits_password() {
+            return Err(Failure::new(
+                UNAVAILABLE,
+                "etcdserver: not ready, the first password is not replicated yet",
+            ));
+        }
+        // Websites in a browser on this machine must not change keys.
+        let is_safe = is_local && request.is_safe_from_rebinding() && !request.is_from_website;
+        if self.cluster.is_protected() && self.cluster.store().users().needs_no_password() && !is_safe {
+            let text = "etcdserver: while there is no password, only requests from this machine are \
+                        accepted; their URL must contain localhost or an IP address, and they must not \
+                        come from a website (setting protected-mode)";
+            return Err(Failure::new(PERMISSION_DENIED, text));
+        }
+        Ok(())
+    }
+
+    /// The user on whose behalf a request is executed. `None`: the client has not authenticated, and need
+    /// not.
+    pub(super) fn user_of_request(
+        &self,
+        request: &Request<'_>,
+    ) -> Result<Option<AuthenticatedUser>, Failure> {
+        match request.authorization {
+            Some(token) => match self.user_of_token(token) {
+                Some(user) => Ok(Some(user)),
+                None => Err(Failure::new(UNAUTHENTICATED, "etcdserver: invalid auth token")),
+            },
+            None if self.cluster.store().users().needs_no_password() => Ok(None),
+            None => Err(Failure::new(INVALID_ARGUMENT, "etcdserver: user name is empty")),
+        }
+    }
+
+    /// A token for the user with this name and password.
+    pub(super) fn new_token(&self, name: &str, password: &str) -> Result<String, Failure> {
+        let users = self.cluster.store().users();
+        if users.is_open() {
+            return Err(Failure::new(FAILED_PRECONDITION, "etcdserver: authentication is not enabled"));
+        }
+        let hash = quorate_commands::hash_password(password.as_bytes());
+        let Some(user) = users.get(name).filter(|user| user.is_enabled && user.accepts(&hash)) else {
+            self.cluster.count_rejection(Rejection::WrongPassword);
+            let text = "etcdserver: authentication failed, invalid user ID or password";
+            return Err(Failure::new(INVALID_ARGUMENT, text));
+        };
+        // Such a user can log in with any password, so the token must not depend on it.
+        let hash = if user.needs_no_password { NO_PASSWORD } else { hash };
+        let mac = self.cluster.sign(&statement(name, user, &hash)).to_bytes();
+        Ok(format!("{}.{}", BASE64_STANDARD.encode(name), BASE64_STANDARD.encode(mac)))
+    }
+
+    /// The user of a token; `None` if the token is invalid.
+    fn user_of_token(&self, token: &str) -> Option<AuthenticatedUser> {
+        let (name, mac) = token.split_once('.')?;
+        let name = String::from_utf8(BASE64_STANDARD.decode(name).ok()?).ok()?;
+        let mac = Mac::of_bytes(BASE64_STANDARD.decode(mac).ok()?.try_into().ok()?);
+        let user = self.cluster.store().users().get(&name).filter(|user| user.is_enabled)?;
+        let mut hashes = user.passwords.iter().chain(user.needs_no_password.then_some(&NO_PASSWORD));
+        let is_valid = hashes.any(|hash| self.cluster.verify(&statement(&name, user, hash), mac));
+        let created = user.created;
+        is_valid.then(|| AuthenticatedUser { name: name.into(), created })
+    }
+}
+
+/// Stands for the password of a user that needs none.
+const NO_PASSWORD: PasswordHash = PasswordHash([0; 32]);
+
+/// What the HMAC of a token for this user covers.
+fn statement<'a>(name: &'a str, user: &User, hash: &PasswordHash) -> Statement<'a> {
+    ("token of the etcd API", name, user.created, hash.0)
+}

@@ -1,0 +1,661 @@
+//! One client connection: parses requests and writes the replies in the same order.
+//!
+//! Commands that were received together and need the store become one [`ClientBatch`], as far as possible.
+//! Commands that this node answers by itself keep their place among the replies. A connection has one batch
+//! in progress at a time. So replies are in order, a read sees the writes before it, and the longer a batch
+//! takes, the more commands the next one has.
+
+use std::rc::Rc;
+
+use quorate_base::limits::{
+    CLIENT_BATCH_BYTES, CLIENT_SHARE_BYTES_MIN, KEY_BYTES_MAX, READ_BYTES_PER_TURN, READ_REPLY_BYTES,
+    REQUEST_ROOM_BYTES,
+};
+use quorate_base::time::{Instant, Now, Span, WallClock};
+use quorate_commands::{
+    ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand, Statistics, Words,
+};
+use quorate_group::{Buffers, ClientBatch, Received, RequestNumber};
+use quorate_store::Value;
+use quorate_wire::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step};
+
+use super::client_memory::Share;
+use super::push_queue::{COMBINED_BYTES_MAX, Frame, PushQueue};
+use super::replica_wait::ReplicaWait;
+use super::session::{Handled, Session};
+
+/// How much input is discarded after a protocol error, in bytes. Many clients read the error only after they
+/// have sent the whole request, so this is the length of a long value.
+const DISCARDED_BYTES_MAX: usize = 16 << 20;
+
+/// The input of a batch with at least this size is freed before the batch is executed.
+const LARGE_INPUT_BYTES: usize = 4 << 20;
+
+/// The first counted command of the batch in progress, for the slow log.
+#[derive(Debug)]
+enum FirstCommand {
+    Unknown,
+    /// It starts at this position in the input.
+    At(usize),
+    /// Its shortened words, because the input was freed.
+    Copied(Vec<Vec<u8>>),
+}
+
+/// The limits for requests of authenticated clients, with values of up to `value_bytes_max` bytes.
+pub(super) fn bounds(value_bytes_max: usize) -> Bounds {
+    // A key may be longer than the longest value.
+    let bulk_bytes_max = value_bytes_max.max(KEY_BYTES_MAX);
+    Bounds { bulk_bytes_max, request_bytes_max: bulk_bytes_max + REQUEST_ROOM_BYTES, authenticated: true }
+}
+
+/// A client connection. Fields that most connections do not need are boxed, so that the state of many busy
+/// connections fits the processor cache.
+#[derive(Debug)]
+pub(super) struct Client {
+    pub(super) buffers: Buffers,
+    /// Whether the connection is in the queue of those with work; see [`Clients`](super::clients::Clients).
+    pub(super) is_queued: bool,
+    /// The number of the batch in progress: the client waits for its reply.
+    pub(super) in_progress: Option<RequestNumber>,
+    /// The WAIT in progress.
+    pub(super) replica_wait: Option<Box<ReplicaWait>>,
+    /// Whether the client waits for an element (BLPOP), or WAIT pauses before it asks the leader again.
+    pub(super) is_blocked: bool,
+    pub(super) session: Session,
+    parser: RequestParser,
+    pub(super) connected_at: Instant,
+    /// When its last command was handled.
+    last_active: Instant,
+    /// When the batch in progress began, and whether it writes.
+    began: Option<(Instant, bool)>,
+    first_command: FirstCommand,
+    /// Whether the socket may have more to read.
+    is_readable: bool,
+    /// Whether the end of the input was read: the client sends nothing more.
+    has_ended: bool,
+    /// Whether the operating system has reported that the client closed its side of the connection. There may
+    /// still be unread input.
+    is_closed: bool,
+    /// Whether the input contains no complete request. Only then is more input read.
+    needs_input: bool,
+    /// A request that has to wait until the batch before it was executed.
+    deferred: Option<Box<OwnedRequest>>,
+    /// The rest of a batch that was executed in part.
+    remaining: Option<Box<ClientBatch>>,
+    /// Without a permit: how much memory this connection may use, and how many bytes of its input are handled
+    /// in one turn.
+    pub(super) share: Share,
+    pub(super) permit: Permit,
+    /// Whether the next reply is known to be larger than the share.
+    is_reply_large: bool,
+    /// The size of the batch in progress and of the room for its reply, in bytes.
+    reserved: usize,
+    /// The memory of this connection as recorded in [`ClientMemory`](super::client_memory::ClientMemory), in
+    /// bytes.
+    pub(super) accounted: usize,
+    /// Set after a protocol error: how many more bytes are read and discarded. If the connection were closed
+    /// while the client is still sending, it would be reset, and the client would not get the error.
+    bytes_to_discard: Option<usize>,
+    /// Whether the client has sent an HTTP request. None of its commands are executed any more.
+    pub(super) has_sent_http: bool,
+    /// Messages for this client that are not in its buffer yet.
+    pub(super) pushes: PushQueue,
+}
+
+/// The permit for a request or reply that is larger than the share of the connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Permit {
+    /// The connection needs no permit.
+    None,
+    /// The connection waits for a permit. Nothing is read from it.
+    Awaited,
+    /// The connection has a permit.
+    Assigned,
+}
+
+impl Client {
+    /// A connection with this number, from this address.
+    pub(super) fn new(now: Instant, number: u64, address: &str) -> Client {
+        Client {
+            buffers: Buffers::default(),
+            is_queued: false,
+            in_progress: None,
+            replica_wait: None,
+            is_blocked: false,
+            session: Session::new(number, address),
+            parser: RequestParser::new(),
+            connected_at: now,
+            last_active: now,
+            began: None,
+            first_command: FirstCommand::Unknown,
+            is_readable: false,
+            has_ended: false,
+            is_closed: false,
+            needs_input: true,
+            deferred: None,
+            remaining: None,
+            share: Share::default(),
+            permit: Permit::None,
+            is_reply_large: false,
+            reserved: 0,
+            accounted: 0,
+            bytes_to_discard: None,
+            has_sent_http: false,
+            pushes: PushQueue::default(),
+        }
+    }
+
+    /// The connection may be readable.
+    pub(super) fn mark_readable(&mut self) {
+        self.is_readable = true;
+    }
+
+    /// The client has closed its side of the connection.
+    pub(super) fn closed(&mut self) {
+        self.is_closed = true;
+    }
+
+    /// Appends received bytes to the input.
+    pub(super) fn receive(&mut self, bytes: &[u8], received: Received) {
+        // Reserve all the space at once: each reallocation would copy the buffer while other clients wait.
+        if self.awaits_long_argument() {
+            self.buffers.reserve_input(self.missing_bytes());
+        }
+        self.buffers.receive(bytes);
+        self.needs_input = false;
+        self.is_readable = received == Received::More;
+        self.has_ended = received == Received::End;
+    }
+
+    /// Whether to close the connection now. The replies to requests in progress are sent first: without them,
+    /// the client would not know whether its writes were executed.
+    pub(super) fn is_finished(&self) -> bool {
+        self.session.is_closing()
+            && self.in_progress.is_none()
+            && self.remaining.is_none()
+            && self.buffers.unsent().is_empty()
+            && (self.has_ended || self.bytes_to_discard.is_none_or(|bytes| bytes == 0))
+    }
+
+    /// Whether this node will send nothing more: the protocol error has been sent, and only the rest of the
+    /// input is still read and discarded.
+    pub(super) fn has_ended_output(&self) -> bool {
+        self.bytes_to_discard.is_some()
+            && self.buffers.unsent().is_empty()
+            && self.in_progress.is_none()
+            && self.remaining.is_none()
+    }
+
+    /// Whether this node discards the input after a protocol error.
+    pub(super) fn discards_input(&self) -> bool {
+        self.bytes_to_discard.is_some()
+    }
+
+    /// Ends the discarding of input, so that the connection is closed.
+    pub(super) fn stop_discarding(&mut self) {
+        self.bytes_to_discard = Some(0);
+    }
+
+    /// Whether requests are handled now. They must wait while a batch is in progress, while the client does
+    /// not read its replies, and while messages for a subscriber wait. After the reply to UNSUBSCRIBE, for
+    /// example, the client expects no messages. After QUIT or a protocol error, only the rest of a batch that
+    /// was executed in part is handled.
+    pub(super) fn takes_requests(&self) -> bool {
+        self.in_progress.is_none()
+            && !self.is_blocked
+            && self.pushes.is_empty()
+            && self.permit != Permit::Awaited
+            && (self.remaining.is_some() || self.bytes_to_discard.is_none() && !self.session.is_closing())
+            && self.buffers.unsent().len() < self.share.memory_bytes
+    }
+
+    /// Whether there is work for this connection now, even if no event occurs.
+    pub(super) fn has_work(&self) -> bool {
+        if self.is_blocked {
+            // Until the wait ends, only a disconnect of the client matters.
+            return self.has_left() || self.read_budget() > 0;
+        }
+        let is_readable = self.is_readable && !self.has_ended;
+        let has_request = self.remaining.is_some() || !self.needs_input || is_readable;
+        self.takes_requests() && has_request || self.bytes_to_discard.is_some() && is_readable
+    }
+
+    /// How many bytes are to be read now. At most one read, or one large request, is kept in memory, however
+    /// much the client sends.
+    pub(super) fn read_budget(&self) -> usize {
+        if !self.is_readable || self.has_ended {
+            return 0;
+        }
+        if self.bytes_to_discard.is_some() {
+            return READ_BYTES_PER_TURN;
+        }
+        if self.is_blocked {
+            // Read a little, because not every event loop reports when a client disconnects.
+            return CLIENT_SHARE_BYTES_MIN.saturating_sub(self.buffers.input().len());
+        }
+        // While a batch is executed in parts, the slow log may still need its commands in the input.
+        if !self.needs_input || !self.takes_requests() || self.remaining.is_some() {
+            return 0;
+        }
+        // With a permit for a large request, the rest of it is read at once. Reading much more would delay
+        // the release of the permit.
+        let missing = if self.permit == Permit::Assigned { self.missing_bytes() } else { 0 };
+        self.share.turn_bytes.max(missing).min(READ_BYTES_PER_TURN)
+    }
+
+    /// If a request was received in part: how many bytes of its current argument are missing.
+    fn missing_bytes(&self) -> usize {
+        self.parser.lacking(self.buffers.input().len())
+    }
+
+    /// Whether a part of an argument has arrived, and the input buffer keeps room for the rest.
+    pub(super) fn awaits_long_argument(&self) -> bool {
+        self.permit == Permit::Assigned && self.missing_bytes() > 0
+    }
+
+    /// Whether the next request or reply is too large for the share of this connection.
+    pub(super) fn needs_permit(&self) -> bool {
+        let request = if self.needs_input { self.buffers.input().len() + self.missing_bytes() } else { 0 };
+        self.is_reply_large || request + self.session.held_bytes() > self.share.memory_bytes
+    }
+
+    /// Whether this connection has a permit for a large request or reply and does not need it any more.
+    pub(super) fn is_done_with_permit(&self) -> bool {
+        self.permit == Permit::Assigned
+            && self.in_progress.is_none()
+            && self.deferred.is_none()
+            && self.remaining.is_none()
+            && !self.needs_permit()
+            && self.buffers.unsent().len() <= self.share.memory_bytes
+    }
+
+    /// The size of buffers, queued requests and replies in bytes. Messages for subscribers do not count, so
+    /// that slow subscribers take no memory from others.
+    pub(super) fn held_bytes(&self) -> usize {
+        // Besides replies, the output buffer can contain messages, up to this size; see
+        // `PushQueue::move_short`.
+        let has_messages =
+            self.state().is_subscriber() || self.state().is_tracking || self.state().is_monitor;
+        let message_bytes_max = if has_messages { COMBINED_BYTES_MAX } else { 0 };
+        let reply_bytes = self.buffers.unsent().len().saturating_sub(message_bytes_max);
+        // During CLIENT PAUSE, a request can be deferred for long.
+        let deferred =
+            self.deferred.as_ref().map_or(0, |request| request.view().iter().map(<[u8]>::len).sum());
+        self.buffers.input().len() + reply_bytes + deferred + self.session.held_bytes() + self.reserved
+    }
+
+    /// Queues a message that is not a reply: a published one, an invalidation, or lines for MONITOR. Drops it
+    /// if the connection is closing.
+    pub(super) fn push(&mut self, message: &Rc<Frame>) {
+        if !self.session.is_closing() {
+            self.pushes.push(message);
+        }
+    }
+
+    pub(super) fn has_output(&self) -> bool {
+        !self.buffers.unsent().is_empty() || !self.pushes.is_empty()
+    }
+
+    /// What is sent next: replies together with short messages, then longer messages. A longer message that
+    /// was passed to the socket comes first.
+    pub(super) fn output(&mut self) -> &[u8] {
+        if !self.pushes.is_begun() {
+            self.pushes.move_short(self.buffers.output());
+            if !self.buffers.unsent().is_empty() {
+                return self.buffers.unsent();
+            }
+        }
+        self.pushes.next()
+    }
+
+    /// The first `count` bytes of [`Client::output`] were sent.
+    pub(super) fn mark_sent(&mut self, count: usize) {
+        if self.pushes.is_begun() || self.buffers.unsent().is_empty() {
+            self.pushes.mark_sent(count);
+        } else {
+            self.buffers.mark_sent(count);
+        }
+    }
+
+    /// Called before a batch is submitted. Sets the limit for its reply, reserves memory for the batch and
+    /// for the reply to a read, and starts to measure the latency.
+    pub(super) fn begin(&mut self, now: Instant, batch: &mut ClientBatch) {
+        self.began.get_or_insert((now, batch.is_write()));
+        self.replica_wait = self.session.next_wait.take();
+        let has_permit = self.permit == Permit::Assigned;
+        batch.request.reply_bytes_max = if has_permit { READ_REPLY_BYTES } else { self.share.memory_bytes };
+        self.reserved = batch.bytes() + if batch.is_write() { 0 } else { batch.request.reply_bytes_max };
+        self.is_reply_large = false;
+    }
+
+    /// When the batch in progress began.
+    pub(super) fn began_at(&self) -> Option<Instant> {
+        self.began.map(|(began, _)| began)
+    }
+
+    /// The command in progress waits for an element. The wait does not count as its latency.
+    pub(super) fn block(&mut self) {
+        (self.is_blocked, self.began, self.first_command) = (true, None, FirstCommand::Unknown);
+        self.reserved = 0;
+    }
+
+    /// Pauses a WAIT before it asks the leader again how many nodes have the writes.
+    pub(super) fn pause(&mut self, wait: ReplicaWait) {
+        self.end();
+        self.block();
+        self.remaining = Some(Box::new(wait.batch()));
+        self.session.next_wait = Some(Box::new(wait));
+    }
+
+    /// When the last command of the client was handled.
+    pub(super) fn last_active(&self) -> Instant {
+        self.last_active
+    }
+
+    /// Whether the setting `timeout` applies to this client. It does not while the client waits for a reply
+    /// or for messages.
+    pub(super) fn may_be_idle(&self) -> bool {
+        let waits = self.state().is_subscriber() || self.state().is_monitor || self.is_blocked;
+        self.in_progress.is_none() && !waits
+    }
+
+    /// Whether the next command waits until the end of CLIENT PAUSE.
+    pub(super) fn is_paused(&self) -> bool {
+        self.deferred.is_some() && self.in_progress.is_none()
+    }
+
+    /// The pause of WAIT, or that of CLIENT PAUSE, is over. A client with a command in progress (BLPOP)
+    /// remains blocked.
+    pub(super) fn resume(&mut self) {
+        self.is_blocked &= self.in_progress.is_some();
+    }
+
+    /// Lets a WAIT end with the next answer of the leader. Returns whether the client has a WAIT.
+    pub(super) fn end_wait(&mut self) -> bool {
+        let wait = self.session.next_wait.as_mut();
+        wait.map(|wait| wait.until = Instant(0)).is_some()
+    }
+
+    /// Whether the client has disconnected while it was blocked. A WAIT with a timeout continues: the client
+    /// may have closed only its side, and the commands after WAIT have to be executed.
+    pub(super) fn has_left(&self) -> bool {
+        let wait = self.session.next_wait.as_ref();
+        let will_end = wait.is_some_and(|wait| wait.until < Instant(u64::MAX));
+        self.is_blocked && !will_end && (self.has_ended || self.is_closed)
+    }
+
+    /// Whether the client has closed its side of the connection, and may have sent commands that were not
+    /// executed yet.
+    pub(super) fn has_closed_with_requests(&self) -> bool {
+        let has_input = !self.has_ended || !self.buffers.input().is_empty() || self.deferred.is_some();
+        (self.is_closed || self.has_ended)
+            && (has_input || self.in_progress.is_some() || self.remaining.is_some())
+    }
+
+    /// Whether all replies were sent, and the input begins with the next request.
+    pub(super) fn is_between_batches(&self) -> bool {
+        self.takes_requests()
+            && self.remaining.is_none()
+            && self.deferred.is_none()
+            && !self.has_output()
+            && !self.buffers.input().is_empty()
+    }
+
+    /// Whether more input can be read now, even if the input contains complete requests.
+    pub(super) fn can_read_ahead(&self) -> bool {
+        // Of a closed connection, only the first request gets a reply.
+        let is_useful = !self.is_closed || self.buffers.input().is_empty();
+        is_useful && self.is_readable && !self.has_ended && self.takes_requests() && self.remaining.is_none()
+    }
+
+    /// The batch in progress has ended.
+    fn end(&mut self) {
+        self.in_progress = None;
+        self.is_blocked = false;
+        self.reserved = 0;
+    }
+
+    /// Handles the received requests: answers those that need no store, and returns the others as a batch.
+    /// If the previous batch was only executed in part, returns the rest of it instead.
+    pub(super) fn collect(&mut self, node: &NodeInfo, bounds: &Bounds) -> ClientBatch {
+        if self.bytes_to_discard.is_some() {
+            self.discard_input();
+        }
+        if !self.takes_requests() {
+            return ClientBatch::default();
+        }
+        if let Some(remaining) = self.remaining.take() {
+            return *remaining;
+        }
+        let bounds = &Bounds { authenticated: self.session.is_authenticated(node), ..*bounds };
+        let (mut batch, mut needs_input) = (ClientBatch::default(), false);
+        // The slow log reads the command from the input, which does not contain a deferred request any more.
+        self.first_command = FirstCommand::Unknown;
+        // This request had to wait for the previous batch.
+        if let Some(request) = self.deferred.take() {
+            let handled = self.session.receive(request.view(), node, &mut batch, self.buffers.output());
+            if handled == Handled::Deferred {
+                // CLIENT PAUSE continues. There is no other reason to defer the first request of a batch.
+                self.deferred = Some(request);
+                return batch;
+            }
+        }
+        // Encoded commands are a little shorter than the requests, so this is enough memory for them.
+        batch.request.batch.reserve(self.buffers.input().len().min(self.share.turn_bytes));
+        while self.takes_requests() && !self.has_handled_enough(&batch) {
+            // The slow log must not show unknown commands, because they may contain a password, as in
+            // `ACL SETUSR bob >secret`. They are not counted, so this moves on until the first known command.
+            if self.session.counts.first().is_none() {
+                self.first_command = FirstCommand::At(self.buffers.position());
+            }
+            let used = self.handle_next(node, bounds, &mut batch);
+            if self.has_sent_http {
+                // The commands before the HTTP request may have been sent by the same attacker.
+                return ClientBatch::default();
+            }
+            match used {
+                Some(used) => self.buffers.consume(used),
+                None => {
+                    needs_input = true;
+                    break;
+                }
+            }
+        }
+        self.needs_input = needs_input;
+        if batch.bytes() >= LARGE_INPUT_BYTES {
+            // The log entry can then reuse this memory, which is much faster than getting new pages.
+            self.first_command = FirstCommand::Copied(self.first_words(bounds));
+            self.buffers.free_parsed();
+        }
+        if batch.is_empty() {
+            // No command needs the store, so no queued reply has to wait for a value from it.
+            self.session.write_all(Vec::new(), self.buffers.output());
+        }
+        if self.has_ended && needs_input {
+            // The client has closed its side. It still gets the replies.
+            self.session.close();
+        }
+        batch
+    }
+
+    /// After a protocol error: discards the received bytes.
+    fn discard_input(&mut self) {
+        let count = self.buffers.input().len();
+        self.buffers.consume(count);
+        self.bytes_to_discard = self.bytes_to_discard.map(|left| left.saturating_sub(count));
+    }
+
+    /// Whether to handle no further requests in this turn: the batch is complete, or other clients would have
+    /// to wait for too long.
+    fn has_handled_enough(&self, batch: &ClientBatch) -> bool {
+        let bytes_max =
+            if self.permit == Permit::Assigned { CLIENT_BATCH_BYTES } else { self.share.turn_bytes };
+        batch.is_full(bytes_max)
+            || self.deferred.is_some()
+            || self.session.clients_request.is_some()
+            || self.session.queued_bytes() >= self.share.memory_bytes
+            // Commands that need no store take time, too.
+            || self.session.counts.total() >= self.share.turn_operations as u64
+    }
+
+    /// Handles the next request. Returns its length in bytes, or `None` if it is incomplete or malformed.
+    fn handle_next(&mut self, node: &NodeInfo, bounds: &Bounds, batch: &mut ClientBatch) -> Option<usize> {
+        let (input, output) = self.buffers.both();
+        let step = match self.parser.parse(input, bounds) {
+            Ok(step) => step,
+            Err(error) => {
+                node.statistics.borrow_mut().reject(Rejection::Protocol);
+                self.session.refuse(&error, output);
+                self.bytes_to_discard = Some(DISCARDED_BYTES_MAX);
+                return None;
+            }
+        };
+        let used = step.used;
+        if let Some(oversized) = step.oversized {
+            self.session.reject_oversized(oversized, bounds, output);
+            return Some(used);
+        }
+        let Some(request) = step.request else {
+            // The request is incomplete. The parser does not need the first `used` bytes again.
+            self.buffers.consume(used);
+            return None;
+        };
+        match self.session.receive(request, node, batch, output) {
+            Handled::Done => {}
+            Handled::Deferred => self.deferred = Some(Box::new(request.to_owned())),
+            Handled::Http => self.has_sent_http = true,
+        }
+        Some(used)
+    }
+
+    /// Adds the commands that were handled since the last call of this function to the statistics. If they
+    /// were slow, also adds them to the slow log.
+    pub(super) fn record(&mut self, now: Now, bounds: &Bounds, statistics: &mut Statistics) {
+        self.last_active = now.monotonic;
+        let Some((began, is_write)) = self.began.take() else {
+            return statistics.record(now.monotonic, &mut self.session.counts, Span(0));
+        };
+        let latency = now.monotonic - began;
+        let latencies = if is_write { &mut statistics.writes } else { &mut statistics.reads };
+        latencies.record(latency.0, 1);
+        if statistics.slow_log.is_slow(latency) {
+            statistics.slow_log.add(self.describe_batch(now, latency, bounds));
+        }
+        statistics.latency_events.record("command", now.wall, latency);
+        statistics.record(now.monotonic, &mut self.session.counts, latency);
+    }
+
+    /// The first command of the batch in progress, as the slow log shows it. Only its name if it has a
+    /// password, or if the input does not contain it any more: nothing is read before all parts of a batch
+    /// were executed, but a long input is freed after the first part.
+    fn first_words(&self, bounds: &Bounds) -> Vec<Vec<u8>> {
+        let start = match &self.first_command {
+            FirstCommand::Copied(words) => return words.clone(),
+            FirstCommand::At(start) => Some(*start),
+            FirstCommand::Unknown => None,
+        };
+        let first = self.session.counts.first();
+        let mut words: Vec<Vec<u8>> =
+            first.iter().flat_map(|command| command.name.split('|')).map(Into::into).collect();
+        // Passwords are arguments of these commands.
+        let has_password = |command: &Command| {
+            command.flags.has(Flags::NO_AUTH)
+                || command.name.starts_with("acl|")
+                || command.name == "config|set"
+        };
+        let is_secret = first.is_none_or(has_password);
+        let input = start.filter(|_| !is_secret && self.bytes_to_discard.is_none());
+        let input = input.map(|start| self.buffers.parsed_since(start)).unwrap_or_default();
+        let mut parser = RequestParser::new();
+        if let Ok(Step { request: Some(request), .. }) = parser.parse(input, bounds) {
+            // `ONCE token command ...` contains another command, which may have a password or be unknown.
+            let is_inner_secret =
+                || quorate_commands::find(&Words::new(request.iter().skip(2))).ok().is_none_or(has_password);
+            let is_once = first.is_some_and(|command| command.name == "once");
+            if !(is_once && is_inner_secret()) {
+                words = SlowCommand::shorten(request.iter());
+            }
+        }
+        words
+    }
+
+    /// The entry of the slow log for the batch that has just ended.
+    fn describe_batch(&self, now: Now, duration: Span, bounds: &Bounds) -> SlowCommand {
+        let mut words = self.first_words(bounds);
+        let other_commands = self.session.counts.total().saturating_sub(1);
+        if other_commands > 0 {
+            words.push(format!("... ({other_commands} more commands)").into_bytes());
+        }
+        let ClientState { address, name, .. } = self.state();
+        SlowCommand { at: now.wall, duration, words, address: address.to_string(), name: name.clone() }
+    }
+
+    /// What the client has set for its connection.
+    pub(super) fn state(&self) -> &ClientState {
+        self.session.state()
+    }
+
+    /// The line of this client in CLIENT LIST.
+    pub(super) fn describe(&self, now: Instant) -> String {
+        let seconds = |since: Instant| (now - since).0 / 1_000_000;
+        let [channels, patterns, shards] = self.state().subscriptions;
+        format!(
+            "{} age={} idle={} flags={} sub={channels} psub={patterns} ssub={shards} qbuf={} omem={} \
+             tot-mem={} cmd={}\n",
+            self.state().describe(),
+            seconds(self.connected_at),
+            seconds(self.last_active),
+            match self.session.is_in_transaction() {
+                true => "x",
+                false if self.state().is_monitor => "O",
+                false if self.is_blocked => "b",
+                false if self.state().is_subscriber() => "P",
+                false if self.state().is_tracking => "t",
+                false => "N",
+            },
+            self.buffers.input().len(),
+            self.buffers.unsent().len() + self.pushes.bytes(),
+            self.held_bytes(),
+            self.session.last_command().map_or("NULL", |command| command.name),
+        )
+    }
+
+    /// Writes the reply to a command about client connections, such as CLIENT LIST, which
+    /// [`Clients`](super::clients::Clients) answers.
+    pub(super) fn write(&mut self, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+        let reply = |session: &mut Session, output: &mut Vec<u8>| session.reply(output, write);
+        self.session.write_wanted(self.buffers.output(), reply);
+    }
+
+    /// Records the replies that report a missing permission or a wrong password, for ACL LOG.
+    pub(super) fn note_denials(&self, replies: &[Value], denials: &DenialLog, now: WallClock) {
+        self.session.note_denials(replies, denials, now);
+    }
+
+    /// The batch in progress was executed. Writes the replies.
+    pub(super) fn reply(&mut self, values: Vec<Value>) {
+        self.end();
+        let write = |session: &mut Session, output: &mut Vec<u8>| session.write_all(values, output);
+        self.session.write_wanted(self.buffers.output(), write);
+    }
+
+    /// Only the first commands of the batch were executed, or none. Either the reply would have become too
+    /// large, or the others need a log entry. They are submitted again when the client has read this part. If
+    /// not even the first value of a read fits the share, the connection needs a permit.
+    pub(super) fn reply_in_part(&mut self, values: Vec<Value>, remaining: Box<ClientBatch>) {
+        self.end();
+        // A write without a value was not too large: it only has to be sent again.
+        self.is_reply_large = values.is_empty() && !remaining.is_write();
+        let write = |session: &mut Session, output: &mut Vec<u8>| session.write_some(values, output);
+        self.session.write_wanted(self.buffers.output(), write);
+        self.remaining = Some(remaining);
+    }
+
+    /// The batch in progress has failed, or its outcome is unknown. Replies to each of its commands with this
+    /// error.
+    pub(super) fn fail(&mut self, error: &str) {
+        self.end();
+        let write = |session: &mut Session, output: &mut Vec<u8>| session.write_errors(error, output);
+        self.session.write_wanted(self.buffers.output(), write);
+    }
+}

@@ -1,0 +1,526 @@
+//! All client connections: which of them are read from, the requests that they send, and the replies.
+
+use std::cell::RefCell;
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
+
+use quorate_base::id_map::IdMap;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::{
+    Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, Tracking,
+};
+use quorate_group::{
+    Action, ClientBatch, ConnectionId, DISCARD_TIMEOUT, End, Notice, Outcome, Read, Received, RequestNumber,
+};
+use quorate_store::Users;
+use quorate_wire::resp::{Bounds, OwnedRequest};
+
+use super::client::{Client, Permit, bounds};
+use super::client_commands::ClientsRequest;
+use super::client_memory::ClientMemory;
+use super::push_queue::{Frame, WaitingBytes};
+
+/// How often HTTP requests to the Redis port are reported at most.
+const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
+
+/// How often idle clients are searched, if they have a timeout.
+const IDLE_SEARCH_INTERVAL: Span = Span::milliseconds(1_000);
+
+/// The client connections of a node.
+#[derive(Debug)]
+pub(super) struct Clients {
+    connections: IdMap<ConnectionId, Box<Client>>,
+    /// The largest number of connections.
+    pub(super) limit: usize,
+    memory: ClientMemory,
+    /// Connections with requests to handle, or replies to send. Each is in the queue only once.
+    busy: VecDeque<ConnectionId>,
+    bounds: Bounds,
+    pub(super) statistics: SharedStatistics,
+    /// Connections to close: because of CLIENT KILL, or because a blocked client has disconnected.
+    pub(super) killed: Vec<ConnectionId>,
+    /// The clients that pause between two requests for WAIT, and those whose input is discarded after a
+    /// protocol error. The time is that of the next request, or of the end of the connection.
+    pub(super) paused: BTreeSet<(Instant, ConnectionId)>,
+    /// Events for the operator.
+    pub(super) notices: Vec<Notice>,
+    /// From when on the next HTTP request is reported.
+    next_http_notice: Instant,
+    /// The clients whose next command waits until the end of CLIENT PAUSE.
+    pub(super) delayed: Vec<ConnectionId>,
+    pub(super) modes: SharedModes,
+    /// When the next search for idle clients is due, if the setting `timeout` is not 0.
+    next_idle_search: Instant,
+    /// Blocked requests that CLIENT UNBLOCK has ended since they were last taken.
+    pub(super) unblocked: Vec<(RequestNumber, End)>,
+    pub(super) subscriptions: SharedSubscriptions,
+    pub(super) tracking: SharedTracking,
+    /// The revision of the users for which the permissions of subscribers were checked.
+    pub(super) checked_users: u64,
+    /// The latest time at which the user `default` certainly needed no password; `None` if that is unknown.
+    /// Connections that were open at this time keep their permissions when it gets a password. A node that is
+    /// behind cannot know this from its own data, so only replies of the leader count.
+    no_password_at: Option<Instant>,
+    /// The limit for the messages that wait for one subscriber, in bytes.
+    pub(super) subscriber_bytes_max: usize,
+    /// The size of all messages that wait for subscribers, in bytes.
+    pub(super) waiting: WaitingBytes,
+}
+
+impl Clients {
+    pub(super) fn new(
+        limit: usize,
+        value_bytes_max: usize,
+        subscriber_bytes_max: usize,
+        seed: u64,
+    ) -> Clients {
+        let bounds = bounds(value_bytes_max);
+        Clients {
+            connections: IdMap::default(),
+            limit,
+            memory: ClientMemory::new(bounds.request_bytes_max),
+            busy: VecDeque::new(),
+            bounds,
+            statistics: SharedStatistics::default(),
+            killed: Vec::new(),
+            notices: Vec::new(),
+            next_http_notice: Instant(0),
+            unblocked: Vec::new(),
+            paused: BTreeSet::new(),
+            delayed: Vec::new(),
+            next_idle_search: Instant(0),
+            modes: Rc::new(Modes { bytes_max: subscriber_bytes_max, ..Modes::default() }),
+            subscriptions: SharedSubscriptions::default(),
+            tracking: Rc::new(RefCell::new(Tracking::new(seed))),
+            checked_users: 0,
+            no_password_at: None,
+            subscriber_bytes_max,
+            waiting: WaitingBytes::default(),
+        }
+    }
+
+    /// Adds a connection, unless there are too many.
+    pub(super) fn accept(&mut self, now: Instant, connection: ConnectionId, address: &str) -> bool {
+        let has_room = self.connections.len() < self.limit;
+        let mut statistics = self.statistics.borrow_mut();
+        if has_room {
+            statistics.connections += 1;
+            let client = Client::new(now, connection.0 as u64, address);
+            self.connections.insert(connection, Box::new(client));
+        } else {
+            statistics.reject(Rejection::ClientLimit);
+        }
+        has_room
+    }
+
+    /// The longest argument that clients may send, in bytes: the limit for values, or that for keys if it is
+    /// larger.
+    pub(super) fn value_bytes_max(&self) -> usize {
+        self.bounds.bulk_bytes_max
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.connections.len()
+    }
+
+    pub(super) fn get(&self, connection: ConnectionId) -> Option<&Client> {
+        self.connections.get(&connection).map(Box::as_ref)
+    }
+
+    pub(super) fn get_mut(&mut self, connection: ConnectionId) -> Option<&mut Client> {
+        self.connections.get_mut(&connection).map(Box::as_mut)
+    }
+
+    /// All connections, in any order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (ConnectionId, &Client)> {
+        self.connections.iter().map(|(connection, client)| (*connection, &**client))
+    }
+
+    /// The connection may be readable.
+    pub(super) fn mark_readable(&mut self, connection: ConnectionId) {
+        let Some(client) = self.connections.get_mut(&connection) else { return };
+        client.mark_readable();
+        enqueue(&mut self.busy, connection, client);
+    }
+
+    /// A client has closed its side of the connection. This is reported separately because the end of the
+    /// input is not read while the input is full. A client that has disconnected while it waited in BLPOP
+    /// must not get an element.
+    pub(super) fn closed(&mut self, connection: ConnectionId) {
+        if let Some(client) = self.connections.get_mut(&connection) {
+            client.closed();
+            enqueue(&mut self.busy, connection, client);
+        }
+    }
+
+    /// Appends received bytes to the input.
+    pub(super) fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
+        let Some(client) = self.connections.get_mut(&connection) else { return };
+        client.receive(bytes, received);
+        self.statistics.borrow_mut().input_bytes += bytes.len() as u64;
+    }
+
+    /// A connection has ended. Returns its request in progress, if there is one.
+    pub(super) fn remove(&mut self, connection: ConnectionId) -> Option<RequestNumber> {
+        let client = self.connections.remove(&connection)?;
+        if client.state().is_subscriber() {
+            self.subscriptions.borrow_mut().remove_client(client.state().id);
+        }
+        if client.state().is_tracking {
+            self.tracking.borrow_mut().remove(client.state().id);
+        }
+        if client.state().is_monitor {
+            self.modes.monitors.borrow_mut().remove(&client.state().id);
+        }
+        self.delayed.retain(|delayed| *delayed != connection);
+        self.memory.forget(connection, client.accounted);
+        if client.is_queued {
+            self.busy.retain(|busy| *busy != connection);
+        }
+        client.in_progress
+    }
+
+    /// Assigns free permits, and decides how much to read from each connection.
+    pub(super) fn reads(&mut self, now: Instant, reads: &mut Vec<Read>) {
+        while let Some(connection) = self.memory.assign_next_permit(now) {
+            if let Some(client) = self.connections.get_mut(&connection) {
+                client.permit = Permit::Assigned;
+                enqueue(&mut self.busy, connection, client);
+            }
+        }
+        let share = self.memory.share(self.busy.len());
+        for connection in &self.busy {
+            let Some(client) = self.connections.get_mut(connection) else { continue };
+            client.share = share;
+            if client.permit == Permit::None && client.takes_requests() && client.needs_permit() {
+                let is_assigned = self.memory.ask_for_permit(now, *connection);
+                client.permit = if is_assigned { Permit::Assigned } else { Permit::Awaited };
+            }
+            let budget = client.read_budget();
+            if budget > 0 {
+                reads.push(Read { connection: *connection, budget });
+            }
+        }
+    }
+
+    /// The connections from which more can be read, whatever their shares are.
+    pub(super) fn readable(&self) -> impl Iterator<Item = ConnectionId> {
+        let can_read = |id: &ConnectionId| self.connections.get(id).is_some_and(|it| it.can_read_ahead());
+        self.busy.iter().copied().filter(can_read)
+    }
+
+    /// A client to disconnect, because it has kept its permit for too long while others wait for one.
+    pub(super) fn find_expired_permit(&mut self, now: Instant) -> Option<ConnectionId> {
+        self.memory
+            .permit_deadline()
+            .filter(|(deadline, _)| *deadline <= now)
+            .map(|(_, connection)| connection)
+    }
+
+    /// Handles the requests that were received, and passes those that need the store to `submit`, which
+    /// returns their numbers.
+    pub(super) fn handle_requests(
+        &mut self,
+        now: Now,
+        node: &NodeInfo,
+        submit: &mut impl FnMut(ConnectionId, ClientBatch) -> RequestNumber,
+    ) {
+        let (mut clients_requests, mut tls_node) = (Vec::new(), None);
+        for connection in &self.busy {
+            let Some(client) = self.connections.get_mut(connection) else { continue };
+            let node =
+                if client.state().is_tls { tls_node.get_or_insert_with(|| node.for_tls()) } else { node };
+            if client.has_left() {
+                self.killed.push(*connection);
+                continue;
+            }
+            let had_protocol_error = client.discards_input();
+            let mut batch = client.collect(node, &self.bounds);
+            if client.has_sent_http {
+                self.killed.push(*connection);
+                self.statistics.borrow_mut().reject(Rejection::Protocol);
+                if self.next_http_notice <= now.monotonic {
+                    self.next_http_notice = now.monotonic + HTTP_NOTICE_INTERVAL;
+                    self.notices.push(Notice::HttpClient { address: client.state().address.clone() });
+                }
+                continue;
+            }
+            if client.discards_input() && !had_protocol_error {
+                self.paused.insert((now.monotonic + DISCARD_TIMEOUT, *connection));
+            }
+            if !batch.is_empty() {
+                client.begin(now.monotonic, &mut batch);
+                client.in_progress = Some(submit(*connection, batch));
+            } else if client.session.counts.total() > 0 {
+                client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
+            }
+            if client.is_paused() && self.modes.pause.get().is_some() {
+                client.block();
+                self.delayed.push(*connection);
+            }
+            let request = client.session.clients_request.take();
+            clients_requests.extend(request.map(|request| (*connection, request)));
+        }
+        for (connection, request) in clients_requests {
+            self.answer_clients_request(now.monotonic, connection, &request);
+        }
+    }
+
+    /// Answers a command about client connections, such as CLIENT LIST.
+    fn answer_clients_request(&mut self, now: Instant, caller: ConnectionId, request: &ClientsRequest) {
+        let caller_id = caller.0 as u64;
+        let mut found: Vec<ConnectionId> = match request {
+            ClientsRequest::Unblock(client, end) => return self.unblock(caller, *client, *end),
+            ClientsRequest::Track(words) => return self.track(caller, words),
+            ClientsRequest::Info => vec![caller],
+            ClientsRequest::List(filter)
+            | ClientsRequest::Kill(filter)
+            | ClientsRequest::KillAddress(filter) => {
+                let all = self.connections.iter();
+                all.filter(|(_, client)| filter.matches(now, client, caller_id)).map(|(id, _)| *id).collect()
+            }
+        };
+        found.sort_unstable();
+        let is_kill = matches!(request, ClientsRequest::Kill(_) | ClientsRequest::KillAddress(_));
+        let listed = if is_kill { &[] } else { &found[..] };
+        let lines: String = listed.iter().map(|id| self.connections[id].describe(now)).collect();
+        let Some(client) = self.connections.get_mut(&caller) else { return };
+        client.write(|reply| match request {
+            ClientsRequest::KillAddress(_) if found.is_empty() => reply.error("ERR No such client"),
+            ClientsRequest::KillAddress(_) => reply.ok(),
+            ClientsRequest::Kill(_) => reply.integer(i64::try_from(found.len()).unwrap_or(i64::MAX)),
+            _ => reply.verbatim(*b"txt", lines.as_bytes()),
+        });
+        if is_kill {
+            if found.contains(&caller) {
+                // The caller still gets the reply.
+                client.session.close();
+            }
+            self.killed.extend(found.into_iter().filter(|id| *id != caller));
+        }
+    }
+
+    /// Answers CLIENT TRACKING.
+    fn track(&mut self, caller: ConnectionId, words: &OwnedRequest) {
+        let words: Vec<&[u8]> = words.view().iter().collect();
+        let is_connected =
+            |id: u64| usize::try_from(id).is_ok_and(|id| self.connections.contains_key(&ConnectionId(id)));
+        let result = self.tracking.borrow_mut().configure(caller.0 as u64, &words, is_connected);
+        let Some(client) = self.connections.get_mut(&caller) else { return };
+        if let Ok(is_on) = result {
+            client.session.set_tracking(is_on);
+        }
+        client.write(|reply| match &result {
+            Ok(_) => reply.ok(),
+            Err(error) => reply.error(&error.0),
+        });
+    }
+
+    /// Answers CLIENT UNBLOCK. The blocked client gets its reply once it has been removed from the queue.
+    fn unblock(&mut self, caller: ConnectionId, client: u64, end: End) {
+        let target = usize::try_from(client).ok().and_then(|id| self.connections.get(&ConnectionId(id)));
+        let blocked = target.filter(|client| client.is_blocked).and_then(|client| client.in_progress);
+        self.unblocked.extend(blocked.map(|number| (number, end)));
+        let paused = self.paused.iter().find(|(_, connection)| connection.0 as u64 == client).copied();
+        // A WAIT that pauses sends its next request to the leader at once, and ends with the answer.
+        let is_paused = paused.is_some_and(|(until, connection)| {
+            self.paused.remove(&(until, connection));
+            self.paused.insert((Instant(0), connection));
+            self.connections.get_mut(&connection).is_some_and(|client| client.end_wait())
+        });
+        if let Some(client) = self.connections.get_mut(&caller) {
+            client.write(|reply| reply.integer((is_paused || blocked.is_some()).into()));
+        }
+    }
+
+    /// Disconnects the clients that were idle for longer than the setting `timeout`.
+    pub(super) fn remove_idle(&mut self, now: Instant) {
+        let timeout = self.modes.timeout.get();
+        if timeout > Span(0) && self.next_idle_search <= now {
+            self.next_idle_search = now + IDLE_SEARCH_INTERVAL;
+            let is_idle = |client: &Client| now - client.last_active() >= timeout && client.may_be_idle();
+            self.killed.extend(self.connections.iter().filter(|(_, it)| is_idle(it)).map(|(id, _)| *id));
+        }
+    }
+
+    /// Continues each WAIT whose pause is over, and all clients at the end of CLIENT PAUSE.
+    /// Closes connections a while after a protocol error was sent.
+    pub(super) fn resume(&mut self, now: Instant) {
+        if self.modes.pause.get().is_some_and(|pause| pause.until <= now) {
+            self.modes.pause.set(None);
+        }
+        if self.modes.pause.get().is_none() {
+            for connection in std::mem::take(&mut self.delayed) {
+                if let Some(client) = self.connections.get_mut(&connection) {
+                    client.resume();
+                    enqueue(&mut self.busy, connection, client);
+                }
+            }
+        }
+        while let Some((until, connection)) = self.paused.first().copied()
+            && until <= now
+        {
+            self.paused.pop_first();
+            if let Some(client) = self.connections.get_mut(&connection) {
+                if client.has_ended_output() {
+                    client.stop_discarding();
+                } else if client.discards_input() {
+                    // The client is still reading earlier replies.
+                    self.paused.insert((now + DISCARD_TIMEOUT, connection));
+                }
+                client.resume();
+                enqueue(&mut self.busy, connection, client);
+            }
+        }
+    }
+
+    /// The request in progress of a client has ended, or its command is blocked. Writes the replies, if there
+    /// are any.
+    pub(super) fn reply(&mut self, now: Now, connection: ConnectionId, mut outcome: Outcome) {
+        let Some(client) = self.connections.get_mut(&connection) else { return };
+        // If this is the leader's answer for a WAIT, too few nodes may have the writes yet. Then the client
+        // gets no reply, and the leader is asked again after a pause.
+        if let Some(wait) = client.replica_wait.take() {
+            match wait.handle_answer(now.monotonic, outcome) {
+                Ok(reply) => outcome = reply,
+                Err(wait) => {
+                    self.paused.insert(((now.monotonic + wait.pause).min(wait.until), connection));
+                    client.pause(wait);
+                    // During the pause, read from the connection to notice if the client disconnects.
+                    return enqueue(&mut self.busy, connection, client);
+                }
+            }
+        }
+        if let Outcome::Done(values) = &outcome
+            && client.session.needed_no_password(values)
+        {
+            self.no_password_at = self.no_password_at.max(client.began_at());
+            // If this client has set the password, its next commands must not wait until this node knows it.
+            if client.session.last_command().is_some_and(|command| command.name == "acl|setuser") {
+                client.session.keep_default_user(&Users::default());
+            }
+        }
+        let is_complete = !matches!(outcome, Outcome::Partial(..) | Outcome::Blocked);
+        if is_complete {
+            let mut statistics = self.statistics.borrow_mut();
+            client.record(now, &self.bounds, &mut statistics);
+            if let Outcome::Failed(error) = &outcome {
+                statistics.reject(Rejection::of(error));
+            }
+        }
+        if client.state().is_tracking {
+            // A key may have changed before this reply with its old value is sent. The client then gets
+            // another invalidation message after the reply.
+            self.tracking.borrow_mut().reply_written(client.state().id, is_complete);
+        }
+        match outcome {
+            Outcome::Done(values) => client.reply(values),
+            Outcome::Partial(values, remaining) => client.reply_in_part(values, remaining),
+            Outcome::Failed(error) => client.fail(&error),
+            Outcome::Blocked => client.block(),
+        }
+        enqueue(&mut self.busy, connection, client);
+    }
+
+    /// The users have changed. If the user `default` needs a password now, the open connections keep its
+    /// permissions, as in Redis.
+    pub(super) fn keep_default_user(&mut self, users: &Users) {
+        if !users.needs_no_password()
+            && let Some(time) = self.no_password_at.take()
+        {
+            let open = self.connections.values_mut().filter(|client| client.connected_at <= time);
+            open.for_each(|client| client.session.keep_default_user(users));
+        }
+    }
+
+    /// Queues a message that is not a reply for a client: a published one, an invalidation, or lines for
+    /// MONITOR.
+    pub(super) fn push(&mut self, connection: ConnectionId, message: &Rc<Frame>) {
+        if let Some(client) = self.connections.get_mut(&connection) {
+            client.push(message);
+            enqueue(&mut self.busy, connection, client);
+        }
+    }
+
+    /// Ends a turn. Adds the connections with unsent output to `unsent`.
+    pub(super) fn end_turn(&mut self, actions: &mut Vec<Action>, unsent: &mut Vec<ConnectionId>) {
+        // `update` appends connections that still have work: they are for the next turn.
+        for _ in 0..self.busy.len() {
+            let Some(connection) = self.busy.pop_front() else { break };
+            if let Some(client) = self.connections.get_mut(&connection) {
+                client.is_queued = false;
+            }
+            if self.update(connection, actions) {
+                unsent.push(connection);
+            }
+        }
+    }
+
+    /// Called after a change of a connection. Updates its memory usage, closes it if it is finished, and adds
+    /// it to `busy` if it has work. Returns whether it has unsent output.
+    fn update(&mut self, connection: ConnectionId, actions: &mut Vec<Action>) -> bool {
+        let Some(client) = self.connections.get_mut(&connection) else { return false };
+        for (command, error) in client.session.errors.replies.drain(..) {
+            self.statistics.borrow_mut().record_error(command, &error);
+        }
+        if client.is_done_with_permit() {
+            client.permit = Permit::None;
+            self.memory.release_permit(connection);
+        }
+        if client.in_progress.is_none() && !client.awaits_long_argument() {
+            client.buffers.free_parsed();
+        }
+        let held = client.held_bytes();
+        self.memory.account(std::mem::replace(&mut client.accounted, held), held);
+        if client.has_work() {
+            enqueue(&mut self.busy, connection, client);
+        }
+        if client.has_ended_output() {
+            actions.push(Action::EndOutput(connection));
+        }
+        let has_unsent = client.has_output();
+        if client.is_finished() {
+            self.remove(connection);
+            actions.push(Action::Close(connection, Vec::new()));
+        }
+        has_unsent
+    }
+
+    /// The first `count` bytes of a connection's output were sent.
+    pub(super) fn mark_sent(&mut self, connection: ConnectionId, count: usize, actions: &mut Vec<Action>) {
+        let Some(client) = self.connections.get_mut(&connection) else { return };
+        client.mark_sent(count);
+        self.statistics.borrow_mut().output_bytes += count as u64;
+        self.update(connection, actions);
+    }
+
+    /// Whether there is work for a connection now, even if no event occurs.
+    pub(super) fn has_work(&self) -> bool {
+        !self.busy.is_empty()
+    }
+
+    /// The next time at which a permit must be assigned or withdrawn, a pause is over, or the search for idle
+    /// clients is due.
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        let paused = self.paused.first().map(|(until, _)| *until);
+        let pause_end = self.modes.pause.get().map_or(now, |pause| pause.until);
+        let delayed = self.delayed.first().map(|_| pause_end);
+        let idle = Some(self.next_idle_search).filter(|_| self.modes.timeout.get() > Span(0));
+        self.memory.deadline(now).into_iter().chain(paused).chain(delayed).chain(idle).min()
+    }
+
+    /// Whether every reply was sent.
+    pub(super) fn is_flushed(&self) -> bool {
+        self.connections.values().all(|client| client.buffers.unsent().is_empty())
+    }
+}
+
+/// Adds a connection to `busy`, unless it is there already.
+fn enqueue(busy: &mut VecDeque<ConnectionId>, connection: ConnectionId, client: &mut Client) {
+    if !std::mem::replace(&mut client.is_queued, true) {
+        busy.push_back(connection);
+    }
+}
+
+#[cfg(test)]
+mod tests;

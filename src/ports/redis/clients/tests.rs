@@ -1,0 +1,412 @@
+//! Tests of the client connections without a node.
+
+use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_OPERATIONS_PER_TURN};
+use quorate_base::time::WallClock;
+use quorate_group::Received;
+use quorate_store::{ClusterVersion, DEFAULT_USER, User, Value};
+
+use super::*;
+
+const CLIENT: ConnectionId = ConnectionId(1);
+const NOW: Now = Now { monotonic: Instant(0), wall: WallClock(0) };
+
+/// A client that has sent these bytes.
+fn client(input: &[u8], received: Received) -> Clients {
+    let mut clients = Clients::new(10, 1 << 20, 1 << 20, 0);
+    clients.accept(Instant(0), CLIENT, "");
+    clients.mark_readable(CLIENT);
+    clients.reads(Instant(0), &mut Vec::new());
+    clients.receive(CLIENT, input, received);
+    clients
+}
+
+/// Handles the requests that were received, and returns the batches for the store.
+fn batches(clients: &mut Clients) -> Vec<ClientBatch> {
+    let mut batches = Vec::new();
+    clients.handle_requests(NOW, &NodeInfo::default(), &mut |_, batch| {
+        batches.push(batch);
+        RequestNumber(1)
+    });
+    batches
+}
+
+/// Ends a turn and sends the output. Returns it, and whether the connection was closed.
+fn end_turn(clients: &mut Clients) -> (String, bool) {
+    let mut actions = Vec::new();
+    clients.end_turn(&mut actions, &mut Vec::new());
+    let output = clients.get_mut(CLIENT).map(|client| client.buffers.unsent().to_vec()).unwrap_or_default();
+    if !output.is_empty() {
+        clients.mark_sent(CLIENT, output.len(), &mut actions);
+    }
+    let is_closed = actions.iter().any(|action| matches!(action, Action::Close(..)));
+    (String::from_utf8(output).expect("a reply in ASCII"), is_closed)
+}
+
+#[test]
+fn a_blocked_client_is_removed_at_the_end_of_its_input() {
+    let mut clients = client(b"BLPOP q 0\r\n", Received::All);
+    let [batch] = &batches(&mut clients)[..] else { panic!("one request") };
+    assert!(batch.blocks_until == Some(Instant(u64::MAX)) && batch.is_write());
+    clients.reply(NOW, CLIENT, Outcome::Blocked);
+    assert_eq!(end_turn(&mut clients), (String::new(), false));
+    assert!(!clients.has_work(), "a client that waits needs no processor time");
+    clients.mark_readable(CLIENT);
+    let mut reads = Vec::new();
+    clients.reads(Instant(0), &mut reads);
+    assert_eq!(reads.len(), 1);
+    clients.receive(CLIENT, b"GET k\r\n", Received::End);
+    assert!(batches(&mut clients).is_empty());
+    assert_eq!(clients.killed, [CLIENT]);
+}
+
+#[test]
+fn a_blocked_client_that_has_sent_much_more_is_removed_when_it_disconnects() {
+    let more = "PING\r\n".repeat(CLIENT_SHARE_BYTES_MIN);
+    let mut clients = client(format!("BLPOP q 0\r\n{more}").as_bytes(), Received::More);
+    assert_eq!(batches(&mut clients).len(), 1);
+    clients.reply(NOW, CLIENT, Outcome::Blocked);
+    end_turn(&mut clients);
+    clients.reads(Instant(0), &mut Vec::new());
+    assert!(batches(&mut clients).is_empty() && clients.killed.is_empty());
+    clients.closed(CLIENT);
+    batches(&mut clients);
+    assert_eq!(clients.killed, [CLIENT]);
+}
+
+#[test]
+fn a_client_that_closes_its_side_gets_the_reply_and_is_disconnected() {
+    let mut clients = client(b"SET k v\r\n", Received::End);
+    assert_eq!(batches(&mut clients).len(), 1);
+    assert_eq!(end_turn(&mut clients), (String::new(), false));
+    clients.reply(NOW, CLIENT, Outcome::Done(vec![Value::Okay]));
+    assert_eq!(end_turn(&mut clients), ("+OK\r\n".to_owned(), true));
+}
+
+#[test]
+fn a_protocol_error_follows_the_replies_to_a_batch_that_is_executed_in_parts() {
+    let mut clients = client(b"GET a\r\nGET b\r\n*1\r\n?what\r\n", Received::All);
+    let batch = batches(&mut clients).remove(0);
+    let rest = ClientBatch::new(batch.request.batch.without_first(1));
+    clients.reply(NOW, CLIENT, Outcome::Partial(vec![Value::Integer(1)], Box::new(rest)));
+    assert_eq!(end_turn(&mut clients), (":1\r\n".to_owned(), false));
+    let batch = batches(&mut clients).remove(0);
+    assert_eq!(batch.request.batch.len(), 1);
+    clients.reply(NOW, CLIENT, Outcome::Done(vec![Value::Integer(2)]));
+    let (output, _) = end_turn(&mut clients);
+    assert!(output.starts_with(":2\r\n-ERR Protocol error"), "{output}");
+    clients.mark_readable(CLIENT);
+    clients.reads(Instant(0), &mut Vec::new());
+    clients.receive(CLIENT, &[], Received::End);
+    batches(&mut clients);
+    assert_eq!(end_turn(&mut clients), (String::new(), true));
+}
+
+#[test]
+fn after_a_protocol_error_a_connection_is_closed_even_if_the_client_keeps_it_open() {
+    let mut clients = client(b"*1\r\n?what\r\nSET k v\r\n", Received::More);
+    assert!(batches(&mut clients).is_empty());
+    let (output, is_closed) = end_turn(&mut clients);
+    assert!(output.starts_with("-ERR Protocol error") && !is_closed, "{output}");
+    let deadline = clients.deadline(Instant(0)).expect("the end of the connection");
+    assert_eq!(deadline, Instant(0) + DISCARD_TIMEOUT);
+    clients.resume(deadline);
+    assert_eq!(end_turn(&mut clients), (String::new(), true));
+}
+
+#[test]
+fn no_command_of_an_http_request_is_executed() {
+    for request in [
+        "POST / HTTP/1.1\r\nHost: localhost:6379\r\n\r\nSET k v\r\n",
+        "GET / HTTP/1.1\r\nhost: localhost:6379\r\n\r\nSET k v\r\n",
+        "SET k v\r\nMULTI\r\nHOST:\r\nEXEC\r\n",
+        "*1\r\n$4\r\nPost\r\nSET k v\r\n",
+    ] {
+        let mut clients = client(request.as_bytes(), Received::More);
+        assert!(batches(&mut clients).is_empty(), "{request}");
+        assert_eq!((&clients.killed[..], clients.notices.len()), (&[CLIENT][..], 1), "{request}");
+    }
+}
+
+#[test]
+fn http_requests_are_reported_once_a_minute() {
+    let mut clients = client(b"", Received::All);
+    let mut send = |number, seconds: u64| {
+        clients.accept(Instant(0), ConnectionId(number), "");
+        clients.mark_readable(ConnectionId(number));
+        clients.receive(ConnectionId(number), b"POST /\r\n", Received::All);
+        let now = Now { monotonic: Instant(0) + Span::milliseconds(seconds * 1_000), ..NOW };
+        clients.handle_requests(now, &NodeInfo::default(), &mut |_, _| panic!("nothing is executed"));
+        clients.remove(ConnectionId(number));
+        std::mem::take(&mut clients.notices).len()
+    };
+    assert_eq!([send(2, 0), send(3, 1), send(4, 59), send(5, 60), send(6, 61)], [1, 0, 0, 1, 0]);
+}
+
+#[test]
+fn open_connections_keep_their_permissions_when_the_first_password_is_set() {
+    let mut clients = client(b"GET a\r\n", Received::All);
+    clients.accept(Instant(0), ConnectionId(2), "");
+    assert_eq!(batches(&mut clients).len(), 1);
+    clients.reply(NOW, CLIENT, Outcome::Done(vec![Value::Nil]));
+    clients.accept(Instant(1), ConnectionId(3), "");
+    let mut users = Users::default();
+    users.put(DEFAULT_USER, User::default()).expect("it is small");
+    clients.keep_default_user(&users);
+    let mut has_user =
+        |id| clients.get_mut(ConnectionId(id)).is_some_and(|client| client.state().user.is_some());
+    assert_eq!([has_user(1), has_user(2)], [true, true]);
+    assert!(!has_user(3), "no reply shows that there was no password when it was opened");
+}
+
+#[test]
+fn connections_to_a_node_that_does_not_know_the_password_get_no_permissions() {
+    for (request, reply) in [
+        ("GET a\r\n", Value::Error("NOAUTH Authentication required.".into())),
+        ("AUTH wrong\r\n", Value::Error("WRONGPASS".into())),
+    ] {
+        let mut clients = client(request.as_bytes(), Received::All);
+        assert_eq!(batches(&mut clients).len(), 1);
+        clients.reply(NOW, CLIENT, Outcome::Done(vec![reply]));
+        let mut users = Users::default();
+        users.put(DEFAULT_USER, User::default()).expect("it is small");
+        clients.keep_default_user(&users);
+        assert!(clients.get_mut(CLIENT).expect("it is open").state().user.is_none(), "{request}");
+    }
+}
+
+#[test]
+fn a_client_that_disconnects_during_the_pauses_of_wait_is_removed() {
+    let mut clients = client(b"WAIT 5 0\r\n", Received::All);
+    let node = NodeInfo { version: ClusterVersion::V4, ..NodeInfo::default() };
+    let mut count = 0;
+    clients.handle_requests(NOW, &node, &mut |_, _| {
+        count += 1;
+        RequestNumber(1)
+    });
+    assert_eq!(count, 1);
+    clients.mark_readable(CLIENT);
+    end_turn(&mut clients);
+    let answer = Value::Array(vec![Value::Integer(7), Value::Integer(1)]);
+    clients.reply(NOW, CLIENT, Outcome::Done(vec![answer]));
+    end_turn(&mut clients);
+    let mut reads = Vec::new();
+    clients.reads(Instant(0), &mut reads);
+    assert_eq!(reads.len(), 1, "the end of the connection is noticed before the next question");
+}
+
+#[test]
+fn a_command_that_is_deferred_is_counted_once() {
+    let mut clients = client(b"GET a\r\nBLPOP q 0\r\n", Received::All);
+    assert_eq!(batches(&mut clients).len(), 1);
+    clients.reply(NOW, CLIENT, Outcome::Done(vec![Value::Nil]));
+    assert_eq!(clients.statistics.borrow().total_commands, 1);
+    assert_eq!(batches(&mut clients).len(), 1);
+    clients.reply(NOW, CLIENT, Outcome::Done(vec![Value::Nil]));
+    assert_eq!(clients.statistics.borrow().total_commands, 2);
+}
+
+#[test]
+fn many_commands_that_need_no_store_are_handled_in_several_turns() {
+    let mut clients = client("PING\r\n".repeat(3_000).as_bytes(), Received::All);
+    for expected in [1_024, 1_024, 952, 0] {
+        assert!(batches(&mut clients).is_empty());
+        assert_eq!(end_turn(&mut clients).0.matches("PONG").count(), expected);
+    }
+}
+
+#[test]
+fn many_clients_with_many_commands_share_a_turn() {
+    const CLIENTS: usize = 500;
+    let mut clients = Clients::new(CLIENTS, 1 << 20, 1 << 20, 0);
+    for connection in (0..CLIENTS).map(ConnectionId) {
+        clients.accept(Instant(0), connection, "");
+        clients.mark_readable(connection);
+    }
+    clients.reads(Instant(0), &mut Vec::new());
+    for connection in (0..CLIENTS).map(ConnectionId) {
+        clients.receive(connection, "GET a\r\n".repeat(1_000).as_bytes(), Received::More);
+    }
+    let batches = batches(&mut clients);
+    assert_eq!(batches.len(), CLIENTS);
+    let commands: usize = batches.iter().map(|batch| batch.request.batch.len()).sum();
+    assert!(commands <= CLIENTS_OPERATIONS_PER_TURN, "{commands}");
+}
+
+#[test]
+fn commands_that_visit_all_keys_are_executed_in_separate_turns() {
+    let mut clients = client(b"GET a\r\nKEYS *\r\nKEYS *\r\n", Received::All);
+    assert_eq!(batches(&mut clients).remove(0).request.batch.len(), 2);
+}
+
+/// Sends a request that needs no store, and returns the reply.
+fn ask(clients: &mut Clients, line: &str) -> String {
+    clients.mark_readable(CLIENT);
+    clients.reads(Instant(0), &mut Vec::new());
+    clients.receive(CLIENT, format!("{line}\r\n").as_bytes(), Received::All);
+    assert_eq!(batches(clients).len(), 0, "{line}");
+    end_turn(clients).0
+}
+
+#[test]
+fn slow_commands_are_recorded_with_their_arguments_but_not_with_passwords() {
+    let secret = "ACL SETUSER a >secret\r\n";
+    let mut clients = client(secret.as_bytes(), Received::All);
+    assert_eq!(batches(&mut clients).len(), 1);
+    let later = |milliseconds| {
+        let monotonic = Instant(0) + Span::milliseconds(milliseconds);
+        Now { monotonic, wall: WallClock(milliseconds) }
+    };
+    clients.reply(later(100), CLIENT, Outcome::Done(vec![Value::Okay]));
+    end_turn(&mut clients);
+    let long = "x".repeat(200);
+    for (milliseconds, key) in [(200, "long"), (99, "fast")] {
+        clients.mark_readable(CLIENT);
+        clients.reads(Instant(0), &mut Vec::new());
+        let input = format!("SET {key} {long}\r\nGET b\r\n");
+        clients.receive(CLIENT, input.as_bytes(), Received::All);
+        assert_eq!(batches(&mut clients).len(), 1);
+        clients.reply(later(milliseconds), CLIENT, Outcome::Done(vec![Value::Okay, Value::Nil]));
+        end_turn(&mut clients);
+    }
+    let statistics = clients.statistics.borrow();
+    let text = |words: &[Vec<u8>]| String::from_utf8(words.join(&b' ')).expect("a text");
+    let slow: Vec<_> =
+        statistics.slow_log.entries().map(|entry| (entry.duration, text(&entry.words))).collect();
+    let cut = format!("SET long {}... (72 more bytes) ... (1 more commands)", "x".repeat(128));
+    let wanted = [(200, cut), (100, "acl setuser".to_owned())];
+    assert_eq!(slow, wanted.map(|(duration, text)| (Span::milliseconds(duration), text)));
+    assert_eq!((statistics.total_commands, statistics.writes.count()), (5, 3));
+}
+
+#[test]
+fn the_slow_log_shows_the_first_known_command_of_a_batch_that_is_executed_in_parts() {
+    let mut clients = client(b"ACL SETUSR bob >secret\r\nGET a\r\nGET b\r\n", Received::More);
+    let batch = batches(&mut clients).remove(0);
+    let rest = ClientBatch::new(batch.request.batch.without_first(1));
+    clients.reply(NOW, CLIENT, Outcome::Partial(vec![Value::Nil], Box::new(rest)));
+    end_turn(&mut clients);
+    let mut reads = Vec::new();
+    clients.reads(Instant(0), &mut reads);
+    assert!(reads.is_empty(), "the next input would replace the commands");
+    assert_eq!(batches(&mut clients).len(), 1);
+    let later = Now { monotonic: Instant(0) + Span::milliseconds(100), ..NOW };
+    clients.reply(later, CLIENT, Outcome::Done(vec![Value::Nil]));
+    let statistics = clients.statistics.borrow();
+    let slow: Vec<_> = statistics.slow_log.entries().map(|entry| entry.words.join(&b' ')).collect();
+    assert_eq!(slow, [b"GET a ... (1 more commands)"]);
+}
+
+#[test]
+fn the_slow_log_shows_the_start_of_a_large_command_whose_input_was_freed() {
+    let mut clients = Clients::new(10, 8 << 20, 1 << 20, 0);
+    clients.accept(Instant(0), CLIENT, "");
+    clients.mark_readable(CLIENT);
+    clients.reads(Instant(0), &mut Vec::new());
+    let (value, others) = ("x".repeat(5 << 20), "$1\r\ny\r\n".repeat(40));
+    let input = format!("*43\r\n$5\r\nRPUSH\r\n$1\r\nl\r\n${}\r\n{value}\r\n{others}", value.len());
+    clients.receive(CLIENT, input.as_bytes(), Received::All);
+    assert_eq!(batches(&mut clients).len(), 1);
+    assert!(clients.get_mut(CLIENT).expect("it is connected").buffers.parsed_since(0).is_empty());
+    let later = Now { monotonic: Instant(0) + Span::milliseconds(100), ..NOW };
+    clients.reply(later, CLIENT, Outcome::Done(vec![Value::Integer(41)]));
+    let statistics = clients.statistics.borrow();
+    let slow: Vec<_> = statistics.slow_log.entries().map(|entry| entry.words.join(&b' ')).collect();
+    let (start, more, others) = (&value[..128], value.len() - 128, "y ".repeat(28));
+    assert_eq!(
+        slow,
+        [format!("RPUSH l {start}... ({more} more bytes) {others}... (12 more arguments)").as_bytes()]
+    );
+}
+
+#[test]
+fn a_long_argument_is_not_copied_while_it_arrives() {
+    let mut clients = Clients::new(10, 32 << 20, 1 << 20, 0);
+    clients.accept(Instant(0), CLIENT, "");
+    let head = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n", 32 << 20);
+    let mut addresses = Vec::new();
+    for piece in std::iter::once(head.into_bytes()).chain(std::iter::repeat_n(vec![b'x'; 64 << 10], 160)) {
+        clients.mark_readable(CLIENT);
+        clients.reads(Instant(0), &mut Vec::new());
+        clients.receive(CLIENT, &piece, Received::All);
+        assert!(batches(&mut clients).is_empty());
+        end_turn(&mut clients);
+        addresses.push(clients.get_mut(CLIENT).expect("it is connected").buffers.input().as_ptr());
+    }
+    addresses.dedup();
+    assert_eq!(addresses.len(), 2, "the buffer moves once, when the length is known");
+}
+
+#[test]
+fn the_slow_log_hides_passwords_in_rejected_commands() {
+    for command in ["ONCE t ACL SETUSR bob >secret", "ONCE AUTH secret", "CONFIG SET requirepass secret"] {
+        let mut clients = client(format!("{command}\r\nGET a\r\n").as_bytes(), Received::All);
+        assert_eq!(batches(&mut clients).len(), 1);
+        let later = Now { monotonic: Instant(0) + Span::milliseconds(100), ..NOW };
+        clients.reply(later, CLIENT, Outcome::Done(vec![Value::Nil]));
+        let statistics = clients.statistics.borrow();
+        let entry = statistics.slow_log.entries().next().expect("the batch was slow");
+        let text = String::from_utf8(entry.words.join(&b' ')).expect("a text");
+        assert!(!text.contains("secret"), "{text}");
+    }
+}
+
+#[test]
+fn idle_clients_are_disconnected_after_the_timeout() {
+    let mut clients = client(b"", Received::All);
+    clients.accept(Instant(0), ConnectionId(2), "");
+    let seconds = |count| Instant(0) + Span::milliseconds(1_000).times(count);
+    let killed_at = |clients: &mut Clients, now| {
+        clients.remove_idle(now);
+        std::mem::take(&mut clients.killed)
+    };
+    assert_eq!(killed_at(&mut clients, seconds(99)), []);
+    clients.modes.timeout.set(Span::milliseconds(100_000));
+    assert_eq!(killed_at(&mut clients, seconds(99)), []);
+    assert_eq!(clients.deadline(seconds(99)), Some(seconds(100)));
+    ask(&mut clients, "SUBSCRIBE a");
+    assert_eq!(killed_at(&mut clients, seconds(100)), [ConnectionId(2)], "a subscriber is not idle");
+}
+
+#[test]
+fn connections_are_listed_and_closed() {
+    let mut clients = client(b"", Received::All);
+    clients.accept(Instant(0), ConnectionId(2), "10.0.0.2:1");
+    clients.accept(Instant(0), ConnectionId(3), "10.0.0.3:1");
+    clients.get_mut(ConnectionId(3)).expect("it is connected").session.set_local_address("10.0.0.1:7");
+    assert!(ask(&mut clients, "CLIENT INFO").contains("id=1 addr= "));
+    let list = ask(&mut clients, "CLIENT LIST");
+    assert!(list.contains("\nid=2 addr=10.0.0.2:1 ") && list.contains(" cmd=client|list\n"), "{list}");
+    assert_eq!(ask(&mut clients, "CLIENT LIST TYPE pubsub"), "$0\r\n\r\n");
+    assert_eq!(ask(&mut clients, "CLIENT LIST ID 3 7").matches("id=").count(), 1);
+    for (line, reply, killed) in [
+        ("CLIENT KILL 10.0.0.9:1", "-ERR No such client", &[][..]),
+        ("CLIENT KILL ID x", "-ERR client-id should be greater than 0", &[]),
+        ("CLIENT KILL ID 0", "-ERR client-id should be greater than 0", &[]),
+        ("CLIENT KILL ID", "-ERR No such client", &[]),
+        ("CLIENT KILL ADDR 10.0.0.2:1 ID 3", ":0", &[]),
+        ("CLIENT KILL LADDR 10.0.0.3:1", ":0", &[]),
+        ("CLIENT KILL LADDR 10.0.0.1:7", ":1", &[3]),
+        ("CLIENT KILL 10.0.0.2:1", "+OK", &[2]),
+        ("CLIENT KILL USER nobody", "-ERR No such user 'nobody'", &[]),
+        ("CLIENT KILL TYPE foo", "-ERR Unknown client type 'foo'", &[]),
+        ("CLIENT KILL USER default", ":2", &[2, 3]),
+    ] {
+        assert_eq!(ask(&mut clients, line).trim_end(), reply, "{line}");
+        let killed: Vec<ConnectionId> = killed.iter().copied().map(ConnectionId).collect();
+        assert_eq!(std::mem::take(&mut clients.killed), killed, "{line}");
+    }
+    for (line, reply) in [
+        ("CLIENT SETINFO LIB-NAME redis-py", "+OK"),
+        ("CLIENT SETINFO lib-ver 5.0.1", "+OK"),
+        ("CLIENT SETINFO lib-ver é", "-ERR lib-ver cannot contain spaces, newlines or special characters."),
+        ("CLIENT SETINFO other x", "-ERR Unrecognized option 'other'"),
+    ] {
+        assert_eq!(ask(&mut clients, line).trim_end(), reply, "{line}");
+    }
+    ask(&mut clients, "RESET");
+    let list = ask(&mut clients, "CLIENT LIST");
+    assert!(list.contains("\nid=3 addr=10.0.0.3:1 laddr=10.0.0.1:7 name= "), "{list}");
+    assert!(list.contains(" lib-name=redis-py lib-ver=5.0.1 age="), "{list}");
+    assert_eq!(ask(&mut clients, "CLIENT KILL ID 1 SKIPME no"), ":1\r\n");
+    assert!(clients.get_mut(CLIENT).is_none(), "it is closed after the reply");
+}

@@ -1,0 +1,314 @@
+//! Tells clients with CLIENT TRACKING which of their cached keys have changed.
+//!
+//! This happens at the end of a turn, after its replies: a client must first get a value, and then the
+//! message that it is outdated. `commands::context::tracking` decides which client is told of which keys.
+//!
+//! If this node has installed a snapshot instead of executing all log entries, or does not catch up in time
+//! (see `up_to_date`), it tells its clients to empty their caches. A client must do that by itself when its
+//! connection ends: after a restart, a node does not know what its former clients have cached.
+
+use std::rc::Rc;
+
+use quorate_base::time::{Instant, Now};
+use quorate_commands::Invalidation;
+use quorate_group::{Changes, ClientBatch, ClusterView, ConnectionId, Requester, SubscriberLoss};
+use quorate_store::Key;
+use quorate_wire::resp::{Protocol, ReplyWriter};
+
+use super::clients::Clients;
+use super::push_queue::Frame;
+use super::subscribers::connection;
+use super::up_to_date::Step;
+use crate::port::RedisPort;
+
+/// The channel on which clients with RESP2 get invalidation messages, as in Redis.
+const CHANNEL: &[u8] = b"__redis__:invalidate";
+
+impl RedisPort {
+    /// If clients have cached something, checks whether this node executes all changes in time; see
+    /// `UpToDateCheck`.
+    pub fn check_up_to_date(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        let is_needed = self.clients.tracking.borrow().has_readers();
+        match self.up_to_date.turn(now.monotonic, cluster.status().applied, is_needed) {
+            Step::Wait => {}
+            Step::Ask => {
+                // The leader answers a request without commands with the index of its last executed entry.
+                cluster.submit(now, Requester::CacheCheck, ClientBatch::default());
+            }
+            Step::EmptyCaches => self.clients.tracking.borrow_mut().invalidate_all(),
+        }
+    }
+
+    /// When [`RedisPort::check_up_to_date`] has to be called next. `None` if no client has cached anything.
+    pub fn up_to_date_deadline(&self) -> Option<Instant> {
+        self.clients.tracking.borrow().has_readers().then(|| self.up_to_date.deadline())
+    }
+
+    /// Tells clients which of their cached keys were changed in this turn. If this node may have missed some
+    /// changes, or is too far behind, the clients must empty their caches.
+    pub(super) fn deliver_invalidations(&mut self, changes: &Changes, cluster: &mut ClusterView<'_>) {
+        let invalidations = {
+            let mut tracking = self.clients.tracking.borrow_mut();
+            if changes.has_gap || changes.has_stale_caches {
+                tracking.invalidate_all();
+            }
+            tracking.report_changes(&changes.outdated);
+            tracking.take_invalidations()
+        };
+        if !invalidations.is_empty() {
+            // Clients that do not read their messages must not use more and more memory.
+            let slow = self.clients.slow_subscribers();
+            self.disconnect_subscribers(&slow, SubscriberLoss::Slow, cluster);
+            invalidations.iter().for_each(|invalidation| self.clients.invalidate(invalidation));
+        }
+    }
+}
+
+/// The form in which a connection gets an invalidation message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Form {
+    /// As a push of RESP3.
+    Push,
+    /// Like a published message, for RESP2.
+    Message,
+}
+
+impl Clients {
+    /// Tells clients which of their cached keys are outdated. The message is encoded once for each form.
+    fn invalidate(&mut self, invalidation: &Invalidation) {
+        let mut frames = [None, None];
+        for client in &invalidation.clients {
+            // The client may have ended tracking since the message was created.
+            let Some(redirect) = self.tracking.borrow().redirect(*client) else { continue };
+            let receiver = connection(redirect.unwrap_or(*client));
+            let Some(state) = self.get_mut(receiver).map(|receiver| receiver.state()) else {
+                redirect.into_iter().for_each(|redirect| self.report_broken_redirect(*client, redirect));
+                continue;
+            };
+            let form = match state.protocol {
+                Protocol::Resp3 => Form::Push,
+                Protocol::Resp2 if redirect.is_some() && state.is_subscriber() => Form::Message,
+                // As in Redis: RESP2 has no messages outside of subscriptions.
+                Protocol::Resp2 => continue,
+            };
+            let keys = invalidation.keys.as_deref();
+            let frame =
+                frames[form as usize].get_or_insert_with(|| Frame::new(encode(form, keys), &self.waiting));
+            self.push(receiver, &Rc::clone(frame));
+        }
+    }
+
+    /// The connection that should get the messages for a client has ended.
+    fn report_broken_redirect(&mut self, client: u64, redirect: u64) {
+        self.tracking.borrow_mut().break_redirect(client);
+        let client: ConnectionId = connection(client);
+        if self.get_mut(client).is_some_and(|client| client.state().protocol == Protocol::Resp3) {
+            let mut bytes = Vec::new();
+            let mut writer = ReplyWriter::new(&mut bytes, Protocol::Resp3);
+            writer.push(2);
+            writer.bulk(b"tracking-redir-broken");
+            writer.integer(i64::try_from(redirect).unwrap_or(i64::MAX));
+            self.push(client, &Frame::new(bytes, &self.waiting));
+        }
+    }
+}
+
+/// Encodes an invalidation message. Without `keys`, the client has to empty its cache.
+fn encode(form: Form, keys: Option<&[Key]>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let protocol = if form == Form::Push { Protocol::Resp3 } else { Protocol::Resp2 };
+    let mut writer = ReplyWriter::new(&mut bytes, protocol);
+    match form {
+        Form::Push => {
+            writer.push(2);
+            writer.bulk(b"invalidate");
+        }
+        Form::Message => {
+            writer.push(3);
+            writer.bulk(b"message");
+            writer.bulk(CHANNEL);
+        }
+    }
+    match keys {
+        None => writer.null(),
+        Some(keys) => {
+            writer.array(keys.len());
+            keys.iter().for_each(|key| writer.bulk(key.as_bytes()));
+        }
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_base::time::WallClock;
+    use quorate_commands::NodeInfo;
+    use quorate_group::{Outcome, Received};
+    use quorate_raft::Index;
+    use quorate_store::{OutdatedKey, Value};
+
+    use super::*;
+
+    const NOW: Now = Now { monotonic: Instant(0), wall: WallClock(0) };
+
+    fn clients(count: usize) -> Clients {
+        let mut clients = Clients::new(10, 1 << 20, 1 << 20, 0);
+        for number in 1..=count {
+            assert!(clients.accept(Instant(0), ConnectionId(number), ""));
+        }
+        clients
+    }
+
+    /// Sends a request and returns the reply. If the request needs the store, the store returns 7.
+    fn ask(clients: &mut Clients, number: usize, line: &str) -> String {
+        begin(clients, number, line);
+        clients.reply(NOW, ConnectionId(number), Outcome::Done(vec![Value::Integer(7)]));
+        sent(clients, number)
+    }
+
+    /// Sends a request. If it needs the store, the client waits for the reply.
+    fn begin(clients: &mut Clients, number: usize, line: &str) {
+        clients.mark_readable(ConnectionId(number));
+        clients.reads(Instant(0), &mut Vec::new());
+        clients.receive(ConnectionId(number), format!("{line}\r\n").as_bytes(), Received::All);
+        let (subscriptions, tracking) = (Rc::clone(&clients.subscriptions), Rc::clone(&clients.tracking));
+        let node = NodeInfo { subscriptions, tracking, ..NodeInfo::default() };
+        clients.handle_requests(NOW, &node, &mut |_, _| quorate_group::RequestNumber(1));
+    }
+
+    /// Tells the clients that a key has changed; `None` stands for all keys.
+    fn change(clients: &mut Clients, key: Option<&str>) {
+        let outdated = OutdatedKey { key: key.map(Key::from), origin: None };
+        clients.tracking.borrow_mut().report_changes(&[(Index(1), vec![outdated])]);
+        deliver(clients);
+    }
+
+    fn deliver(clients: &mut Clients) {
+        let invalidations = clients.tracking.borrow_mut().take_invalidations();
+        invalidations.iter().for_each(|invalidation| clients.invalidate(invalidation));
+    }
+
+    /// What a client is sent.
+    fn sent(clients: &mut Clients, number: usize) -> String {
+        clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        let mut text = Vec::new();
+        while let Some(output) = clients.get_mut(ConnectionId(number)).map(|client| client.output().to_vec())
+            && !output.is_empty()
+        {
+            text.extend_from_slice(&output);
+            clients.mark_sent(ConnectionId(number), output.len(), &mut Vec::new());
+        }
+        String::from_utf8(text).expect("a text").replace("\r\n", " ")
+    }
+
+    #[test]
+    fn a_client_with_resp3_gets_the_messages_between_replies() {
+        let mut clients = clients(1);
+        ask(&mut clients, 1, "HELLO 3");
+        assert_eq!(ask(&mut clients, 1, "CLIENT TRACKING ON"), "+OK ");
+        assert_eq!(ask(&mut clients, 1, "GET a"), ":7 ");
+        change(&mut clients, Some("a"));
+        assert_eq!(sent(&mut clients, 1), ">2 $10 invalidate *1 $1 a ");
+        // The key changes while it is being read.
+        begin(&mut clients, 1, "GET a");
+        change(&mut clients, Some("a"));
+        assert_eq!(sent(&mut clients, 1), "");
+        clients.reply(NOW, ConnectionId(1), Outcome::Done(vec![Value::Integer(8)]));
+        deliver(&mut clients);
+        assert_eq!(sent(&mut clients, 1), ":8 >2 $10 invalidate *1 $1 a ");
+        change(&mut clients, None);
+        assert_eq!(sent(&mut clients, 1), ">2 $10 invalidate _ ");
+        assert_eq!(ask(&mut clients, 1, "CLIENT TRACKING OFF"), "+OK ");
+        assert!(clients.tracking.borrow().is_empty());
+    }
+
+    #[test]
+    fn the_keys_of_a_script_are_tracked() {
+        let mut clients = clients(1);
+        ask(&mut clients, 1, "HELLO 3");
+        ask(&mut clients, 1, "CLIENT TRACKING ON");
+        for command in ["EVAL", "EVALSHA", "FCALL", "EVAL_RO", "EVALSHA_RO", "FCALL_RO"] {
+            ask(&mut clients, 1, &format!("{command} script 1 a b"));
+            change(&mut clients, Some("b"));
+            assert_eq!(sent(&mut clients, 1), "", "{command}");
+            change(&mut clients, Some("a"));
+            assert_eq!(sent(&mut clients, 1), ">2 $10 invalidate *1 $1 a ", "{command}");
+        }
+    }
+
+    #[test]
+    fn the_keys_of_a_rejected_command_are_not_tracked() {
+        let mut clients = clients(1);
+        ask(&mut clients, 1, "HELLO 3");
+        ask(&mut clients, 1, "CLIENT TRACKING ON");
+        let keys = "$1\r\na\r\n".repeat(70_000);
+        begin(&mut clients, 1, &format!("*70001\r\n$4\r\nMGET\r\n{keys}"));
+        assert_eq!(sent(&mut clients, 1), "-ERR too many arguments in one command ");
+        change(&mut clients, Some("a"));
+        assert_eq!(sent(&mut clients, 1), "");
+    }
+
+    #[test]
+    fn a_client_that_has_ended_tracking_gets_no_messages() {
+        let mut clients = clients(2);
+        for number in [1, 2] {
+            ask(&mut clients, number, "HELLO 3");
+            ask(&mut clients, number, "CLIENT TRACKING ON");
+        }
+        ask(&mut clients, 1, "GET a");
+        ask(&mut clients, 1, "CLIENT TRACKING OFF");
+        assert_eq!(ask(&mut clients, 2, "CONFIG SET tracking-table-max-keys 1"), "+OK ");
+        // Now there are two keys, so the node stops tracking the first one.
+        ask(&mut clients, 2, "GET b");
+        deliver(&mut clients);
+        assert_eq!(sent(&mut clients, 1), "");
+    }
+
+    #[test]
+    fn another_connection_can_get_the_messages() {
+        let mut clients = clients(3);
+        ask(&mut clients, 2, "SUBSCRIBE __redis__:invalidate");
+        assert_eq!(ask(&mut clients, 1, "CLIENT TRACKING ON REDIRECT 2 BCAST"), "+OK ");
+        assert_eq!(ask(&mut clients, 1, "CLIENT GETREDIR"), ":2 ");
+        change(&mut clients, Some("a"));
+        change(&mut clients, None);
+        let messages =
+            "*3 $7 message $20 __redis__:invalidate *1 $1 a *3 $7 message $20 __redis__:invalidate $-1 ";
+        assert_eq!((sent(&mut clients, 1), sent(&mut clients, 2)), (String::new(), messages.to_owned()));
+        // Client 3 uses RESP3, so it is told that the connection for its messages has ended.
+        ask(&mut clients, 3, "HELLO 3");
+        ask(&mut clients, 3, "CLIENT TRACKING ON REDIRECT 2 BCAST");
+        clients.remove(ConnectionId(2));
+        change(&mut clients, Some("a"));
+        assert_eq!(sent(&mut clients, 3), ">2 $21 tracking-redir-broken :2 ");
+        let info = ask(&mut clients, 1, "CLIENT TRACKINGINFO");
+        assert_eq!(
+            info,
+            "*6 $5 flags *3 $2 on $5 bcast $15 broken_redirect $8 redirect :2 $8 prefixes *1 $0  "
+        );
+    }
+
+    #[test]
+    fn a_client_can_choose_single_commands_and_transactions() {
+        let mut clients = clients(1);
+        ask(&mut clients, 1, "HELLO 3");
+        ask(&mut clients, 1, "CLIENT TRACKING ON OPTIN");
+        let tracked = |clients: &mut Clients| {
+            change(clients, Some("a"));
+            !sent(clients, 1).is_empty()
+        };
+        ask(&mut clients, 1, "GET a");
+        assert!(!tracked(&mut clients));
+        ask(&mut clients, 1, "CLIENT CACHING YES\r\nGET a");
+        assert!(tracked(&mut clients));
+        ask(&mut clients, 1, "CLIENT CACHING YES\r\nPING\r\nGET a");
+        assert!(!tracked(&mut clients), "it is only for the next command");
+        ask(&mut clients, 1, "CLIENT CACHING YES\r\nMULTI\r\nGET b\r\nGET a\r\nEXEC");
+        assert!(tracked(&mut clients));
+        ask(&mut clients, 1, "CLIENT CACHING YES\r\nSET a 1");
+        assert!(!tracked(&mut clients), "writes are not tracked");
+        ask(&mut clients, 1, "CLIENT CACHING YES\r\nGET a");
+        ask(&mut clients, 1, "RESET");
+        assert!(clients.tracking.borrow().is_empty());
+    }
+}

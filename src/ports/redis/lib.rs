@@ -1,0 +1,27 @@
+//! The Redis port: parses the requests of clients, submits their commands in batches, and writes the replies.
+//!
+//! `port` has what the node calls. `clients` shares the memory and the turn among all connections; a `client`
+//! is one of them, and its `session` has the state of the protocol. `subscribers`, `invalidation` and
+//! `monitors` send what clients get without a request.
+
+mod client;
+mod client_commands;
+mod client_memory;
+mod clients;
+mod encoding;
+mod invalidation;
+mod login;
+mod long_replies;
+mod membership_commands;
+mod monitors;
+mod port;
+mod push_queue;
+mod replica_wait;
+mod session;
+#[cfg(test)]
+mod session_tests;
+mod subscribers;
+pub mod up_to_date;
+
+pub use encoding::write_value;
+pub use port::{Limits, RedisPort};

@@ -1,0 +1,54 @@
+//! MONITOR: sends the commands that this node receives from its clients to those that have asked for them.
+//!
+//! Like messages for subscribers, the lines wait in a queue with a limit, and a client that does not read
+//! them is disconnected.
+
+use quorate_commands::{Access, AuthenticatedUser};
+use quorate_group::{ClusterView, ConnectionId, SubscriberLoss};
+use quorate_store::Users;
+
+use super::clients::Clients;
+use super::push_queue::Frame;
+use super::subscribers::connection;
+use crate::port::RedisPort;
+
+impl RedisPort {
+    /// Passes the lines about the commands of this turn to the clients that have sent MONITOR.
+    pub(super) fn deliver_monitored(&mut self, cluster: &mut ClusterView<'_>) {
+        let lines = std::mem::take(&mut *self.clients.modes.lines.borrow_mut());
+        if lines.is_empty() {
+            return;
+        }
+        // Above this limit, lines are missing.
+        let slow = if lines.len() > self.clients.modes.bytes_max {
+            self.clients.monitors()
+        } else {
+            self.clients.slow_subscribers()
+        };
+        self.disconnect_subscribers(&slow, SubscriberLoss::Slow, cluster);
+        let frame = Frame::new(lines, &self.clients.waiting);
+        for monitor in self.clients.monitors() {
+            self.clients.push(monitor, &frame);
+        }
+    }
+}
+
+impl Clients {
+    /// The clients that have sent MONITOR.
+    fn monitors(&self) -> Vec<ConnectionId> {
+        self.modes.monitors.borrow().iter().copied().map(connection).collect()
+    }
+
+    /// The clients that have sent MONITOR, and whose users may not do that any more.
+    pub(super) fn forbidden_monitors(&mut self, users: &Users) -> Vec<ConnectionId> {
+        let words: &[&[u8]] = &[b"monitor"];
+        let command = quorate_commands::find(words).expect("it is in the table");
+        let mut monitors = self.monitors();
+        monitors.retain(|monitor| {
+            let user = self.get_mut(*monitor).and_then(|client| client.state().user.clone());
+            let access = Access { users, user: user.as_ref().map(AuthenticatedUser::id) };
+            quorate_commands::check_local(access, command, words).is_err()
+        });
+        monitors
+    }
+}

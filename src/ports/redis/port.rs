@@ -1,0 +1,283 @@
+//! The state of the port, and what the node calls.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use quorate_base::time::{Instant, Now};
+use quorate_commands::{ClientsInfo, DenialLog, Rejection};
+use quorate_group::{
+    Action, Caller, Changes, ClientPort, ClientsState, ClusterView, ConnectionId, ConnectionKind, Notice,
+    Outcome, Port, Read, Received, RequestNumber,
+};
+use quorate_raft::Index;
+use quorate_store::Value;
+
+use crate::client::Client;
+use crate::clients::Clients;
+use crate::long_replies::LongReplies;
+use crate::up_to_date::UpToDateCheck;
+
+/// The reply to a client that connects when there are too many.
+const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
+
+/// The reply to a client that connects over the network when no password is set.
+const PROTECTED: &[u8] = b"-DENIED this node accepts only connections over 127.0.0.1 or a Unix socket, \
+because the user 'default' has no password. To change that, set a password: over such a connection with \
+ACL SETUSER default >PASSWORD, or with the setting password-file. Or set protected-mode to false: then every \
+client that can connect has all permissions.\r\n";
+
+/// The reply to a client that connects from another machine when this node does not know yet whether there is
+/// a password.
+const NO_LEADER_YET: &[u8] =
+    b"-LOADING this node has no leader yet, and does not know whether there is a password; \
+try again\r\n";
+
+/// The reply to the first command that is discarded, for a client that has closed only its side.
+const DISCARDED: &[u8] = b"-TRYAGAIN nothing was done: this node was paused, and the client has closed its \
+side of the connection\r\n";
+
+/// The limits in the settings of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The largest number of connections.
+    pub clients_max: usize,
+    /// The longest value that clients may send, in bytes.
+    pub value_bytes_max: usize,
+    /// The limit for the messages that a subscriber has not read, in bytes.
+    pub subscriber_bytes_max: usize,
+}
+
+/// The port for clients of Redis.
+#[derive(Debug)]
+pub struct RedisPort {
+    pub(crate) clients: Clients,
+    pub(crate) long_replies: LongReplies,
+    /// Whether this node can tell clients in time which of their cached values are outdated.
+    pub up_to_date: UpToDateCheck,
+    /// The latest denied requests.
+    denials: Arc<DenialLog>,
+}
+
+impl RedisPort {
+    /// A port without connections.
+    pub fn new(limits: Limits, seed: u64) -> RedisPort {
+        let Limits { clients_max, value_bytes_max, subscriber_bytes_max } = limits;
+        RedisPort {
+            clients: Clients::new(clients_max, value_bytes_max, subscriber_bytes_max, seed),
+            long_replies: LongReplies::default(),
+            up_to_date: UpToDateCheck::default(),
+            denials: Arc::default(),
+        }
+    }
+
+    /// What INFO and the monitor show of the clients.
+    pub fn state(&self) -> ClientsState {
+        ClientsState {
+            counts: self.counts(),
+            modes: Rc::clone(&self.clients.modes),
+            statistics: Rc::clone(&self.clients.statistics),
+            subscriptions: Rc::clone(&self.clients.subscriptions),
+            tracking: Rc::clone(&self.clients.tracking),
+            denials: Arc::clone(&self.denials),
+        }
+    }
+
+    fn counts(&self) -> ClientsInfo {
+        ClientsInfo {
+            connected: self.clients.len(),
+            connected_max: self.clients.limit,
+            blocked: self.clients.paused.len() + self.clients.delayed.len(),
+            value_bytes_max: self.clients.value_bytes_max(),
+        }
+    }
+
+    /// Records that a client uses TLS. Replies with the addresses of nodes then contain those for TLS.
+    pub fn set_tls(&mut self, connection: ConnectionId) {
+        if let Some(client) = self.clients.get_mut(connection) {
+            client.session.set_tls();
+        }
+    }
+
+    /// Sets the address of this node to which a client has connected, for CLIENT LIST.
+    pub fn set_local_address(&mut self, connection: ConnectionId, address: &str) {
+        if let Some(client) = self.clients.get_mut(connection) {
+            client.session.set_local_address(address);
+        }
+    }
+
+    /// Whether a client has subscribed to a channel.
+    pub fn has_subscribers(&self) -> bool {
+        !self.clients.subscriptions.borrow().is_empty()
+    }
+
+    /// Records the last log entry that the reply to a read takes into account, for CLIENT TRACKING.
+    pub fn set_read_at(&mut self, client: ConnectionId, index: Index) {
+        self.clients.tracking.borrow_mut().set_read_at(client.0 as u64, index);
+    }
+
+    /// A job has encoded the replies to a client.
+    pub fn job_done(&mut self, client: ConnectionId, values: Vec<Value>) {
+        self.long_replies.encoded(client, values);
+    }
+
+    /// Ends a turn: reports which connections have output, and which must be closed.
+    pub fn end_turn(&mut self, cluster: &mut ClusterView<'_>) {
+        let (actions, unsent) = cluster.sockets();
+        self.clients.end_turn(actions, unsent);
+    }
+
+    /// Closes a connection after this output.
+    fn close(&mut self, id: ConnectionId, last_output: &[u8], cluster: &mut ClusterView<'_>) {
+        self.remove(id, cluster);
+        cluster.close(id, last_output.to_vec());
+    }
+
+    /// Submits the next batch of each client that has one.
+    fn submit_batches(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        cluster.update_clock(now);
+        cluster.count_clients(self.counts());
+        let info = cluster.info(now);
+        self.clients.handle_requests(now, &info, &mut |client, batch| {
+            let has_cache = info.tracking.borrow().contains(client.0 as u64);
+            cluster.submit_for_session(now, client, batch, has_cache)
+        });
+        self.deliver_monitored(cluster);
+        if self.clients.modes.wants_snapshot.take() {
+            cluster.request_snapshot(now);
+        }
+    }
+}
+
+impl Port for RedisPort {
+    fn accept(&mut self, now: Instant, id: ConnectionId, caller: Caller<'_>, cluster: &mut ClusterView<'_>) {
+        let awaits_password = cluster.awaits_password();
+        let lacks_password = awaits_password || cluster.store().users().needs_no_password();
+        if !caller.is_local && cluster.is_protected() && lacks_password {
+            // Without a leader, this node possibly has not applied the log entry yet that sets the password.
+            let is_early = awaits_password || cluster.status().leader.is_none();
+            cluster.count_rejection(Rejection::ProtectedMode);
+            cluster.close(id, if is_early { NO_LEADER_YET } else { PROTECTED }.to_vec());
+        } else if !self.clients.accept(now, id, caller.address) {
+            cluster.close(id, TOO_MANY_CLIENTS.to_vec());
+        }
+    }
+
+    fn remove(&mut self, id: ConnectionId, cluster: &mut ClusterView<'_>) {
+        if let Some(number) = self.clients.remove(id) {
+            cluster.forget(number);
+        }
+    }
+
+    fn contains(&self, id: ConnectionId) -> bool {
+        self.clients.get(id).is_some()
+    }
+
+    fn mark_readable(&mut self, id: ConnectionId) {
+        self.clients.mark_readable(id);
+    }
+
+    fn reads(&mut self, now: Instant, reads: &mut Vec<Read>) {
+        self.clients.reads(now, reads);
+    }
+
+    fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {
+        self.clients.receive(id, bytes, received);
+    }
+
+    fn output(&mut self, id: ConnectionId) -> Option<&[u8]> {
+        self.clients.get_mut(id).map(Client::output)
+    }
+
+    fn mark_sent(&mut self, id: ConnectionId, count: usize, actions: &mut Vec<Action>) {
+        self.clients.mark_sent(id, count, actions);
+    }
+
+    fn deadline(&self, now: Instant) -> Option<Instant> {
+        self.clients.deadline(now)
+    }
+}
+
+impl ClientPort for RedisPort {
+    fn kind(&self) -> ConnectionKind {
+        ConnectionKind::Client
+    }
+
+    fn has_work(&self, _: &dyn Fn(RequestNumber) -> bool) -> bool {
+        self.clients.has_work()
+    }
+
+    fn handle_requests(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        while let Some(id) = self.clients.find_expired_permit(now.monotonic) {
+            let address = self.clients.get(id).map(|client| client.state().address.clone());
+            cluster.notify(Notice::SlowClient { address: address.unwrap_or_default() });
+            self.close(id, &[], cluster);
+        }
+        self.clients.resume(now.monotonic);
+        self.clients.remove_idle(now.monotonic);
+        if self.clients.has_work() {
+            self.submit_batches(now, cluster);
+        }
+        self.clients.notices.drain(..).for_each(|notice| cluster.notify(notice));
+        self.clients.unblocked.drain(..).for_each(|(number, end)| cluster.unblock(number, end));
+        for id in std::mem::take(&mut self.clients.killed) {
+            self.close(id, &[], cluster);
+        }
+    }
+
+    fn answer(&mut self, now: Now, client: ConnectionId, outcome: Outcome, cluster: &mut ClusterView<'_>) {
+        // Before the first change of the users, the store denies nothing.
+        if cluster.store().users().revision() > 0
+            && let Outcome::Done(replies) | Outcome::Partial(replies, _) = &outcome
+            && let Some(client) = self.clients.get_mut(client)
+        {
+            client.note_denials(replies, &self.denials, cluster.wall_clocks(now).time());
+        }
+        self.reply_to_client(now, client, outcome, cluster);
+    }
+
+    fn end_answers(&mut self, now: Now, _: &mut ClusterView<'_>) {
+        self.deliver_encoded(now);
+    }
+
+    fn deliver_changes(&mut self, _: Now, changes: &Changes, cluster: &mut ClusterView<'_>) {
+        self.deliver_invalidations(changes, cluster);
+        self.deliver_messages(changes, cluster);
+        cluster.count_clients(self.counts());
+    }
+
+    fn awaits_changes(&self) -> bool {
+        !self.clients.tracking.borrow().is_empty()
+    }
+
+    fn mark_closed(&mut self, id: ConnectionId, cluster: &mut ClusterView<'_>) {
+        self.clients.closed(id);
+        // A blocked client must leave the queue before the next turn handles a command that adds an element.
+        if self.clients.get(id).is_some_and(Client::has_left) {
+            self.close(id, &[], cluster);
+        }
+    }
+
+    fn is_abandoned(&self, id: ConnectionId) -> bool {
+        self.clients.get(id).is_some_and(Client::has_closed_with_requests)
+    }
+
+    fn abandoned(&self) -> Vec<ConnectionId> {
+        let closed = self.clients.iter().filter(|(_, client)| client.has_closed_with_requests());
+        closed.map(|(id, _)| id).collect()
+    }
+
+    fn discard(&mut self, id: ConnectionId, cluster: &mut ClusterView<'_>) {
+        let may_reply = self.clients.get(id).is_some_and(Client::is_between_batches);
+        self.close(id, if may_reply { DISCARDED } else { &[] }, cluster);
+    }
+
+    fn readable(&self) -> Vec<ConnectionId> {
+        self.clients.readable().collect()
+    }
+
+    fn shut_down(&mut self, _: &mut ClusterView<'_>) {}
+
+    fn is_flushed(&self) -> bool {
+        self.long_replies.is_empty() && self.clients.is_flushed()
+    }
+}

@@ -1,0 +1,593 @@
+//! The protocol state of a client connection, such as its user, its database and its transaction.
+//!
+//! Replies are written in the order of the commands. While a command waits for the store, the replies to all
+//! later commands wait in a queue.
+
+mod errors;
+mod modes;
+pub(super) mod replies;
+mod transaction;
+
+use quorate_base::limits::{BLOCKING_COMMAND_BYTES_MAX, KEY_BYTES_MAX, TOKEN_BYTES_MAX};
+use quorate_base::time::{Instant, WallClock};
+use quorate_commands as commands;
+use quorate_commands::{
+    AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, Flags, NodeInfo,
+    Rejection, Run, Special, WatchedKey, Words,
+};
+use quorate_group::{AdminRequest, Administration, ClientBatch};
+use quorate_store::{ClusterVersion, DEFAULT_USER, RequestId, Token, Users, Value};
+use quorate_wire::resp::{ReplyWriter, Request};
+
+use crate::client_commands::ClientsRequest;
+use crate::login::Login;
+use crate::replica_wait::ReplicaWait;
+use crate::session::errors::Errors;
+use crate::session::replies::{QueuedReply, write_selected};
+use crate::session::transaction::{LOCAL_REPLY_BYTES, Transaction, certain_replicas};
+use crate::{login, membership_commands};
+
+/// The protocol state of a client connection.
+#[derive(Debug)]
+pub(super) struct Session {
+    state: ClientState,
+    is_closing: bool,
+    last_command: Option<&'static Command>,
+    /// How often each command was sent since the last batch ended, for the statistics.
+    pub(super) counts: CommandCounts,
+    pub(super) errors: Errors,
+    /// A command about all client connections, to be answered before anything else is handled.
+    pub(super) clients_request: Option<Box<ClientsRequest>>,
+    /// The state of a WAIT whose next question to the leader is not submitted yet.
+    pub(super) next_wait: Option<Box<ReplicaWait>>,
+    /// Replies that cannot be written yet, because an earlier reply needs a value from the store.
+    queue: Vec<QueuedReply>,
+    /// The size of the encoded replies in `queue`, in bytes.
+    queued_bytes: usize,
+    /// The commands since MULTI; `None` outside of a transaction.
+    transaction: Option<Box<Transaction>>,
+    /// The keys of WATCH and EXPECT. EXEC executes nothing if one of them has another revision.
+    watched: Vec<WatchedKey>,
+    /// The size of the watched keys, including those whose revision is not known yet.
+    watched_bytes: usize,
+}
+
+/// The result of handling a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Handled {
+    /// The reply is written or queued, or the command is in the batch.
+    Done,
+    /// The command can be handled only after the batch before it was executed.
+    Deferred,
+    /// This is not a command but a line of an HTTP request.
+    Http,
+}
+
+/// Whether a request is a line of an HTTP request. Any website can make a browser send one to this port, with
+/// commands in its body. Browsers send the header field `Host` before the body. As in Redis, these two names
+/// are enough.
+fn is_http(name: &[u8]) -> bool {
+    name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
+}
+
+impl Session {
+    /// The state of a new connection from this address.
+    pub(super) fn new(id: u64, address: &str) -> Session {
+        Session {
+            state: ClientState::new(id, address),
+            is_closing: false,
+            last_command: None,
+            counts: CommandCounts::default(),
+            errors: Errors::default(),
+            clients_request: None,
+            next_wait: None,
+            queue: Vec::new(),
+            queued_bytes: 0,
+            transaction: None,
+            watched: Vec::new(),
+            watched_bytes: 0,
+        }
+    }
+
+    /// What the client has set for its connection.
+    pub(super) fn state(&self) -> &ClientState {
+        &self.state
+    }
+
+    /// Whether the client has begun a transaction.
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// The last command.
+    pub(super) fn last_command(&self) -> Option<&'static Command> {
+        self.last_command
+    }
+
+    /// Sets the address of this node to which the client has connected.
+    pub(super) fn set_local_address(&mut self, address: &str) {
+        self.state.local_address = address.into();
+    }
+
+    /// CLIENT TRACKING was enabled or disabled.
+    pub(super) fn set_tracking(&mut self, is_on: bool) {
+        self.state.is_tracking = is_on;
+    }
+
+    /// Records that the client uses TLS, so that replies contain the TLS addresses of nodes.
+    pub(super) fn set_tls(&mut self) {
+        self.state.is_tls = true;
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing
+    }
+
+    /// The size of encoded replies that wait for others, in bytes.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.queued_bytes
+    }
+
+    /// The memory that this session uses between commands, in bytes: queued replies, the commands since
+    /// MULTI, and watched keys.
+    pub(super) fn held_bytes(&self) -> usize {
+        let transaction = self.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
+        self.queued_bytes + transaction + self.watched_bytes
+    }
+
+    /// Closes the connection as soon as all replies are sent.
+    pub(super) fn close(&mut self) {
+        self.is_closing = true;
+    }
+
+    /// Whether these replies prove that the user `default` needed no password when the batch was executed:
+    /// the client has not authenticated, and the store has checked its permissions. Connections that were
+    /// open then keep their permissions when a password is set.
+    pub(super) fn needed_no_password(&self, replies: &[Value]) -> bool {
+        self.state.user.is_none()
+            && self.last_command.is_some_and(Command::uses_store)
+            && replies.first().is_some_and(|reply| !matches!(reply, Value::Error(_)))
+    }
+
+    /// Makes a client that has not authenticated keep the permissions of the user `default`, which needs a
+    /// password now.
+    pub(super) fn keep_default_user(&mut self, users: &Users) {
+        let created = users.default_user().created;
+        self.state.user.get_or_insert_with(|| AuthenticatedUser { name: DEFAULT_USER.into(), created });
+    }
+
+    /// Handles one command. Writes or queues its reply, or adds the command to `batch` if it needs the store.
+    pub(super) fn handle(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        let words = Words::new(request.iter());
+        let command = match commands::find_again(self.last_command, &words) {
+            Ok(command) => command,
+            Err(_) if is_http(request.name()) => return Handled::Http,
+            Err(error) => {
+                self.last_command = commands::find_named(&words);
+                self.reject(&error, output);
+                return Handled::Done;
+            }
+        };
+        let previous = self.last_command.replace(command);
+        let handled = self.handle_command(command, previous, (request, &words), node, batch, output);
+        match handled {
+            Handled::Done => self.counts.add(command),
+            Handled::Deferred | Handled::Http => self.last_command = previous,
+        }
+        handled
+    }
+
+    /// Checks whether the client may send a command, and handles it according to its kind ([`Run`]).
+    /// `previous` is the client's command before this one.
+    fn handle_command(
+        &mut self,
+        command: &'static Command,
+        previous: Option<&Command>,
+        (request, words): (Request<'_>, &[&[u8]]),
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        if batch.request.batch.is_empty() {
+            batch.request.batch.set_user(self.state.user.as_ref().map(AuthenticatedUser::id));
+        }
+        if self.state.is_tracking {
+            self.prepare_tracking(previous, node, batch);
+        }
+        if let Err(error) = self.check(command, words, node) {
+            self.reject(&error, output);
+            return Handled::Done;
+        }
+        match command.run {
+            _ if self.transaction.is_some() && command.flags.has(Flags::NO_MULTI) => {
+                self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
+            }
+            Run::Subscription(run) => return self.subscribe(run, words, node, output),
+            Run::Special(special) => return self.handle_special(special, request, batch, node, output),
+            // CONFIG SET of a setting of the whole cluster becomes a command that changes the store.
+            Run::Local(_) if commands::is_for_cluster(command, words) => {
+                self.change_settings(request, words, node, batch, output);
+            }
+            Run::Local(_) if self.transaction.is_some() => {
+                self.queue_request(request, LOCAL_REPLY_BYTES, output);
+            }
+            Run::Local(run) => {
+                let reply = self.call(run, words, node);
+                self.write(reply, output);
+            }
+            Run::Publish { is_sharded } if self.transaction.is_none() => {
+                match self.add_to_batch(command, command.arguments(words), batch) {
+                    Ok(()) => {
+                        // The store rejects PUBLISH to a longer name, so its receivers need not be counted.
+                        // Comparing a long name with patterns could take long.
+                        let channel = Some(words[1]).filter(|channel| channel.len() <= KEY_BYTES_MAX);
+                        let subscriptions = node.subscriptions.borrow();
+                        let receivers =
+                            channel.map_or(0, |channel| subscriptions.count_receivers(is_sharded, channel));
+                        self.queue.push(QueuedReply::Published(receivers));
+                    }
+                    Err(error) => self.reject(&error, output),
+                }
+            }
+            _ if self.transaction.is_none() && commands::may_wait(command, command.arguments(words)) => {
+                return self.block(command, command.arguments(words), node, batch, output);
+            }
+            _ => {
+                let count_before = batch.request.batch.len();
+                self.add(command, command.arguments(words), batch, output);
+                // The client may cache what it reads, so remember the keys. The batch has not grown if the
+                // command was rejected or added to a transaction.
+                if self.state.is_tracking && batch.request.batch.len() > count_before {
+                    node.tracking.borrow_mut().record_reads(self.state.id, command, command.arguments(words));
+                }
+            }
+        }
+        Handled::Done
+    }
+
+    /// Adds a CONFIG SET of settings of the whole cluster.
+    fn change_settings(
+        &mut self,
+        request: Request<'_>,
+        words: &[&[u8]],
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) {
+        match commands::cluster_settings(words, node) {
+            Ok(arguments) => {
+                let command = commands::find_name(b"_config").expect("it is in the table");
+                let arguments: Vec<&[u8]> = arguments.iter().map(Vec::as_slice).collect();
+                self.add(command, &arguments, batch, output);
+            }
+            // As in Redis, EXEC returns this error and executes the other commands.
+            Err(_) if self.transaction.is_some() => self.queue_request(request, 0, output),
+            Err(error) => self.reject(&error, output),
+        }
+    }
+
+    /// Called before each command of a client with CLIENT TRACKING. Ends the effect of an earlier CLIENT
+    /// CACHING, and adds the client to the batch if it must not be told of its own changes.
+    fn prepare_tracking(&self, previous: Option<&Command>, node: &NodeInfo, batch: &mut ClientBatch) {
+        let mut tracking = node.tracking.borrow_mut();
+        // CLIENT CACHING applies only to the next command or transaction. After `CLIENT CACHING YES` and
+        // `GET a`, it ends before `GET b`. Subcommands of CLIENT do not count as the next command.
+        if self.transaction.is_none() && previous.is_none_or(|it| !it.name.starts_with("client|")) {
+            tracking.end_caching(self.state.id);
+        }
+        // With the option NOLOOP, a client is not told of its own changes. So the log entry has to identify
+        // the client that has made them. Entries before version 4 cannot, so the client is told then.
+        if batch.request.batch.is_empty()
+            && node.version >= ClusterVersion::V4
+            && let Some(origin) = tracking.origin(self.state.id)
+        {
+            batch.request.batch.set_origin(origin);
+        }
+    }
+
+    /// Adds a command that may have to wait for an element. It is a batch of its own, because the replies of
+    /// a batch are sent together.
+    fn block(
+        &mut self,
+        command: &Command,
+        arguments: &[&[u8]],
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        if !batch.is_empty() {
+            return Handled::Deferred;
+        }
+        if arguments.iter().map(|argument| argument.len()).sum::<usize>() > BLOCKING_COMMAND_BYTES_MAX {
+            self.reject(&CommandError::new("command exceeds maximum allowed size"), output);
+            return Handled::Done;
+        }
+        self.add(command, arguments, batch, output);
+        // If `add` has rejected the command, the batch is empty. If the timeout is invalid, the store replies
+        // with an error at once.
+        if let (false, Ok(timeout)) = (batch.is_empty(), commands::timeout(command, arguments)) {
+            batch.blocks_until = Some(timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout));
+            batch.is_complete = true;
+        }
+        Handled::Done
+    }
+
+    /// Changes the subscriptions of the connection. This waits until all earlier replies are written, because
+    /// no message must precede them.
+    fn subscribe(
+        &mut self,
+        run: fn(&mut Call<'_, '_>),
+        words: &[&[u8]],
+        node: &NodeInfo,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        if self.transaction.is_some() {
+            self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
+        } else if !self.queue.is_empty() {
+            return Handled::Deferred;
+        } else {
+            let reply = self.call(run, words, node);
+            self.write(reply, output);
+        }
+        Handled::Done
+    }
+
+    /// Records the replies that report a missing permission or a wrong password, for ACL LOG.
+    pub(super) fn note_denials(&self, replies: &[Value], denials: &DenialLog, now: WallClock) {
+        let requested_user = self.queue.iter().find_map(|reply| match reply {
+            QueuedReply::Login(login) => login.user(),
+            _ => None,
+        });
+        for reply in replies {
+            if let Value::Error(error) = reply {
+                denials.record(error, requested_user.unwrap_or(self.state.user_name()), &self.state, now);
+            }
+        }
+    }
+
+    /// Whether the client has authenticated, or need not.
+    pub(super) fn is_authenticated(&self, node: &NodeInfo) -> bool {
+        self.state.user.is_some() || node.needs_no_password()
+    }
+
+    /// Whether the client may send this command. For commands that the store executes, the store checks the
+    /// permissions of the user.
+    fn check(&self, command: &Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
+        self.state.check_subscriptions(command)?;
+        // The usual case, in which no permission is needed.
+        if self.state.user.is_none() && node.is_open() {
+            return Ok(());
+        }
+        login::check(&self.state, command, words, node).inspect_err(|CommandError(error)| {
+            node.statistics.borrow_mut().reject(Rejection::of(error));
+            node.denials.record(error, self.state.user_name(), &self.state, node.clock.time);
+        })
+    }
+
+    /// AUTH and HELLO change the user or the protocol version of later commands, so they wait for the replies
+    /// to earlier ones.
+    fn log_in(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        if self.transaction.is_some() {
+            self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
+            return Handled::Done;
+        }
+        if !self.queue.is_empty() {
+            return Handled::Deferred;
+        }
+        match Login::begin(&self.state, &Words::new(request.iter()), node) {
+            Err(error) => self.reject(&error, output),
+            Ok((login, None)) => login.finish(&mut self.state, &Value::Nil, output),
+            Ok((login, Some(password_check))) => {
+                batch.request.batch.add(&password_check);
+                batch.is_complete = true;
+                self.queue.push(QueuedReply::Login(Box::new(login)));
+            }
+        }
+        Handled::Done
+    }
+
+    /// Handles a command that changes how the connection works, or that is not executed by the store.
+    fn handle_special(
+        &mut self,
+        special: Special,
+        request: Request<'_>,
+        batch: &mut ClientBatch,
+        node: &NodeInfo,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        match special {
+            // EXEC needs the revisions that WATCH has requested. RESET, UNWATCH and DISCARD clear state that
+            // earlier commands still need for their replies.
+            Special::Exec if !batch.is_empty() && self.has_open_watch() => return Handled::Deferred,
+            Special::Reset if !self.queue.is_empty() => return Handled::Deferred,
+            Special::Unwatch | Special::Discard if self.has_open_watch() => return Handled::Deferred,
+            Special::ClientInfo
+            | Special::ClientKill
+            | Special::ClientList
+            | Special::ClientTracking
+            | Special::ClientUnblock => {
+                return self.request_clients(special, request, node, output);
+            }
+            Special::Auth | Special::Hello => return self.log_in(request, node, batch, output),
+            Special::Multi => self.multi(node, output),
+            Special::Exec => self.exec(node, batch, output),
+            Special::Discard => self.discard(output),
+            Special::Watch => self.watch(request, batch, output),
+            Special::Expect => self.expect(request, output),
+            Special::Unwatch if self.transaction.is_some() => self.queue_request(request, 0, output),
+            Special::Unwatch => {
+                self.unwatch();
+                self.reply_ok(output);
+            }
+            Special::Wait if self.transaction.is_some() => {
+                self.queue_request(request, LOCAL_REPLY_BYTES, output);
+            }
+            Special::Wait => return self.wait(request, node, batch, output),
+            Special::Quit => {
+                self.close();
+                self.reply_ok(output);
+            }
+            Special::Select => self.select(request, output),
+            Special::Reset => {
+                node.subscriptions.borrow_mut().remove_client(self.state.id);
+                node.tracking.borrow_mut().remove(self.state.id);
+                node.modes.monitors.borrow_mut().remove(&self.state.id);
+                let (counts, errors) = (std::mem::take(&mut self.counts), std::mem::take(&mut self.errors));
+                *self = Session { state: self.state.reset(), counts, errors, ..Session::new(0, "") };
+                self.reply(output, |writer| writer.simple("RESET"));
+            }
+            Special::Once => return self.once(request, batch, output),
+            Special::RaftAdd | Special::RaftPromote | Special::RaftRemove | Special::RaftTransfer => {
+                return self.admin(membership_commands::parse(special, request), batch, output);
+            }
+            Special::RaftBackup => match membership_commands::parse_backup(request).transpose() {
+                // RAFT.BACKUP without arguments asks the leader which log entry the backup must include.
+                None => return self.admin(Ok(AdminRequest::ReadIndex), batch, output),
+                Some(_) if !batch.is_empty() => return Handled::Deferred,
+                Some(Ok(request)) => {
+                    batch.backup = Some(request);
+                    self.await_value();
+                }
+                Some(Err(error)) => self.reply(output, |writer| writer.error(&error)),
+            },
+        }
+        Handled::Done
+    }
+
+    /// Handles `WAIT count timeout`. Replies at once if the majority that has stored each write is enough.
+    /// Otherwise asks the leader how many nodes have the writes.
+    fn wait(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        let words = Words::new(request.iter());
+        let (wanted, timeout) = match commands::parse_wait(&words[1..]) {
+            Ok(parsed) => parsed,
+            Err(error) => {
+                self.reject(&error, output);
+                return Handled::Done;
+            }
+        };
+        if !batch.is_empty() {
+            return Handled::Deferred;
+        }
+        let certain = certain_replicas(node);
+        // Before cluster version 4, the leader cannot say how many more nodes have the writes.
+        if wanted <= certain || node.version < ClusterVersion::V4 {
+            self.reply(output, |writer| writer.integer(certain));
+            return Handled::Done;
+        }
+        let deadline = timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout);
+        let wait = self.next_wait.insert(Box::new(ReplicaWait::new(wanted, deadline)));
+        *batch = ClientBatch { is_complete: true, ..wait.batch() };
+        self.await_value();
+        Handled::Done
+    }
+
+    /// SELECT. In a transaction, it changes the database of the connection only if EXEC executes the
+    /// transaction.
+    fn select(&mut self, request: Request<'_>, output: &mut Vec<u8>) {
+        let selected = commands::to_database(request.get(1).expect("SELECT has an argument"));
+        match &mut self.transaction {
+            Some(transaction) => {
+                transaction.database = selected.unwrap_or(transaction.database);
+                self.queue_request(request, 0, output);
+            }
+            None => {
+                self.state.database = *selected.as_ref().unwrap_or(&self.state.database);
+                self.reply(output, |writer| write_selected(writer, selected));
+            }
+        }
+    }
+
+    /// Stores a command about client connections, such as CLIENT LIST. A session only knows its own
+    /// connection, so `Clients` answers the command after this turn's requests.
+    fn request_clients(
+        &mut self,
+        special: Special,
+        request: Request<'_>,
+        node: &NodeInfo,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        if self.transaction.is_some() {
+            self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
+        } else if !self.queue.is_empty() {
+            return Handled::Deferred;
+        } else {
+            match ClientsRequest::parse(special, request, &node.users) {
+                Ok(request) => self.clients_request = Some(Box::new(request)),
+                Err(error) => self.reply(output, |writer| writer.error(&error)),
+            }
+        }
+        Handled::Done
+    }
+
+    /// Handles a request of an administrator, such as a membership change. It becomes a batch of its own.
+    fn admin(
+        &mut self,
+        request: Result<AdminRequest, String>,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        if !batch.is_empty() {
+            return Handled::Deferred;
+        }
+        match request {
+            Ok(request) => {
+                let user = self.state.user.clone();
+                batch.admin = Some(Box::new(Administration { request, user }));
+                self.await_value();
+            }
+            Err(error) => self.reply(output, |writer| writer.error(&error)),
+        }
+        Handled::Done
+    }
+
+    /// Executes a command that this node answers by itself, and returns the reply.
+    fn call(&mut self, run: fn(&mut Call<'_, '_>), words: &[&[u8]], node: &NodeInfo) -> Vec<u8> {
+        let mut encoded = Vec::new();
+        let mut reply = ReplyWriter::new(&mut encoded, self.state.protocol);
+        run(&mut Call { words, client: &mut self.state, node, reply: &mut reply });
+        encoded
+    }
+
+    /// `ONCE token command ...`: the command takes effect once, however often and wherever it is repeated.
+    fn once(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) -> Handled {
+        if !batch.is_empty() {
+            return Handled::Deferred;
+        }
+        let token = request.get(1).and_then(|token| std::str::from_utf8(token).ok());
+        let token = token.filter(|token| !token.is_empty() && token.len() <= TOKEN_BYTES_MAX);
+        let (Some(token), None) = (token, &self.transaction) else {
+            let text = "ONCE needs a token of 1 to 64 bytes and a command, and is not allowed inside MULTI";
+            self.reject(&CommandError::new(text), output);
+            return Handled::Done;
+        };
+        let words = Words::new(request.iter().skip(2));
+        match commands::find(&words) {
+            Ok(command) if command.uses_store() => {
+                self.add(command, command.arguments(&words), batch, output);
+                batch.request.once =
+                    Some(RequestId { client: self.state.token_owner(), token: Token(token.into()) });
+            }
+            Ok(_) => self.reject(&CommandError::new("ONCE needs a command about keys"), output),
+            Err(error) => self.reject(&error, output),
+        }
+        Handled::Done
+    }
+}

@@ -1,0 +1,132 @@
+//! CLIENT PAUSE, CLIENT REPLY and MONITOR, applied to the requests and replies of one client.
+
+use quorate_base::time::Instant;
+use quorate_commands as commands;
+use quorate_commands::{ClientState, Command, Flags, NodeInfo, Pause, ReplyMode, Run, Words};
+use quorate_group::ClientBatch;
+use quorate_wire::resp::{Request, quote};
+
+use super::{Handled, Session};
+
+impl Session {
+    /// Handles a command with [`Session::handle`]. During a pause, the command is deferred. Its reply is
+    /// dropped if the client wants none.
+    pub(crate) fn receive(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        let (mode, start) = (self.state.reply_mode, output.len());
+        if node.modes.are_unused() && mode == ReplyMode::On {
+            return self.handle(request, node, batch, output);
+        }
+        let words = Words::new(request.iter());
+        let command = commands::find(&words).ok();
+        let pause = node.modes.pause.get();
+        if command.zip(pause).is_some_and(|(command, pause)| {
+            let ends_writes = command.name == "exec" && self.has_queued_writes();
+            delays(pause, node.now, command, &words, ends_writes)
+        }) {
+            return Handled::Deferred;
+        }
+        if mode == ReplyMode::SkipNext {
+            // The command can be CLIENT REPLY SKIP again.
+            self.state.reply_mode = ReplyMode::On;
+        }
+        let handled = self.handle(request, node, batch, output);
+        if handled != Handled::Done {
+            self.state.reply_mode = mode;
+            return handled;
+        }
+        if !node.modes.monitors.borrow().is_empty() && self.is_authenticated(node) {
+            show(&words, &self.state, node);
+        }
+        if mode != ReplyMode::On && !command.is_some_and(|command| always_replies(command, &words)) {
+            output.truncate(start);
+            if mode == ReplyMode::SkipNext && self.awaits_reply() {
+                // The reply comes later. Until then, no other command is handled.
+                self.state.reply_mode = mode;
+                batch.is_complete = true;
+            }
+        }
+        handled
+    }
+
+    /// Whether the transaction of the client may change something.
+    fn has_queued_writes(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| !transaction.batch.is_read_only())
+    }
+
+    /// Whether the reply to a command comes from the store, or from the other connections of this node.
+    fn awaits_reply(&self) -> bool {
+        !self.queue.is_empty() || self.clients_request.is_some()
+    }
+
+    /// Calls `write`, which appends replies to the output. Drops them if the client wants none.
+    pub(crate) fn write_wanted(
+        &mut self,
+        output: &mut Vec<u8>,
+        write: impl FnOnce(&mut Session, &mut Vec<u8>),
+    ) {
+        let (mode, start) = (self.state.reply_mode, output.len());
+        write(self, output);
+        if mode != ReplyMode::On {
+            output.truncate(start);
+        }
+        if mode == ReplyMode::SkipNext && !self.awaits_reply() {
+            self.state.reply_mode = ReplyMode::On;
+        }
+    }
+}
+
+/// Whether a command gets a reply even if the client has chosen to get none: those that end this state, and
+/// those whose replies have the form of messages.
+fn always_replies(command: &Command, words: &[&[u8]]) -> bool {
+    match command.run {
+        _ if command.name == "reset" => true,
+        Run::Subscription(_) if command.name == "client|reply" => words[2].eq_ignore_ascii_case(b"on"),
+        Run::Subscription(_) => command.flags.has(Flags::PUBSUB),
+        _ => false,
+    }
+}
+
+/// Whether a command has to wait for the end of a pause. `writes_at_end` says whether the command is an EXEC
+/// whose transaction may change something.
+fn delays(pause: Pause, now: Instant, command: &Command, words: &[&[u8]], writes_at_end: bool) -> bool {
+    let is_write = |command: &Command| command.is_write() && !matches!(command.run, Run::WriteUsers(_));
+    let is_once = || command.name == "once" && commands::find(&words[2..]).is_ok_and(is_write);
+    now < pause.until && (!pause.is_for_writes || is_write(command) || writes_at_end || is_once())
+}
+
+/// Adds the line for MONITOR about a command that a client has sent. Administrative commands are not shown,
+/// because they can contain passwords, and the arguments of AUTH and HELLO are hidden.
+///
+/// In one turn, the lines can exceed `bytes_max` by one line. Then the node disconnects the clients that have
+/// sent MONITOR.
+fn show(words: &[&[u8]], client: &ClientState, node: &NodeInfo) {
+    let mut lines = node.modes.lines.borrow_mut();
+    let Ok(command) = commands::find(words) else { return };
+    let inner = if command.name == "once" { commands::find(&words[2..]).ok() } else { Some(command) };
+    let is_shown = |it: &&Command| !it.flags.has(Flags::ADMIN) && lines.len() <= node.modes.bytes_max;
+    let Some(inner) = inner.filter(is_shown) else { return };
+    let first_secret = match inner.name {
+        "auth" => Some(1),
+        "hello" => words.iter().position(|word| word.eq_ignore_ascii_case(b"auth")).map(|at| at + 1),
+        _ => None,
+    };
+    let (seconds, micros) = (node.clock.microseconds / 1_000_000, node.clock.microseconds % 1_000_000);
+    let address = match client.address.strip_suffix(":0") {
+        Some(path) => format!("unix:{path}"),
+        None => client.address.to_string(),
+    };
+    let head = format!("+{seconds}.{micros:06} [{} {address}]", client.database.number());
+    lines.extend_from_slice(head.as_bytes());
+    for (index, word) in words.iter().enumerate() {
+        lines.push(b' ');
+        let is_secret = first_secret.is_some_and(|first| index >= first);
+        quote(if is_secret { b"(redacted)" } else { word }, &mut lines);
+    }
+    lines.extend_from_slice(b"\r\n");
+}

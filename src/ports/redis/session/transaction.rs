@@ -1,0 +1,331 @@
+//! The transaction of a client connection: MULTI, EXEC, WATCH and EXPECT.
+
+use std::collections::VecDeque;
+
+use quorate_base::limits::{COMMAND_BYTES_MAX, KEYS_PER_COMMAND_MAX, REQUEST_ROOM_BYTES, RESP_ARGUMENTS_MAX};
+use quorate_commands as commands;
+use quorate_commands::{Command, CommandError, NodeInfo, Run, Special, WatchedKey, Words};
+use quorate_group::ClientBatch;
+use quorate_store::{Database, Key, Revision, Value};
+use quorate_wire::resp::number::parse_i64;
+use quorate_wire::resp::{OwnedRequest, ReplyWriter, Request};
+
+use crate::encoding::write_value;
+use crate::session::Session;
+use crate::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected};
+
+/// A WATCH whose keys have no revisions yet.
+#[derive(Debug)]
+pub(super) struct PendingWatch {
+    /// The database of the keys.
+    pub(super) database: Database,
+    /// The keys that wait for a revision.
+    pub(super) keys: VecDeque<Key>,
+    /// The keys whose revision has arrived.
+    pub(super) watched: Vec<WatchedKey>,
+    /// Why one of the keys cannot be watched. Then no key is watched.
+    pub(super) error: Option<Box<str>>,
+    /// The size of all keys.
+    pub(super) bytes: usize,
+}
+
+/// In a transaction, a command that may visit all keys, such as SWAPDB, counts as this number of words,
+/// because it takes long. So a transaction can have 64 of them.
+const ALL_KEYS_WORDS: usize = RESP_ARGUMENTS_MAX / 64;
+
+/// The commands between MULTI and EXEC.
+#[derive(Debug, Default)]
+pub(super) struct Transaction {
+    pub(super) batch: commands::Batch,
+    /// The database of the next command.
+    pub(super) database: Database,
+    /// All commands in order.
+    commands: Vec<TransactionCommand>,
+    /// The number of words in all commands.
+    words: usize,
+    /// The size of the commands, and of the replies that this node adds.
+    pub(super) bytes: usize,
+    /// The limit for `bytes`.
+    bytes_max: usize,
+    /// Whether a command was rejected. EXEC then executes nothing.
+    pub(super) has_error: bool,
+}
+
+/// A command between MULTI and EXEC.
+#[derive(Debug)]
+enum TransactionCommand {
+    /// A command that the store executes. It is in the batch of the transaction.
+    Store,
+    /// A command that this node answers by itself, such as PING.
+    Local(OwnedRequest),
+}
+
+/// The assumed size of a reply that this node adds to a transaction, in bytes.
+pub(super) const LOCAL_REPLY_BYTES: usize = 16 << 10;
+
+/// Limit for the replies that this node itself adds to a transaction, in bytes. When they exceed it, all
+/// further ones are errors: nothing else runs on this node while it creates these replies.
+const LOCAL_REPLIES_BYTES_MAX: usize = 1 << 20;
+
+const LOCAL_REPLIES_TOO_LONG: &str =
+    "ERR the replies of this transaction are too long; send this command alone";
+
+/// The memory that a command in a transaction needs in addition to its words, in bytes.
+const QUEUED_COMMAND_BYTES: usize = 64;
+
+const TRANSACTION_TOO_LARGE: &str = "ERR the transaction is too large; none of its commands is executed";
+
+/// The limit for the keys that a connection watches, in bytes.
+const WATCHED_BYTES_MAX: usize = 1 << 20;
+
+/// The memory that a watched key needs in addition to its name, in bytes.
+const WATCHED_KEY_BYTES: usize = 32;
+
+impl Session {
+    /// Removes all watched keys.
+    pub(super) fn unwatch(&mut self) {
+        self.watched.clear();
+        self.watched_bytes = 0;
+    }
+
+    /// Adds a command to the transaction. This node will answer it, with about `reply_bytes`.
+    pub(super) fn queue_request(&mut self, request: Request<'_>, reply_bytes: usize, output: &mut Vec<u8>) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.commands.push(TransactionCommand::Local(request.to_owned()));
+        }
+        let request_bytes = request.iter().map(|word| word.len() + size_of::<usize>()).sum::<usize>();
+        self.confirm_queued(request.len(), request_bytes + reply_bytes, output);
+    }
+
+    /// Replies QUEUED after a command was added, or an error if the transaction is too large now.
+    fn confirm_queued(&mut self, words: usize, bytes: usize, output: &mut Vec<u8>) {
+        let Some(transaction) = &mut self.transaction else { return };
+        transaction.bytes += bytes + QUEUED_COMMAND_BYTES;
+        transaction.words += words;
+        // Nothing else runs while the transaction is executed, so its length is limited, not only its size.
+        let is_short =
+            transaction.words <= RESP_ARGUMENTS_MAX && transaction.commands.len() <= KEYS_PER_COMMAND_MAX;
+        if transaction.bytes <= transaction.bytes_max && is_short {
+            return self.reply(output, |writer| writer.simple("QUEUED"));
+        }
+        // Frees the memory of the commands: EXEC will not execute them. The new limit is 0 bytes, so all
+        // further commands are rejected, too.
+        **transaction = Transaction { has_error: true, ..Transaction::default() };
+        self.reply(output, |writer| writer.error(TRANSACTION_TOO_LARGE));
+    }
+
+    /// Adds a command for the store to the transaction, or to the batch if there is none.
+    pub(super) fn add(
+        &mut self,
+        command: &Command,
+        arguments: &[&[u8]],
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) {
+        if let Some(transaction) = &mut self.transaction {
+            let size_before = transaction.batch.size();
+            transaction.batch.select(transaction.database);
+            if let Err(error) = transaction.batch.push(command, arguments) {
+                return self.reject(&error, output);
+            }
+            let bytes = transaction.batch.size() - size_before;
+            transaction.commands.push(TransactionCommand::Store);
+            let words = if command.visits_all_keys() { ALL_KEYS_WORDS } else { 1 + arguments.len() };
+            return self.confirm_queued(words, bytes, output);
+        }
+        match self.add_to_batch(command, arguments, batch) {
+            Ok(()) => self.await_value(),
+            Err(error) => self.reject(&error, output),
+        }
+    }
+
+    /// Adds a command for the store to the batch.
+    pub(super) fn add_to_batch(
+        &self,
+        command: &Command,
+        arguments: &[&[u8]],
+        batch: &mut ClientBatch,
+    ) -> Result<(), CommandError> {
+        batch.request.batch.select(self.state.database);
+        batch.request.batch.push(command, arguments)?;
+        // A command that visits all keys can take long, so it is the last one of its batch. After ACL SETUSER
+        // has set the first password, the client keeps its permissions only from the next batch on.
+        batch.is_complete |= command.visits_all_keys() || command.name == "acl|setuser";
+        Ok(())
+    }
+
+    /// MULTI: begins a transaction.
+    pub(super) fn multi(&mut self, node: &NodeInfo, output: &mut Vec<u8>) {
+        if self.transaction.is_some() {
+            return self.reply(output, |writer| writer.error("ERR MULTI calls can not be nested"));
+        }
+        let (database, bytes_max) = (self.state.database, node.clients.value_bytes_max + REQUEST_ROOM_BYTES);
+        self.transaction = Some(Box::new(Transaction { database, bytes_max, ..Transaction::default() }));
+        self.reply_ok(output);
+    }
+
+    /// EXEC: adds the transaction to the batch as a single command. The replies that this node itself adds
+    /// are created now, and wait for those of the store.
+    pub(super) fn exec(&mut self, node: &NodeInfo, batch: &mut ClientBatch, output: &mut Vec<u8>) {
+        let Some(transaction) = self.transaction.take() else {
+            return self.reply(output, |writer| writer.error("ERR EXEC without MULTI"));
+        };
+        let watched = std::mem::take(&mut self.watched);
+        self.watched_bytes = 0;
+        if transaction.has_error {
+            let error = "EXECABORT Transaction discarded because of previous errors.";
+            return self.reply(output, |writer| writer.error(error));
+        }
+        let command = commands::transaction(&watched, &transaction.batch);
+        let Some(command) = command.ok().filter(|command| command.size() <= COMMAND_BYTES_MAX) else {
+            return self.reply(output, |writer| writer.error(TRANSACTION_TOO_LARGE));
+        };
+        if self.state.is_tracking {
+            node.tracking.borrow_mut().record_all_reads(self.state.id, transaction.batch.commands());
+        }
+        batch.request.batch.append(&command);
+        // After a SELECT in the transaction, the database of later commands depends on the result of EXEC.
+        let changes_database = transaction.database != self.state.database;
+        batch.is_complete |= changes_database;
+        let mut local_bytes = 0;
+        let reply = |command| match command {
+            TransactionCommand::Store => ExecReply::Value,
+            TransactionCommand::Local(request) => {
+                let is_too_long = local_bytes > LOCAL_REPLIES_BYTES_MAX;
+                let encoded = self.call_queued(request.view(), node, is_too_long);
+                local_bytes += encoded.len();
+                ExecReply::Encoded(encoded)
+            }
+        };
+        let replies: Vec<ExecReply> = transaction.commands.into_iter().map(reply).collect();
+        self.queued_bytes += local_bytes;
+        self.queue.push(QueuedReply::Exec(replies, changes_database.then_some(transaction.database)));
+    }
+
+    /// The reply to a command of a transaction that this node answers by itself. `is_too_long` says whether
+    /// the replies before it have reached their limit.
+    fn call_queued(&mut self, request: Request<'_>, node: &NodeInfo, is_too_long: bool) -> Vec<u8> {
+        let words = Words::new(request.iter());
+        let command = commands::find(&words);
+        let checked = command.and_then(|command| {
+            self.check(command, &words, node)?;
+            // If the request was valid, it would be in the batch of the transaction.
+            if commands::is_for_cluster(command, &words) {
+                commands::cluster_settings(&words, node)?;
+            }
+            Ok(command.run)
+        });
+        match checked {
+            Ok(Run::Local(_)) if is_too_long => self.encode(|writer| writer.error(LOCAL_REPLIES_TOO_LONG)),
+            Ok(Run::Local(run)) => self.call(run, &words, node),
+            Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
+            Ok(Run::Special(Special::Select)) => {
+                self.encode(|writer| write_selected(writer, commands::to_database(words[1])))
+            }
+            Ok(Run::Special(Special::Wait)) => match commands::parse_wait(&words[1..]) {
+                Ok(_) => self.encode(|writer| writer.integer(certain_replicas(node))),
+                Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
+            },
+            // EXPECT: the reply is only sent if the transaction was executed, so the revision was right.
+            // UNWATCH: EXEC has already removed the watched keys.
+            _ => b"+OK\r\n".to_vec(),
+        }
+    }
+
+    /// DISCARD: ends the transaction without executing it.
+    pub(super) fn discard(&mut self, output: &mut Vec<u8>) {
+        if self.transaction.take().is_none() {
+            return self.reply(output, |writer| writer.error("ERR DISCARD without MULTI"));
+        }
+        self.unwatch();
+        self.reply_ok(output);
+    }
+
+    /// WATCH: requests the present revisions of the keys from the store. The reply is written when they have
+    /// arrived.
+    pub(super) fn watch(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) {
+        if self.transaction.is_some() {
+            return self.reply(output, |writer| writer.error("ERR WATCH inside MULTI is not allowed"));
+        }
+        let keys = match request.iter().skip(1).map(commands::to_key).collect::<Result<VecDeque<Key>, _>>() {
+            Ok(keys) => keys,
+            Err(error) => return self.reject(&error, output),
+        };
+        let bytes: usize = keys.iter().map(watched_bytes).sum();
+        // All keys have to fit one request for their revisions, and the log entry of the transaction.
+        if self.watched_bytes + bytes > WATCHED_BYTES_MAX || keys.len() > KEYS_PER_COMMAND_MAX {
+            let error = "ERR too many watched keys: the limits are 1 MiB in total and 16384 keys in a WATCH";
+            return self.reply(output, |writer| writer.error(error));
+        }
+        self.watched_bytes += bytes;
+        let database = self.state.database;
+        batch.request.batch.select(database);
+        keys.iter().for_each(|key| batch.request.batch.add(&commands::revision_of(key.as_bytes())));
+        let watch = PendingWatch { database, keys, watched: Vec::new(), error: None, bytes };
+        self.queue.push(QueuedReply::Watch(watch));
+    }
+
+    /// `EXPECT key revision`: the transaction is only executed if the key still has this revision.
+    ///
+    /// EXPECT is sent after MULTI, so that an error in it prevents the whole transaction.
+    pub(super) fn expect(&mut self, request: Request<'_>, output: &mut Vec<u8>) {
+        let key = commands::to_key(request.get(1).unwrap_or_default());
+        let revision = request.get(2).and_then(parse_i64).and_then(|number| u64::try_from(number).ok());
+        let revision = revision.map(Revision).filter(|revision| *revision < Revision::LIMIT);
+        let (Ok(key), Some(revision), Some(transaction)) = (key, revision, &self.transaction) else {
+            let text = "EXPECT needs a key and its revision, and is only allowed inside MULTI";
+            return self.reject(&CommandError::new(text), output);
+        };
+        let bytes = watched_bytes(&key);
+        if self.watched_bytes + bytes > WATCHED_BYTES_MAX {
+            let text = "too many watched keys: the limit is 1 MiB in total";
+            return self.reject(&CommandError::new(text), output);
+        }
+        let watched = WatchedKey { database: transaction.database, key, revision };
+        self.watched_bytes += bytes;
+        self.watched.push(watched);
+        self.queue_request(request, 0, output);
+    }
+
+    /// Whether a WATCH still waits for the revisions of its keys.
+    pub(super) fn has_open_watch(&self) -> bool {
+        self.queue.iter().any(|reply| matches!(reply, QueuedReply::Watch(_)))
+    }
+
+    /// Replies to WATCH, after the store has returned the revisions of all keys or an error.
+    pub(super) fn finish_watch(&mut self, watch: PendingWatch, output: &mut Vec<u8>) {
+        let mut writer = ReplyWriter::new(output, self.state.protocol);
+        if let Some(error) = watch.error {
+            self.watched_bytes -= watch.bytes;
+            return write_value(&mut writer, &Value::Error(error));
+        }
+        self.watched.extend(watch.watched);
+        writer.ok();
+    }
+}
+
+impl PendingWatch {
+    /// Records the store's reply for the next key: its revision, or an error.
+    pub(super) fn add(&mut self, revision: Value) {
+        let key = self.keys.pop_front().expect("every revision belongs to a key");
+        match revision {
+            Value::Integer(revision) => {
+                let revision = Revision(revision.unsigned_abs());
+                self.watched.push(WatchedKey { database: self.database, key, revision });
+            }
+            Value::Error(error) => self.error = Some(error),
+            _ => self.error = Some(MISSING_REPLY.into()),
+        }
+    }
+}
+
+/// The number of other nodes that are certain to have every confirmed write: a leader confirms a write only
+/// after a majority of the voters has stored it.
+pub(super) fn certain_replicas(node: &NodeInfo) -> i64 {
+    i64::try_from(node.quorum() - 1).unwrap_or(i64::MAX)
+}
+
+/// The memory that counts for a watched key.
+pub(super) fn watched_bytes(key: &Key) -> usize {
+    WATCHED_KEY_BYTES + key.as_bytes().len()
+}

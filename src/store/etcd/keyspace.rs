@@ -1,0 +1,129 @@
+//! Connects the metadata of the etcd API with the keys of its database.
+
+use std::any::Any;
+
+use quorate_base::codec;
+
+use super::snapshot::EtcdSnapshot;
+use super::{EtcdKeys, LeaseId};
+use crate::entry::Entry;
+use crate::extension::{Extension, ExtensionSnapshot};
+use crate::table::Table;
+use crate::{ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Store};
+
+/// The value of an entry as the etcd API sees it, which only has strings.
+fn string(entry: Option<&Entry>) -> Option<&[u8]> {
+    if let Object::String(bytes) = entry?.value() { Some(bytes) } else { None }
+}
+
+/// Creates the metadata from its first block in a snapshot.
+pub(crate) fn load(block: &[u8]) -> Option<Box<dyn Extension>> {
+    Some(Box::new(EtcdKeys::of_first(&codec::decode(block).ok()?)?))
+}
+
+impl Extension for EtcdKeys {
+    fn before_change(&mut self, key: &Key, old: Option<&Entry>) {
+        self.note(key.as_bytes(), string(old));
+    }
+
+    fn forget_changes(&mut self) {
+        self.forget_noted();
+    }
+
+    /// All changes of a command are one revision.
+    fn end_command(&mut self, entries: &Table, clock: ClusterTime, version: ClusterVersion) {
+        self.record(None, |key| string(entries.get(&Key::new(key))));
+        EtcdKeys::end_command(self, clock, version);
+    }
+
+    fn next_expiry(&self) -> Option<ClusterTime> {
+        self.leases.first().map(|(end, _)| end)
+    }
+
+    fn expire_next(&mut self) -> Vec<Key> {
+        self.leases.first().map(|(_, id)| self.take_lease(id)).unwrap_or_default()
+    }
+
+    fn digest(&self) -> u64 {
+        EtcdKeys::digest(self)
+    }
+
+    fn snapshot(&self) -> Box<dyn ExtensionSnapshot> {
+        Box::new(EtcdKeys::snapshot(self))
+    }
+
+    fn restore(&mut self, block: &[u8]) -> Option<()> {
+        EtcdKeys::restore(self, codec::decode(block).ok()?)
+    }
+
+    fn duplicate(&self) -> Box<dyn Extension> {
+        Box::new(self.clone())
+    }
+
+    fn equals(&self, other: &dyn Any) -> bool {
+        other.downcast_ref() == Some(self)
+    }
+}
+
+impl ExtensionSnapshot for EtcdSnapshot {
+    fn write_next(&mut self, bytes_max: usize, block: &mut Vec<u8>) -> Option<()> {
+        self.next_part(bytes_max).map(|part| codec::encode_into(&part, block))
+    }
+
+    fn duplicate(&self) -> Box<dyn ExtensionSnapshot> {
+        Box::new(self.clone())
+    }
+}
+
+fn metadata(extension: &mut Option<Box<dyn Extension>>) -> Option<&mut EtcdKeys> {
+    (extension.as_deref_mut()? as &mut dyn Any).downcast_mut()
+}
+
+impl Keyspace {
+    /// What the etcd API needs to know about the keys. `None` if it was never used with this database.
+    pub fn etcd(&self) -> Option<&EtcdKeys> {
+        (self.extension.as_deref()? as &dyn Any).downcast_ref()
+    }
+
+    /// Like [`Keyspace::etcd`], to change leases or to delete old changes.
+    pub fn etcd_mut(&mut self) -> Option<&mut EtcdKeys> {
+        metadata(&mut self.extension)
+    }
+
+    /// From now on, records what the etcd API needs to know about the keys. The first call takes time
+    /// proportional to the number of keys.
+    pub fn enable_etcd(&mut self) {
+        if self.extension.is_none() {
+            let strings = self.entries.iter().filter(|(_, entry)| string(Some(entry)).is_some());
+            self.extension = Some(Box::new(EtcdKeys::new(strings.map(|(key, _)| key.as_bytes()))));
+        }
+    }
+
+    /// Adds the changes since the previous call of this function to the history for the etcd API. From now
+    /// on, the keys that were written belong to `lease`, or to no lease if it is `None`.
+    pub fn record_etcd_changes(&mut self, lease: Option<LeaseId>) {
+        if let Some(etcd) = metadata(&mut self.extension) {
+            etcd.record(lease, |key| string(self.entries.get(&Key::new(key))));
+        }
+    }
+
+    /// Deletes a lease with its keys.
+    pub fn end_lease(&mut self, id: LeaseId) {
+        let keys = self.etcd_mut().map(|etcd| etcd.take_lease(id)).unwrap_or_default();
+        keys.iter().for_each(|key| drop(self.take(key)));
+        self.record_etcd_changes(None);
+    }
+
+    /// The hash for the hash requests of the etcd maintenance API. It covers all entries, and is equal on all
+    /// nodes that have executed the same commands. Leases do not count: their renewals have no revision.
+    pub fn etcd_hash(&self) -> u32 {
+        u32::try_from(self.digest >> 32).expect("32 bits")
+    }
+}
+
+impl Store {
+    /// When the next lease of the etcd API ends.
+    pub fn next_lease_end(&self) -> Option<ClusterTime> {
+        self.databases().get(Database::ETCD).extension_expiry()
+    }
+}

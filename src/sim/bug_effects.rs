@@ -98,14 +98,7 @@ impl World {
                     node.group.replica.write_completed(ack);
                 }
             }
-            Bug::TrustLoggedLeases => {
-                let states = node.group.replica.leader_states.iter_mut().filter(|state| state.is_new());
-                for renewals in
-                    states.filter_map(|state| (&mut **state as &mut dyn Any).downcast_mut::<Renewals>())
-                {
-                    renewals.set_logged(&LoggedRenewals::All(ClusterTime::default()));
-                }
-            }
+            Bug::TrustLoggedLeases => trust_logged_leases(node),
             Bug::SubmitTwice => {
                 let queue = &mut node.group.pending.queue;
                 let copies: Vec<_> = queue.iter().cloned().collect();
@@ -715,4 +708,12 @@ fn without_watch(batch: &Batch) -> Batch {
         }
     }
     altered
+}
+
+/// A new leader acts as if it had renewed all leases already.
+fn trust_logged_leases(node: &mut Node) {
+    let states = node.group.replica.leader_states.iter_mut().filter(|state| state.is_new());
+    for renewals in states.filter_map(|state| (&mut **state as &mut dyn Any).downcast_mut::<Renewals>()) {
+        renewals.set_logged(&LoggedRenewals::All(ClusterTime::default()));
+    }
 }

@@ -34,14 +34,17 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "cluster" -2 [CONTAINER] [] Keys::None,
         "cluster" "3.0.0" "Depends on the subcommand"
         "Container for cluster commands."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "cluster|countkeysinslot" 3 [STALE] [] Keys::None,
         "cluster" "3.0.0" "O(N) with N keys"
         "Returns the number of keys in a hash slot."
+        syntax "slot"
         => Run::Read(count_keys_in_slot);
     "cluster|getkeysinslot" 4 [STALE] [] Keys::None,
         "cluster" "3.0.0" "O(N) with N keys"
         "Returns keys in a hash slot."
+        syntax "slot count"
         => Run::Read(get_keys_in_slot);
     "cluster|help" 2 [LOADING STALE] [] Keys::None,
         "cluster" "5.0.0" "O(1)"
@@ -54,6 +57,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "cluster|keyslot" 3 [STALE] [] Keys::None,
         "cluster" "3.0.0" "O(N) with N bytes"
         "Returns the hash slot of a key."
+        syntax "key"
         => Run::Local(keyslot);
     "cluster|links" 2 [STALE] [] Keys::None,
         "cluster" "7.0.0" "O(1)"
@@ -74,6 +78,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "cluster|replicas" 3 [ADMIN STALE] [] Keys::None,
         "cluster" "5.0.0" "O(N) with N replicas"
         "Returns the replicas of a node."
+        syntax "node-id"
         => Run::Local(replicas);
     "cluster|shards" 2 [LOADING STALE] [] Keys::None,
         "cluster" "7.0.0" "O(N) with N replicas"
@@ -86,10 +91,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "raft.add" -3 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Adds a node to the cluster, which becomes a voter when it has caught up."
+        syntax "node address [REPLACING node | LEARNER]"
         => Run::Special(Special::RaftAdd);
     "raft.backup" -1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(N) with N keys for a new snapshot, O(1) for a chunk of it"
         "Copies a snapshot of this node, including the users; see quorate backup."
+        syntax "[index [term offset]]"
         => Run::Special(Special::RaftBackup);
     "raft.members" 1 [ADMIN LOADING STALE] [ADMIN] Keys::None,
         "cluster" "1.0.0" "O(N) with N members"
@@ -98,14 +105,17 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "raft.promote" -2 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Makes a learner a voter; may remove another member in the same step."
+        syntax "node [REPLACING node]"
         => Run::Special(Special::RaftPromote);
     "raft.remove" 2 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Removes a member."
+        syntax "node"
         => Run::Special(Special::RaftRemove);
     "raft.transfer" -1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Transfers the leadership to another node."
+        syntax "[node]"
         => Run::Special(Special::RaftTransfer);
     "_version" 2 [WRITE INTERNAL] [] Keys::None,
         "cluster" "1.0.0" "O(1)"

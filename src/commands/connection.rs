@@ -26,18 +26,22 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "hello" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Keys::None,
         "connection" "6.0.0" "O(1)"
         "Selects the protocol version; may also authenticate and name the connection."
+        syntax "[protover [AUTH username password] [SETNAME name]]"
         => Run::Special(Special::Hello);
     "auth" -2 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
         "Authenticates the connection."
+        syntax "[username] password"
         => Run::Special(Special::Auth);
     "ping" -1 [FAST] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
         "Returns PONG or the given message."
+        syntax "[message]"
         => Run::Local(ping);
     "echo" 2 [LOADING STALE FAST] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
         "Returns the given message."
+        syntax "message"
         => Run::Local(echo);
     "quit" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
@@ -50,6 +54,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "select" 2 [LOADING STALE FAST] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
         "Selects the database of the connection."
+        syntax "index"
         => Run::Special(Special::Select);
     "asking" 1 [FAST] [CONNECTION] Keys::None,
         "cluster" "3.0.0" "O(1)"
@@ -66,10 +71,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "client" -2 [CONTAINER] [] Keys::None,
         "connection" "2.4.0" "Depends on the subcommand"
         "Container for connection commands."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "client|caching" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "6.0.0" "O(1)"
         "Controls whether the keys of the next command are tracked."
+        syntax "<YES | NO>"
         => Run::Local(tracking::caching);
     "client|getname" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "2.6.9" "O(1)"
@@ -94,38 +101,47 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "client|kill" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "2.4.0" "O(N) with N connections"
         "Closes connections."
+        syntax "<address | filter value [filter value ...]>"
         => Run::Special(Special::ClientKill);
     "client|list" -2 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "2.4.0" "O(N) with N connections"
         "Returns information about all connections."
+        syntax "[TYPE type | ID id [id ...]]"
         => Run::Special(Special::ClientList);
     "client|no-evict" 3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "7.0.0" "O(1)"
         "Accepted for compatibility; has no effect."
+        syntax "<ON | OFF>"
         => Run::Local(on_or_off);
     "client|no-touch" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "7.2.0" "O(1)"
         "Accepted for compatibility; has no effect."
+        syntax "<ON | OFF>"
         => Run::Local(on_or_off);
     "client|pause" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "2.9.50" "O(1)"
         "Lets the commands of all clients of this node wait for some time."
+        syntax "milliseconds [WRITE | ALL]"
         => Run::Local(clients::pause);
     "client|reply" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "3.2.0" "O(1)"
         "Controls whether the connection gets replies."
+        syntax "<ON | OFF | SKIP>"
         => Run::Subscription(clients::reply);
     "client|setinfo" 4 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "7.2.0" "O(1)"
         "Sets the name or the version of the client library, for CLIENT LIST."
+        syntax "<LIB-NAME name | LIB-VER version>"
         => Run::Local(clients::set_info);
     "client|setname" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "2.6.9" "O(1)"
         "Sets the name of the connection."
+        syntax "name"
         => Run::Local(client_setname);
     "client|tracking" -3 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "6.0.0" "O(1)"
         "Controls whether the client is told when keys change that it has cached."
+        syntax "<ON | OFF> [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]"
         => Run::Special(Special::ClientTracking);
     "client|trackinginfo" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "6.2.0" "O(1)"
@@ -134,6 +150,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "client|unblock" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "5.0.0" "O(log N) with N connections"
         "Ends the wait of a client that is blocked."
+        syntax "id [TIMEOUT | ERROR]"
         => Run::Special(Special::ClientUnblock);
     "client|unpause" 2 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "6.2.0" "O(1)"

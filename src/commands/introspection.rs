@@ -24,6 +24,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "command" -1 [LOADING STALE CONTAINER] [CONNECTION] Keys::None,
         "server" "2.8.13" "O(N) with N commands"
         "Returns information about all commands."
+        syntax "[subcommand [argument ...]]"
         => Run::Local(all);
     "command|count" 2 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "2.8.13" "O(1)"
@@ -32,14 +33,17 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "command|docs" -2 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "7.0.0" "O(N) with N commands asked for"
         "Returns the documentation of commands."
+        syntax "[command ...]"
         => Run::Local(docs);
     "command|getkeys" -3 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "2.8.13" "O(N) with N arguments"
         "Returns the keys of a command."
+        syntax "command [argument ...]"
         => Run::Local(|call| keys(call, false));
     "command|getkeysandflags" -3 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "7.0.0" "O(N) with N arguments"
         "Returns the keys of a command and how it uses them."
+        syntax "command [argument ...]"
         => Run::Local(|call| keys(call, true));
     "command|help" 2 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "5.0.0" "O(1)"
@@ -48,10 +52,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "command|info" -2 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "2.8.13" "O(N) with N commands asked for"
         "Returns information about the given commands."
+        syntax "[command ...]"
         => Run::Local(info);
     "command|list" -2 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "7.0.0" "O(N) with N commands"
         "Returns the names of commands."
+        syntax "[FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]"
         => Run::Local(list);
 };
 

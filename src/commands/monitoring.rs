@@ -27,6 +27,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "latency" -2 [CONTAINER] [] Keys::None,
         "server" "2.8.13" "Depends on the subcommand"
         "Container for latency commands."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "latency|doctor" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
@@ -35,6 +36,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "latency|graph" 3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
         "Returns a graph of the latencies of an event."
+        syntax "event"
         => Run::Local(latency_graph);
     "latency|help" 2 [LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
@@ -43,10 +45,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "latency|histogram" -2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "7.0.0" "O(N) with N commands asked for"
         "Returns the latencies of commands as histograms."
+        syntax "[command ...]"
         => Run::Local(latency_histogram);
     "latency|history" 3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
         "Returns the latencies of an event."
+        syntax "event"
         => Run::Local(latency_history);
     "latency|latest" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
@@ -55,14 +59,17 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "latency|reset" -2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
         "Deletes the recorded latencies."
+        syntax "[event ...]"
         => Run::Local(latency_reset);
     "slowlog" -2 [CONTAINER] [] Keys::None,
         "server" "2.2.12" "Depends on the subcommand"
         "Container for slow log commands."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "slowlog|get" -2 [ADMIN LOADING STALE] [] Keys::None,
         "server" "2.2.12" "O(N) with N answers"
         "Returns the slow log."
+        syntax "[count]"
         => Run::Local(slowlog_get);
     "slowlog|help" 2 [LOADING STALE] [] Keys::None,
         "server" "6.2.0" "O(1)"

@@ -30,42 +30,52 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "publish" 3 [PUBSUB LOADING STALE FAST VERSION_4] [] Keys::None,
         "pubsub" "2.0.0" "O(N+M) with N subscribers of the channel and M patterns"
         "Sends a message to the subscribers of a channel on all nodes."
+        syntax "channel message"
         => Run::Publish { is_sharded: false };
     "subscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N channels"
         "Subscribes to channels."
+        syntax "channel [channel ...]"
         => Run::Subscription(|call| subscribe(call, Kind::Channel));
     "unsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N channels"
         "Unsubscribes from channels, or from all of them."
+        syntax "[channel ...]"
         => Run::Subscription(|call| unsubscribe(call, Kind::Channel));
     "psubscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N patterns"
         "Subscribes to the channels that match patterns."
+        syntax "pattern [pattern ...]"
         => Run::Subscription(|call| subscribe(call, Kind::Pattern));
     "punsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N patterns"
         "Unsubscribes from patterns, or from all of them."
+        syntax "[pattern ...]"
         => Run::Subscription(|call| unsubscribe(call, Kind::Pattern));
     "spublish" 3 [PUBSUB LOADING STALE FAST VERSION_4] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N subscribers of the shard channel"
         "Sends a message to the subscribers of a shard channel on all nodes."
+        syntax "channel message"
         => Run::Publish { is_sharded: true };
     "ssubscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Subscribes to shard channels."
+        syntax "channel [channel ...]"
         => Run::Subscription(|call| subscribe(call, Kind::ShardChannel));
     "sunsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Unsubscribes from shard channels, or from all of them."
+        syntax "[channel ...]"
         => Run::Subscription(|call| unsubscribe(call, Kind::ShardChannel));
     "pubsub" -2 [CONTAINER] [] Keys::None,
         "pubsub" "2.8.0" "Depends on the subcommand"
         "Container for commands about subscriptions."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "pubsub|channels" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "2.8.0" "O(N) with N channels"
         "Returns the channels with subscribers on this node."
+        syntax "[pattern]"
         => Run::Local(|call| channels_with_subscribers(call, Kind::Channel));
     "pubsub|help" 2 [LOADING STALE] [] Keys::None,
         "pubsub" "6.2.0" "O(1)"
@@ -78,14 +88,17 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "pubsub|numsub" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "2.8.0" "O(N) with N channels"
         "Returns the number of subscribers of channels on this node."
+        syntax "[channel ...]"
         => Run::Local(|call| subscriber_counts(call, Kind::Channel));
     "pubsub|shardchannels" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Returns the shard channels with subscribers on this node."
+        syntax "[pattern]"
         => Run::Local(|call| channels_with_subscribers(call, Kind::ShardChannel));
     "pubsub|shardnumsub" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Returns the number of subscribers of shard channels on this node."
+        syntax "[channel ...]"
         => Run::Local(|call| subscriber_counts(call, Kind::ShardChannel));
 };
 

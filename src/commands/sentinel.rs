@@ -19,14 +19,17 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "sentinel" -2 [CONTAINER] [] Keys::None,
         "sentinel" "2.8.4" "Depends on the subcommand"
         "Container for Sentinel commands."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "sentinel|ckquorum" 3 [LOADING STALE] [] Keys::None,
         "sentinel" "2.8.4" "O(N) with N nodes"
         "Returns whether a majority of the nodes is connected."
+        syntax "master-name"
         => Run::Local(|call| answer(call, check_quorum));
     "sentinel|get-master-addr-by-name" 3 [LOADING STALE] [] Keys::None,
         "sentinel" "2.8.4" "O(N) with N nodes"
         "Returns the address of the leader for clients."
+        syntax "master-name"
         => Run::Local(master_address);
     "sentinel|help" 2 [LOADING STALE] [] Keys::None,
         "sentinel" "6.2.0" "O(1)"
@@ -35,6 +38,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "sentinel|master" 3 [LOADING STALE] [] Keys::None,
         "sentinel" "2.8.4" "O(N) with N nodes"
         "Returns the state of the leader."
+        syntax "master-name"
         => Run::Local(|call| answer(call, master));
     "sentinel|masters" 2 [LOADING STALE] [] Keys::None,
         "sentinel" "2.8.4" "O(N) with N nodes"
@@ -47,14 +51,17 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "sentinel|replicas" 3 [LOADING STALE] [] Keys::None,
         "sentinel" "5.0.0" "O(N) with N nodes"
         "Returns the state of the followers."
+        syntax "master-name"
         => Run::Local(|call| answer(call, replicas));
     "sentinel|sentinels" 3 [LOADING STALE] [] Keys::None,
         "sentinel" "2.8.4" "O(N) with N nodes"
         "Returns the other nodes, which all answer these commands."
+        syntax "master-name"
         => Run::Local(|call| answer(call, sentinels));
     "sentinel|slaves" 3 [LOADING STALE] [] Keys::None,
         "sentinel" "2.8.4" "O(N) with N nodes"
         "Returns the state of the followers."
+        syntax "master-name"
         => Run::Local(|call| answer(call, replicas));
 };
 

@@ -16,10 +16,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "config" -2 [CONTAINER] [] Keys::None,
         "server" "2.0.0" "Depends on the subcommand"
         "Container for configuration commands."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "config|get" -3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.0.0" "O(N) with N patterns"
         "Returns the values of settings."
+        syntax "parameter [parameter ...]"
         => Run::Local(settings::get);
     "config|help" 2 [LOADING STALE] [] Keys::None,
         "server" "5.0.0" "O(1)"
@@ -36,10 +38,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "config|set" -4 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.0.0" "O(N) with N settings"
         "Changes settings."
+        syntax "parameter value [parameter value ...]"
         => Run::Local(settings::set);
     "info" -1 [LOADING STALE] [DANGEROUS] Keys::None,
         "server" "1.0.0" "O(1)"
         "Returns information about the server."
+        syntax "[section ...]"
         => Run::Local(info::info);
     "dbsize" 1 [READONLY FAST] [KEYSPACE] Keys::None,
         "server" "1.0.0" "O(1)"
@@ -60,6 +64,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "bgsave" -1 [ADMIN NOSCRIPT] [] Keys::None,
         "server" "1.0.0" "O(1)"
         "Takes a snapshot of this node in the background."
+        syntax "[SCHEDULE]"
         => Run::Local(|call| take_snapshot(call, "Background saving started"));
     "bgrewriteaof" 1 [ADMIN NOSCRIPT] [] Keys::None,
         "server" "1.0.0" "O(1)"
@@ -68,6 +73,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "module" -2 [CONTAINER] [] Keys::None,
         "server" "4.0.0" "Depends on the subcommand"
         "Container for module commands."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "module|help" 2 [LOADING STALE] [] Keys::None,
         "server" "5.0.0" "O(1)"
@@ -80,6 +86,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "lolwut" -1 [READONLY FAST] [] Keys::None,
         "server" "5.0.0" "O(1)"
         "Returns the versions of Redis and of quorate."
+        syntax "[VERSION version]"
         => Run::Local(lolwut);
     "role" 1 [NOSCRIPT LOADING STALE FAST] [ADMIN DANGEROUS] Keys::None,
         "server" "2.8.12" "O(1)"
@@ -88,6 +95,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "wait" 3 [NOSCRIPT] [CONNECTION] Keys::None,
         "generic" "3.0.0" "O(1)"
         "Waits until this number of other nodes have the writes of the connection. Returns their number."
+        syntax "numreplicas timeout"
         => Run::Special(Special::Wait);
     "_replicas" -1 [READONLY INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(N) with N nodes"
@@ -96,18 +104,22 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI ALLOW_BUSY] [] Keys::None,
         "server" "1.0.0" "O(1)"
         "Stops the server."
+        syntax "[NOSAVE | SAVE] [NOW] [FORCE]"
         => Run::Local(shutdown);
     "flushdb" -1 [WRITE] [KEYSPACE DANGEROUS] Keys::None,
         "server" "1.0.0" "O(N) with N keys in the database"
         "Deletes all keys of the database."
+        syntax "[ASYNC | SYNC]"
         => Run::Write(flush_database);
     "flushall" -1 [WRITE] [KEYSPACE DANGEROUS] Keys::None,
         "server" "1.0.0" "O(N) with N keys in all databases"
         "Deletes all keys of all databases."
+        syntax "[ASYNC | SYNC]"
         => Run::WriteDatabases(flush_all);
     "swapdb" 3 [WRITE FAST VERSION_4] [KEYSPACE DANGEROUS] Keys::None,
         "server" "4.0.0" "O(1)"
         "Exchanges the keys of two databases."
+        syntax "index1 index2"
         => Run::WriteDatabases(swap);
 };
 

@@ -37,6 +37,9 @@ pub struct Command {
     pub complexity: &'static str,
     /// A summary of the command in one sentence.
     pub summary: &'static str,
+    /// The arguments after the name. Words in capitals are literal, `[a]` is optional, `<a | b>` is a choice,
+    /// and `...` repeats the content of its brackets. Empty if there are no arguments.
+    pub syntax: &'static str,
     /// How it is executed.
     pub run: Run,
     /// The index of this row in the table of all commands.
@@ -607,7 +610,8 @@ impl Command {
 macro_rules! commands {
     ($(
         $name:literal $arity:literal [$($flag:ident)*] [$($category:ident)*] $keys:expr,
-            $group:literal $since:literal $complexity:literal $summary:literal => $run:expr;
+            $group:literal $since:literal $complexity:literal $summary:literal
+            $(syntax $syntax:literal)? => $run:expr;
     )*) => {
         &[$($crate::spec::Command {
             name: $name,
@@ -621,6 +625,7 @@ macro_rules! commands {
             since: $since,
             complexity: $complexity,
             summary: $summary,
+            syntax: concat!($($syntax)?),
             run: $run,
             // The real index is set when all rows are put into one table.
             row: 0,

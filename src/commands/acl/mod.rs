@@ -46,26 +46,32 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "acl" -2 [CONTAINER] [] Keys::None,
         "server" "6.0.0" "Depends on the subcommand"
         "Container for commands about users."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "acl|cat" -2 [NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
         "Lists the categories, or the commands of one."
+        syntax "[category]"
         => Run::Local(cat);
     "acl|deluser" -3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
         "Deletes users."
+        syntax "username [username ...]"
         => Run::WriteUsers(delete);
     "acl|dryrun" -4 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "7.0.0" "O(1)"
         "Returns whether a user may execute a command, without executing it."
+        syntax "username command [argument ...]"
         => Run::ReadUsers(dry_run);
     "acl|genpass" -2 [NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
         "Generates a password."
+        syntax "[bits]"
         => Run::Local(generate_password);
     "acl|getuser" 3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(N) with N rules"
         "Returns the rules of a user."
+        syntax "username"
         => Run::ReadUsers(get);
     "acl|help" 2 [LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
@@ -82,6 +88,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "acl|log" -2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(N) with N entries"
         "Returns the latest requests that were denied to clients of this node."
+        syntax "[count | RESET]"
         => Run::Local(denials::log);
     "acl|save" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
@@ -90,6 +97,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "acl|setuser" -3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(N) with N rules"
         "Creates a user or changes its rules."
+        syntax "username [rule ...]"
         => Run::WriteUsers(set);
     "acl|users" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(N) with N users"

@@ -14,10 +14,13 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "bitfield" -2 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::One(usage::RW_VARIABLE),
         "bitmap" "3.2.0" "O(N) with N operations"
         "Reads and changes integers of any width in a value."
+        syntax "key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW \
+                <WRAP | SAT | FAIL> ...]"
         => Run::Write(bitfield);
     "bitfield_ro" -2 [READONLY FAST VERSION_4] [BITMAP] Keys::One(usage::RO_ACCESS),
         "bitmap" "6.0.0" "O(N) with N operations"
         "Reads integers of any width in a value."
+        syntax "key [GET type offset ...]"
         => Run::Read(bitfield_ro);
 };
 

@@ -13,22 +13,27 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "setbit" 4 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::One(usage::RW_ACCESS_UPDATE),
         "bitmap" "2.2.0" "O(1)"
         "Sets or clears a bit of a value. Returns the old bit."
+        syntax "key offset value"
         => Run::Write(setbit);
     "getbit" 3 [READONLY FAST VERSION_4] [BITMAP] Keys::One(usage::RO_ACCESS),
         "bitmap" "2.2.0" "O(1)"
         "Returns a bit of a value."
+        syntax "key offset"
         => Run::Read(getbit);
     "bitcount" -2 [READONLY VERSION_4] [BITMAP] Keys::One(usage::RO_ACCESS),
         "bitmap" "2.6.0" "O(N) with N bytes"
         "Counts the bits of a value that are set."
+        syntax "key [start end [BYTE | BIT]]"
         => Run::Read(bitcount);
     "bitpos" -3 [READONLY VERSION_4] [BITMAP] Keys::One(usage::RO_ACCESS),
         "bitmap" "2.8.7" "O(N) with N bytes"
         "Returns the position of the first bit that is set or clear."
+        syntax "key bit [start [end [BYTE | BIT]]]"
         => Run::Read(bitpos);
     "bitop" -4 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::AfterOperation(usage::OW_UPDATE, usage::RO_ACCESS),
         "bitmap" "2.6.0" "O(N) with N bytes"
         "Combines the bits of several values, and stores the result."
+        syntax "<AND | OR | XOR | NOT> destination key [key ...]"
         => Run::Write(bitop);
 };
 

@@ -28,40 +28,48 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "blpop" -3 [WRITE NOSCRIPT BLOCKING VERSION_4] [LIST] Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "list" "2.0.0" "O(N) with N keys"
         "Removes and returns the first value of a list. Waits until one of the lists has a value."
+        syntax "key [key ...] timeout"
         => Run::Write(pop);
     "brpop" -3 [WRITE NOSCRIPT BLOCKING VERSION_4] [LIST] Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "list" "2.0.0" "O(N) with N keys"
         "Removes and returns the last value of a list. Waits until one of the lists has a value."
+        syntax "key [key ...] timeout"
         => Run::Write(pop);
     "blmove" 6 [WRITE DENYOOM NOSCRIPT BLOCKING VERSION_4] [LIST]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "6.2.0" "O(1)"
         "Moves a value from one list to another. Waits until there is one."
+        syntax "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout"
         => Run::Write(pop);
     "brpoplpush" 4 [WRITE DENYOOM NOSCRIPT BLOCKING VERSION_4] [LIST]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "2.2.0" "O(1)"
         "Moves the last value of a list to the start of another. Waits until there is one."
+        syntax "source destination timeout"
         => Run::Write(pop);
     "blmpop" -5 [WRITE BLOCKING MOVABLEKEYS VERSION_4] [LIST]
         Keys::NumberedAfterTimeout(usage::RW_ACCESS_DELETE),
         "list" "7.0.0" "O(N+M) with N keys and M values returned"
         "Removes and returns values of a list. Waits until one of the lists has a value."
+        syntax "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]"
         => Run::Write(pop);
     "bzpopmin" -3 [WRITE NOSCRIPT BLOCKING FAST VERSION_4] [SORTEDSET]
         Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(log N) with N members"
         "Removes and returns the member with the lowest score. Waits until one of the sets has a member."
+        syntax "key [key ...] timeout"
         => Run::Write(pop);
     "bzpopmax" -3 [WRITE NOSCRIPT BLOCKING FAST VERSION_4] [SORTEDSET]
         Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(log N) with N members"
         "Removes and returns the member with the highest score. Waits until one of the sets has a member."
+        syntax "key [key ...] timeout"
         => Run::Write(pop);
     "bzmpop" -5 [WRITE BLOCKING MOVABLEKEYS VERSION_4] [SORTEDSET]
         Keys::NumberedAfterTimeout(usage::RW_ACCESS_DELETE),
         "sorted-set" "7.0.0" "O(K+M log N) with K keys and N members, M of them removed"
         "Removes and returns members of a sorted set. Waits until one of the sets has a member."
+        syntax "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]"
         => Run::Write(pop);
     "_block" 4 [WRITE INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "Depends on the command"

@@ -45,38 +45,47 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "expire" -3 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "1.0.0" "O(1)"
         "Sets the expiry time of a key in seconds from now."
+        syntax "key seconds [NX | XX | GT | LT]"
         => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Now));
     "pexpire" -3 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "2.6.0" "O(1)"
         "Sets the expiry time of a key in milliseconds from now."
+        syntax "key milliseconds [NX | XX | GT | LT]"
         => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Now));
     "expireat" -3 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "1.2.0" "O(1)"
         "Sets the expiry time of a key as Unix time in seconds."
+        syntax "key unix-seconds [NX | XX | GT | LT]"
         => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Epoch));
     "pexpireat" -3 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "2.6.0" "O(1)"
         "Sets the expiry time of a key as Unix time in milliseconds."
+        syntax "key unix-milliseconds [NX | XX | GT | LT]"
         => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Epoch));
     "persist" 2 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "2.2.0" "O(1)"
         "Removes the expiry time of a key."
+        syntax "key"
         => Run::Write(persist);
     "ttl" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "1.0.0" "O(1)"
         "Returns the remaining time to live of a key in seconds."
+        syntax "key"
         => Run::Read(|store, args| ttl(store, args, Unit::Seconds, TimeBase::Now));
     "pttl" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "2.6.0" "O(1)"
         "Returns the remaining time to live of a key in milliseconds."
+        syntax "key"
         => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Now));
     "expiretime" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "7.0.0" "O(1)"
         "Returns the expiry time of a key as Unix time in seconds."
+        syntax "key"
         => Run::Read(|store, args| ttl(store, args, Unit::Seconds, TimeBase::Epoch));
     "pexpiretime" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "7.0.0" "O(1)"
         "Returns the expiry time of a key as Unix time in milliseconds."
+        syntax "key"
         => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Epoch));
     "_expire" 1 [WRITE INTERNAL] [] Keys::None,
         "generic" "1.0.0" "O(N)"

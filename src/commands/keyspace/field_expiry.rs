@@ -16,38 +16,47 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "hexpire" -6 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "7.4.0" "O(N) with N fields"
         "Sets the expiry time of fields in seconds from now."
+        syntax "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
         => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Now));
     "hpexpire" -6 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "7.4.0" "O(N) with N fields"
         "Sets the expiry time of fields in milliseconds from now."
+        syntax "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
         => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Now));
     "hexpireat" -6 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "7.4.0" "O(N) with N fields"
         "Sets the expiry time of fields as Unix time in seconds."
+        syntax "key unix-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
         => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Epoch));
     "hpexpireat" -6 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "7.4.0" "O(N) with N fields"
         "Sets the expiry time of fields as Unix time in milliseconds."
+        syntax "key unix-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
         => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Epoch));
     "hpersist" -5 [WRITE FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "7.4.0" "O(N) with N fields"
         "Removes the expiry times of fields."
+        syntax "key FIELDS numfields field [field ...]"
         => Run::Write(hpersist);
     "httl" -5 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "7.4.0" "O(N) with N fields"
         "Returns the remaining time to live of fields in seconds."
+        syntax "key FIELDS numfields field [field ...]"
         => Run::Read(|store, args| ttl(store, args, Unit::Seconds, TimeBase::Now));
     "hpttl" -5 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "7.4.0" "O(N) with N fields"
         "Returns the remaining time to live of fields in milliseconds."
+        syntax "key FIELDS numfields field [field ...]"
         => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Now));
     "hexpiretime" -5 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "7.4.0" "O(N) with N fields"
         "Returns the expiry times of fields as Unix time in seconds."
+        syntax "key FIELDS numfields field [field ...]"
         => Run::Read(|store, args| ttl(store, args, Unit::Seconds, TimeBase::Epoch));
     "hpexpiretime" -5 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "7.4.0" "O(N) with N fields"
         "Returns the expiry times of fields as Unix time in milliseconds."
+        syntax "key FIELDS numfields field [field ...]"
         => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Epoch));
 };
 

@@ -23,26 +23,34 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "geoadd" -5 [WRITE DENYOOM VERSION_4] [GEO] Keys::One(usage::RW_UPDATE),
         "geo" "3.2.0" "O(log(N)) for each member"
         "Adds members with positions, or changes positions."
+        syntax "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]"
         => Run::Write(add);
     "geodist" -4 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(1)"
         "Returns the distance between two members."
+        syntax "key member1 member2 [M | KM | FT | MI]"
         => Run::Read(distance);
     "geohash" -2 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members requested"
         "Returns positions as geohashes."
+        syntax "key [member ...]"
         => Run::Read(|store, args| of_members(store, args, geohash, &Value::Nil));
     "geopos" -2 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members requested"
         "Returns positions as longitudes and latitudes."
+        syntax "key [member ...]"
         => Run::Read(|store, args| of_members(store, args, coordinates, &Value::NilArray));
     "geosearch" -7 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "6.2.0" "O(N) with N members near the area"
         "Returns the members in a circle or a box."
+        syntax "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius unit | BYBOX \
+                width height unit> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"
         => Run::Read(search);
     "geosearchstore" -8 [WRITE DENYOOM LARGE VERSION_5] [GEO] Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
         "geo" "6.2.0" "O(N) with N members near the area"
         "Stores the members in a circle or a box, with their positions or distances."
+        syntax "destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius \
+                unit | BYBOX width height unit> [ASC | DESC] [COUNT count [ANY]] [STOREDIST]"
         => Run::Write(search_and_store);
     "_georadiusstore" -8 [WRITE DENYOOM INTERNAL LARGE VERSION_5] [GEO]
         Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
@@ -52,18 +60,25 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "georadius" -6 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
         "Returns or stores the members in a circle around a position."
+        syntax "key longitude latitude radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] \
+                [ASC | DESC] [STORE key | STOREDIST key]"
         => Run::Read(search);
     "georadius_ro" -6 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.10" "O(N) with N members near the area"
         "Returns the members in a circle around a position."
+        syntax "key longitude latitude radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] \
+                [ASC | DESC]"
         => Run::Read(search);
     "georadiusbymember" -5 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
         "Returns or stores the members in a circle around a member."
+        syntax "key member radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] \
+                [STORE key | STOREDIST key]"
         => Run::Read(search);
     "georadiusbymember_ro" -5 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.10" "O(N) with N members near the area"
         "Returns the members in a circle around a member."
+        syntax "key member radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]"
         => Run::Read(search);
 };
 

@@ -14,66 +14,82 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "hset" -4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "2.0.0" "O(N) with N fields"
         "Sets fields of a hash. Returns the number of new fields."
+        syntax "key field value [field value ...]"
         => Run::Write(|store, args| set(store, args).map(Value::count));
     "hmset" -4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "2.0.0" "O(N) with N fields"
         "Sets fields of a hash."
+        syntax "key field value [field value ...]"
         => Run::Write(|store, args| set(store, args).map(|_| Value::Okay));
     "hsetnx" 4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_INSERT),
         "hash" "2.0.0" "O(1)"
         "Sets a field of a hash if the field does not exist."
+        syntax "key field value"
         => Run::Write(setnx);
     "hget" 3 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(1)"
         "Returns the value of a field."
+        syntax "key field"
         => Run::Read(get);
     "hmget" -3 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields requested"
         "Returns the values of several fields."
+        syntax "key field [field ...]"
         => Run::Read(mget);
     "hgetall" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields and values of a hash."
+        syntax "key"
         => Run::Read(|store, args| all(store, args, |field, value| [field, value]).map(Value::Map));
     "hkeys" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields of a hash."
+        syntax "key"
         => Run::Read(|store, args| all(store, args, |field, _| [field]).map(Value::Array));
     "hvals" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all values of a hash."
+        syntax "key"
         => Run::Read(|store, args| all(store, args, |_, value| [value]).map(Value::Array));
     "hlen" 2 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO),
         "hash" "2.0.0" "O(1)"
         "Returns the number of fields of a hash."
+        syntax "key"
         => Run::Read(length);
     "hexists" 3 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO),
         "hash" "2.0.0" "O(1)"
         "Returns whether a field exists."
+        syntax "key field"
         => Run::Read(|store, args| Ok(Value::flag(value_of(store, args)?.is_some())));
     "hstrlen" 3 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO),
         "hash" "3.2.0" "O(1)"
         "Returns the length of the value of a field."
+        syntax "key field"
         => Run::Read(|store, args| Ok(Value::count(value_of(store, args)?.map_or(0, <[u8]>::len))));
     "hdel" -3 [WRITE FAST VERSION_4] [HASH] Keys::One(usage::RW_DELETE),
         "hash" "2.0.0" "O(N) with N fields to delete"
         "Deletes fields of a hash."
+        syntax "key field [field ...]"
         => Run::Write(delete);
     "hincrby" 4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_ACCESS_UPDATE),
         "hash" "2.0.0" "O(1)"
         "Increments the integer value of a field."
+        syntax "key field increment"
         => Run::Write(incrby);
     "hincrbyfloat" 4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_ACCESS_UPDATE),
         "hash" "2.6.0" "O(1)"
         "Increments the floating-point value of a field."
+        syntax "key field increment"
         => Run::Write(incrbyfloat);
     "hrandfield" -2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "6.2.0" "O(N) with N fields returned"
         "Returns random fields of a hash."
+        syntax "key [count [WITHVALUES]]"
         => Run::Read(random_field);
     "hscan" -3 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.8.0" "O(1) for a call, O(N) for all N fields"
         "Iterates over the fields of a hash, some with each call."
+        syntax "key cursor [MATCH pattern] [COUNT count] [NOVALUES]"
         => Run::Read(scan);
 };
 

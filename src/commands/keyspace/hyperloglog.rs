@@ -25,15 +25,18 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "pfadd" -2 [WRITE DENYOOM FAST VERSION_4] [HYPERLOGLOG] Keys::One(usage::RW_INSERT),
         "hyperloglog" "2.8.9" "O(N) with N elements"
         "Adds elements to a HyperLogLog. Returns whether its estimate may have changed."
+        syntax "key [element ...]"
         => Run::Write(add);
     "pfcount" -2 [READONLY VERSION_4] [HYPERLOGLOG] Keys::All(usage::RO_ACCESS),
         "hyperloglog" "2.8.9" "O(N) with N keys"
         "Estimates how many different elements were added to one or more HyperLogLogs."
+        syntax "key [key ...]"
         => Run::Read(count);
     "pfmerge" -2 [WRITE DENYOOM VERSION_4] [HYPERLOGLOG]
         Keys::DestinationAndAll(usage::RW_ACCESS_INSERT, usage::RO_ACCESS),
         "hyperloglog" "2.8.9" "O(N) with N keys"
         "Merges HyperLogLogs into the first one."
+        syntax "destination [source ...]"
         => Run::Write(merge);
 };
 

@@ -16,30 +16,37 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "del" -2 [WRITE] [KEYSPACE] Keys::All(usage::RM_DELETE),
         "generic" "1.0.0" "O(N) with N keys"
         "Deletes keys."
+        syntax "key [key ...]"
         => Run::Write(delete);
     "unlink" -2 [WRITE FAST] [KEYSPACE] Keys::All(usage::RM_DELETE),
         "generic" "4.0.0" "O(N) with N keys"
         "Deletes keys."
+        syntax "key [key ...]"
         => Run::Write(delete);
     "exists" -2 [READONLY FAST] [KEYSPACE] Keys::All(usage::RO),
         "generic" "1.0.0" "O(N) with N keys"
         "Returns how many of the given keys exist."
+        syntax "key [key ...]"
         => Run::Read(exists);
     "touch" -2 [READONLY FAST] [KEYSPACE] Keys::All(usage::RO),
         "generic" "3.2.1" "O(N) with N keys"
         "Returns how many of the given keys exist."
+        syntax "key [key ...]"
         => Run::Read(exists);
     "type" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO),
         "generic" "1.0.0" "O(1)"
         "Returns the type of a value."
+        syntax "key"
         => Run::Read(value_type);
     "keys" 2 [READONLY LARGE] [KEYSPACE DANGEROUS] Keys::None,
         "generic" "1.0.0" "O(N) with N keys in the database"
         "Returns all keys that match a pattern."
+        syntax "pattern"
         => Run::Read(list);
     "scan" -2 [READONLY] [KEYSPACE] Keys::None,
         "generic" "2.8.0" "O(1) for a call, O(N) for all N keys"
         "Iterates over the keys, some with each call."
+        syntax "cursor [MATCH pattern] [COUNT count] [TYPE type]"
         => Run::Read(scan);
     "randomkey" 1 [READONLY] [KEYSPACE] Keys::None,
         "generic" "1.0.0" "O(1)"
@@ -48,18 +55,22 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "rename" 3 [WRITE] [KEYSPACE] Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_UPDATE),
         "generic" "1.0.0" "O(1)"
         "Renames a key."
+        syntax "key newkey"
         => Run::Write(rename);
     "renamenx" 3 [WRITE FAST] [KEYSPACE] Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_INSERT),
         "generic" "1.0.0" "O(1)"
         "Renames a key if the new name does not exist."
+        syntax "key newkey"
         => Run::Write(renamenx);
     "copy" -3 [WRITE DENYOOM] [KEYSPACE] Keys::Two(usage::RO_ACCESS, usage::OW_UPDATE),
         "generic" "6.2.0" "O(1)"
         "Copies a value to another key."
+        syntax "source destination [DB database] [REPLACE]"
         => Run::WriteDatabases(copy);
     "move" 3 [WRITE FAST VERSION_4] [KEYSPACE] Keys::One(usage::RW_ACCESS_DELETE),
         "generic" "1.0.0" "O(1)"
         "Moves a key to another database."
+        syntax "key database"
         => Run::WriteDatabases(move_to_database);
 };
 

@@ -12,66 +12,82 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "lpush" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
         "list" "1.0.0" "O(N) with N values"
         "Inserts values at the start of a list. Returns its length."
+        syntax "key element [element ...]"
         => Run::Write(|store, args| push(store, args, End::Left, false));
     "rpush" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
         "list" "1.0.0" "O(N) with N values"
         "Appends values to a list. Returns its length."
+        syntax "key element [element ...]"
         => Run::Write(|store, args| push(store, args, End::Right, false));
     "lpushx" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
         "list" "2.2.0" "O(N) with N values"
         "Inserts values at the start of a list if the list exists."
+        syntax "key element [element ...]"
         => Run::Write(|store, args| push(store, args, End::Left, true));
     "rpushx" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
         "list" "2.2.0" "O(N) with N values"
         "Appends values to a list if the list exists."
+        syntax "key element [element ...]"
         => Run::Write(|store, args| push(store, args, End::Right, true));
     "lpop" -2 [WRITE FAST LARGE VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
         "list" "1.0.0" "O(N) with N values returned"
         "Removes and returns the first values of a list."
+        syntax "key [count]"
         => Run::Write(|store, args| pop(store, args, End::Left));
     "rpop" -2 [WRITE FAST LARGE VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
         "list" "1.0.0" "O(N) with N values returned"
         "Removes and returns the last values of a list."
+        syntax "key [count]"
         => Run::Write(|store, args| pop(store, args, End::Right));
     "lmpop" -4 [WRITE MOVABLEKEYS LARGE VERSION_4] [LIST] Keys::Numbered(usage::RW_ACCESS_DELETE),
         "list" "7.0.0" "O(N+M) with N keys and M values returned"
         "Removes and returns values of the first list that exists."
+        syntax "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]"
         => Run::Write(pop_from_first);
     "llen" 2 [READONLY FAST VERSION_4] [LIST] Keys::One(usage::RO),
         "list" "1.0.0" "O(1)"
         "Returns the length of a list."
+        syntax "key"
         => Run::Read(|store, args| Ok(Value::count(list_of(store, args)?.map_or(0, List::len))));
     "lindex" 3 [READONLY VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
         "list" "1.0.0" "O(log N) with N values"
         "Returns the value at a position."
+        syntax "key index"
         => Run::Read(index);
     "lrange" 4 [READONLY LARGE VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
         "list" "1.0.0" "O(log N+M) with N values, M of them returned"
         "Returns a part of a list."
+        syntax "key start stop"
         => Run::Read(range);
     "lpos" -3 [READONLY LARGE VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
         "list" "6.0.6" "O(N) with N values"
         "Returns the positions of a value."
+        syntax "key element [RANK rank] [COUNT count] [MAXLEN length]"
         => Run::Read(find);
     "lset" 4 [WRITE DENYOOM VERSION_4] [LIST] Keys::One(usage::RW_UPDATE),
         "list" "1.0.0" "O(log N) with N values"
         "Replaces the value at a position."
+        syntax "key index element"
         => Run::Write(set);
     "linsert" 5 [WRITE DENYOOM LARGE VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
         "list" "2.2.0" "O(N) with N values before the position"
         "Inserts a value before or after another one."
+        syntax "key <BEFORE | AFTER> pivot element"
         => Run::Write(insert);
     "lrem" 4 [WRITE LARGE VERSION_4] [LIST] Keys::One(usage::RW_DELETE),
         "list" "1.0.0" "O(N) with N values"
         "Removes values that are equal to the given one."
+        syntax "key count element"
         => Run::Write(remove);
     "ltrim" 4 [WRITE VERSION_4] [LIST] Keys::One(usage::RW_DELETE),
         "list" "1.0.0" "O(N) with N values removed"
         "Removes all values outside of a range."
+        syntax "key start stop"
         => Run::Write(trim);
     "lmove" 5 [WRITE DENYOOM VERSION_4] [LIST] Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "6.2.0" "O(1)"
         "Moves a value from one end of a list to one end of another."
+        syntax "source destination <LEFT | RIGHT> <LEFT | RIGHT>"
         => Run::Write(|store, args| {
             let ends = (End::parse(args[2])?, End::parse(args[3])?);
             move_value(store, &args.key(0)?, &args.key(1)?, ends, args.reply_bytes_max)
@@ -79,6 +95,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "rpoplpush" 3 [WRITE DENYOOM VERSION_4] [LIST] Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "1.2.0" "O(1)"
         "Moves the last value of a list to the start of another."
+        syntax "source destination"
         => Run::Write(|store, args| {
             move_value(store, &args.key(0)?, &args.key(1)?, (End::Right, End::Left), args.reply_bytes_max)
         });

@@ -16,14 +16,17 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "object" -2 [CONTAINER] [] Keys::None,
         "generic" "2.2.3" "Depends on the subcommand"
         "Container for commands about how values are stored."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "object|encoding" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "2.2.3" "O(1)"
         "Returns the name of the encoding that Redis uses for such a value."
+        syntax "key"
         => Run::Read(|store, args| of_entry(store, args, |entry| Ok(Value::bytes(encoding(entry.value())))));
     "object|freq" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "4.0.0" "O(1)"
         "Returns an error: access frequencies are not tracked."
+        syntax "key"
         => Run::Read(|store, args| of_entry(store, args, |_| Err(CommandError::new(NO_FREQUENCY))));
     "object|help" 2 [LOADING STALE] [KEYSPACE] Keys::None,
         "generic" "6.2.0" "O(1)"
@@ -32,14 +35,17 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "object|idletime" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "2.2.3" "O(1)"
         "Returns 0: the time of the last access is not tracked."
+        syntax "key"
         => Run::Read(|store, args| of_entry(store, args, |_| Ok(Value::Integer(0))));
     "object|refcount" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "2.2.3" "O(1)"
         "Returns 1: values are not shared between keys."
+        syntax "key"
         => Run::Read(|store, args| of_entry(store, args, |_| Ok(Value::Integer(1))));
     "memory" -2 [CONTAINER] [] Keys::None,
         "server" "4.0.0" "Depends on the subcommand"
         "Container for commands about memory."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "memory|help" 2 [LOADING STALE] [] Keys::None,
         "server" "4.0.0" "O(1)"
@@ -64,6 +70,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "memory|usage" -3 [READONLY VERSION_4] [] Keys::One(usage::RO),
         "server" "4.0.0" "O(1)"
         "Returns the memory that a key and its value use, in bytes."
+        syntax "key [SAMPLES count]"
         => Run::Read(memory_usage);
 };
 

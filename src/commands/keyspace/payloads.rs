@@ -19,10 +19,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "dump" 2 [READONLY LARGE VERSION_5] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "2.6.0" "O(N) with N elements"
         "Returns the value of a key as a payload for RESTORE, also in Redis 7."
+        syntax "key"
         => Run::Read(dump);
     "restore" -4 [WRITE DENYOOM VERSION_5] [KEYSPACE DANGEROUS] Keys::One(usage::OW_UPDATE),
         "generic" "2.6.0" "O(N) with N elements"
         "Creates a key from a payload of DUMP."
+        syntax "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
         => Run::Write(restore);
 };
 

@@ -20,73 +20,90 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "sadd" -3 [WRITE DENYOOM FAST VERSION_4] [SET] Keys::One(usage::RW_INSERT),
         "set" "1.0.0" "O(N) with N members to add"
         "Adds members to a set. Returns the number of new ones."
+        syntax "key member [member ...]"
         => Run::Write(add);
     "srem" -3 [WRITE FAST VERSION_4] [SET] Keys::One(usage::RW_DELETE),
         "set" "1.0.0" "O(N) with N members to remove"
         "Removes members from a set."
+        syntax "key member [member ...]"
         => Run::Write(remove);
     "smove" 4 [WRITE FAST VERSION_4] [SET] Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "set" "1.0.0" "O(1)"
         "Moves a member from one set to another."
+        syntax "source destination member"
         => Run::Write(move_member);
     "spop" -2 [WRITE FAST LARGE VERSION_4] [SET] Keys::One(usage::RW_ACCESS_DELETE),
         "set" "1.0.0" "O(N) with N members returned"
         "Removes and returns random members of a set."
+        syntax "key [count]"
         => Run::Write(pop);
     "scard" 2 [READONLY FAST VERSION_4] [SET] Keys::One(usage::RO),
         "set" "1.0.0" "O(1)"
         "Returns the number of members of a set."
+        syntax "key"
         => Run::Read(|store, args| Ok(Value::count(set_of(store, args)?.map_or(0, |set| set.len()))));
     "smembers" 2 [READONLY LARGE VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members"
         "Returns all members of a set."
+        syntax "key"
         => Run::Read(|store, args| reply_with(Combination::Union, store, &[args.key(0)?]));
     "sismember" 3 [READONLY FAST VERSION_4] [SET] Keys::One(usage::RO),
         "set" "1.0.0" "O(1)"
         "Returns whether a set has a member."
+        syntax "key member"
         => Run::Read(is_member);
     "smismember" -3 [READONLY FAST VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "6.2.0" "O(N) with N members asked for"
         "Returns for each member whether a set has it."
+        syntax "key member [member ...]"
         => Run::Read(are_members);
     "srandmember" -2 [READONLY LARGE VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members returned"
         "Returns random members of a set."
+        syntax "key [count]"
         => Run::Read(random_member);
     "sscan" -3 [READONLY VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "2.8.0" "O(1) for a call, O(N) for all N members"
         "Iterates over the members of a set, some with each call."
+        syntax "key cursor [MATCH pattern] [COUNT count]"
         => Run::Read(scan);
     "sinter" -2 [READONLY LARGE VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the smallest with N members"
         "Returns the members that all sets have."
+        syntax "key [key ...]"
         => Run::Read(|store, args| reply_with(Combination::Intersection, store, &args.keys(0)?));
     "sunion" -2 [READONLY LARGE VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members of all sets"
         "Returns the members that any of the sets has."
+        syntax "key [key ...]"
         => Run::Read(|store, args| reply_with(Combination::Union, store, &args.keys(0)?));
     "sdiff" -2 [READONLY LARGE VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the first with N members"
         "Returns the members that only the first set has."
+        syntax "key [key ...]"
         => Run::Read(|store, args| reply_with(Combination::Difference, store, &args.keys(0)?));
     "sintercard" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SET] Keys::Numbered(usage::RO_ACCESS),
         "set" "7.0.0" "O(N*M) with M sets, the smallest with N members"
         "Returns the number of members that all sets have."
+        syntax "numkeys key [key ...] [LIMIT limit]"
         => Run::Read(intersection_count);
     "sinterstore" -3 [WRITE DENYOOM LARGE VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the smallest with N members"
         "Stores the members that all sets have."
+        syntax "destination key [key ...]"
         => Run::Write(|store, args| store_combination(Combination::Intersection, store, args));
     "sunionstore" -3 [WRITE DENYOOM LARGE VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members of all sets"
         "Stores the members that any of the sets has."
+        syntax "destination key [key ...]"
         => Run::Write(|store, args| store_combination(Combination::Union, store, args));
     "sdiffstore" -3 [WRITE DENYOOM LARGE VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the first with N members"
         "Stores the members that only the first set has."
+        syntax "destination key [key ...]"
         => Run::Write(|store, args| store_combination(Combination::Difference, store, args));
 };
 

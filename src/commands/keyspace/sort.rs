@@ -18,11 +18,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "sort" -2 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SET SORTEDSET LIST DANGEROUS] Keys::Sorted,
         "generic" "1.0.0" "O(N*log(N)+M) with N elements, M of them returned"
         "Sorts a list, a set or a sorted set; may store the result."
+        syntax "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE \
+                destination]"
         => Run::Write(sort);
     "sort_ro" -2 [READONLY MOVABLEKEYS LARGE VERSION_4] [SET SORTEDSET LIST DANGEROUS]
         Keys::One(usage::RO_ACCESS),
         "generic" "7.0.0" "O(N*log(N)+M) with N elements, M of them returned"
         "Sorts a list, a set or a sorted set. Faster than SORT, because it is not replicated."
+        syntax "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]"
         => Run::Read(|store, args| Ok(Value::Array(sorted(store, args, &SortOptions::parse(args)?)?)));
 };
 

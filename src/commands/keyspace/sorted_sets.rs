@@ -19,134 +19,166 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "zadd" -4 [WRITE DENYOOM FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_UPDATE),
         "sorted-set" "1.2.0" "O(log N) for each member, with N members"
         "Adds members to a sorted set, or changes their scores."
+        syntax "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]"
         => Run::Write(add);
     "zincrby" 4 [WRITE DENYOOM FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_UPDATE),
         "sorted-set" "1.2.0" "O(log N) with N members"
         "Increments the score of a member."
+        syntax "key increment member"
         => Run::Write(increment);
     "zrem" -3 [WRITE FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "1.2.0" "O(M log N) with N members, M of them to remove"
         "Removes members from a sorted set."
+        syntax "key member [member ...]"
         => Run::Write(remove);
     "zscore" 3 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.2.0" "O(1)"
         "Returns the score of a member."
+        syntax "key member"
         => Run::Read(|store, args| Ok(score_of(set_of(store, args)?, args[1])));
     "zmscore" -3 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N) with N members requested"
         "Returns the scores of several members."
+        syntax "key member [member ...]"
         => Run::Read(scores);
     "zcard" 2 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO),
         "sorted-set" "1.2.0" "O(1)"
         "Returns the number of members of a sorted set."
+        syntax "key"
         => Run::Read(|store, args| Ok(Value::count(set_of(store, args)?.map_or(0, SortedSet::len))));
     "zrank" -3 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(log N) with N members"
         "Returns the position of a member, from the lowest score."
+        syntax "key member [WITHSCORE]"
         => Run::Read(|store, args| rank(store, args, false));
     "zrevrank" -3 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(log N) with N members"
         "Returns the position of a member, from the highest score."
+        syntax "key member [WITHSCORE]"
         => Run::Read(|store, args| rank(store, args, true));
     "zcount" 4 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(log N) with N members"
         "Returns the number of members with a score in a range."
+        syntax "key min max"
         => Run::Read(|store, args| count(store, args, By::Score));
     "zlexcount" 4 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.9" "O(log N) with N members"
         "Returns the number of members with a name in a range."
+        syntax "key min max"
         => Run::Read(|store, args| count(store, args, By::Name));
     "zrange" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.2.0" "O(log N+M) with N members, M of them returned"
         "Returns the members in a range of positions, scores or names."
+        syntax "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]"
         => Run::Read(|store, args| range(store, args, &Query::parse(args, 1, store.version())?));
     "zrevrange" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.2.0" "O(log N+M) with N members, M of them returned"
         "Returns the members in a range of positions, from the highest score."
+        syntax "key start stop [WITHSCORES]"
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Position, true)?));
     "zrangebyscore" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.0.5" "O(log N+M) with N members, M of them returned"
         "Returns the members with a score in a range."
+        syntax "key min max [WITHSCORES] [LIMIT offset count]"
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Score, false)?));
     "zrevrangebyscore" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.2.0" "O(log N+M) with N members, M of them returned"
         "Returns the members with a score in a range, from the highest score."
+        syntax "key max min [WITHSCORES] [LIMIT offset count]"
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Score, true)?));
     "zrangebylex" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.9" "O(log N+M) with N members, M of them returned"
         "Returns the members with a name in a range, if all scores are equal."
+        syntax "key min max [LIMIT offset count]"
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Name, false)?));
     "zrevrangebylex" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.9" "O(log N+M) with N members, M of them returned"
         "Returns the members with a name in a range, in reverse order."
+        syntax "key max min [LIMIT offset count]"
         => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Name, true)?));
     "zrangestore" -5 [WRITE DENYOOM LARGE VERSION_4] [SORTEDSET]
         Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(log N+M) with N members, M of them stored"
         "Stores the members in a range of positions, scores or names."
+        syntax "destination source start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count]"
         => Run::Write(store_range);
     "zremrangebyrank" 4 [WRITE LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.0.0" "O(M log N) with N members, M of them removed"
         "Removes the members in a range of positions."
+        syntax "key start stop"
         => Run::Write(|store, args| remove_range(store, args, By::Position));
     "zremrangebyscore" 4 [WRITE LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "1.2.0" "O(M log N) with N members, M of them removed"
         "Removes the members with a score in a range."
+        syntax "key min max"
         => Run::Write(|store, args| remove_range(store, args, By::Score));
     "zremrangebylex" 4 [WRITE LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.8.9" "O(M log N) with N members, M of them removed"
         "Removes the members with a name in a range, if all scores are equal."
+        syntax "key min max"
         => Run::Write(|store, args| remove_range(store, args, By::Name));
     "zpopmin" -2 [WRITE FAST LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(M log N) with N members, M of them removed"
         "Removes and returns the members with the lowest scores."
+        syntax "key [count]"
         => Run::Write(|store, args| pop(store, args, false));
     "zpopmax" -2 [WRITE FAST LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(M log N) with N members, M of them removed"
         "Removes and returns the members with the highest scores."
+        syntax "key [count]"
         => Run::Write(|store, args| pop(store, args, true));
     "zmpop" -4 [WRITE MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RW_ACCESS_DELETE),
         "sorted-set" "7.0.0" "O(K+M log N) with K keys and N members, M of them removed"
         "Removes and returns members of the first sorted set that exists."
+        syntax "numkeys key [key ...] <MIN | MAX> [COUNT count]"
         => Run::Write(pop_from_first);
     "zrandmember" -2 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N) with N members returned"
         "Returns random members of a sorted set."
+        syntax "key [count [WITHSCORES]]"
         => Run::Read(random_member);
     "zscan" -3 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.0" "O(1) for a call, O(N) for all N members"
         "Iterates over the members of a sorted set, some with each call."
+        syntax "key cursor [MATCH pattern] [COUNT count]"
         => Run::Read(scan);
     "zunion" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N log N) with N members of all sets"
         "Returns the members that any of the sorted sets has."
+        syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]"
         => Run::Read(|store, args| combined(store, args, Combination::Union));
     "zinter" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the smallest with N members, M of them returned"
         "Returns the members that all sorted sets have."
+        syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]"
         => Run::Read(|store, args| combined(store, args, Combination::Intersection));
     "zdiff" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the first with N members, M of them returned"
         "Returns the members that only the first sorted set has."
+        syntax "numkeys key [key ...] [WITHSCORES]"
         => Run::Read(|store, args| combined(store, args, Combination::Difference));
     "zintercard" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "7.0.0" "O(N*K) with K sets, the smallest with N members"
         "Returns the number of members that all sorted sets have."
+        syntax "numkeys key [key ...] [LIMIT limit]"
         => Run::Read(intersection_count);
     "zunionstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(N log N) with N members of all sets"
         "Stores the members that any of the sorted sets has."
+        syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX>]"
         => Run::Write(|store, args| store_combined(store, args, Combination::Union));
     "zinterstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(N*K+M log M) with K sets, the smallest with N members, M of them stored"
         "Stores the members that all sorted sets have."
+        syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX>]"
         => Run::Write(|store, args| store_combined(store, args, Combination::Intersection));
     "zdiffstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the first with N members, M of them stored"
         "Stores the members that only the first sorted set has."
+        syntax "destination numkeys key [key ...]"
         => Run::Write(|store, args| store_combined(store, args, Combination::Difference));
 };
 

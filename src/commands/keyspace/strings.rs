@@ -19,106 +19,134 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "get" 2 [READONLY FAST] [STRING] Keys::One(usage::RO_ACCESS),
         "string" "1.0.0" "O(1)"
         "Returns the value of a key."
+        syntax "key"
         => Run::Read(get);
     "set" -3 [WRITE DENYOOM] [STRING] Keys::One(usage::RW_VARIABLE),
         "string" "1.0.0" "O(1)"
         "Sets the value of a key; options add a condition or an expiry time."
+        syntax "key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] [EX \
+                seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]"
         => Run::Write(set);
     "getex" -2 [WRITE FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "6.2.0" "O(1)"
         "Returns the value of a key and may change its expiry time."
+        syntax "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]"
         => Run::Write(getex);
     "getdel" 2 [WRITE FAST] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
         "string" "6.2.0" "O(1)"
         "Returns the value of a key and deletes the key."
+        syntax "key"
         => Run::Write(getdel);
     "getset" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Sets the value of a key and returns the old value."
+        syntax "key value"
         => Run::Write(getset);
     "setnx" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::OW_INSERT),
         "string" "1.0.0" "O(1)"
         "Sets the value of a key if the key does not exist."
+        syntax "key value"
         => Run::Write(setnx);
     "setex" 4 [WRITE DENYOOM] [STRING] Keys::One(usage::OW_UPDATE),
         "string" "2.0.0" "O(1)"
         "Sets the value of a key with an expiry time in seconds."
+        syntax "key seconds value"
         => Run::Write(|store, args| set_with_expiry(store, args, Unit::Seconds));
     "psetex" 4 [WRITE DENYOOM] [STRING] Keys::One(usage::OW_UPDATE),
         "string" "2.6.0" "O(1)"
         "Sets the value of a key with an expiry time in milliseconds."
+        syntax "key milliseconds value"
         => Run::Write(|store, args| set_with_expiry(store, args, Unit::Milliseconds));
     "mget" -2 [READONLY FAST] [STRING] Keys::All(usage::RO_ACCESS),
         "string" "1.0.0" "O(N) with N keys"
         "Returns the values of several keys."
+        syntax "key [key ...]"
         => Run::Read(mget);
     "mset" -3 [WRITE DENYOOM] [STRING] Keys::Pairs(usage::OW_UPDATE),
         "string" "1.0.1" "O(N) with N keys"
         "Sets the values of several keys."
+        syntax "key value [key value ...]"
         => Run::Write(mset);
     "msetnx" -3 [WRITE DENYOOM] [STRING] Keys::Pairs(usage::OW_INSERT),
         "string" "1.0.1" "O(N) with N keys"
         "Sets the values of several keys if none of them exists."
+        syntax "key value [key value ...]"
         => Run::Write(msetnx);
     "msetex" -4 [WRITE DENYOOM MOVABLEKEYS] [STRING] Keys::Counted(usage::OW_UPDATE),
         "string" "8.4.0" "O(N) with N keys"
         "Sets the values of several keys; options add a condition or an expiry time."
+        syntax "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT \
+                unix-seconds | PXAT unix-milliseconds | KEEPTTL]"
         => Run::Write(msetex);
     "incr" 2 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Increments the integer value of a key by one."
+        syntax "key"
         => Run::Write(|store, args| add(store, args, 1));
     "decr" 2 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Decrements the integer value of a key by one."
+        syntax "key"
         => Run::Write(|store, args| add(store, args, -1));
     "incrby" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Increments the integer value of a key."
+        syntax "key increment"
         => Run::Write(incrby);
     "decrby" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Decrements the integer value of a key."
+        syntax "key decrement"
         => Run::Write(decrby);
     "incrbyfloat" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "2.6.0" "O(1)"
         "Increments the floating-point value of a key."
+        syntax "key increment"
         => Run::Write(incrbyfloat);
     "append" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_INSERT),
         "string" "2.0.0" "O(N) with N bytes"
         "Appends bytes to the value of a key."
+        syntax "key value"
         => Run::Write(append);
     "strlen" 2 [READONLY FAST] [STRING] Keys::One(usage::RO),
         "string" "2.2.0" "O(1)"
         "Returns the length of a value."
+        syntax "key"
         => Run::Read(strlen);
     "getrange" 4 [READONLY] [STRING] Keys::One(usage::RO_ACCESS),
         "string" "2.4.0" "O(N) with N bytes returned"
         "Returns a part of a value."
+        syntax "key start end"
         => Run::Read(getrange);
     "substr" 4 [READONLY] [STRING] Keys::One(usage::RO_ACCESS),
         "string" "1.0.0" "O(N) with N bytes returned"
         "Returns a part of a value; the old name of GETRANGE."
+        syntax "key start end"
         => Run::Read(getrange);
     "lcs" -3 [READONLY] [STRING] Keys::Two(usage::RO_ACCESS, usage::RO_ACCESS),
         "string" "7.0.0" "O(N*M) with N and M bytes"
         "Returns the longest common subsequence of two values."
+        syntax "key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]"
         => Run::Read(lcs);
     "setrange" 4 [WRITE DENYOOM] [STRING] Keys::One(usage::RW_UPDATE),
         "string" "2.2.0" "O(N) with N bytes"
         "Overwrites a part of a value."
+        syntax "key offset value"
         => Run::Write(setrange);
     "delex" -2 [WRITE FAST] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
         "string" "8.4.0" "O(1)"
         "Deletes a key; options add a condition on its value."
+        syntax "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]"
         => Run::Write(delex);
     "delifeq" 3 [WRITE FAST] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
         "string" "9.0.0" "O(1)"
         "Deletes a key if it has the given value."
+        syntax "key value"
         => Run::Write(delifeq);
     "digest" 2 [READONLY FAST] [STRING] Keys::One(usage::RO_ACCESS),
         "string" "8.4.0" "O(N) with N bytes"
         "Returns the XXH3 hash of a value."
+        syntax "key"
         => Run::Read(digest);
 };
 

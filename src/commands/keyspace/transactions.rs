@@ -28,6 +28,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "watch" -2 [NOSCRIPT LOADING STALE FAST ALLOW_BUSY] [TRANSACTION] Keys::All(usage::RO),
         "transactions" "2.2.0" "O(N) with N keys"
         "Makes the next transaction conditional on keys not changing."
+        syntax "key [key ...]"
         => Run::Special(Special::Watch);
     "unwatch" 1 [NOSCRIPT LOADING STALE FAST ALLOW_BUSY] [TRANSACTION] Keys::None,
         "transactions" "2.2.0" "O(1)"
@@ -36,10 +37,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "revision" 2 [READONLY FAST VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "transactions" "7.0.0" "O(1)"
         "Returns the number of the last change of a key, which only grows: a fencing token."
+        syntax "key"
         => Run::Read(revision);
     "expect" 3 [NOSCRIPT LOADING STALE FAST ALLOW_BUSY] [TRANSACTION] Keys::One(usage::RO),
         "transactions" "7.0.0" "O(1)"
         "Makes a transaction conditional on a key still having this revision."
+        syntax "key revision"
         => Run::Special(Special::Expect);
     "_exec" -2 [WRITE INTERNAL] [] Keys::None,
         "transactions" "1.0.0" "O(N)"
@@ -52,6 +55,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "once" -3 [WRITE] [] Keys::None,
         "transactions" "1.0.0" "Depends on the command"
         "Executes a command that takes effect only once, however often it is repeated with this token."
+        syntax "token command [argument ...]"
         => Run::Special(Special::Once);
 };
 

@@ -16,22 +16,27 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "function" -2 [CONTAINER VERSION_5] [] Keys::None,
         "scripting" "7.0.0" "Depends on the subcommand"
         "Manages libraries of functions."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "function|load" -3 [WRITE DENYOOM NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with the length N of the library"
         "Stores a library of functions, and returns its name."
+        syntax "[REPLACE] code"
         => Run::LoadScript;
     "function|delete" 3 [WRITE NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"
         "Removes a library."
+        syntax "library"
         => Run::WriteStore(delete);
     "function|flush" -2 [WRITE NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with N functions"
         "Removes all libraries."
+        syntax "[ASYNC | SYNC]"
         => Run::WriteStore(flush);
     "function|list" -2 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with N functions"
         "Returns the libraries and their functions."
+        syntax "[LIBRARYNAME pattern] [WITHCODE]"
         => Run::ReadStore(list);
     "function|stats" 2 [NOSCRIPT ALLOW_BUSY VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"
@@ -44,6 +49,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "function|restore" -3 [WRITE DENYOOM NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with N functions"
         "Adds the libraries in a payload of FUNCTION DUMP."
+        syntax "payload [FLUSH | APPEND | REPLACE]"
         => Run::LoadScript;
     "function|kill" 2 [NOSCRIPT ALLOW_BUSY VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"

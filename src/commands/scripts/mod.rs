@@ -23,46 +23,57 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "eval" -3 [NOSCRIPT STALE SKIP_MONITOR MOVABLEKEYS VERSION_5] [SCRIPTING] WRITTEN,
         "scripting" "2.6.0" "Depends on the script"
         "Executes a Lua script."
+        syntax "script numkeys [key ...] [argument ...]"
         => Run::Script { is_readonly: false };
     "evalsha" -3 [NOSCRIPT STALE SKIP_MONITOR MOVABLEKEYS VERSION_5] [SCRIPTING] WRITTEN,
         "scripting" "2.6.0" "Depends on the script"
         "Executes a stored script by its SHA-1 hash."
+        syntax "sha1 numkeys [key ...] [argument ...]"
         => Run::Script { is_readonly: false };
     "eval_ro" -3 [NOSCRIPT STALE SKIP_MONITOR READONLY MOVABLEKEYS VERSION_5] [SCRIPTING] READ,
         "scripting" "7.0.0" "Depends on the script"
         "Executes a Lua script that only reads."
+        syntax "script numkeys [key ...] [argument ...]"
         => Run::Script { is_readonly: true };
     "evalsha_ro" -3 [NOSCRIPT STALE SKIP_MONITOR READONLY MOVABLEKEYS VERSION_5] [SCRIPTING] READ,
         "scripting" "7.0.0" "Depends on the script"
         "Executes a stored script that only reads."
+        syntax "sha1 numkeys [key ...] [argument ...]"
         => Run::Script { is_readonly: true };
     "fcall" -3 [NOSCRIPT STALE SKIP_MONITOR MOVABLEKEYS VERSION_5] [SCRIPTING] WRITTEN,
         "scripting" "7.0.0" "Depends on the function"
         "Calls a function."
+        syntax "function numkeys [key ...] [argument ...]"
         => Run::Script { is_readonly: false };
     "fcall_ro" -3 [NOSCRIPT STALE SKIP_MONITOR READONLY MOVABLEKEYS VERSION_5] [SCRIPTING] READ,
         "scripting" "7.0.0" "Depends on the function"
         "Calls a function that only reads."
+        syntax "function numkeys [key ...] [argument ...]"
         => Run::Script { is_readonly: true };
     "script" -2 [CONTAINER VERSION_5] [] Keys::None,
         "scripting" "2.6.0" "Depends on the subcommand"
         "Manages the stored scripts."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "script|load" 3 [NOSCRIPT STALE VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "2.6.0" "O(N) with the length N of the script"
         "Stores a script, and returns its SHA-1 hash."
+        syntax "script"
         => Run::LoadScript;
     "script|exists" -3 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "2.6.0" "O(N) with N hashes"
         "Returns which scripts are stored."
+        syntax "sha1 [sha1 ...]"
         => Run::ReadStore(exists);
     "script|flush" -2 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "2.6.0" "O(N) with N scripts"
         "Removes all stored scripts."
+        syntax "[ASYNC | SYNC]"
         => Run::WriteStore(flush);
     "script|show" 3 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "8.0.0" "O(1)"
         "Returns the text of a stored script."
+        syntax "sha1"
         => Run::ReadStore(show);
     "script|kill" 2 [NOSCRIPT ALLOW_BUSY VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "2.6.0" "O(1)"
@@ -71,6 +82,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "script|debug" 3 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "3.2.0" "O(1)"
         "Accepts NO only: there is no debugger."
+        syntax "NO"
         => Run::Local(|call| match &*to_option(call.words[2]) {
             "no" => call.reply.ok(),
             _ => call.reply.error("ERR there is no debugger for scripts"),

@@ -258,3 +258,37 @@ fn keys_are_found_by_the_rule_in_the_row() {
         assert_eq!(keys(&[b"msetex", count, b"a", b"1", b"b"]), None);
     }
 }
+
+/// The least and the greatest number of words that a syntax allows, up to the end of its brackets.
+fn word_counts<'a>(tokens: &mut impl Iterator<Item = &'a str>) -> (i64, i64) {
+    let (mut least, mut most) = (0, 0);
+    while let Some(token) = tokens.next() {
+        let (low, high) = match token {
+            "]" | ">" => break,
+            "|" => {
+                let (low, high) = word_counts(tokens);
+                return (least.min(low), most.max(high));
+            }
+            "[" => (0, word_counts(tokens).1),
+            "<" => word_counts(tokens),
+            "..." => (0, 1_000),
+            _ => (1, 1),
+        };
+        (least, most) = (least + low, most + high);
+    }
+    (least, most)
+}
+
+#[test]
+fn the_syntax_of_each_command_agrees_with_its_arity() {
+    for command in crate::COMMANDS.iter().filter(|command| !command.flags.has(crate::Flags::INTERNAL)) {
+        let crate::Command { name, syntax, arity, .. } = *command;
+        let count = |brackets: [char; 2]| syntax.matches(brackets).count();
+        assert_eq!(count(['[', '<']), count([']', '>']), "{name}");
+        let spaced = syntax.replace('[', "[ ").replace('<', "< ").replace(']', " ]").replace('>', " >");
+        let (least, most) = word_counts(&mut name.split('|').chain(spaced.split_whitespace()));
+        assert_eq!(least, arity.abs(), "{name}");
+        // Like Redis, QUIT ignores arguments.
+        assert_eq!(most > least, arity < 0 && name != "quit", "{name}");
+    }
+}

@@ -33,54 +33,68 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "xadd" -5 [WRITE DENYOOM FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(1), or O(N) when N entries are trimmed"
         "Appends an entry to a stream. Returns its id."
+        syntax "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value \
+                [field value ...]"
         => Run::Write(entries::add);
     "xlen" 2 [READONLY FAST VERSION_5] [STREAM] Keys::One(usage::RO),
         "stream" "5.0.0" "O(1)"
         "Returns the number of entries."
+        syntax "key"
         => Run::Read(|store, args| Ok(Value::count(stream_of(store, args)?.map_or(0, Stream::len))));
     "xrange" -4 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N entries, M of them returned"
         "Returns the entries between two ids."
+        syntax "key start end [COUNT count]"
         => Run::Read(|store, args| entries::range(store, args, false));
     "xrevrange" -4 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N entries, M of them returned"
         "Returns the entries between two ids, in reverse order."
+        syntax "key end start [COUNT count]"
         => Run::Read(|store, args| entries::range(store, args, true));
     "xdel" -3 [WRITE FAST VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(M log N) with N entries, M of them deleted"
         "Deletes entries. Returns their number."
+        syntax "key id [id ...]"
         => Run::Write(entries::delete);
     "xtrim" -4 [WRITE VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(N) with N entries removed"
         "Removes the oldest entries. Returns their number."
+        syntax "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]"
         => Run::Write(entries::trim);
     "xsetid" -3 [WRITE DENYOOM FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(1)"
         "Sets the last id. New entries must have a higher one."
+        syntax "key last-id [ENTRIESADDED count] [MAXDELETEDID id]"
         => Run::Write(entries::set_last_id);
     "xread" -4 [READONLY BLOCKING MOVABLEKEYS LARGE VERSION_5] [STREAM] Keys::Streams(usage::RO_ACCESS, 1),
         "stream" "5.0.0" "O(log N+M) with N entries, M of them returned"
         "Returns the entries of streams after an id. Can wait until there are some."
+        syntax "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"
         => Run::Read(read::read);
     "xgroup" -2 [CONTAINER] [] Keys::None,
         "stream" "5.0.0" "Depends on the subcommand"
         "Container for commands about consumer groups."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "xgroup|create" -5 [WRITE DENYOOM VERSION_5] [STREAM] Keys::One(usage::RW_INSERT),
         "stream" "5.0.0" "O(log N) with N groups"
         "Creates a consumer group."
+        syntax "key group <id | $> [MKSTREAM] [ENTRIESREAD count]"
         => Run::Write(groups::create);
     "xgroup|createconsumer" 5 [WRITE DENYOOM VERSION_5] [STREAM] Keys::One(usage::RW_INSERT),
         "stream" "6.2.0" "O(log N) with N consumers"
         "Creates a consumer in a group."
+        syntax "key group consumer"
         => Run::Write(groups::create_consumer);
     "xgroup|delconsumer" 5 [WRITE VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(N) with N pending entries of the consumer"
         "Deletes a consumer with its pending entries. Returns their number."
+        syntax "key group consumer"
         => Run::Write(groups::delete_consumer);
     "xgroup|destroy" 4 [WRITE VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(log N) with N pending entries"
         "Deletes a consumer group."
+        syntax "key group"
         => Run::Write(groups::destroy);
     "xgroup|help" 2 [LOADING STALE] [STREAM] Keys::None,
         "stream" "5.0.0" "O(1)"
@@ -89,38 +103,49 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "xgroup|setid" -5 [WRITE VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(log N) with N groups"
         "Sets the id after which a group reads."
+        syntax "key group <id | $> [ENTRIESREAD count]"
         => Run::Write(groups::set_id);
     "xreadgroup" -7 [WRITE BLOCKING MOVABLEKEYS VERSION_5] [STREAM] Keys::Streams(usage::RO_ACCESS, 4),
         "stream" "5.0.0" "O(M log N) with N entries, M of them returned"
         "Delivers entries of streams to a consumer of a group. Can wait until there are some."
+        syntax "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id \
+                [id ...]"
         => Run::Write(read::read_group);
     "xack" -4 [WRITE FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(M log N) with N pending entries, M of them acknowledged"
         "Acknowledges entries. Returns how many of them were pending."
+        syntax "key group id [id ...]"
         => Run::Write(groups::acknowledge);
     "xpending" -3 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N pending entries, M of them returned"
         "Returns the entries that a group has not acknowledged."
+        syntax "key group [[IDLE milliseconds] start end count [consumer]]"
         => Run::Read(groups::pending);
     "xclaim" -6 [WRITE FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(M log N) with N pending entries, M of them claimed"
         "Delivers pending entries to another consumer."
+        syntax "key group consumer min-idle-time id [id ...] [IDLE milliseconds] [TIME unix-milliseconds] \
+                [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]"
         => Run::Write(groups::claim);
     "xautoclaim" -6 [WRITE FAST VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "6.2.0" "O(M log N) with N pending entries and M claims"
         "Delivers pending entries that are old enough to another consumer."
+        syntax "key group consumer min-idle-time start [COUNT count] [JUSTID]"
         => Run::Write(groups::claim_next);
     "xinfo" -2 [CONTAINER] [] Keys::None,
         "stream" "5.0.0" "Depends on the subcommand"
         "Container for commands that describe streams."
+        syntax "subcommand [argument ...]"
         => Run::Local(container);
     "xinfo|consumers" 4 [READONLY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(N) with N consumers"
         "Returns the consumers of a group."
+        syntax "key group"
         => Run::Read(info::consumers);
     "xinfo|groups" 3 [READONLY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(N) with N groups"
         "Returns the consumer groups of a stream."
+        syntax "key"
         => Run::Read(info::groups);
     "xinfo|help" 2 [LOADING STALE] [STREAM] Keys::None,
         "stream" "5.0.0" "O(1)"
@@ -129,6 +154,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "xinfo|stream" -3 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(1), or O(N) for N entries with FULL"
         "Returns the properties of a stream."
+        syntax "key [FULL [COUNT count]]"
         => Run::Read(info::stream);
 };
 

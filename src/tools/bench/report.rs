@@ -135,7 +135,7 @@ fn details(plan: &Plan, outcome: &Outcome) -> Vec<(&'static str, String)> {
         details.push(("ended early", reason.to_owned()));
     }
     if let Pace::Open { rate } = plan.pace {
-        details.push(("schedule", schedule(rate, outcome)));
+        details.push(("schedule", schedule(rate, &statistics.lateness, outcome.unsent)));
     }
     if let Some(cpu_time) = outcome.cpu_time {
         details.push(("generator", generator_usage(cpu_time, outcome)));
@@ -156,17 +156,29 @@ fn details(plan: &Plan, outcome: &Outcome) -> Vec<(&'static str, String)> {
     details
 }
 
+/// An open loop has kept its schedule if no request was later than this, in nanoseconds.
+const LATENESS_MAX: u64 = 100_000_000;
+
 /// Whether an open loop has sent its requests at their scheduled times.
-fn schedule(rate: u64, outcome: &Outcome) -> String {
-    let late = milliseconds(outcome.statistics.lateness.value_at_quantile(0.99));
-    if outcome.unsent == 0 {
-        return format!("kept: 99% of the requests were sent within {late} ms of their scheduled time");
-    }
-    format!(
-        "NOT KEPT: {} requests were not sent; the server is too slow for {rate} requests/s with these \
-         connections",
-        outcome.unsent
-    )
+fn schedule(rate: u64, lateness: &Histogram<u64>, unsent: u64) -> String {
+    let late: u64 = lateness
+        .iter_recorded()
+        .filter(|it| it.value_iterated_to() > LATENESS_MAX)
+        .map(|it| it.count_at_value())
+        .sum();
+    let problem = match (unsent, late) {
+        (0, 0) => {
+            let most = milliseconds(lateness.value_at_quantile(0.99));
+            return format!("kept: 99% of the requests were sent within {most} ms of their scheduled time");
+        }
+        (0, _) => format!(
+            "{late} requests were sent more than {} ms late, up to {} ms",
+            LATENESS_MAX / 1_000_000,
+            milliseconds(lateness.max())
+        ),
+        _ => format!("{unsent} requests were not sent"),
+    };
+    format!("NOT KEPT: {problem}; the server is too slow for {rate} requests/s with these connections")
 }
 
 /// The CPU usage of the load generator.
@@ -284,4 +296,23 @@ fn latency_json(latency: &Histogram<u64>) -> Value {
     map.insert("max".to_owned(), micros(latency.max()));
     map.insert("mean".to_owned(), json!(latency.mean() / 1e3));
     Value::Object(map)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_late_request_breaks_the_schedule() {
+        let mut lateness = Histogram::new(3).unwrap();
+        lateness.record_n(50_000, 1_000).unwrap();
+        assert!(schedule(50, &lateness, 0).starts_with("kept: "));
+        assert!(schedule(50, &lateness, 7).starts_with("NOT KEPT: 7 requests were not sent"));
+        lateness.record(3_000_000_000).unwrap();
+        let text = schedule(50, &lateness, 0);
+        assert!(
+            text.starts_with("NOT KEPT: 1 requests were sent more than 100 ms late, up to 300"),
+            "{text}"
+        );
+    }
 }

@@ -208,6 +208,10 @@ impl Session {
             _ if self.transaction.is_some() && command.flags.has(Flags::NO_MULTI) => {
                 self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
             }
+            // Unlike the other modes, ON cannot remove a part of the reply to EXEC.
+            Run::Subscription(_) if self.transaction.is_some() && self.keeps_replies_on(command, words) => {
+                self.queue_request(request, LOCAL_REPLY_BYTES, output);
+            }
             Run::Subscription(run) => return self.subscribe(run, words, node, output),
             Run::Special(special) => return self.handle_special(special, request, batch, node, output),
             // CONFIG SET of a setting of the whole cluster becomes a command that changes the store.

@@ -64,6 +64,13 @@ impl Session {
         !self.queue.is_empty() || self.clients_request.is_some()
     }
 
+    /// Whether the command is CLIENT REPLY ON, and replies are already on.
+    pub(super) fn keeps_replies_on(&self, command: &Command, words: &[&[u8]]) -> bool {
+        command.name == "client|reply"
+            && words[2].eq_ignore_ascii_case(b"on")
+            && self.state.reply_mode == ReplyMode::On
+    }
+
     /// Calls `write`, which appends replies to the output. Drops them if the client wants none.
     pub(crate) fn write_wanted(
         &mut self,

@@ -227,6 +227,7 @@ impl Session {
                 Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
             },
             // EXPECT: the reply is only sent if the transaction was executed, so the revision was right.
+            // CLIENT REPLY ON: it is only queued if replies are on.
             // UNWATCH: EXEC has already removed the watched keys.
             _ => b"+OK\r\n".to_vec(),
         }

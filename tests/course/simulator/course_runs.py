@@ -34,6 +34,8 @@ Builds, tests, benchmarks and runs quorate.
   ./run.py sim         test simulated clusters with random faults (deterministic simulation)
   ./run.py bench       compare the performance with Redis and etcd
   ./run.py profile     create flame graphs of a cluster under load
+  ./run.py package     build the static program and the packages
+  ./run.py packages    test the packages and the container image
 
 Simulations of the networks course (docs/course.md):
 

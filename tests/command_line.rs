@@ -5,7 +5,7 @@ mod folder;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
@@ -51,8 +51,9 @@ impl Node {
         let words = ["serve", "--data", &folder.path("data"), "--bootstrap", "--client", &client];
         let mut command = program(&words);
         command
-            .args(["--peer", &folder.path("peer"), "--election-timeout", "100"])
+            .args(["--peer", &folder.path("peer")])
             .args(options)
+            .env("QUORATE_ELECTION_TIMEOUT", "100")
             .env("QUORATE_LOG", "warn");
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the program can be started");
         let mut line = String::new();
@@ -88,6 +89,11 @@ fn invalid_arguments_cause_one_line_and_exit_code_64() {
         (&["demo", "--node", "5"], "there is no option --node; did you mean --nodes?"),
         (&["status", "--connect", "http://127.0.0.1:1"], "for the Redis protocol, not for http://"),
         (&["import", "--from", "redis://:geheim@127.0.0.1:1"], "\"redis://...@127.0.0.1:1\""),
+        (&["cli", "-u", "redis://me:geheim"], "the port and the database in -u must be numbers"),
+        (&["member"], "expected list, add, promote, remove or replace"),
+        (&["member", "lst"], "lst"),
+        (&["member", "add", "4"], "ADDRESS is missing"),
+        (&["member", "replace", "3", "3", "nowhere"], "invalid address \"nowhere\""),
         (&[], "no command given"),
         (&["help", "nonsense"], "there is no command \"nonsense\""),
         (&["serve"], "data is not set"),
@@ -157,13 +163,17 @@ fn check_config_reads_the_files_in_the_settings() {
     };
     for option in ["--peer-secret-file", "--password-file"] {
         let (code, error) = check(option);
-        assert!(code == Some(74) && error.contains(&format!("cannot read {secret}")), "{error}");
+        assert!(code == Some(0) && error.contains(&format!("{secret} does not exist")), "{error}");
+    }
+    fs::write(&secret, "0123456789abcdef \n").expect("a file can be written");
+    for option in ["--peer-secret-file", "--password-file"] {
+        let (code, warning) = check(option);
+        assert!(code == Some(0) && warning.contains("begins or ends with a space"), "{warning}");
     }
     for (bytes, expected) in [
         (&b"0123456789abcdef\r\n"[..], None),
         (b"0123456789abcdef\n  \n", None),
         (b"\xef\xbb\xbf0123456789abcdef\n", Some("begins with a byte order mark")),
-        (b"0123456789abcdef \n", Some("begins or ends with a space")),
         (b"\xff\xfe0\x001\x002\x003\x004\x005\x006\x007\x00\r\x00\n\x00", Some("UTF-16")),
         (b"", Some("is empty")),
     ] {
@@ -402,6 +412,111 @@ fn cli_prints_the_replies_for_all_channels_and_then_the_messages() {
     assert_eq!(child.wait().expect("it can be waited for").code(), Some(74), "the connection was lost");
 }
 
+/// The exit code and stdout of the program with this input.
+fn run_with_input(words: &[&str], input: &[u8]) -> (Option<i32>, String) {
+    let mut child = program(words).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
+    child.stdin.take().expect("its input is a pipe").write_all(input).expect("it reads");
+    let output = child.wait_with_output().expect("it ends");
+    (output.status.code(), text(&output.stdout))
+}
+
+#[test]
+fn cli_has_the_options_of_redis_cli() {
+    let folder = Folder::new("cli-redis");
+    fs::write(folder.path("password"), "-se cret").expect("a file can be written");
+    let node = Node::start_with(&folder, &["--password-file", &folder.path("password")]);
+    let ask = |line: &str, input: &str| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let access = ["cli", "-s", &node.client, "-a", "-se cret", "--no-auth-warning"];
+        run_with_input(&[&access[..], &words].concat(), input.as_bytes())
+    };
+    let success = |output: &str| (Some(0), output.to_owned());
+    assert_eq!(ask("-x hset h f", "a\nb"), success("1\n"));
+    assert_eq!(ask("-3 --no-raw hgetall h", ""), success("1# \"f\" => \"a\\nb\"\n"));
+    assert_eq!(ask("", "multi\nclient reply on\nping\nexec\n"), success("OK\nQUEUED\nQUEUED\nOK\nPONG\n"));
+    assert_eq!(ask("", "multi\nclient reply off\n").0, Some(1));
+    assert_eq!(ask("-r 2 -i 0.01 incr n", ""), success("1\n2\n"));
+    // The message about `n` is not taken for the reply to the next command.
+    let (code, output) = ask("", "hello 3\nclient tracking on\nget n\nincr n\nget n\nquit\nhgetall h\n");
+    assert!(code == Some(0) && output.ends_with("OK\n2\n3\n3\nOK\nf a\nb\n"), "{output}");
+
+    let requests: String =
+        (0..5_000).map(|key| format!("*3\r\n$3\r\nSET\r\n$5\r\nk{key:04}\r\n$0\r\n\r\n")).collect();
+    let (code, output) = ask("-n 2 --pipe", &format!("{requests}\r\nset other 1\n"));
+    assert!(code == Some(0) && output.ends_with("errors: 0, replies: 5001\n"), "{output}");
+    let (code, keys) = ask("-n 2 --scan --pattern k* --count 700", "");
+    assert_eq!((code, keys.lines().count()), (Some(0), 5_000));
+    for (input, replies) in
+        [("ping\n*2\r\n$3\r\nGET\r\n", 1), ("incr h\nping\n", 2), ("subscribe a\nping\n", 0)]
+    {
+        let (code, output) = ask("--pipe", input);
+        assert!(code == Some(1) && output.ends_with(&format!("errors: 1, replies: {replies}\n")), "{output}");
+    }
+    assert_eq!(ask("--scan --count 0", "").0, Some(1));
+}
+
+#[test]
+fn member_changes_the_cluster_and_status_finds_its_nodes() {
+    let folder = Folder::new("member");
+    let first = Node::start_with(&folder, &["--election-timeout", "1000"]);
+    let join = |id: &str, data: &str| {
+        let (client, peer) = ("tcp:127.0.0.1:0", folder.path(&format!("peer{id}")));
+        let mut command = program(&["serve", "--join", "--id", id, "--client", client, "--peer", &peer]);
+        command.args(["--data", &folder.path(data)]).env("QUORATE_LOG", "off");
+        let child = command.stdout(Stdio::null()).spawn().expect("the program can be started");
+        (Node { child, client: String::new() }, peer)
+    };
+    let ask = |words: &[&str]| {
+        let output = run(&[words, &["--connect", &first.client]].concat());
+        (output.status.code(), text(&output.stdout) + &text(&output.stderr))
+    };
+    let success = |output: &str| (Some(0), output.to_owned());
+    let ((_second, second), (third_node, third)) = (join("2", "data2"), join("3", "data3"));
+    assert_eq!(ask(&["member", "add", "2", &second]), success("node 2 is a voter\n"));
+    assert_eq!(ask(&["member", "add", "3", &third]), success("node 3 is a voter\n"));
+    assert_eq!(ask(&["member", "add", "3", &third]).0, Some(1));
+    let rows = |words: &[&str]| ask(words).1.lines().take_while(|line| !line.is_empty()).count() - 1;
+    assert_eq!((rows(&["status"]), rows(&["status", "--no-discovery"])), (3, 1));
+
+    drop(third_node);
+    let (_third, third) = join("3", "data3-new");
+    assert_eq!(
+        ask(&["member", "replace", "3", "3", &third]),
+        success("node 3 is a voter\nnode 3 was removed\n")
+    );
+    let (_fourth, fourth) = join("4", "data4");
+    assert_eq!(
+        ask(&["member", "replace", "3", "4", &fourth]),
+        success("node 4 is a voter, and node 3 was removed\n")
+    );
+    let (code, error) = ask(&["member", "add", "5", &folder.path("peer5"), "--timeout", "0.2"]);
+    assert!(code == Some(1) && error.contains("is not a voter yet"), "{error}");
+    assert!(ask(&["member", "list"]).1.contains("\n5     staging  unix:"));
+    assert_eq!(ask(&["member", "remove", "5"]).0, Some(0));
+    let members: serde_json::Value =
+        serde_json::from_str(&ask(&["member", "list", "--json"]).1).expect("JSON");
+    assert_eq!(members[2]["node"], 4);
+    // The command can replace the node to which it is connected.
+    let (_sixth, sixth) = join("6", "data6");
+    let replaced = ask(&["member", "replace", "1", "6", &sixth, "--timeout", "30"]);
+    assert_eq!(replaced, success("node 6 is a voter, and node 1 was removed\n"));
+}
+
+#[test]
+fn a_plain_cargo_build_creates_both_programs() {
+    let output = Command::new(env!("CARGO")).args(["metadata", "--no-deps", "--format-version=1"]).output();
+    let metadata: serde_json::Value =
+        serde_json::from_slice(&output.expect("cargo runs").stdout).expect("JSON");
+    let list = |value: &serde_json::Value| value.as_array().cloned().unwrap_or_default();
+    let mut packages = list(&metadata["packages"]);
+    packages.retain(|package| list(&metadata["workspace_default_members"]).contains(&package["id"]));
+    let mut programs: Vec<_> = packages.iter().flat_map(|package| list(&package["targets"])).collect();
+    programs.retain(|target| target["kind"][0] == "bin" && list(&target["required-features"]).is_empty());
+    for name in ["quorate", "quorate-sim"] {
+        assert!(programs.iter().any(|program| program["name"] == name), "{name}");
+    }
+}
+
 #[test]
 fn status_shows_the_leader_and_unreachable_nodes() {
     let folder = Folder::new("status");
@@ -424,7 +539,7 @@ fn status_shows_the_leader_and_unreachable_nodes() {
 #[test]
 fn a_demo_restarts_a_killed_node_and_keeps_its_data() {
     let folder = Folder::new("demo");
-    let mut command = program(&["demo", "--dir", &folder.path("cluster"), "--nodes", "1", "--tls"]);
+    let mut command = program(&["demo", "--dir", &folder.path("cluster"), "--nodes", "1", "--tls", "--etcd"]);
     let mut demo = command.stdout(Stdio::piped()).spawn().expect("the program can be started");
     let mut lines = BufReader::new(demo.stdout.take().expect("its output is a pipe")).lines();
     let mut line_with = |part: &str| {
@@ -435,6 +550,9 @@ fn a_demo_restarts_a_killed_node_and_keeps_its_data() {
     let (pid, socket) = (row.split_whitespace().nth(3), row.split_whitespace().last());
     let (pid, socket) = (pid.expect("the pid"), socket.expect("the socket"));
     let over_tls = line_with(" cli --tls-ca ");
+    let etcdctl = line_with("etcdctl --cacert ");
+    let etcd = etcdctl.split(' ').find_map(|word| word.strip_prefix("https://")).expect("an endpoint");
+    assert!(TcpStream::connect(etcd).is_ok(), "{etcdctl}");
     line_with("Ctrl-C stops the nodes");
     let ask = |words: &[&str]| text(&run(&[&["cli", "--connect", socket], words].concat()).stdout);
     assert_eq!(ask(&["set", "key", "value"]), "OK\n");
@@ -485,6 +603,7 @@ impl Prompt {
         let mut command = Command::new("script");
         command.args(["--quiet", "--command", &format!("{PROGRAM} cli --connect {client}"), "/dev/null"]);
         command.env("HOME", folder.path("")).env("TERM", "xterm").env_remove("QUORATE_CONNECT");
+        command.env_remove("NO_COLOR");
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut prompt = Prompt { child: child.expect("script can be started"), shown: String::new() };
         prompt.wait_for("> ");
@@ -518,6 +637,8 @@ fn the_prompt_completes_commands_and_has_a_history_without_passwords() {
     prompt.press("pin\t\r", "PONG");
     // Each line of a pasted text is a command.
     prompt.press("set a 1\rget a\r", "\"1\"");
+    prompt.press("lrange a ", "start stop");
+    prompt.press("0 1\r", "WRONGTYPE");
     prompt.press("auth secret\r", "(error)");
     prompt.press("exit\r", "exit");
     assert!(prompt.child.wait().expect("it can be waited for").success());
@@ -525,7 +646,7 @@ fn the_prompt_completes_commands_and_has_a_history_without_passwords() {
     assert!(history.contains("\nping\nset a 1\nget a\n") && !history.contains("secret"), "{history}");
     let mut prompt = Prompt::start(&folder, &node.client);
     let (up, down) = ("\x1b[A", "\x1b[B");
-    prompt.press(&format!("{up}{up}{up}{up}{up}{down}\r"), "OK");
+    prompt.press(&format!("{up}{up}{up}{up}{up}{up}{down}\r"), "OK");
     // Ctrl-D ends the prompt.
     prompt.press("\x04", "");
     assert!(prompt.child.wait().expect("it can be waited for").success());

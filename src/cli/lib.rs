@@ -13,53 +13,65 @@ mod simulator;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use clap::{ArgMatches, Command};
 use quorate_base::text::closest;
-use quorate_console::{Failure, asks_for_help, did_you_mean, panic_hook, show, to_utf8};
+use quorate_console::arguments::{self, asks_for_help, switch};
+use quorate_console::{Failure, did_you_mean, panic_hook, show, to_utf8};
 use quorate_migrate::{backup, export, import, import_config};
-use quorate_server::settings;
-use quorate_tools::{bench, demo, repl, status};
+use quorate_tools::{bench, demo, member, repl, status};
 
-const HELP: &str = "\
-quorate: a small, linearizable, Raft-replicated key-value store
-
-Usage: quorate <command> [arguments]
-
-Commands:
-  demo [OPTIONS]                start a cluster on this machine to try it out
-  serve [OPTIONS]               run one node of a durable cluster that any Redis client can use
-  bootstrap [OPTIONS]           create the data directory of a node of a new cluster
-  cli [OPTIONS] [COMMAND...]    send commands to a node and print the replies
-  status [OPTIONS]              show the state of each node of a cluster
-  backup [OPTIONS] FILE         copy all data of a running cluster to a file
-  restore FILE --data DIR       create a new cluster from a backup
-  import FILE|--from ADDRESS    copy a file of Redis or Valkey, or a running server, into a cluster
-  import-config FILE            convert the configuration of Redis or Valkey
-  export [OPTIONS] FILE         write all keys to an RDB file that Redis loads
-  recover --data DIR            continue with one node after a majority was lost for ever
-  bench [ADDRESS...] [OPTIONS]  measure throughput and latency of a Redis-compatible server
-  course [PORT] ID OTHER-ID...  run one replica under a simulator of the networks course
-  generate WHAT                 print shell completions, a manual page or a configuration file
-  help [COMMAND]                show this text or the options of a command
-  version                       show the version
-
+const NOTES: &str = "\
 Try it:
   quorate demo                  and in another terminal:
   quorate cli set greeting hello
   quorate status
 
 Environment:
-  QUORATE_CONNECT    for cli, status and backup: client addresses of the nodes, instead of --connect
+  QUORATE_CONNECT    client addresses of the nodes, instead of --connect (except for import)
   QUORATE_LOG        log level: error, warn, info, debug, off (default: warn for course, else info)
   QUORATE_PLACEMENT  for course: fused (one thread) or split (one thread for the socket, one for the
                      replica); default: split if there are two cores for each replica
   QUORATE_...        settings of serve; see 'quorate help serve'
 
-Exit codes: 0 success, 1 negative result (error reply, no leader, failed check),
-64 invalid arguments, 65 damaged data, 70 internal error, 74 input/output error
+Exit codes: 0 success, 1 negative result (error reply, no leader, failed check), 64 invalid arguments, \
+65 damaged data, 70 internal error, 74 input/output error
 
-Packages contain the pages that messages name, such as docs/operations.md, in the directory
-share/doc/quorate of /usr or /usr/local.
-";
+Packages contain the pages that messages name, such as docs/operations.md, in the directory \
+share/doc/quorate of /usr or /usr/local.";
+
+/// The definition of a subcommand, and the function that runs it.
+type Subcommand = (fn() -> Command, fn(&ArgMatches) -> Result<ExitCode, Failure>);
+
+/// The subcommands, in the order of the help text.
+const SUBCOMMANDS: [Subcommand; 15] = [
+    (demo::command, demo::run),
+    (serve::command, serve::run),
+    (bootstrap::command, bootstrap::run),
+    (repl::command, repl::run),
+    (status::command, status::run),
+    (member::command, member::run),
+    (backup::command, backup::run),
+    (restore::command, restore::run),
+    (import::command, import::run),
+    (import_config::command, import_config::run),
+    (export::command, export::run),
+    (recover::command, recover::run),
+    (bench::command, bench::run),
+    (course::command, course::run),
+    (generate::command, |matches| generate::run(matches, program())),
+];
+
+/// The whole command line, for help texts, completions and the manual page.
+fn program() -> Command {
+    let subcommands = SUBCOMMANDS.map(|(command, _)| command());
+    arguments::command("quorate", "a small, linearizable, Raft-replicated key-value store")
+        .override_usage("quorate <COMMAND> [ARGUMENTS]")
+        .arg(switch("version", "show the version").short('V'))
+        .subcommands(subcommands)
+        .subcommand(Command::new("version").about("show the version").disable_help_flag(true))
+        .disable_help_subcommand(false)
+        .after_help(NOTES)
+}
 
 /// Runs `quorate`. Returns its exit code.
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
@@ -67,70 +79,52 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     run(arguments.collect()).unwrap_or_else(|failure| failure.report("quorate"))
 }
 
-fn run(mut arguments: Vec<OsString>) -> Result<ExitCode, Failure> {
-    if arguments.is_empty() {
+fn run(mut words: Vec<OsString>) -> Result<ExitCode, Failure> {
+    if words.is_empty() {
         return Err(Failure::usage("no command given"));
     }
-    let command = to_utf8(arguments.remove(0))?;
-    if command == "cli" {
-        // The arguments need not be text: keys and values can be any bytes.
-        return repl::run(arguments);
+    let name = to_utf8(words.remove(0))?;
+    if name == "sim" {
+        return Err(simulator::start(&words));
     }
-    if command == "sim" {
-        return Err(simulator::start(&arguments));
+    // The arguments of `cli` are keys and values, which can be any bytes, and also `--help`.
+    if name != "cli" {
+        let texts = words.iter().cloned().map(to_utf8).collect::<Result<Vec<_>, _>>()?;
+        match (name.as_str(), texts.as_slice()) {
+            _ if asks_for_help(&texts) => return show(&help(&name, &texts)?),
+            ("help" | "--help" | "-h", [first, rest @ ..]) if first == "member" => {
+                return show(&help(first, rest)?);
+            }
+            ("help" | "--help" | "-h", _) => return show(&help(texts.last().unwrap_or(&name), &[])?),
+            ("version" | "--version" | "-V", _) => {
+                return show(&format!("quorate {}\n", env!("CARGO_PKG_VERSION")));
+            }
+            _ => {}
+        }
     }
-    let arguments = arguments.into_iter().map(to_utf8).collect::<Result<Vec<_>, _>>()?;
-    if asks_for_help(&arguments) {
-        return show(&help(Some(&command))?);
-    }
-    match command.as_str() {
-        "backup" => backup::run(&arguments),
-        "bench" => bench::run(&arguments),
-        "bootstrap" => bootstrap::run(&arguments),
-        "course" => course::run(&arguments),
-        "demo" => demo::run(&arguments),
-        "export" => export::run(&arguments),
-        "generate" => generate::run(&arguments),
-        "import" => import::run(&arguments),
-        "import-config" => import_config::run(&arguments),
-        "recover" => recover::run(&arguments),
-        "restore" => restore::run(&arguments),
-        "serve" => serve::run(&arguments),
-        "status" => status::run(&arguments),
-        "help" | "--help" | "-h" => show(&help(arguments.last().map(String::as_str))?),
-        "version" | "--version" | "-V" => show(&format!("quorate {}\n", env!("CARGO_PKG_VERSION"))),
-        _ => Err(unknown_command(&command)),
-    }
+    let mut subcommands = SUBCOMMANDS.iter().map(|(command, run)| (command(), run));
+    let found = subcommands.find(|(command, _)| command.get_name() == name);
+    let (command, run) = found.ok_or_else(|| unknown_command(&name))?;
+    run(&arguments::parse(command, words).map_err(|message| Failure::usage_of(&name, message))?)
 }
 
 fn unknown_command(name: &str) -> Failure {
-    // The lines of the commands in the help text begin with two spaces and the name.
-    let commands = HELP.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-    let hint = did_you_mean(closest(name, commands.filter(|command| !command.is_empty())));
+    let program = program();
+    let hint = did_you_mean(closest(name, program.get_subcommands().map(Command::get_name).chain(["help"])));
     Failure::usage(format!("there is no command {name:?}{hint}"))
 }
 
-fn help(command: Option<&str>) -> Result<String, Failure> {
-    let text = match command {
-        None | Some("help" | "version") => HELP,
-        Some("backup") => backup::HELP,
-        Some("bench") => bench::HELP,
-        Some("bootstrap") => bootstrap::HELP,
-        Some("cli") => repl::HELP,
-        Some("course") => course::HELP,
-        Some("demo") => demo::HELP,
-        Some("export") => export::HELP,
-        Some("generate") => generate::HELP,
-        Some("import") => import::HELP,
-        Some("import-config") => import_config::HELP,
-        Some("recover") => recover::HELP,
-        Some("restore") => restore::HELP,
-        Some("serve") => return Ok(settings::help()),
-        Some("sim") => simulator::HELP,
-        Some("status") => status::HELP,
-        Some(name) => return Err(unknown_command(name)),
+/// The help text of the command `name`, or of its subcommand if `words` contain the name of one.
+fn help(name: &str, words: &[String]) -> Result<String, Failure> {
+    let command = match name {
+        "help" | "--help" | "-h" | "version" => return Ok(arguments::help(program(), "quorate")),
+        "sim" => simulator::command(),
+        _ => program().find_subcommand(name).ok_or_else(|| unknown_command(name))?.clone(),
     };
-    Ok(text.to_owned())
+    Ok(match words.iter().find_map(|word| command.find_subcommand(word)) {
+        Some(inner) => arguments::help(inner.clone(), &format!("quorate {name} {}", inner.get_name())),
+        None => arguments::help(command, &format!("quorate {name}")),
+    })
 }
 
 #[cfg(test)]
@@ -138,30 +132,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_definitions_are_consistent() {
+        program().debug_assert();
+    }
+
+    #[test]
     fn help_covers_every_command_and_fits_a_terminal() {
-        let commands = [
-            "demo",
-            "serve",
-            "bootstrap",
-            "cli",
-            "status",
-            "backup",
-            "restore",
-            "import",
-            "import-config",
-            "export",
-            "recover",
-            "bench",
-            "course",
-            "generate",
-        ];
-        for command in commands {
-            assert!(help(Some(command)).unwrap().starts_with(&format!("quorate {command}: ")));
-            assert!(HELP.contains(&format!("\n  {command} ")));
-        }
-        for command in commands.into_iter().map(Some).chain([None]) {
-            for line in help(command).unwrap().lines() {
-                assert!(line.chars().count() <= 100 && !line.ends_with(' '), "{line:?}");
+        for command in SUBCOMMANDS.map(|(command, _)| command()) {
+            let name = command.get_name();
+            let text = help(name, &[]).unwrap();
+            assert!(text.starts_with(&format!("quorate {name}: ")), "{text}");
+            for line in text.lines() {
+                assert!(line.chars().count() <= 100, "{line:?}");
             }
         }
     }

@@ -9,8 +9,10 @@ use std::io::{
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use clap::{ArgMatches, Command};
 use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
-use quorate_console::{EXIT_FAILED, Failure, ownership, show_progress, wrong_argument};
+use quorate_console::arguments::{self, number, operand, option, required};
+use quorate_console::{EXIT_FAILED, Failure, ownership, show_progress};
 use quorate_migrate::import;
 use quorate_raft::{Index, NodeId, Position, Term};
 use quorate_runtime::Clock;
@@ -18,35 +20,30 @@ use quorate_server::data_directory::new_cluster;
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::{ClusterTime, Store};
 
-pub(crate) const HELP: &str = "\
-quorate restore: create a new cluster from a backup, or from a file of Redis or Valkey
+const DESCRIPTION: &str = "\
+DIR must be empty or not exist. It becomes the data directory of the first node; other nodes can be added \
+when it runs. The nodes of the old cluster are not changed, and cannot join the new one. With - the backup \
+is read from stdin.
 
-Usage: quorate restore FILE --data DIR [--id N]
+FILE can also be an RDB file (dump.rdb) or append-only files, as for 'quorate import'. Their data set must \
+fit into memory.";
 
-DIR must be empty or not exist. It becomes the data directory of the first node; other nodes can be
-added when it runs. The nodes of the old cluster are not changed, and cannot join the new one.
-With - the backup is read from stdin.
+const NOTES: &str = "\
+Exit codes: 0 success, 1 some keys of Redis could not be restored, 64 invalid arguments, or DIR is not \
+empty, 65 the file is damaged, 74 input/output error";
 
-FILE can also be an RDB file (dump.rdb) or append-only files, as for 'quorate import'. Their data
-set must fit into memory.
-
-Options:
-  --data DIR         the data directory
-  --id N             id of the node (default: 1)
-  --help             show this text
-
-Exit codes: 0 success, 1 some keys of Redis could not be restored, 64 invalid arguments, or DIR is
-not empty, 65 the file is damaged, 74 input/output error
-";
-
-struct RestoreOptions {
-    file: String,
-    data: PathBuf,
-    id: NodeId,
+pub(crate) fn command() -> Command {
+    arguments::command("restore", "create a new cluster from a backup, or from a file of Redis or Valkey")
+        .before_help(DESCRIPTION)
+        .arg(operand("file", "FILE", "the backup").required(true))
+        .arg(option("data", "DIR", "the data directory").required(true))
+        .arg(number("id", 0..=u16::MAX, "the id of the node").default_value("1"))
+        .after_help(NOTES)
 }
 
-pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let RestoreOptions { file, data, id } = RestoreOptions::parse(arguments)?;
+pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let file: String = required(matches, "file");
+    let (data, id) = (PathBuf::from(required::<String>(matches, "data")), NodeId(required(matches, "id")));
     let now = ClusterTime(Clock::start().present().wall.0);
     let skipped = match import::load(Path::new(&file), now)? {
         Some((store, report)) => {
@@ -104,27 +101,6 @@ fn create(
     let created = new_cluster::create(data, id, last, next_block);
     show_progress("");
     created.inspect_err(|_| remove(data, existed))
-}
-
-impl RestoreOptions {
-    fn parse(arguments: &[String]) -> Result<RestoreOptions, Failure> {
-        use lexopt::prelude::{Long, Value, ValueExt};
-        let usage = |message: &str| Failure::usage_of("restore", message);
-        let wrong = |error: lexopt::Error| wrong_argument("restore", HELP, &error);
-        let (mut file, mut data, mut id) = (None, None, 1);
-        let mut parser = lexopt::Parser::from_args(arguments);
-        while let Some(argument) = parser.next().map_err(wrong)? {
-            match argument {
-                Long("data") => data = Some(parser.value().map_err(wrong)?.into()),
-                Long("id") => id = parser.value().and_then(|id| id.parse()).map_err(wrong)?,
-                Value(name) if file.is_none() => file = Some(name.string().map_err(wrong)?),
-                other => return Err(wrong(other.unexpected())),
-            }
-        }
-        let file = file.ok_or_else(|| usage("FILE is missing"))?;
-        let data = data.ok_or_else(|| usage("the data directory is missing; use --data DIR"))?;
-        Ok(RestoreOptions { file, data, id: NodeId(id) })
-    }
 }
 
 /// Names that an empty directory may contain: the lock of a node that was never formatted, and the directory

@@ -7,18 +7,19 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use quorate_console::Failure;
+use quorate_console::{Failure, arguments};
 
 const SIMULATOR: &str = "quorate-sim";
 
-pub(crate) const HELP: &str = "\
-quorate sim: start quorate-sim, which tests clusters in a simulator
+const DESCRIPTION: &str = "\
+quorate-sim is a program of its own, and no part of the packages. To build it, run './run.py build' in a \
+clone of the source code. 'quorate-sim --help' shows its options.";
 
-Usage: quorate sim [OPTIONS]
-
-quorate-sim is a program of its own, and no part of the packages. To build it, run './run.py build'
-in a clone of the source code. 'quorate-sim --help' shows its options.
-";
+/// Only for the help text: the simulator parses its arguments itself.
+pub(super) fn command() -> clap::Command {
+    arguments::command("sim", "start quorate-sim, which tests clusters in a simulator")
+        .before_help(DESCRIPTION)
+}
 
 /// Replaces this process with the simulator. Returns only if that fails.
 pub(super) fn start(arguments: &[OsString]) -> Failure {

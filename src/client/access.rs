@@ -1,12 +1,14 @@
 //! Options of all commands that connect to a node: certificates for TLS, a user and a password.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
-use lexopt::{Parser, ValueExt};
-use quorate_console::Failure;
+use clap::{Arg, ArgMatches, value_parser};
+use quorate_console::arguments::{option, value};
+use quorate_console::{Failure, password};
 use quorate_net::{Address, TlsConnector, TlsFiles};
 
-use crate::Login;
+use crate::login::{Login, Password};
 
 /// The options from the command line. [`AccessOptions::read`] reads the files that they name.
 #[derive(Clone, Debug, Default)]
@@ -14,6 +16,7 @@ pub struct AccessOptions {
     tls: TlsFiles,
     user: Option<String>,
     password_file: Option<PathBuf>,
+    password: Option<Password>,
 }
 
 /// What a client needs to connect to a node.
@@ -25,19 +28,64 @@ pub struct Access {
     pub login: Option<Login>,
 }
 
+/// The names of the options for a node.
+const NAMES: [&str; 5] = ["user", "password-file", "tls-ca", "tls-cert", "tls-key"];
+
+/// The names of the options for the server from which `quorate import` copies.
+const SOURCE_NAMES: [&str; 5] =
+    ["from-user", "from-password-file", "from-tls-ca", "from-tls-cert", "from-tls-key"];
+
+fn arguments(
+    [user, password_file, ca, certificate, key]: [&'static str; 5],
+    heading: &'static str,
+) -> [Arg; 5] {
+    [
+        option(user, "NAME", "authenticate as this user (default: 'default', if there is a password)"),
+        option(password_file, "FILE", "file with the password; or set QUORATE_PASSWORD")
+            .value_parser(value_parser!(OsString)),
+        option(ca, "FILE", "for tls: addresses: certificates of the trusted CAs"),
+        option(certificate, "FILE", "certificate of this client, if the server requires one"),
+        option(key, "FILE", format!("private key of --{certificate}")),
+    ]
+    .map(|argument| argument.help_heading(heading))
+}
+
 impl AccessOptions {
-    /// Takes the value of the option `--name` from the parser. Returns `false` if that is not an access
-    /// option.
-    pub fn parse(&mut self, name: &str, parser: &mut Parser) -> Result<bool, lexopt::Error> {
-        match name {
-            "tls-ca" => self.tls.ca = parser.value()?.string()?.into(),
-            "tls-cert" => self.tls.certificate = parser.value()?.string()?.into(),
-            "tls-key" => self.tls.key = parser.value()?.string()?.into(),
-            "user" => self.user = Some(parser.value()?.string()?),
-            "password-file" => self.password_file = Some(parser.value()?.into()),
-            _ => return Ok(false),
+    /// The definitions of the options.
+    pub fn arguments() -> [Arg; 5] {
+        arguments(NAMES, "Access")
+    }
+
+    /// The definitions of the options for the server from which `quorate import` copies.
+    pub fn source_arguments() -> [Arg; 5] {
+        arguments(SOURCE_NAMES, "Access to the --from server")
+    }
+
+    /// The values of [`AccessOptions::arguments`].
+    pub fn of(matches: &ArgMatches) -> AccessOptions {
+        AccessOptions::named(matches, NAMES)
+    }
+
+    /// The values of [`AccessOptions::source_arguments`].
+    pub fn of_source(matches: &ArgMatches) -> AccessOptions {
+        AccessOptions::named(matches, SOURCE_NAMES)
+    }
+
+    fn named(matches: &ArgMatches, [user, password_file, ca, certificate, key]: [&str; 5]) -> AccessOptions {
+        let path = |name| value::<String>(matches, name).unwrap_or_default().into();
+        AccessOptions {
+            tls: TlsFiles { ca: path(ca), certificate: path(certificate), key: path(key) },
+            user: value(matches, user),
+            password_file: value::<OsString>(matches, password_file).map(PathBuf::from),
+            password: None,
         }
-        Ok(true)
+    }
+
+    /// Adds a user and a password that `quorate cli` has got in the manner of redis-cli. `--user` overrides
+    /// this user, and this password overrides all others.
+    #[must_use]
+    pub fn with_login(self, user: Option<String>, password: Option<Vec<u8>>) -> AccessOptions {
+        AccessOptions { user: self.user.or(user), password: password.map(Password), ..self }
     }
 
     /// Like [`AccessOptions::read`], but for the server from which `quorate import` copies. Uses the password
@@ -59,6 +107,10 @@ impl AccessOptions {
             return Err(Failure::usage(format!("--tls-ca is not set, but required for {address}")));
         }
         let tls = self.tls.connector().map_err(Failure::io)?;
-        Ok(Access { tls, login: Login::read(self.user.as_deref(), self.password_file.as_deref())? })
+        let password = match &self.password {
+            Some(password) => Some(password.clone()),
+            None => password::read(self.password_file.as_deref())?.map(Password),
+        };
+        Ok(Access { tls, login: Login::new(self.user.as_deref(), password)? })
     }
 }

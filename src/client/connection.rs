@@ -1,4 +1,4 @@
-//! A blocking client for the Redis protocol (RESP2).
+//! A blocking client for the Redis protocol.
 //!
 //! The client never repeats a request: after a lost connection it is unknown whether the request was
 //! executed, and the caller decides what to do.
@@ -18,6 +18,7 @@ use quorate_net::{Address, TlsConnector};
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use crate::login::DEFAULT_USER;
+use crate::value::{Value, read_value};
 use crate::{Access, Login};
 
 /// The address of a node with default settings.
@@ -113,7 +114,7 @@ impl Client {
         let reply = self.request(&login.command())?;
         // Redis before version 6 has no users. Its command AUTH accepts only a password.
         if login.user == DEFAULT_USER && is_error(&reply, b"ERR wrong number of arguments") {
-            return self.request(&[&b"AUTH"[..], &login.password[..]]);
+            return self.request(&[&b"AUTH"[..], &login.password.0[..]]);
         }
         match login.trimmed() {
             Some(trimmed) if is_error(&reply, b"WRONGPASS") => self.request(&trimmed.command()),
@@ -150,9 +151,14 @@ impl Client {
         self.stream.into_inner()
     }
 
-    /// Waits for a message of a subscription.
-    pub fn receive(&mut self) -> io::Result<Reply> {
-        read_reply(&mut self.stream)
+    /// Sends requests that are already encoded.
+    pub fn send(&mut self, requests: &[u8]) -> io::Result<()> {
+        self.stream.get_mut().write_all(requests)
+    }
+
+    /// Waits for a reply or a message. Unlike the other functions, this one also accepts RESP3.
+    pub fn receive(&mut self) -> io::Result<Value> {
+        read_value(&mut self.stream, 0)
     }
 
     /// Sends a request and waits for the reply.
@@ -243,8 +249,7 @@ fn read_nested(stream: &mut impl BufRead, depth: usize) -> io::Result<Reply> {
         b':' => Ok(Reply::Integer(number(rest)?)),
         b'$' => match u64::try_from(number(rest)?) {
             Err(_) => Ok(Reply::Nil),
-            Ok(length) if length <= BULK_BYTES_MAX => read_bulk(stream, length),
-            Ok(_) => Err(invalid("a bulk string that is too long")),
+            Ok(length) => read_bulk(stream, length).map(Reply::Bulk),
         },
         b'*' if depth > LIST_DEPTH_MAX => Err(invalid("arrays that are nested too deeply")),
         b'*' => match number(rest)? {
@@ -259,7 +264,7 @@ fn read_nested(stream: &mut impl BufRead, depth: usize) -> io::Result<Reply> {
 }
 
 /// Reads a line and removes its end.
-fn read_line(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
+pub(crate) fn read_line(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     stream.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
     if line.is_empty() {
@@ -271,21 +276,24 @@ fn read_line(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
     }
 }
 
-fn read_bulk(stream: &mut impl BufRead, length: u64) -> io::Result<Reply> {
+pub(crate) fn read_bulk(stream: &mut impl BufRead, length: u64) -> io::Result<Vec<u8>> {
+    if length > BULK_BYTES_MAX {
+        return Err(invalid("a bulk string that is too long"));
+    }
     let mut bytes = Vec::new();
     stream.by_ref().take(length + 2).read_to_end(&mut bytes)?;
     match bytes.strip_suffix(b"\r\n") {
-        Some(text) if text.len() as u64 == length => Ok(Reply::Bulk(text.to_vec())),
+        Some(text) if text.len() as u64 == length => Ok(text.to_vec()),
         _ => Err(invalid("an incomplete bulk string")),
     }
 }
 
-fn number(text: &[u8]) -> io::Result<i64> {
+pub(crate) fn number(text: &[u8]) -> io::Result<i64> {
     quorate_wire::resp::number::parse_i64(text).ok_or_else(|| invalid("an invalid number"))
 }
 
 /// The error after an invalid reply. `what` describes the reply.
-fn invalid(what: &'static str) -> io::Error {
+pub(crate) fn invalid(what: &'static str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, InvalidReply(what))
 }
 

@@ -6,6 +6,7 @@ mod access;
 mod connection;
 mod info;
 mod login;
+mod value;
 
 pub use access::{Access, AccessOptions};
 pub use connection::{
@@ -14,3 +15,4 @@ pub use connection::{
 };
 pub use info::parse_database;
 pub use login::Login;
+pub use value::{Aggregate, Value};

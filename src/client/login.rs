@@ -1,32 +1,34 @@
 //! The user and the password with which a tool authenticates.
 
 use std::fmt;
-use std::path::Path;
 
 use quorate_console::Failure;
-use quorate_console::password::{self, BYTE_ORDER_MARK, PASSWORD_VARIABLE};
+use quorate_console::password::{BYTE_ORDER_MARK, PASSWORD_VARIABLE};
 
 /// The user of a client that only has a password.
 pub(crate) const DEFAULT_USER: &str = "default";
 
-/// A user and its password.
+/// A password, which is hidden from debug output.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Login {
-    pub(super) user: String,
-    pub(super) password: Vec<u8>,
-}
+pub(crate) struct Password(pub(crate) Vec<u8>);
 
-/// Hides the password.
-impl fmt::Debug for Login {
+impl fmt::Debug for Password {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "Login of {}", self.user)
+        formatter.write_str("(hidden)")
     }
 }
 
+/// A user and its password.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Login {
+    pub(super) user: String,
+    pub(super) password: Password,
+}
+
 impl Login {
-    /// Reads the password, if there is one.
-    pub(super) fn read(user: Option<&str>, file: Option<&Path>) -> Result<Option<Login>, Failure> {
-        match (password::read(file)?, user) {
+    /// `None` if there is no password and no user.
+    pub(super) fn new(user: Option<&str>, password: Option<Password>) -> Result<Option<Login>, Failure> {
+        match (password, user) {
             (Some(password), user) => {
                 Ok(Some(Login { user: user.unwrap_or(DEFAULT_USER).to_owned(), password }))
             }
@@ -41,14 +43,14 @@ impl Login {
     /// added to the file; `None` if there are none. Earlier releases have accepted them as a part of the
     /// first password, so they are not always wrong.
     pub(super) fn trimmed(&self) -> Option<Login> {
-        let text = std::str::from_utf8(&self.password).ok()?;
+        let text = std::str::from_utf8(&self.password.0).ok()?;
         let trimmed = text.trim_start_matches(BYTE_ORDER_MARK).trim();
-        let login = || Login { user: self.user.clone(), password: trimmed.as_bytes().to_vec() };
+        let login = || Login { user: self.user.clone(), password: Password(trimmed.into()) };
         (trimmed != text).then(login)
     }
 
     /// The command that authenticates.
     pub fn command(&self) -> [&[u8]; 3] {
-        [b"AUTH", self.user.as_bytes(), &self.password]
+        [b"AUTH", self.user.as_bytes(), &self.password.0]
     }
 }

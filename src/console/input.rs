@@ -4,24 +4,7 @@ use std::ffi::OsString;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use quorate_base::text::closest;
-
 use super::failure::Failure;
-
-/// The error for an invalid argument of a command.
-pub fn wrong_argument(command: &str, help: &str, error: &lexopt::Error) -> Failure {
-    Failure::usage_of(command, explain_argument(help, error))
-}
-
-/// Explains why an argument is invalid. Instead of an unknown option, suggests a similar one from the help
-/// text of the command.
-pub fn explain_argument(help: &str, error: &lexopt::Error) -> String {
-    let lexopt::Error::UnexpectedOption(option) = error else { return error.to_string() };
-    let options = help.split_whitespace().filter_map(|word| word.strip_prefix("--"));
-    let options = options.map(|option| option.trim_end_matches(|letter: char| !letter.is_ascii_lowercase()));
-    let found = closest(option.trim_start_matches('-'), options).map(|found| format!("--{found}"));
-    format!("there is no option {option}{}", did_you_mean(found))
-}
 
 /// The end of an error about a name that is unknown but similar to another one.
 pub fn did_you_mean(found: Option<impl Display>) -> String {
@@ -47,8 +30,3 @@ pub fn path(text: &str) -> PathBuf {
 
 /// The environment variable for the client addresses of the nodes.
 pub const CONNECT_VARIABLE: &str = "QUORATE_CONNECT";
-
-/// Whether there is a `--help` or `-h`. `quorate demo` passes the arguments after `--` to its nodes.
-pub fn asks_for_help(arguments: &[String]) -> bool {
-    arguments.iter().take_while(|word| *word != "--").any(|word| word == "--help" || word == "-h")
-}

@@ -5,6 +5,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 
+pub mod arguments;
 mod failure;
 mod input;
 mod output;
@@ -14,9 +15,7 @@ pub mod password;
 mod shell;
 
 pub use failure::{EXIT_DAMAGED, EXIT_FAILED, EXIT_INTERNAL, EXIT_IO, EXIT_USAGE, Failure, lock_failure};
-pub use input::{
-    CONNECT_VARIABLE, asks_for_help, did_you_mean, explain_argument, path, to_utf8, wrong_argument,
-};
+pub use input::{CONNECT_VARIABLE, did_you_mean, path, to_utf8};
 pub use output::{
     announce, show, show_bytes, show_progress, start_log, stdout_has_colors, stdout_is_terminal,
 };

@@ -1,5 +1,5 @@
-//! Passwords, and the secret of a cluster. They come from a file or an environment variable, never from the
-//! command line, which other users of the machine can see.
+//! Passwords, and the secret of a cluster. They come from a file or an environment variable, because other
+//! users of the machine can see the command line.
 
 use std::fs::File;
 use std::io::Read;
@@ -52,14 +52,17 @@ pub fn read_peer_secret(path: &Path, is_new_cluster: bool) -> Result<Vec<u8>, Fa
 }
 
 /// Checks a secret in the settings of a node for characters that an editor may have added, and that would
-/// be missing on other machines. In a new cluster, they are an error. A cluster that exists may use them
-/// since its first start, so there they only cause a warning.
+/// be missing on other machines. A wrong encoding is an error in a new cluster. A cluster that exists may
+/// use it since its first start, so there it only causes a warning. So does a space, which can be intended.
 pub fn check_ends(secret: &[u8], source: &str, is_new_cluster: bool) -> Result<(), Failure> {
     let is_utf16 = secret.starts_with(&[0xff, 0xfe]) || secret.starts_with(&[0xfe, 0xff]);
     let defect = match std::str::from_utf8(secret) {
         _ if is_utf16 => "is in UTF-16; save it as UTF-8",
         Ok(text) if text.starts_with(BYTE_ORDER_MARK) => "begins with a byte order mark; save it without one",
-        Ok(text) if text.trim() != text => "begins or ends with a space; remove it",
+        Ok(text) if text.trim() != text => {
+            warn!("the secret in {source} begins or ends with a space, which is a part of the secret");
+            return Ok(());
+        }
         _ => return Ok(()),
     };
     if is_new_cluster {

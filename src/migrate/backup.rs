@@ -15,39 +15,48 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
+use clap::{Arg, ArgMatches, Command};
 use quorate_base::time::{Instant, Span};
 use quorate_client::{AccessOptions, Client, Reply, default_addresses};
-use quorate_console::{Failure, show_bytes, show_progress, stdout_is_terminal, wrong_argument};
+use quorate_console::arguments::{self, operand, option, required};
+use quorate_console::{Failure, show_bytes, show_progress, stdout_is_terminal};
 use quorate_net::Address;
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_wire::resp::errors::REMOVED;
 
-/// The help text.
-pub const HELP: &str = "\
-quorate backup: copy all data and users of a running cluster to a file
+const DESCRIPTION: &str = "\
+FILE is replaced when the backup is complete and verified. Until then, the data is in a file \
+FILE.NUMBER.unfinished, which remains if this command is killed. With - the backup goes to stdout. Clients \
+can read and write meanwhile. The backup contains all writes that were confirmed before it started. Any \
+node can be used; followers have less other work than the leader. To restore the backup, use 'quorate \
+restore'.";
 
-Usage: quorate backup [--connect ADDRESS] FILE
+const NOTES: &str = "\
+Exit codes: 0 success, 64 invalid arguments, 65 damaged data, 74 any other error";
 
-FILE is replaced when the backup is complete and verified. Until then, the data is in a file
-FILE.NUMBER.unfinished, which remains if this command is killed. With - the backup goes to stdout.
-Clients can read and write meanwhile. The backup contains all writes that were confirmed before it
-started. Any node can be used; followers have less other work than the leader. To restore the
-backup, use 'quorate restore'.
+/// The command line.
+pub fn command() -> Command {
+    arguments::command("backup", "copy all data and users of a running cluster to a file")
+        .before_help(DESCRIPTION)
+        .arg(operand("file", "FILE", "the backup").required(true))
+        .arg(node_option())
+        .args(AccessOptions::arguments())
+        .after_help(NOTES)
+}
 
-Options:
-  --connect ADDRESS  the node: unix:PATH, tcp:HOST:PORT or tls:HOST:PORT
-                     (default: tcp:127.0.0.1:6379)
-  --tls-ca FILE      for tls: addresses: certificates of the trusted CAs
-  --tls-cert FILE    certificate of this client, if the node requires one
-  --tls-key FILE     private key of --tls-cert
-  --user NAME        authenticate as this user (default: 'default', if there is a password)
-  --password-file FILE
-                     file with the password; or set QUORATE_PASSWORD
-  --help             show this text
+/// The option `--connect` with one address.
+pub(super) fn node_option() -> Arg {
+    let help = "the node: unix:PATH, tcp:HOST:PORT or tls:HOST:PORT; or set QUORATE_CONNECT (default: \
+                tcp:127.0.0.1:6379)";
+    option("connect", "ADDRESS", help)
+}
 
-Exit codes: 0 success, 64 invalid arguments, 65 damaged data, 74 any other error
-";
+/// The value of [`node_option`], or its default.
+pub(super) fn node_address(matches: &ArgMatches) -> Result<Address, String> {
+    let text = matches.get_one::<String>("connect");
+    text.map_or_else(|| default_addresses().map(|all| all[0].clone()), |text| text.parse())
+}
 
 /// How long the node may take to reply.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,19 +71,14 @@ const RETRY_TIME_MAX: Span = Span::milliseconds(10_000);
 /// The codes of errors after which a request is repeated: nothing was done, and another attempt may succeed.
 const TEMPORARY_ERRORS: [&[u8]; 3] = [b"TRYAGAIN", b"CLUSTERDOWN", b"LOADING"];
 
-struct BackupOptions {
-    address: Address,
-    access: AccessOptions,
-    file: String,
-}
-
 /// Runs the command.
-pub fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let BackupOptions { address, access, file } = BackupOptions::parse(arguments)?;
+pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let file: String = required(matches, "file");
+    let address = node_address(matches).map_err(|message| Failure::usage_of("backup", message))?;
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("backup", "a backup cannot be shown on a terminal"));
     }
-    let access = access.read([&address])?;
+    let access = AccessOptions::of(matches).read([&address])?;
     let connected = Client::connect(&address, &access, Some(TIMEOUT)).and_then(Download::begin);
     show_progress("");
     let download = connected.map_err(|error| Failure::io(format!("cannot back up {address}: {error}")))?;
@@ -96,34 +100,6 @@ pub(super) const STDOUT: &str = "-";
 
 pub(super) fn cannot_write(file: &str, error: &io::Error) -> Failure {
     Failure::io(format!("cannot write {file}: {error}"))
-}
-
-impl BackupOptions {
-    fn parse(arguments: &[String]) -> Result<BackupOptions, Failure> {
-        use lexopt::prelude::{Long, Value, ValueExt};
-        let usage = |message: String| Failure::usage_of("backup", message);
-        let wrong = |error: lexopt::Error| wrong_argument("backup", HELP, &error);
-        let (mut address, mut file) = (None, None);
-        let mut access = AccessOptions::default();
-        let mut parser = lexopt::Parser::from_args(arguments);
-        while let Some(argument) = parser.next().map_err(wrong)? {
-            match argument {
-                Long("connect") => address = Some(parser.value().and_then(ValueExt::string).map_err(wrong)?),
-                Long(name) => {
-                    let name = name.to_owned();
-                    if !access.parse(&name, &mut parser).map_err(wrong)? {
-                        return Err(wrong(Long(&name).unexpected()));
-                    }
-                }
-                Value(name) if file.is_none() => file = Some(name.string().map_err(wrong)?),
-                other => return Err(wrong(other.unexpected())),
-            }
-        }
-        let file = file.ok_or_else(|| usage("FILE is missing".to_owned()))?;
-        let address =
-            address.map_or_else(|| default_addresses().map(|all| all[0].clone()), |text| text.parse());
-        Ok(BackupOptions { address: address.map_err(usage)?, access, file })
-    }
 }
 
 /// Reads a whole snapshot and verifies it. `source` is a [`Tee`], which also writes it to the output.

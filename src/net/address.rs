@@ -7,7 +7,7 @@ use std::io::{
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileTypeExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 use std::{fmt, fs};
@@ -375,9 +375,10 @@ impl Address {
 
 /// Parses the path of a Unix socket.
 fn parse_path(path: &str) -> Result<Address, String> {
-    if path.starts_with("~/") {
-        return Err("only a shell replaces ~; use the whole path".into());
-    }
+    // A shell does not replace the `~` in `unix:~/socket`. Earlier releases took it for a directory.
+    let in_home = path.strip_prefix("~/").filter(|_| !Path::new("~").is_dir());
+    let in_home = in_home.and_then(|rest| Some(std::env::home_dir()?.join(rest)));
+    let path = in_home.as_deref().and_then(Path::to_str).unwrap_or(path);
     // Addresses are shown in INFO, in logs and on terminals.
     if !path.chars().all(is_printable) {
         return Err("the path contains a control character".into());
@@ -725,7 +726,6 @@ mod tests {
             ("tcp:127.0.0.1:80/", "the port \"80/\" is not valid"),
             ("tls:", "it has no port"),
             ("tls:/a", "it has no port"),
-            ("unix:~/a", "only a shell replaces ~"),
         ] {
             let error = text.parse::<Address>().unwrap_err();
             assert!(error.contains(reason) && error.contains(ADDRESS_FORMS), "{text}: {error}");

@@ -187,7 +187,7 @@ impl Cluster {
     fn launch(&mut self, id: u16, may_bootstrap: bool) -> io::Result<()> {
         let index = self.index(id)?;
         let arguments = self.arguments(&self.nodes[index], may_bootstrap)?;
-        let Action::Serve(settings) = settings::read(&arguments, []).map_err(io_error)? else {
+        let Action::Serve(settings) = settings::parse(&arguments, []).map_err(io_error)? else {
             return Err(invalid("check-config is not a setting"));
         };
         let run = Arc::new(EmbeddedNode::default());

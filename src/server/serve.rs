@@ -27,9 +27,24 @@ use crate::{Certificates, Listeners, Setup, data_directory};
 /// Reads the files that the settings name, in the same way as the start of the node.
 pub fn check_files(settings: &Settings) -> Result<(), Failure> {
     settings.warn_of_missing_secret();
-    read_peer_secret(settings)?;
-    load_certificates(settings)?;
-    read_first_password(settings).map(drop)
+    // Settings are often checked before the secrets are installed.
+    let exists = |path: &Path| {
+        let is_missing = !path.as_os_str().is_empty() && matches!(path.try_exists(), Ok(false));
+        if is_missing {
+            warn!("{} does not exist, so it was not checked; the node needs it to start", path.display());
+        }
+        !is_missing
+    };
+    if exists(&settings.peer_secret_file) {
+        read_peer_secret(settings)?;
+    }
+    if exists(&settings.tls_cert) & exists(&settings.tls_key) & exists(&settings.tls_ca) {
+        load_certificates(settings)?;
+    }
+    if exists(&settings.password_file) {
+        read_first_password(settings)?;
+    }
+    Ok(())
 }
 
 /// Opens the data directory and the listeners, and runs the node. The first start also formats the data

@@ -4,8 +4,9 @@
 
 pub mod bench;
 pub mod demo;
-mod line_editor;
 pub mod load;
+pub mod member;
+mod options;
 pub mod repl;
-mod reply_text;
 pub mod status;
+mod table;

@@ -1,7 +1,6 @@
 """`run.py cluster`: builds the program if necessary and executes `quorate demo`."""
 
 import os
-import re
 import subprocess
 import sys
 from typing import List
@@ -13,7 +12,6 @@ from .cluster import Demo, StartFailed
 from .ports import HOST
 
 DIRECTORY = os.path.join(build.REPOSITORY, "data", "cluster")
-HELP_SOURCE = os.path.join(build.REPOSITORY, "src", "cli", "demo", "options.rs")
 
 HELP = """\
 run.py cluster: build quorate if necessary, and start a cluster on this machine
@@ -25,17 +23,9 @@ Usage: ./run.py cluster [--exec COMMAND] [OPTIONS] [-- SERVE-OPTIONS]
                   CLUSTER_UNIX (PATH,...) and CLUSTER_CONNECT (for 'quorate status --connect'), and
                   the path of the program in CLUSTER_PROGRAM
 
-The other options are those of 'quorate demo', with data/cluster as the default of --dir:
-
+The other options are those of 'quorate demo', whose help describes them: --nodes N, --dir DIR
+(default: data/cluster), --port PORT, --etcd, --tcp, --tls and --program PATH.
 """
-
-
-def demo_help() -> str:
-    """The text of `quorate demo --help`, which is needed before the program is built."""
-    with open(HELP_SOURCE, encoding="utf-8") as source:
-        found = re.search(r'HELP: &str = "\\\n(.*?)";', source.read(), re.DOTALL)
-    assert found, "%s contains the text of 'quorate demo --help'" % HELP_SOURCE
-    return found.group(1)
 
 
 def program() -> str:
@@ -77,7 +67,7 @@ def main(arguments: List[str]) -> int:
     options, others = parser.parse_known_args(arguments[:split])
     others += arguments[split:]
     if options.help:
-        print(HELP + demo_help(), end="")
+        print(HELP, end="")
         return EXIT_PASSED
     if options.command is not None:
         return run_command(options.command, options.dir, others)

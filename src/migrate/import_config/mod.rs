@@ -25,49 +25,41 @@ mod users;
 
 use std::process::ExitCode;
 
+use clap::{ArgMatches, Command};
 use output::Output;
-use quorate_console::{EXIT_FAILED, Failure, show, wrong_argument};
+use quorate_console::arguments::{self, operand, required, value};
+use quorate_console::{EXIT_FAILED, Failure, path, show};
 use source::Source;
 
-/// The help text.
-pub const HELP: &str = "\
-quorate import-config: convert the configuration of Redis or Valkey
+const DESCRIPTION: &str = "\
+Prints a configuration file for 'quorate serve'. Comments contain the commands that create the users and \
+the password, and list the settings without a counterpart. Included files are read, too. Users are read \
+from redis.conf, from the file that its setting aclfile names, or from the second argument. Passwords are \
+printed as hashes only.
 
-Usage: quorate import-config redis.conf [users.acl] > quorate.toml
+If a setting or a rule is unknown, or a node could be more open than the old server, the result is \
+incomplete. Then stderr and the first comment say why, and the exit code is 1.";
 
-Prints a configuration file for 'quorate serve'. Comments contain the commands that create the users
-and the password, and list the settings without a counterpart. Included files are read, too. Users
-are read from redis.conf, from the file that its setting aclfile names, or from the second argument.
-Passwords are printed as hashes only.
+const NOTES: &str = "\
+Exit codes: 0 success, 1 the result is incomplete, 64 invalid arguments, 65 a file is not valid, 74 \
+input/output error";
 
-If a setting or a rule is unknown, or a node could be more open than the old server, the result is
-incomplete. Then stderr and the first comment say why, and the exit code is 1.
-
-Options:
-  --help             show this text
-
-Exit codes: 0 success, 1 the result is incomplete, 64 invalid arguments, 65 a file is not valid,
-74 input/output error
-";
+/// The command line.
+pub fn command() -> Command {
+    arguments::command("import-config", "convert the configuration of Redis or Valkey")
+        .override_usage("quorate import-config redis.conf [users.acl] > quorate.toml")
+        .before_help(DESCRIPTION)
+        .arg(operand("config", "FILE", "the configuration").value_name("redis.conf").required(true))
+        .arg(operand("users", "FILE", "the users").value_name("users.acl"))
+        .after_help(NOTES)
+}
 
 /// Runs the command.
-pub fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    use lexopt::prelude::{Value, ValueExt};
-    let wrong = |error: lexopt::Error| wrong_argument("import-config", HELP, &error);
-    let (mut paths, mut parser) = (Vec::new(), lexopt::Parser::from_args(arguments));
-    while let Some(argument) = parser.next().map_err(wrong)? {
-        match argument {
-            Value(name) if paths.len() < 2 => {
-                paths.push(quorate_console::path(&name.string().map_err(wrong)?));
-            }
-            other => return Err(wrong(other.unexpected())),
-        }
-    }
-    let Some(path) = paths.first() else {
-        return Err(Failure::usage_of("import-config", "redis.conf is missing"));
-    };
+pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let config = path(&required::<String>(matches, "config"));
+    let users = value::<String>(matches, "users").map(|text| path(&text));
     let mut output = Output::default();
-    let source = files::read(path, paths.get(1).map(AsRef::as_ref), &mut output)?;
+    let source = files::read(&config, users.as_deref(), &mut output)?;
     convert(source, &mut output)?;
     let code = show(&output.text())?;
     match output.problems() {

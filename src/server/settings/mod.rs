@@ -16,12 +16,14 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use clap::ArgMatches;
 pub use example::example_file;
 use log::warn;
 use quorate_base::limits::{
     CLIENT_ADDRESS_BYTES_MAX, CLIENT_CONNECTIONS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX,
 };
 use quorate_base::time::Span;
+use quorate_console::arguments::{self, value};
 use quorate_console::{Failure, path, to_utf8};
 use quorate_net::{Address, ClientCertificates, Endpoint, Url};
 use quorate_raft::NodeId;
@@ -29,6 +31,7 @@ use quorate_runtime::Placement;
 use quorate_storage::node_files::IDENTITY;
 use quorate_store::EvictionPolicy;
 use sources::Given;
+pub use sources::flags;
 use value::{Unit, Value};
 
 /// The values of all settings.
@@ -290,28 +293,37 @@ pub enum Action {
     Check(Box<Settings>, String),
 }
 
-/// Reads the settings from the command line, the environment and the configuration file.
+/// Reads the settings from the values of [`flags`], the environment and the configuration file.
 pub fn read(
-    arguments: &[String],
+    matches: &ArgMatches,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Action, Failure> {
-    let flags = sources::read_flags(arguments)?;
+    let flags = sources::read_flags(matches)?;
     let (variables, config) = sources::read_variables(environment)?;
-    let mut given = match flags.config.or(config) {
+    let mut given = match value(matches, "config").or(config) {
         Some(path) => sources::read_file(&path)?,
         None => Given::default(),
     };
     // A variable replaces the value from the file, and a flag replaces both.
     given.0.extend(variables.0);
-    given.0.extend(flags.given.0);
+    given.0.extend(flags.0);
     let mut settings = Settings::parse(&given)?;
-    Ok(match flags.is_check {
+    Ok(match matches.get_flag("check-config") {
         true => {
             let text = settings.print(&given);
             Action::Check(Box::new(settings), text)
         }
         false => Action::Serve(Box::new(settings)),
     })
+}
+
+/// Like [`read`], for the words of a command line.
+pub(crate) fn parse(
+    words: &[String],
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<Action, Failure> {
+    let command = arguments::command("serve", "").args(flags());
+    read(&arguments::parse(command, words).map_err(usage)?, environment)
 }
 
 impl Settings {
@@ -529,61 +541,3 @@ const EMPTY: [&str; 2] = ["\"\"", "[]"];
 fn usage(message: impl Into<String>) -> Failure {
     Failure::usage_of("serve", message)
 }
-
-/// A line break in the description of a setting, with the indentation of the next line.
-const NEXT_LINE: &str = "\n                            ";
-
-/// The help text of `quorate serve`.
-pub fn help() -> String {
-    let describe = |setting: &Setting| {
-        let flag = format!("--{} {}", setting.name, setting.value.placeholder());
-        // A longer flag would reach into the column of the descriptions.
-        let line_break = if flag.len() < 26 { "" } else { NEXT_LINE };
-        let line = format!("  {flag:26}{line_break}{}\n", setting.help);
-        match setting.value {
-            Value::Switch(_) => line,
-            _ => {
-                let (range, default) = (setting.value.range(), setting.default.description());
-                // Otherwise the line would have more than 100 columns.
-                let line_break = if range.len() + default.len() < 60 { "" } else { NEXT_LINE };
-                format!("{line}{:28}({range};{line_break} default: {default})\n", "")
-            }
-        }
-    };
-    let settings: String = SETTINGS.iter().map(describe).collect();
-    format!("{HELP_START}{settings}{HELP_END}")
-}
-
-const HELP_START: &str = "\
-quorate serve: run one node of a durable cluster that any Redis client can use
-
-Usage: quorate serve --data DIR [OPTIONS]
-
-A single node:
-  quorate serve --data /var/lib/quorate --bootstrap
-
-One of three nodes (--peers is the same on all of them, --bootstrap is for the first start only):
-  quorate serve --id 1 --data /var/lib/quorate --client tcp:127.0.0.1:6379 --bootstrap \\
-    --peer-secret-file /etc/quorate/secret \\
-    --peers 1=tcp:10.0.0.1:16379,2=tcp:10.0.0.2:16379,3=tcp:10.0.0.3:16379
-
-Settings:
-";
-
-const HELP_END: &str = "
-Options:
-  --config FILE             read settings from a TOML file, with the names above as keys
-  --check-config            print all settings with their sources, and exit
-  --help                    show this text
-
-An ADDRESS is unix:PATH, tcp:HOST:PORT or tls:HOST:PORT. To set several, repeat the flag or use
-commas.
-A flag overrides the environment variable (QUORATE_ELECTION_TIMEOUT for --election-timeout), which
-overrides the configuration file. QUORATE_CONFIG can name that file.
-QUORATE_PASSWORD can contain the first password instead of --password-file.
-SIGTERM or SIGINT stops the node. SIGHUP reloads the certificates.
-QUORATE_LOG sets the log level (error, warn, info, debug, off).
-
-Exit codes: 0 stopped by a signal, 64 invalid arguments, 65 damaged data, 70 internal error,
-74 input/output error
-";

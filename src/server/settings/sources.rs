@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
 
-use lexopt::prelude::{Long, ValueExt};
+use clap::{Arg, ArgAction, ArgMatches};
 use quorate_base::text::{
     closest, {self},
 };
+use quorate_console::arguments::{option, switch, values};
 use quorate_console::password::PASSWORD_VARIABLE;
-use quorate_console::{CONNECT_VARIABLE, Failure, did_you_mean, path, wrong_argument};
+use quorate_console::{CONNECT_VARIABLE, Failure, did_you_mean, path};
 use toml::de::{DeTable, DeValue};
 
-use super::{SETTINGS, Setting, Value, help, usage};
+use super::{SETTINGS, Setting, Value, usage};
 
 const VARIABLE_PREFIX: &str = "QUORATE_";
 
@@ -44,38 +45,26 @@ impl Given {
     }
 }
 
-/// The parsed command line.
-#[derive(Debug, Default)]
-pub(super) struct Flags {
-    pub(super) given: Given,
-    /// The path of the configuration file.
-    pub(super) config: Option<String>,
-    /// Whether `--check-config` is set.
-    pub(super) is_check: bool,
+/// The flags of `quorate serve` and `quorate bootstrap`: one for each setting, and two more.
+pub fn flags() -> impl Iterator<Item = Arg> {
+    let options = [
+        option("config", "FILE", "read settings from a TOML file, with the names below as keys"),
+        switch("check-config", "print all settings with their sources, and exit"),
+    ];
+    // clap keeps all values of a flag, so that `add_flag` can reject a repeated one.
+    let settings = SETTINGS.iter().map(|setting| setting.flag().action(ArgAction::Append));
+    options.into_iter().chain(settings.map(|flag| flag.help_heading("Settings")))
 }
 
-/// Parses the command line. The values of settings are checked later, together with those of other sources.
-pub(super) fn read_flags(arguments: &[String]) -> Result<Flags, Failure> {
-    let wrong = |error: lexopt::Error| wrong_argument("serve", &help(), &error);
-    let mut flags = Flags::default();
-    let mut parser = lexopt::Parser::from_args(arguments);
-    while let Some(argument) = parser.next().map_err(wrong)? {
-        match argument {
-            Long("check-config") => flags.is_check = true,
-            Long("config") => flags.config = Some(parser.value().and_then(ValueExt::string).map_err(wrong)?),
-            Long(name) => {
-                let unknown = || wrong(Long(name).unexpected());
-                let setting = SETTINGS.iter().find(|setting| setting.name == name).ok_or_else(unknown)?;
-                let value = match setting.value {
-                    Value::Switch(_) => parser.optional_value().unwrap_or_else(|| "true".into()),
-                    _ => parser.value().map_err(wrong)?,
-                };
-                add_flag(&mut flags.given, setting, value.string().map_err(wrong)?)?;
-            }
-            other => return Err(wrong(other.unexpected())),
+/// The settings on the command line. Their values are checked later, together with those of other sources.
+pub(super) fn read_flags(matches: &ArgMatches) -> Result<Given, Failure> {
+    let mut given = Given::default();
+    for setting in SETTINGS {
+        for value in values(matches, setting.name) {
+            add_flag(&mut given, setting, value)?;
         }
     }
-    Ok(flags)
+    Ok(given)
 }
 
 /// Adds the value of a flag. Only flags of lists can be repeated.
@@ -122,6 +111,16 @@ pub(super) fn read_variables(
 }
 
 impl Setting {
+    fn flag(&self) -> Arg {
+        let Setting { name, value, default, help } = self;
+        let (range, default) = (value.range(), default.description());
+        let flag = option(name, value.placeholder(), format!("{help} ({range}; default: {default})"));
+        match value {
+            Value::Switch(_) => flag.num_args(0..=1).require_equals(true).default_missing_value("true"),
+            _ => flag,
+        }
+    }
+
     pub(super) fn variable(&self) -> String {
         format!("{VARIABLE_PREFIX}{}", self.name.to_uppercase().replace('-', "_"))
     }

@@ -30,7 +30,7 @@ impl Drop for File {
 
 fn read_with(line: &str, variables: &[(&str, &str)]) -> Result<Action, Failure> {
     let arguments: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-    read(&arguments, variables.iter().map(|(name, value)| (name.into(), value.into())))
+    parse(&arguments, variables.iter().map(|(name, value)| (name.into(), value.into())))
 }
 
 fn settings_with(line: &str, variables: &[(&str, &str)]) -> Settings {
@@ -395,7 +395,8 @@ fn a_file_is_read_as_editors_save_it() {
 #[test]
 fn paths_can_begin_with_the_home_directory() {
     let home = std::env::home_dir().expect("every user has one");
-    let found = settings("--data=~/data --password-file=~/password");
+    let found = settings("--data=~/data --password-file=~/password --client unix:~/s");
+    assert_eq!(found.client, [Address::Unix(home.join("s"))]);
     assert_eq!((PathBuf::from(&found.data), found.password_file), (home.join("data"), home.join("password")));
 }
 

@@ -137,7 +137,7 @@ impl Value {
     /// The placeholder for the value in the help text.
     pub(super) fn placeholder(&self) -> &'static str {
         match self {
-            Value::Switch(_) => "",
+            Value::Switch(_) => "BOOL",
             Value::Number(Unit::One, ..) => "N",
             Value::Number(Unit::Milliseconds, ..) => "MS",
             Value::Number(Unit::Bytes, ..) => "BYTES",

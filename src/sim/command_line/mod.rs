@@ -21,10 +21,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use options::{HELP, SimOptions};
-use quorate_console::{
-    EXIT_FAILED, EXIT_INTERNAL, EXIT_USAGE, Failure, asks_for_help, show, show_progress, to_utf8,
-};
+use options::SimOptions;
+use quorate_console::arguments::{asks_for_help, help};
+use quorate_console::{EXIT_FAILED, EXIT_INTERNAL, EXIT_USAGE, Failure, show, show_progress, to_utf8};
 use quorate_runtime::Clock;
 use report::{Failed, hours};
 
@@ -38,7 +37,7 @@ const REPEAT_INTERVAL: u64 = 100;
 
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     if asks_for_help(arguments) {
-        return show(HELP);
+        return show(&help(options::command(), "quorate-sim"));
     }
     let options = SimOptions::parse(arguments).map_err(|error| Failure {
         code: EXIT_USAGE,

@@ -1,47 +1,47 @@
 //! The options of `quorate-sim`, and their reconstruction for the command that reproduces a run.
 
-use lexopt::{Arg, Parser, ValueExt};
+use clap::Command;
+use quorate_console::arguments::{self, number, option, switch, value};
 use quorate_runtime::arbitrary_seed;
 
 use crate::{Bug, Fault, RunOptions};
 
-pub(super) const HELP: &str = "\
-quorate-sim: test clusters in a simulator that injects faults
+const DESCRIPTION: &str = "\
+Runs real nodes with a simulated network, disks, clocks and clients. The seed determines the faults. All \
+invariants are checked after every event, and the cluster must recover when the faults end. The same \
+arguments give the same run; one seed in a hundred is run twice to verify that.";
 
-Usage: quorate-sim [--seed N] [--seeds COUNT] [OPTIONS]
+const NOTES: &str = "\
+Exit codes: 0 no violation, 1 a violation, 64 invalid arguments, 70 a failed assertion in a node";
 
-Runs real nodes with a simulated network, disks, clocks and clients. The seed determines the faults.
-All invariants are checked after every event, and the cluster must recover when the faults end. The
-same arguments give the same run; one seed in a hundred is run twice to verify that.
-
-Runs:
-  --seed N        the first seed (default: random)
-  --seeds COUNT   number of seeds (default: 1 with --seed, else 100)
-
-Parameters (default: chosen by the seed):
-  --nodes N       number of nodes, 1 to 7
-  --clients N     number of clients, 1 to 100
-  --operations N  maximum number of client operations
-  --events N      number of events before the faults end
-  --faults A,B    only these types of faults, or none: crash, crash-all, pause, slow, partition,
-                  isolate, bridge, flap, clog, lag, fail-disk, fill-disk, flip-bit, damage-tail,
-                  interrupt-snapshot, transfer-leadership, change-members, jump-clock,
-                  change-release, lose, duplicate, delay, corrupt, other-cluster, skew,
-                  stall-disk, interrupt-recovery
-  --injections A,B-C
-                  inject only the faults with these numbers in the trace of the run, or none
-  --bug NAME      inject a bug that the checks must find, such as forget-vote or lying-disk
-  --defused       use the same conditions as with --bug, but do not inject the bug
-
-Output:
-  --lines N       number of trace lines to print for a violation (default: 60)
-  --json          print the result as one line of JSON
-  --shrink        find and print a smaller run with the same violation
-  --attempts N    maximum number of runs for --shrink (default: 600)
-  --help          show this text
-
-Exit codes: 0 no violation, 1 a violation, 64 invalid arguments, 70 a failed assertion in a node
-";
+pub(super) fn command() -> Command {
+    let faults: Vec<&str> = Fault::ALL.iter().map(|fault| fault.name()).collect();
+    let faults = format!("only these types of faults, or none: {}", faults.join(", "));
+    let injections = "inject only the faults with these numbers in the trace of the run, or none";
+    let bug = "inject a bug that the checks must find, such as forget-vote or lying-disk";
+    arguments::command("quorate-sim", "test clusters in a simulator that injects faults")
+        .before_help(DESCRIPTION)
+        .args([
+            number("seed", 0..=u64::MAX, "the first seed (default: random)"),
+            number("seeds", 0..=u64::MAX, "number of seeds (default: 1 with --seed, else 100)"),
+            number("lines", 0..=usize::MAX, "number of trace lines to print for a violation (default: 60)"),
+            switch("json", "print the result as one line of JSON"),
+            switch("shrink", "find and print a smaller run with the same violation"),
+            number("attempts", 0..=u64::MAX, "maximum number of runs for --shrink (default: 600)"),
+        ])
+        .next_help_heading("Parameters (default: chosen by the seed)")
+        .args([
+            number("nodes", 1..=7_u16, "number of nodes, 1 to 7"),
+            number("clients", 1..=100_u64, "number of clients, 1 to 100"),
+            number("operations", 0..=u64::MAX, "maximum number of client operations"),
+            number("events", 0..=u64::MAX, "number of events before the faults end"),
+            option("faults", "A,B", faults).value_parser(parse_faults),
+            option("injections", "A,B-C", injections).alias("strikes").value_parser(parse_injections),
+            option("bug", "NAME", bug).alias("planted").value_parser(parse_bug),
+            switch("defused", "use the same conditions as with --bug, but do not inject the bug"),
+        ])
+        .after_help(NOTES)
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SimOptions {
@@ -59,48 +59,28 @@ pub(super) struct SimOptions {
 }
 
 impl SimOptions {
-    pub(super) fn parse(arguments: &[String]) -> Result<SimOptions, String> {
-        let mut options = SimOptions::default();
-        let run = &mut options.run;
-        let mut parser = Parser::from_args(arguments);
-        while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
-            match argument {
-                Arg::Long("seed") => options.seed = Some(value(&mut parser)?),
-                Arg::Long("seeds") => options.seeds = Some(value(&mut parser)?),
-                Arg::Long("nodes") => {
-                    run.nodes = Some(value(&mut parser)?);
-                    if !run.nodes.is_some_and(|nodes| (1..=7).contains(&nodes)) {
-                        return Err("--nodes must be from 1 to 7".to_owned());
-                    }
-                }
-                Arg::Long("clients") => {
-                    run.clients = Some(value(&mut parser)?);
-                    if !run.clients.is_some_and(|clients| (1..=100).contains(&clients)) {
-                        return Err("--clients must be from 1 to 100".to_owned());
-                    }
-                }
-                Arg::Long("operations") => run.operations = Some(value(&mut parser)?),
-                Arg::Long("events") => run.events = Some(value(&mut parser)?),
-                Arg::Long("faults") => run.faults = Some(parse_faults(&value::<String>(&mut parser)?)?),
-                Arg::Long("injections" | "strikes") => {
-                    run.injections = Some(parse_injections(&value::<String>(&mut parser)?)?);
-                }
-                Arg::Long("bug" | "planted") => {
-                    let name: String = value(&mut parser)?;
-                    let known = || Bug::ALL.iter().map(|bug| bug.name());
-                    let bug = Bug::named(current_name(&name))
-                        .ok_or_else(|| unknown_name("--bug", &name, known()))?;
-                    run.bug = Some(bug);
-                }
-                Arg::Long("defused") => run.is_bug_disabled = true,
-                Arg::Long("lines") => options.lines = Some(value(&mut parser)?),
-                Arg::Long("json") => options.is_json = true,
-                Arg::Long("shrink") => options.shrinks = true,
-                Arg::Long("attempts") => options.attempts = Some(value(&mut parser)?),
-                other => return Err(other.unexpected().to_string()),
-            }
-        }
-        Ok(options)
+    pub(super) fn parse(words: &[String]) -> Result<SimOptions, String> {
+        let matches = &arguments::parse(command(), words)?;
+        let run = RunOptions {
+            nodes: value(matches, "nodes"),
+            clients: value(matches, "clients"),
+            operations: value(matches, "operations"),
+            events: value(matches, "events"),
+            faults: value(matches, "faults"),
+            injections: value(matches, "injections"),
+            bug: value(matches, "bug"),
+            is_bug_disabled: matches.get_flag("defused"),
+            ..RunOptions::default()
+        };
+        Ok(SimOptions {
+            seed: value(matches, "seed"),
+            seeds: value(matches, "seeds"),
+            run,
+            lines: value(matches, "lines"),
+            is_json: matches.get_flag("json"),
+            shrinks: matches.get_flag("shrink"),
+            attempts: value(matches, "attempts"),
+        })
     }
 
     /// The first seed and the number of seeds.
@@ -159,11 +139,9 @@ fn current_name(name: &str) -> &str {
     OLD_NAMES.iter().find(|(old, _)| *old == name).map_or(name, |(_, current)| current)
 }
 
-fn value<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
-    parser: &mut Parser,
-) -> Result<T, String> {
-    let word = parser.value().map_err(|error| error.to_string())?;
-    word.parse().map_err(|error: lexopt::Error| error.to_string())
+fn parse_bug(name: &str) -> Result<Bug, String> {
+    let known = || Bug::ALL.iter().map(|bug| bug.name());
+    Bug::named(current_name(name)).ok_or_else(|| unknown_name("--bug", name, known()))
 }
 
 /// The error for an option whose value is not one of the `known` names.

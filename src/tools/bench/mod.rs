@@ -11,19 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use clap::ArgMatches;
 use quorate_client::{Access, encode};
 use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
 use signal_hook::consts::SIGINT;
 
 use self::options::BenchOptions;
-pub use self::options::HELP;
+pub use self::options::command;
 use crate::load::{
     Judgement, Outcome, Progress, Secret, Stage, {self},
 };
 
 /// Runs the command.
-pub fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let mut options = BenchOptions::parse(arguments).map_err(|error| Failure::usage_of("bench", error))?;
+pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let mut options = BenchOptions::of(matches).map_err(|error| Failure::usage_of("bench", error))?;
     let Access { tls, login } = options.access.read(&options.plan.addresses)?;
     options.plan.tls = tls;
     if let Some(login) = login {

@@ -1,76 +1,78 @@
 //! The options of `quorate bench`.
 
-use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
-use lexopt::{Arg, Parser, ValueExt};
+use clap::{ArgAction, ArgMatches, Command};
 use quorate_base::limits::{
     LOAD_CLIENTS_MAX, LOAD_HISTORY_MAX, LOAD_IN_FLIGHT_BYTES_MAX, LOAD_IN_FLIGHT_MAX, LOAD_KEYS_MAX,
     REPLICAS_MAX,
 };
-use quorate_base::units::parse_milliseconds;
 use quorate_client::{ADDRESS_DEFAULT, AccessOptions};
-use quorate_console::explain_argument;
-use quorate_net::TlsConnector;
+use quorate_console::arguments::{self, number, operand, option, required, switch, value, values};
+use quorate_net::{Address, TlsConnector};
 use quorate_runtime::arbitrary_seed;
 
-use crate::load::{Distribution, End, Kind, Pace, Plan, STAMP_BYTES, Secret};
+use crate::load::{Distribution, End, Kind, Mix, Pace, Plan, STAMP_BYTES, Secret, ValueSize};
+use crate::options::seconds;
 
-/// The help text.
-pub const HELP: &str = "\
-quorate bench: measure throughput and latency of a Redis-compatible server
-
-Usage: quorate bench [ADDRESS...] [OPTIONS]
-
+const DESCRIPTION: &str = "\
+Examples:
   quorate bench unix:/run/a.sock --mix set=1,get=9 --keys 1000000 --fill
   quorate bench 127.0.0.1:6379 --pipeline 64 --requests 1000000 --json
   quorate bench 127.0.0.1:6379 --rate 20000 --seconds 60 --warmup 5
-  quorate bench 10.0.0.1:6379 10.0.0.2:6379 10.0.0.3:6379 --mix set,get --check
+  quorate bench 10.0.0.1:6379 10.0.0.2:6379 10.0.0.3:6379 --mix set,get --check";
 
-Connections are spread over the addresses: unix:PATH, tcp:HOST:PORT or tls:HOST:PORT
-(default: tcp:127.0.0.1:6379).
-  --user NAME             authenticate as this user (default: 'default', if there is a password)
-  --password-file FILE    file with the password; or set QUORATE_PASSWORD
-
-For tls: addresses:
-  --tls-ca FILE           certificates of the trusted CAs
-  --tls-cert FILE         certificate of this client, if the server requires one
-  --tls-key FILE          private key of --tls-cert
-
-Requests:
-  --mix KIND=WEIGHT,...   weights of set, get, incr and ping (default: set=1)
-  --keys N                number of keys (default: 100000)
-  --distribution NAME     of keys: uniform, sequential, zipf or zipf:THETA (default: uniform)
-  --value BYTES|LOW-HIGH  length of values (default: 32)
-  --fill                  write every key once before the measurement
-  --seed N                seed of the random generator (default: 1)
-
-Load:
-  --clients N             number of connections (default: 50)
-  --pipeline N            requests in flight per connection (default: 1)
-  --wait N                send WAIT N 0 after each request, and include its reply in the latency
-  --rate N                open loop: N requests per second on a fixed schedule, with latencies
-                          measured from the scheduled time; default: closed loop, a connection
-                          sends its next requests when it has received the replies
-  --warmup SECONDS        time before the measurement (default: 0)
-  --seconds SECONDS       duration of the measurement (default: 10)
-  --requests N            number of requests instead of a duration
-  --check                 record all requests and check the replies for linearizability
-
-Output:
-  --json                  print the result as JSON
-  --interval SECONDS      interval of progress lines on stderr (default: 1 if that is a terminal)
-  --help                  show this text
-
+const NOTES: &str = "\
 Ctrl-C ends the measurement and prints the result so far.
 
-Exit codes: 0 success, 1 the check found a violation or could not decide, 64 invalid arguments,
-74 no connection
-";
+Exit codes: 0 success, 1 the check found a violation or could not decide, 64 invalid arguments, 74 no \
+connection";
 
-/// Longest duration in seconds: a day.
-const SECONDS_MAX: f64 = 86_400.0;
+/// The command line.
+pub fn command() -> Command {
+    let addresses = "connections are spread over the addresses: unix:PATH, tcp:HOST:PORT or tls:HOST:PORT";
+    let addresses = operand("addresses", "ADDRESS", addresses).value_parser(Address::from_str);
+    let interval = "interval of progress lines on stderr (default: 1 if that is a terminal)";
+    let rate = "open loop: N requests per second on a fixed schedule, with latencies measured from the \
+                scheduled time; default: closed loop, a connection sends its next requests when it has \
+                received the replies";
+    let wait = "send WAIT N 0 after each request, and include its reply in the latency";
+    arguments::command("bench", "measure throughput and latency of a Redis-compatible server")
+        .before_help(DESCRIPTION)
+        .arg(addresses.action(ArgAction::Append).default_value(ADDRESS_DEFAULT))
+        .args([switch("json", "print the result as JSON"), seconds("interval", 1.0, interval)])
+        .next_help_heading("Requests")
+        .args([
+            option("mix", "KIND=WEIGHT,...", "weights of set, get, incr and ping")
+                .value_parser(Mix::from_str)
+                .default_value("set=1"),
+            number("keys", 1..=LOAD_KEYS_MAX, "number of keys").default_value("100000"),
+            option("distribution", "NAME", "of keys: uniform, sequential, zipf or zipf:THETA")
+                .value_parser(Distribution::from_str)
+                .default_value("uniform"),
+            option("value", "BYTES|LOW-HIGH", "length of values")
+                .value_parser(ValueSize::from_str)
+                .default_value("32"),
+            switch("fill", "write every key once before the measurement"),
+            number("seed", 0..=u64::MAX, "seed of the random generator").default_value("1"),
+        ])
+        .next_help_heading("Load")
+        .args([
+            number("clients", 1..=LOAD_CLIENTS_MAX, "number of connections").default_value("50"),
+            number("pipeline", 1..=LOAD_IN_FLIGHT_MAX, "requests in flight per connection")
+                .default_value("1"),
+            number("wait", 1..=REPLICAS_MAX as u64, wait),
+            number("rate", 1..=RATE_MAX, rate),
+            seconds("warmup", 0.0, "time before the measurement").default_value("0"),
+            seconds("seconds", 0.001, "duration of the measurement (default: 10)").action(ArgAction::Append),
+            number("requests", 1..=u64::MAX / 2, "number of requests instead of a duration")
+                .action(ArgAction::Append),
+            switch("check", "record all requests and check the replies for linearizability"),
+        ])
+        .args(AccessOptions::arguments())
+        .after_help(NOTES)
+}
 
 /// Highest rate of an open loop, in requests per second.
 const RATE_MAX: u64 = 100_000_000;
@@ -85,124 +87,38 @@ pub(super) struct BenchOptions {
 }
 
 impl BenchOptions {
-    pub(super) fn parse(arguments: &[String]) -> Result<BenchOptions, String> {
-        let access = AccessOptions::default();
-        let mut options = BenchOptions { plan: default_plan(), is_json: false, access, interval: None };
-        let mut ends = Vec::new();
-        let mut parser = Parser::from_args(arguments);
-        while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
-            match argument {
-                Arg::Long("json") => options.is_json = true,
-                Arg::Long("interval") => options.interval = Some(seconds(&mut parser, "--interval", 1.0)?),
-                Arg::Long("seconds") => ends.push(End::After(seconds(&mut parser, "--seconds", 0.001)?)),
-                Arg::Long("requests") => {
-                    ends.push(End::Requests(number(&mut parser, "--requests", 1, u64::MAX / 2)?));
-                }
-                Arg::Value(word) => {
-                    let text = word.string().map_err(|error| error.to_string())?;
-                    options.plan.addresses.push(text.parse()?);
-                }
-                Arg::Long(name) => {
-                    let name = name.to_owned();
-                    if !options.access.parse(&name, &mut parser).map_err(|error| error.to_string())? {
-                        parse_plan(&mut options.plan, &name, &mut parser)?;
-                    }
-                }
-                other @ Arg::Short(_) => return Err(other.unexpected().to_string()),
-            }
-        }
-        match ends[..] {
-            [] => {}
-            [end] => options.plan.end = end,
-            [..] => return Err("--seconds and --requests exclude each other, and can be set once".to_owned()),
-        }
-        let plan = &mut options.plan;
-        if plan.addresses.is_empty() {
-            plan.addresses.push(ADDRESS_DEFAULT.parse().expect("it is an address"));
-        }
-        if plan.is_checked {
+    pub(super) fn of(matches: &ArgMatches) -> Result<BenchOptions, String> {
+        let end = match (&values(matches, "seconds")[..], &values(matches, "requests")[..]) {
+            ([], []) => End::After(Duration::from_secs(10)),
+            ([time], []) => End::After(*time),
+            ([], [count]) => End::Requests(*count),
+            _ => return Err("--seconds and --requests exclude each other, and can be set once".to_owned()),
+        };
+        let is_checked = matches.get_flag("check");
+        let plan = Plan {
+            addresses: values(matches, "addresses"),
+            tls: TlsConnector::default(),
+            login: Secret::default(),
+            clients: required(matches, "clients"),
+            pipeline: required(matches, "pipeline"),
+            wait: value(matches, "wait"),
+            mix: required(matches, "mix"),
+            keys: required(matches, "keys"),
             // The check needs keys that no other client writes.
-            plan.prefix = format!("check-{:016x}:", arbitrary_seed());
-        }
-        check_plan(plan)?;
-        Ok(options)
+            prefix: if is_checked { format!("check-{:016x}:", arbitrary_seed()) } else { String::new() },
+            distribution: required(matches, "distribution"),
+            value: required(matches, "value"),
+            pace: value(matches, "rate").map_or(Pace::Closed, |rate| Pace::Open { rate }),
+            end,
+            warmup: required(matches, "warmup"),
+            seed: required(matches, "seed"),
+            is_filled: matches.get_flag("fill"),
+            is_checked,
+        };
+        check_plan(&plan)?;
+        let (is_json, interval) = (matches.get_flag("json"), value(matches, "interval"));
+        Ok(BenchOptions { plan, is_json, access: AccessOptions::of(matches), interval })
     }
-}
-
-fn default_plan() -> Plan {
-    Plan {
-        addresses: Vec::new(),
-        tls: TlsConnector::default(),
-        login: Secret::default(),
-        clients: 50,
-        pipeline: 1,
-        wait: None,
-        mix: "set=1".parse().expect("it is a mix"),
-        keys: 100_000,
-        prefix: String::new(),
-        distribution: Distribution::Uniform,
-        value: "32".parse().expect("it is a size"),
-        pace: Pace::Closed,
-        end: End::After(Duration::from_secs(10)),
-        warmup: Duration::ZERO,
-        seed: 1,
-        is_filled: false,
-        is_checked: false,
-    }
-}
-
-/// Parses the option `--name`, which sets a field of the plan.
-fn parse_plan(plan: &mut Plan, name: &str, parser: &mut Parser) -> Result<(), String> {
-    let size = |number: u64| usize::try_from(number).expect("the bound is small");
-    match name {
-        "clients" => plan.clients = size(number(parser, "--clients", 1, LOAD_CLIENTS_MAX as u64)?),
-        "pipeline" => plan.pipeline = size(number(parser, "--pipeline", 1, LOAD_IN_FLIGHT_MAX as u64)?),
-        "wait" => plan.wait = Some(number(parser, "--wait", 1, REPLICAS_MAX as u64)?),
-        "keys" => {
-            let keys = number(parser, "--keys", 1, u64::from(LOAD_KEYS_MAX))?;
-            plan.keys = u32::try_from(keys).expect("the bound is small");
-        }
-        "rate" => plan.pace = Pace::Open { rate: number(parser, "--rate", 1, RATE_MAX)? },
-        "seed" => plan.seed = number(parser, "--seed", 0, u64::MAX)?,
-        "warmup" => plan.warmup = seconds(parser, "--warmup", 0.0)?,
-        "mix" => plan.mix = parse_value(parser)?,
-        "distribution" => plan.distribution = parse_value(parser)?,
-        "value" => plan.value = parse_value(parser)?,
-        "fill" => plan.is_filled = true,
-        "check" => plan.is_checked = true,
-        _ => return Err(explain_argument(HELP, &Arg::Long(name).unexpected())),
-    }
-    Ok(())
-}
-
-fn text(parser: &mut Parser) -> Result<String, String> {
-    parser.value().and_then(ValueExt::string).map_err(|error| error.to_string())
-}
-
-fn parse_value<T: FromStr<Err = String>>(parser: &mut Parser) -> Result<T, String> {
-    text(parser)?.parse()
-}
-
-fn number(parser: &mut Parser, name: &str, low: u64, high: u64) -> Result<u64, String> {
-    let text = text(parser)?;
-    let found = text.parse().ok().filter(|number| (low..=high).contains(number));
-    found.ok_or_else(|| out_of_range(name, &text, "a whole number", low, high))
-}
-
-/// Parses the value of the option `name` as a duration of at least `low` seconds. A number without a unit
-/// means seconds.
-fn seconds(parser: &mut Parser, name: &str, low: f64) -> Result<Duration, String> {
-    let text = text(parser)?;
-    let with_unit = || parse_milliseconds(&text).map(|time| Duration::from_millis(time).as_secs_f64());
-    let found = text.parse().ok().or_else(with_unit);
-    let found = found.filter(|seconds| (low..=SECONDS_MAX).contains(seconds));
-    found
-        .map(Duration::from_secs_f64)
-        .ok_or_else(|| out_of_range(name, &text, "a number of seconds", low, SECONDS_MAX))
-}
-
-fn out_of_range(name: &str, text: &str, what: &str, low: impl Display, high: impl Display) -> String {
-    format!("{name} is {text:?}, must be {what} from {low} to {high}")
 }
 
 /// Rejects plans that need too much memory, and `--check` with values that are too short to be unique.
@@ -261,8 +177,7 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<BenchOptions, String> {
-        let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        BenchOptions::parse(&words)
+        BenchOptions::of(&arguments::parse(command(), line.split_whitespace())?)
     }
 
     #[test]

@@ -18,6 +18,9 @@ use super::options::DemoOptions;
 /// The preferred client port of node 1.
 const PORT_DEFAULT: u16 = 6379;
 
+/// The preferred port of node 1 for the etcd API.
+const ETCD_PORT_DEFAULT: u16 = 2379;
+
 /// Difference between the peer port and the client port of a node, as in Redis Cluster.
 const PEER_PORT_OFFSET: u16 = 10_000;
 
@@ -26,6 +29,14 @@ const HTTP_PORT_OFFSET: u16 = 1_000;
 
 /// The number of nodes of a new demo.
 const NODES_DEFAULT: u16 = 3;
+
+/// The options of a node that uses TLS.
+const TLS_OPTIONS: [[&str; 2]; 4] = [
+    ["--tls-cert", certificates::CERTIFICATE],
+    ["--tls-key", certificates::KEY],
+    ["--tls-ca", certificates::CA],
+    ["--tls-client-certificates", "none"],
+];
 
 pub(super) struct Layout {
     /// The directory of the demo, as an absolute path.
@@ -44,6 +55,8 @@ pub(super) struct NodeLayout {
     pub(super) client_port: u16,
     /// The port of the dashboard, if there is one.
     pub(super) http_port: Option<u16>,
+    /// The port of the etcd API, if there is one.
+    pub(super) etcd_port: Option<u16>,
     has_tls: bool,
     /// The working directory of the process. Relative to it, the paths of Unix sockets are short, as the
     /// operating system requires.
@@ -70,6 +83,8 @@ impl Layout {
         offsets.extend(options.has_tcp_peers.then_some(PEER_PORT_OFFSET));
         offsets.extend(has_http.then_some(HTTP_PORT_OFFSET));
         let first_port = find_ports(options.port, count, &offsets)?;
+        let first_etcd_port =
+            options.has_etcd.then(|| find_etcd_ports(first_port, count, &offsets)).transpose()?;
         let program = options.program.clone().map_or_else(std::env::current_exe, fs::canonicalize);
         let program = program.map_err(|error| Failure::io(format!("cannot find the program: {error}")))?;
         if options.has_tls {
@@ -82,6 +97,7 @@ impl Layout {
         };
         let peers: Vec<String> = (1..=count).map(|id| format!("{id}={}", peer(id))).collect();
         let node = |id: u16| {
+            let etcd_port = first_etcd_port.map(|first| client_port(first, id));
             let client_port = client_port(first_port, id);
             let mut arguments = vec!["serve".to_owned(), "--bootstrap".to_owned()];
             for (name, value) in [
@@ -98,19 +114,15 @@ impl Layout {
             if let Some(port) = http_port {
                 arguments.extend(["--http".to_owned(), format!("tcp:localhost:{port}")]);
             }
+            if let Some(port) = etcd_port {
+                arguments.extend(["--etcd".to_owned(), format!("{scheme}:localhost:{port}")]);
+            }
             if options.has_tls {
-                for (name, value) in [
-                    ("--tls-cert", certificates::CERTIFICATE),
-                    ("--tls-key", certificates::KEY),
-                    ("--tls-ca", certificates::CA),
-                    ("--tls-client-certificates", "none"),
-                ] {
-                    arguments.extend([name.to_owned(), value.to_owned()]);
-                }
+                arguments.extend(TLS_OPTIONS.as_flattened().iter().map(|word| (*word).to_owned()));
             }
             arguments.extend(options.serve_options.iter().cloned());
-            let (directory, program) = (directory.clone(), program.clone());
-            NodeLayout { id, client_port, http_port, has_tls: options.has_tls, directory, program, arguments }
+            let (directory, program, has_tls) = (directory.clone(), program.clone(), options.has_tls);
+            NodeLayout { id, client_port, http_port, etcd_port, has_tls, directory, program, arguments }
         };
         let ca = options.has_tls.then(|| directory.join(certificates::CA));
         Ok(Layout { nodes: (1..=count).map(node).collect(), ca, directory, program, _lock: lock })
@@ -158,19 +170,31 @@ fn client_port(first: u16, id: u16) -> u16 {
     first + (id - 1)
 }
 
+fn is_free(port: u32) -> bool {
+    u16::try_from(port).is_ok_and(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
+}
+
+/// All ports that `count` nodes need if the first one is `first`.
+fn ports(first: u16, count: u16, offsets: &[u16]) -> impl Iterator<Item = u32> {
+    offsets.iter().flat_map(move |offset| {
+        let start = u32::from(first) + u32::from(*offset);
+        start..start + u32::from(count)
+    })
+}
+
+/// Returns the first of `count` consecutive free ports for the etcd API. They differ from the ports that
+/// [`find_ports`] has chosen, which are still free.
+fn find_etcd_ports(first_client_port: u16, count: u16, offsets: &[u16]) -> Result<u16, Failure> {
+    let chosen: Vec<u32> = ports(first_client_port, count, offsets).collect();
+    let is_usable = |port| !chosen.contains(&port) && is_free(port);
+    let found = (ETCD_PORT_DEFAULT..=u16::MAX).find(|first| ports(*first, count, &[0]).all(is_usable));
+    found.ok_or_else(|| Failure::io(format!("there are no {count} consecutive free ports for the etcd API")))
+}
+
 /// Returns the first of `count` consecutive free ports, one for each node. For each of the `offsets`, the
 /// ports that are higher by this number are free, too. `wanted` is the first port if the user has chosen it.
 fn find_ports(wanted: Option<u16>, count: u16, offsets: &[u16]) -> Result<u16, Failure> {
-    let is_free = |port: u32| {
-        u16::try_from(port).is_ok_and(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
-    };
-    // All ports that the nodes need if the first one is `first`.
-    let ports = |first: u16| {
-        offsets.iter().flat_map(move |offset| {
-            let start = u32::from(first) + u32::from(*offset);
-            start..start + u32::from(count)
-        })
-    };
+    let ports = |first: u16| ports(first, count, offsets);
     if let Some(first) = wanted {
         return match ports(first).find(|port| !is_free(*port)) {
             None => Ok(first),
@@ -212,6 +236,7 @@ mod tests {
         let error = find_ports(Some(65_000), 3, &[HTTP_PORT_OFFSET]).unwrap_err().message;
         assert!(error.contains("port 66000, which does not exist"), "{error}");
         assert!(find_ports(None, 3, &[0, PEER_PORT_OFFSET]).unwrap() >= PORT_DEFAULT);
+        assert!(find_etcd_ports(ETCD_PORT_DEFAULT, 3, &[0]).unwrap() >= ETCD_PORT_DEFAULT + 3);
         assert_eq!(client_port(65_533, 3), u16::MAX);
     }
 }

@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
+use clap::ArgMatches;
 use quorate_base::time::{Instant, Span};
 use quorate_client::Access;
 use quorate_console::{EXIT_FAILED, Failure, shell_word, show};
@@ -24,7 +25,7 @@ use signal_hook::iterator::Signals;
 
 use self::layout::{Layout, NodeLayout};
 use self::options::DemoOptions;
-pub use self::options::HELP;
+pub use self::options::command;
 use self::process::{Exit, NodeProcess};
 use super::status;
 
@@ -45,8 +46,8 @@ const LEADER_INTERVAL: Span = Span::milliseconds(1_000);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a cluster until a signal arrives or all nodes have exited.
-pub fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let options = DemoOptions::parse(arguments).map_err(|error| Failure::usage_of("demo", error))?;
+pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let options = DemoOptions::of(matches);
     let signals = Signals::new([SIGINT, SIGTERM, SIGHUP]);
     let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     let layout = Layout::open(&options)?;
@@ -186,13 +187,28 @@ fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
          {program} status --watch{quorate_tls} --connect {}\n\n  \
          Python  redis.Redis(port={port}{python_tls})\n  \
          Rust    redis::Client::open(\"{scheme}://127.0.0.1:{port}/\")\n\n\
-         {}To see a failover, kill a node (kill -9 PID) while you write through another one.\n\
+         {}{}To see a failover, kill a node (kill -9 PID) while you write through another one.\n\
          Ctrl-C stops the nodes; the next start uses the same data.\n\n",
         nodes.len(),
         layout.directory.display(),
         quoted(&socket),
         addresses[0],
         addresses.join(","),
+        etcd_guide(layout),
         dashboard.unwrap_or_default(),
     )
+}
+
+/// The command for etcd's client. Empty without `--etcd`.
+fn etcd_guide(layout: &Layout) -> String {
+    let (scheme, tls) = match &layout.ca {
+        None => ("http", String::new()),
+        Some(ca) => ("https", format!(" --cacert {}", shell_word(ca.as_os_str().as_encoded_bytes()))),
+    };
+    let ports = layout.nodes.iter().filter_map(|node| node.etcd_port);
+    let endpoints: Vec<String> = ports.map(|port| format!("{scheme}://127.0.0.1:{port}")).collect();
+    if endpoints.is_empty() {
+        return String::new();
+    }
+    format!("The etcd API:\n\n  etcdctl{tls} --endpoints {} put greeting hello\n\n", endpoints.join(","))
 }

@@ -2,33 +2,37 @@
 
 use std::path::PathBuf;
 
-use lexopt::prelude::{Long, ValueExt};
-use quorate_console::explain_argument;
+use clap::{ArgMatches, Command};
+use quorate_console::arguments::{self, number, operand, option, required, switch, value, values};
 use quorate_raft::VOTERS_MAX;
 
-/// The help text.
-pub const HELP: &str = "\
-quorate demo: start a cluster on this machine to try it out
+const DESCRIPTION: &str = "\
+Starts the nodes, prints how to use them, and reports exits and leader changes. A killed node is restarted \
+after 5 seconds. The next start uses the same data.";
 
-Usage: quorate demo [OPTIONS] [-- SERVE-OPTIONS]
+const NOTES: &str = "\
+Exit codes: 0 stopped by a signal, 1 a node did not start or all have exited, 64 invalid arguments, 74 \
+input/output error";
 
-Starts the nodes, prints how to use them, and reports exits and leader changes. A killed node is
-restarted after 5 seconds. The next start uses the same data.
-
-Options:
-  --nodes N       number of nodes, 1 to 7 (default: that of the existing cluster, else 3)
-  --dir DIR       directory for data, logs and sockets (default: quorate-demo)
-  --port PORT     client port of node 1; the others follow (default: the first free one from 6379)
-  --tcp           connect the nodes over TCP instead of Unix sockets
-  --tls           use TLS for clients and nodes, with new certificates in DIR
-  --program PATH  the program that the nodes run (default: this one)
-  --help          show this text
-
-SERVE-OPTIONS are passed to each node, for example: quorate demo -- --leases
-
-Exit codes: 0 stopped by a signal, 1 a node did not start or all have exited, 64 invalid
-arguments, 74 input/output error
-";
+/// The command line.
+pub fn command() -> Command {
+    let nodes_max = u16::try_from(VOTERS_MAX).expect("a cluster has few voters");
+    let port = "client port of node 1; the others follow (default: the first free one from 6379)";
+    let serve = "options for each node, for example: quorate demo -- --leases";
+    arguments::command("demo", "start a cluster on this machine to try it out")
+        .before_help(DESCRIPTION)
+        .args([
+            number("nodes", 1..=nodes_max, "number of nodes, 1 to 7 (default: as in DIR, else 3)"),
+            option("dir", "DIR", "directory for data, logs and sockets").default_value("quorate-demo"),
+            number("port", 0..=u16::MAX, port).value_name("PORT"),
+            switch("etcd", "also open a port for the etcd API on each node: the first free ones from 2379"),
+            switch("tcp", "connect the nodes over TCP instead of Unix sockets"),
+            switch("tls", "use TLS for clients and nodes, with new certificates in DIR"),
+            option("program", "PATH", "the program that the nodes run (default: this one)"),
+            operand("serve", "SERVE-OPTIONS", serve).num_args(1..).last(true),
+        ])
+        .after_help(NOTES)
+}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct DemoOptions {
@@ -37,6 +41,8 @@ pub(super) struct DemoOptions {
     pub(super) directory: PathBuf,
     /// The client port of node 1. `None`: the first free one.
     pub(super) port: Option<u16>,
+    /// Whether the nodes serve the etcd API.
+    pub(super) has_etcd: bool,
     /// Whether the nodes reach each other over TCP instead of Unix sockets.
     pub(super) has_tcp_peers: bool,
     /// Whether clients and nodes use TLS.
@@ -48,45 +54,16 @@ pub(super) struct DemoOptions {
 }
 
 impl DemoOptions {
-    pub(super) fn parse(arguments: &[String]) -> Result<DemoOptions, String> {
-        let split = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
-        let mut options = DemoOptions {
-            nodes: None,
-            directory: PathBuf::from("quorate-demo"),
-            port: None,
-            has_tcp_peers: false,
-            has_tls: false,
-            program: None,
-            serve_options: arguments.iter().skip(split + 1).cloned().collect(),
-        };
-        let mut parser = lexopt::Parser::from_args(&arguments[..split]);
-        while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
-            let parsed = match argument {
-                Long("nodes") => parser.value().and_then(|value| value.parse()).map(|nodes| {
-                    options.nodes = Some(nodes);
-                }),
-                Long("dir") => parser.value().map(|value| options.directory = value.into()),
-                Long("port") => parser.value().and_then(|value| value.parse()).map(|port| {
-                    options.port = Some(port);
-                }),
-                Long("program") => parser.value().map(|value| options.program = Some(value.into())),
-                Long("tcp") => {
-                    options.has_tcp_peers = true;
-                    Ok(())
-                }
-                Long("tls") => {
-                    (options.has_tls, options.has_tcp_peers) = (true, true);
-                    Ok(())
-                }
-                other => Err(other.unexpected()),
-            };
-            parsed.map_err(|error| explain_argument(HELP, &error))?;
-        }
-        match options.nodes {
-            Some(nodes) if nodes == 0 || usize::from(nodes) > VOTERS_MAX => {
-                Err(format!("--nodes is {nodes}, must be from 1 to {VOTERS_MAX}"))
-            }
-            _ => Ok(options),
+    pub(super) fn of(matches: &ArgMatches) -> DemoOptions {
+        DemoOptions {
+            nodes: value(matches, "nodes"),
+            directory: required::<String>(matches, "dir").into(),
+            port: value(matches, "port"),
+            has_etcd: matches.get_flag("etcd"),
+            has_tcp_peers: matches.get_flag("tcp") || matches.get_flag("tls"),
+            has_tls: matches.get_flag("tls"),
+            program: value::<String>(matches, "program").map(PathBuf::from),
+            serve_options: values(matches, "serve"),
         }
     }
 }
@@ -96,7 +73,7 @@ mod tests {
     use super::*;
 
     fn parse(words: &[&str]) -> Result<DemoOptions, String> {
-        DemoOptions::parse(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>())
+        arguments::parse(command(), words).map(|matches| DemoOptions::of(&matches))
     }
 
     #[test]

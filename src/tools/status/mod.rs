@@ -4,55 +4,59 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::str::FromStr;
 use std::time::Duration;
 use std::{iter, slice, thread};
 
+use clap::{ArgAction, ArgMatches, Command};
+use discovery::Discovery;
 use query::{Problem, TIMEOUT, query};
-use quorate_client::{Access, AccessOptions, default_addresses, parse_addresses, parse_database};
-use quorate_console::{
-    EXIT_FAILED, Failure, show_bytes, stdout_has_colors, stdout_is_terminal, wrong_argument,
-};
+use quorate_client::{Access, AccessOptions, parse_database};
+use quorate_console::arguments::{self, option, switch, value};
+use quorate_console::{EXIT_FAILED, Failure, show_bytes, stdout_has_colors, stdout_is_terminal};
 use quorate_net::Address;
 use serde_json::json;
 
+use crate::options::{addresses, connect};
+use crate::table::aligned;
+
+mod discovery;
 mod query;
 mod ready;
 
-/// The help text.
-pub const HELP: &str = "\
-quorate status: show the state of each node of a cluster
-
-Usage: quorate status [--connect ADDRESS,ADDRESS,...] [--watch] [--json] [--user NAME]
-
-Options:
-  --connect ADDRESS,...  client addresses of the nodes; or set QUORATE_CONNECT
-                         (default: tcp:127.0.0.1:6379)
-  --tls-ca FILE          for tls: addresses: certificates of the trusted CAs
-  --tls-cert FILE        certificate of this client, if the nodes require one
-  --tls-key FILE         private key of --tls-cert
-  --watch                refresh until interrupted: every second, or slower if a node does not reply
-  --json                 print the result as JSON
-  --ready ADDRESS        only ask the node with this HTTP address whether it can serve clients;
-                         needs no password (exit codes: 0 yes, 1 no, 74 no reply)
-  --user NAME            authenticate as this user (default: 'default', if there is a password)
-  --password-file FILE   file with the password; or set QUORATE_PASSWORD
-  --help                 show this text
-
+const NOTES: &str = "\
 On a terminal, problems have colors unless NO_COLOR is set.
 
-Columns: node id, client address, role, term, leader, commit index, entries behind the leader,
-number of keys, space for the log (ok or full), memory.
+Columns: node id, client address, role, term, leader, commit index, entries behind the leader, number of \
+keys, space for the log (ok or full), memory.
 
-Roles: leader and follower are voters. A learner has no vote, or not yet. A joining node still
-receives the data for the first time. A candidate knows no leader. A removed node does not belong to
-the cluster any more, and can be stopped.
+Roles: leader and follower are voters. A learner has no vote, or not yet. A joining node still receives \
+the data for the first time. A candidate knows no leader. A removed node does not belong to the cluster \
+any more, and can be stopped.
 
-Exit codes for monitoring:
-  0  the cluster works and survives as many failures as its number of voters allows
-  1  there is no leader, writes are impossible, or the nodes belong to different clusters
-  2  the cluster works, but survives fewer failures: a voter is down, far behind or has a full disk
-  64 invalid arguments
-";
+Exit codes for monitoring, according to the nodes in --connect:
+  0   the cluster works and survives as many failures as its number of voters allows
+  1   there is no leader, writes are impossible, or the nodes belong to different clusters
+  2   the cluster works, but survives fewer failures: a voter is down, far behind or out of space
+  64  invalid arguments";
+
+/// The command line.
+pub fn command() -> Command {
+    let watch = "refresh until interrupted: every second, or slower if a node does not reply";
+    let ready = "only ask the node with this HTTP address whether it can serve clients; needs no password \
+                 (exit codes: 0 yes, 1 no, 74 no reply)";
+    arguments::command("status", "show the state of each node of a cluster")
+        .args([
+            connect("With one address, the other nodes are found through this node")
+                .action(ArgAction::Append),
+            switch("no-discovery", "do not look for other nodes"),
+            switch("watch", watch),
+            switch("json", "print the result as JSON"),
+            option("ready", "ADDRESS", ready).value_parser(Address::from_str),
+        ])
+        .args(AccessOptions::arguments())
+        .after_help(NOTES)
+}
 
 /// The cluster works, but survives fewer failures than it could.
 const EXIT_DEGRADED: u8 = 2;
@@ -61,16 +65,6 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Moves the cursor to the upper left and clears the terminal.
 const CLEAR: &str = "\x1b[H\x1b[2J";
-
-#[derive(Debug, Default)]
-struct StatusOptions {
-    addresses: Vec<Address>,
-    access: AccessOptions,
-    is_watch: bool,
-    is_json: bool,
-    /// The HTTP address of the node for `--ready`.
-    ready: Option<Address>,
-}
 
 /// A node's report, or why there is none.
 type Row = (Address, Result<Report, Problem>);
@@ -84,61 +78,36 @@ struct Report {
 }
 
 /// Runs the command.
-pub fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
-    let options = StatusOptions::parse(arguments)?;
-    let access =
-        options.access.read(options.ready.as_ref().map_or(&options.addresses[..], slice::from_ref))?;
-    if let Some(address) = &options.ready {
+pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let addresses = addresses(matches).map_err(|message| Failure::usage_of("status", message))?;
+    let ready = value::<Address>(matches, "ready");
+    let access = AccessOptions::of(matches).read(ready.as_ref().map_or(&addresses[..], slice::from_ref))?;
+    if let Some(address) = &ready {
         return ready::run(address, &access.tls);
     }
-    let has_colors = stdout_has_colors();
-    let clear = if options.is_watch && stdout_is_terminal() { CLEAR } else { "" };
+    let (is_watch, has_colors) = (matches.get_flag("watch"), stdout_has_colors());
+    let clear = if is_watch && stdout_is_terminal() { CLEAR } else { "" };
+    let mut discovery = (addresses.len() == 1 && !matches.get_flag("no-discovery")).then(Discovery::default);
     loop {
-        let rows = query_all(&options.addresses, &access, TIMEOUT);
-        let text = match options.is_json {
-            true => format!("{}\n", to_json(&rows)),
+        let mut rows = query_all(&addresses, &access, TIMEOUT);
+        // Health checks ask one node, and must fail if this node cannot serve clients.
+        let exit_code = Health::of(&rows).exit_code();
+        if let Some(discovery) = &mut discovery {
+            rows = discovery.complete(rows.remove(0), &access);
+        }
+        let text = match matches.get_flag("json") {
+            true => {
+                let mut json = to_json(&rows);
+                json["is_healthy"] = (exit_code == 0).into();
+                format!("{json}\n")
+            }
             false => describe(&rows, has_colors),
         };
         let is_open = show_bytes(format!("{clear}{text}").as_bytes())?;
-        if !options.is_watch || !is_open {
-            return Ok(ExitCode::from(Health::of(&rows).exit_code()));
+        if !is_watch || !is_open {
+            return Ok(ExitCode::from(exit_code));
         }
         thread::sleep(REFRESH_INTERVAL);
-    }
-}
-
-impl StatusOptions {
-    fn parse(arguments: &[String]) -> Result<StatusOptions, Failure> {
-        use lexopt::prelude::{Long, ValueExt};
-        let usage = |message: String| Failure::usage_of("status", message);
-        let wrong = |error: lexopt::Error| wrong_argument("status", HELP, &error);
-        let mut options = StatusOptions::default();
-        let mut parser = lexopt::Parser::from_args(arguments);
-        while let Some(argument) = parser.next().map_err(wrong)? {
-            match argument {
-                Long("connect") => {
-                    let text = parser.value().and_then(ValueExt::string).map_err(wrong)?;
-                    options.addresses.extend(parse_addresses(&text).map_err(usage)?);
-                }
-                Long("ready") => {
-                    let text = parser.value().and_then(ValueExt::string).map_err(wrong)?;
-                    options.ready = Some(text.parse().map_err(usage)?);
-                }
-                Long("watch") => options.is_watch = true,
-                Long("json") => options.is_json = true,
-                Long(name) => {
-                    let name = name.to_owned();
-                    if !options.access.parse(&name, &mut parser).map_err(wrong)? {
-                        return Err(wrong(Long(&name).unexpected()));
-                    }
-                }
-                other => return Err(wrong(other.unexpected())),
-            }
-        }
-        if options.addresses.is_empty() {
-            options.addresses = default_addresses().map_err(usage)?;
-        }
-        Ok(options)
     }
 }
 
@@ -445,7 +414,7 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
     for (id, (address, role)) in missing_nodes(rows) {
         let (color, state) = match disconnected.split(',').any(|other| other == id) {
             true => (RED, "not connected to the leader"),
-            false => (PLAIN, "not queried (missing in --connect)"),
+            false => (PLAIN, "not queried (add its client address to --connect)"),
         };
         add(color, &format!("{state}: node {id} ({role}), peer address {address}"));
     }
@@ -510,21 +479,6 @@ fn cells(rows: &[Row], address: &Address, report: &Result<Report, Problem>) -> V
 
 fn megabytes(bytes: u64) -> String {
     format!("{}.{} MB", bytes / 1_000_000, bytes / 100_000 % 10)
-}
-
-/// Aligns the columns. The last cell of a short row is an error, which does not widen its column.
-fn aligned(table: &[Vec<String>]) -> String {
-    let widths: Vec<usize> = (0..table[0].len())
-        .map(|column| {
-            let rows = table.iter().filter(|row| row.len() > column + 1 || row.len() == table[0].len());
-            rows.map(|row| row[column].chars().count()).max().unwrap_or(0)
-        })
-        .collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-        format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
-    };
-    table.iter().map(line).collect()
 }
 
 /// Members of the cluster that were not queried, with their peer addresses and roles.
@@ -711,24 +665,22 @@ mod tests {
         leader.fields.insert("disconnected_members".to_owned(), "3".to_owned());
         let text = describe(&[(address("a"), Ok(leader))], false);
         for line in [
-            "not queried (missing in --connect): node 2 (voter), peer address unix:/2\n",
+            "not queried (add its client address to --connect): node 2 (voter), peer address unix:/2\n",
             "not connected to the leader: node 3 (voter), peer address unix:/3\n",
         ] {
             assert!(text.contains(line), "{text}");
         }
         assert!(
-            text.ends_with("not queried (missing in --connect): node 4 (learner), peer address unix:/4\n"),
+            text.ends_with(
+                "not queried (add its client address to --connect): node 4 (learner), peer address unix:/4\n"
+            ),
             "{text}"
         );
     }
 
     #[test]
     fn addresses_can_be_separated_by_commas() {
-        let words = ["--connect", "unix:/a, tcp:127.0.0.1:1", "--connect=/b", "--watch"].map(str::to_owned);
-        let options = StatusOptions::parse(&words).unwrap();
-        assert_eq!(options.addresses.len(), 3);
-        assert!(options.is_watch);
-        assert!(StatusOptions::parse(&["more".to_owned()]).is_err());
-        assert_eq!(StatusOptions::parse(&[]).unwrap().addresses.len(), 1);
+        let words = ["--connect", "unix:/a, tcp:127.0.0.1:1", "--connect=/b"];
+        assert_eq!(addresses(&arguments::parse(command(), words).unwrap()).unwrap().len(), 3);
     }
 }

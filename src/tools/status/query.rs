@@ -9,7 +9,7 @@ use std::io::{
 use std::time::Duration;
 
 use quorate_client::{Access, Client, InvalidReply, Reply};
-use quorate_net::Address;
+use quorate_net::{Address, TlsConnector};
 use quorate_wire::resp::errors::NO_LEADER;
 
 /// How long `quorate status` waits for a reply. A node that knows no leader takes up to 8 seconds to reply to
@@ -32,10 +32,10 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    fn of_connection(error: &io::Error) -> Problem {
+    fn of_connection(error: &io::Error, timeout: Duration) -> Problem {
         match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => {
-                Problem::Unreachable(format!("no reply within {} seconds", TIMEOUT.as_secs()))
+                Problem::Unreachable(format!("no reply within {} seconds", timeout.as_secs()))
             }
             ErrorKind::InvalidData if is_invalid_reply(error) => Problem::NotQuorate,
             // An error of TLS, such as a missing certificate.
@@ -70,13 +70,25 @@ impl fmt::Display for Problem {
     }
 }
 
+/// Checks that the port accepts commands, before a password is sent to it. A port for TLS does not, so it
+/// receives no password in plain text.
+pub(super) fn probe(address: &Address, tls: &TlsConnector, timeout: Duration) -> Result<(), Problem> {
+    let reply = Client::open(address, tls, Some(timeout)).and_then(|mut client| client.request(&["PING"]));
+    match reply.map_err(|error| Problem::of_connection(&error, timeout))? {
+        Reply::Error(error) if !error.starts_with(b"NOAUTH") && !error.starts_with(b"NOPERM") => {
+            Err(Problem::of_reply(&error))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The fields of a node's reply to INFO.
 pub(super) fn query(
     address: &Address,
     access: &Access,
     timeout: Duration,
 ) -> Result<BTreeMap<String, String>, Problem> {
-    let failed = |error: io::Error| Problem::of_connection(&error);
+    let failed = |error: io::Error| Problem::of_connection(&error, timeout);
     let mut client = Client::open(address, &access.tls, Some(timeout)).map_err(failed)?;
     let check = |reply: io::Result<Reply>| match reply.map_err(failed)? {
         Reply::Error(error) => Err(Problem::of_reply(&error)),
@@ -110,9 +122,9 @@ mod tests {
     #[test]
     fn a_reply_of_another_protocol_does_not_mean_that_access_is_denied() {
         let error = read_reply(&mut &b"HTTP/1.1 400 Bad Request\r\n"[..]).unwrap_err();
-        assert_eq!(Problem::of_connection(&error), Problem::NotQuorate);
+        assert_eq!(Problem::of_connection(&error, TIMEOUT), Problem::NotQuorate);
         let error = io::Error::new(ErrorKind::InvalidData, "the other side requires a certificate");
-        let shown = Problem::of_connection(&error).to_string();
+        let shown = Problem::of_connection(&error, TIMEOUT).to_string();
         assert_eq!(shown, "access denied: the other side requires a certificate");
     }
 
@@ -125,7 +137,7 @@ mod tests {
         ] {
             assert_eq!(Problem::of_reply(error.as_bytes()).to_string(), shown);
         }
-        let slow = Problem::of_connection(&ErrorKind::WouldBlock.into());
+        let slow = Problem::of_connection(&ErrorKind::WouldBlock.into(), TIMEOUT);
         assert_eq!(slow.to_string(), "unreachable: no reply within 10 seconds");
     }
 }

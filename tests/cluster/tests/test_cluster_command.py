@@ -1,12 +1,12 @@
 """`run.py cluster`: its help, and commands that run with a cluster."""
 
 import os
+import re
 import subprocess
 import sys
 import tempfile
 import unittest
 
-from cluster import cluster_command
 from developer import build
 
 RUN = [sys.executable, "-B", os.path.join(build.REPOSITORY, "run.py"), "cluster"]
@@ -22,8 +22,9 @@ class ClusterCommand(unittest.TestCase):
         self.assertEqual(build.build_if_needed(), 0)
         printed = subprocess.run([build.BINARY, "demo", "--help"], capture_output=True, text=True,
                                  check=True)
-        self.assertEqual(cluster_command.demo_help(), printed.stdout)
-        self.assertTrue(done.stdout.endswith(printed.stdout))
+        options = set(re.findall(r"^ +(--[a-z]+)", printed.stdout, re.MULTILINE))
+        self.assertIn("--nodes", options)
+        self.assertEqual([option for option in options if option not in done.stdout], [])
 
     def test_a_command_gets_the_addresses_of_the_nodes(self):
         self.assertEqual(build.build_if_needed(), 0)

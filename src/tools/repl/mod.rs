@@ -1,132 +1,63 @@
 //! `quorate cli`: sends commands from the arguments, from stdin or from a prompt, and prints the replies. It
 //! behaves like redis-cli.
 
-use std::ffi::OsString;
-use std::io::{
-    BufRead, IsTerminal, {self},
-};
-use std::os::unix::ffi::OsStringExt;
-use std::process::ExitCode;
+mod bulk;
+mod input;
+mod line_editor;
+mod options;
+mod reply_text;
+mod syntax;
+mod url;
 
-use quorate_client::{Access, AccessOptions, Client, Reply, default_addresses, parse_addresses};
-use quorate_console::{EXIT_FAILED, Failure, show, show_bytes, stdout_is_terminal, wrong_argument};
+use std::io::{self, IsTerminal};
+use std::process::ExitCode;
+use std::thread;
+use std::time::Duration;
+
+use clap::ArgMatches;
+use line_editor::LineEditor;
+pub use options::command;
+use options::{Mode, ReplOptions};
+use quorate_client::{Access, Aggregate, Client, Reply, Value, encode};
+use quorate_console::{EXIT_FAILED, Failure, arguments, show, show_bytes, stdout_is_terminal};
 use quorate_net::Address;
 use quorate_wire::resp::words_of;
 
-use super::line_editor::LineEditor;
-use super::reply_text;
-
-/// The help text.
-pub const HELP: &str = "\
-quorate cli: send commands to a node and print the replies
-
-Usage: quorate cli [OPTIONS] [COMMAND...]
-
-  quorate cli set greeting hello        one command
-  quorate cli < commands.txt            one command per line
-  quorate cli                           a prompt, on a terminal
-
-Options:
-  --connect ADDRESS  the node: unix:PATH, tcp:HOST:PORT or tls:HOST:PORT; or set QUORATE_CONNECT
-                     (default: tcp:127.0.0.1:6379). Of several addresses, separated by commas, the
-                     first one that can be reached is used
-  --tls-ca FILE      for tls: addresses: certificates of the trusted CAs
-  --tls-cert FILE    certificate of this client, if the node requires one
-  --tls-key FILE     private key of --tls-cert
-  -n NUMBER          use this database (default: 0)
-  --raw              print replies without quotes and types (default unless stdout is a terminal)
-  --no-raw           print replies with quotes and types (default if stdout is a terminal)
-  --user NAME        authenticate as this user (default: 'default', if there is a password)
-  --password-file FILE
-                     file with the password; or set QUORATE_PASSWORD
-  --help             show this text
-
-After SUBSCRIBE, messages are printed until you press Ctrl-C.
-
-The prompt completes commands with the tab key, and stores them in ~/.quorate_history, except for
-those with passwords.
-
-In commands from stdin and at the prompt, \"double quotes\" may contain \\n, \\r, \\t, \\a, \\b and \\xHH;
-'single quotes' have no escapes.
-
-Exit codes: 0 success, 1 an error reply, 64 invalid arguments, 74 connection failed or lost
-";
-
-#[derive(Debug)]
-struct ReplOptions {
-    addresses: Vec<Address>,
-    access: AccessOptions,
-    /// The database to select.
-    database: Option<String>,
-    /// Whether to print types and quotes. `None`: only if stdout is a terminal.
-    is_formatted: Option<bool>,
-    is_help: bool,
-    /// Empty if commands come from stdin.
-    command: Vec<Vec<u8>>,
-}
-
 /// Runs the command.
-pub fn run(arguments: Vec<OsString>) -> Result<ExitCode, Failure> {
-    let options = ReplOptions::parse(arguments)?;
-    if options.is_help {
-        return show(HELP);
+pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    if options::asks_for_help(matches) {
+        return show(&arguments::help(command(), "quorate cli"));
+    }
+    let options = ReplOptions::of(matches).map_err(|message| Failure::usage_of("cli", message))?;
+    if options.warns_of_password {
+        eprintln!(
+            "Warning: other users can see a password in -a or -u; prefer QUORATE_PASSWORD or --password-file"
+        );
     }
     let is_formatted = options.is_formatted.unwrap_or_else(stdout_is_terminal);
     let access = options.access.read(&options.addresses)?;
-    let ReplOptions { addresses, database, .. } = options;
+    let ReplOptions { addresses, database, is_resp3, interval, mode, .. } = options;
     let (client, transaction, has_failed) = (None, None, false);
-    let mut repl = Repl { client, addresses, access, database, transaction, is_formatted, has_failed };
-    repl.connect()?;
-    if !options.command.is_empty() {
-        repl.execute(&options.command)?;
-    } else if io::stdin().is_terminal() {
-        return repl.run_prompt();
-    } else {
-        repl.run_script()?;
+    let mut repl =
+        Repl { client, addresses, access, database, is_resp3, transaction, is_formatted, has_failed };
+    match mode {
+        Mode::Command { mut words, reads_stdin, count } => {
+            words.extend(reads_stdin.then(input::read_all).transpose()?);
+            repl.repeat(&words, count, interval)?;
+        }
+        Mode::Scan(options) => {
+            repl.has_failed = !bulk::scan(repl.client()?, &options, is_formatted, interval)?;
+        }
+        Mode::Pipe => repl.has_failed = !bulk::pipe(repl.client()?)?,
+        Mode::Lines => {
+            repl.connect()?;
+            if io::stdin().is_terminal() {
+                return repl.run_prompt();
+            }
+            repl.run_script()?;
+        }
     }
     Ok(if repl.has_failed { ExitCode::from(EXIT_FAILED) } else { ExitCode::SUCCESS })
-}
-
-impl ReplOptions {
-    fn parse(arguments: Vec<OsString>) -> Result<ReplOptions, Failure> {
-        use lexopt::prelude::{Long, Short, Value, ValueExt};
-        let usage = |message: String| Failure::usage_of("cli", message);
-        let wrong = |error: lexopt::Error| wrong_argument("cli", HELP, &error);
-        let (addresses, access) = (Vec::new(), AccessOptions::default());
-        let (database, is_formatted, is_help, command) = (None, None, false, Vec::new());
-        let mut options = ReplOptions { addresses, access, database, is_formatted, is_help, command };
-        let mut parser = lexopt::Parser::from_args(arguments);
-        while let Some(argument) = parser.next().map_err(wrong)? {
-            match argument {
-                Long("connect") => {
-                    let text = parser.value().and_then(ValueExt::string).map_err(wrong)?;
-                    options.addresses = parse_addresses(&text).map_err(usage)?;
-                }
-                Short('n') => {
-                    options.database = Some(parser.value().and_then(ValueExt::string).map_err(wrong)?);
-                }
-                Long("raw") => options.is_formatted = Some(false),
-                Long("no-raw") => options.is_formatted = Some(true),
-                Long("help") | Short('h') => options.is_help = true,
-                Long(name) => {
-                    let name = name.to_owned();
-                    if !options.access.parse(&name, &mut parser).map_err(wrong)? {
-                        return Err(wrong(Long(&name).unexpected()));
-                    }
-                }
-                Value(name) => {
-                    // All further arguments belong to the command, even if they start with a dash.
-                    options.command.push(name.into_vec());
-                    options.command.extend(parser.raw_args().map_err(wrong)?.map(OsStringExt::into_vec));
-                }
-                other => return Err(wrong(other.unexpected())),
-            }
-        }
-        if options.addresses.is_empty() {
-            options.addresses = default_addresses().map_err(usage)?;
-        }
-        Ok(options)
-    }
 }
 
 struct Repl {
@@ -137,6 +68,8 @@ struct Repl {
     access: Access,
     /// The database that was selected. A new connection selects it again.
     database: Option<String>,
+    /// Whether the connection uses RESP3. Then a new connection does, too.
+    is_resp3: bool,
     /// For each command since MULTI: the database that it selects, if it is SELECT. `None` outside of a
     /// transaction.
     transaction: Option<Vec<Option<String>>>,
@@ -146,6 +79,14 @@ struct Repl {
 }
 
 impl Repl {
+    /// The connection, which is opened if necessary.
+    fn client(&mut self) -> Result<&mut Client, Failure> {
+        if self.client.is_none() {
+            self.connect()?;
+        }
+        Ok(self.client.as_mut().expect("it is connected"))
+    }
+
     /// Connects to the first node that can be reached, and selects the same database as on the previous
     /// connection.
     fn connect(&mut self) -> Result<(), Failure> {
@@ -173,31 +114,47 @@ impl Repl {
             let error = String::from_utf8_lossy(&error);
             return Err(Failure::io(format!("cannot use database {database}: {error}")));
         }
+        if self.is_resp3 {
+            let reply = client.send(&encode(&["HELLO", "3"])).and_then(|()| client.receive());
+            if let Some(error) = reply.map_err(failure)?.error() {
+                return Err(Failure::io(format!("cannot use RESP3: {}", String::from_utf8_lossy(error))));
+            }
+        }
         self.client = Some(client);
+        Ok(())
+    }
+
+    /// Executes a command `count` times, or until stdout is closed.
+    fn repeat(&mut self, command: &[Vec<u8>], count: u64, interval: Duration) -> Result<(), Failure> {
+        for remaining in (0..count).rev() {
+            if !self.execute(command)? || remaining == 0 {
+                break;
+            }
+            thread::sleep(interval);
+        }
         Ok(())
     }
 
     /// Sends a command and prints all replies. After SUBSCRIBE, prints messages until the connection is
     /// closed. Returns `false` if stdout is closed.
     fn execute(&mut self, command: &[Vec<u8>]) -> Result<bool, Failure> {
-        if self.client.is_none() {
-            self.connect()?;
+        if command[0].eq_ignore_ascii_case(b"help") {
+            let text = syntax::help(&command[1..]);
+            self.has_failed |= text.is_none();
+            return show_bytes(text.as_deref().unwrap_or("There is no such command or group.\n").as_bytes());
         }
-        let client = self.client.as_mut().expect("it is connected");
-        let reply = client.request(command).map_err(|error| {
-            self.client = None;
-            let address = &self.addresses[0];
-            Failure::io(format!("no reply from {address}, the command may have been executed: {error}"))
-        })?;
+        let reply = self.request(command)?;
         if command[0].eq_ignore_ascii_case(b"quit") {
             self.client = None;
         }
         self.note_reply(command, &reply);
-        self.has_failed |= reply.is_error();
-        let is_formatted = self.is_formatted && (!reply_text::is_report(command) || reply.is_error());
+        let is_error = reply.error().is_some();
+        self.has_failed |= is_error;
+        let is_formatted = self.is_formatted && (!reply_text::is_report(command) || is_error);
         let to_text = if is_formatted { reply_text::formatted } else { reply_text::raw };
         let mut is_open = show_bytes(&to_text(&reply))?;
-        let further_replies = if let Reply::Array(_) = reply { further_replies(command) } else { 0 };
+        let further_replies =
+            if is_error || self.transaction.is_some() { 0 } else { further_replies(command) };
         for _ in 0..further_replies {
             let Some(client) = self.client.as_mut().filter(|_| is_open) else { break };
             let reply = client.receive().map_err(|error| {
@@ -209,33 +166,53 @@ impl Repl {
         Ok(is_open)
     }
 
-    /// Remembers whether a transaction is open, and which database is selected.
-    fn note_reply(&mut self, command: &[Vec<u8>], reply: &Reply) {
+    /// Sends a command and returns its first reply. Messages of `CLIENT TRACKING` can arrive before it. As in
+    /// redis-cli, the raw format omits them.
+    fn request(&mut self, command: &[Vec<u8>]) -> Result<Value, Failure> {
+        let is_formatted = self.is_formatted;
+        let client = self.client()?;
+        let mut reply = client.send(&encode(command)).and_then(|()| client.receive());
+        while let Some(message) = reply.as_ref().ok().filter(|reply| reply.is_invalidation()) {
+            if is_formatted {
+                show_bytes(&reply_text::invalidation(message))?;
+            }
+            reply = client.receive();
+        }
+        reply.map_err(|error| {
+            self.client = None;
+            let address = &self.addresses[0];
+            Failure::io(format!("no reply from {address}, the command may have been executed: {error}"))
+        })
+    }
+
+    /// Remembers the protocol, whether a transaction is open, and which database is selected.
+    fn note_reply(&mut self, command: &[Vec<u8>], reply: &Value) {
         let name = command[0].to_ascii_lowercase();
         let selected = command.get(1).filter(|_| name == b"select");
         let selected = selected.map(|database| String::from_utf8_lossy(database).into_owned());
         match (name.as_slice(), reply) {
-            (_, Reply::Status(status)) if status == b"QUEUED" => {
+            (_, Value::Plain(Reply::Status(status))) if status == b"QUEUED" => {
                 self.transaction.get_or_insert_default().push(selected);
             }
-            (b"select", Reply::Status(_)) => self.database = selected,
-            (b"multi", Reply::Status(_)) => self.transaction = Some(Vec::new()),
-            (b"exec", Reply::Array(replies)) => {
+            (b"select", Value::Plain(Reply::Status(_))) => self.database = selected,
+            (b"multi", Value::Plain(Reply::Status(_))) => self.transaction = Some(Vec::new()),
+            (b"hello", Value::Aggregate(kind, _)) => self.is_resp3 = *kind == Aggregate::Map,
+            (b"exec", Value::Aggregate(_, replies)) => {
                 let queued = self.transaction.take().unwrap_or_default();
-                let executed = queued.into_iter().zip(replies).filter(|(_, reply)| !reply.is_error());
+                let executed = queued.into_iter().zip(replies).filter(|(_, reply)| reply.error().is_none());
                 if let Some(database) = executed.rev().find_map(|(selected, _)| selected) {
                     self.database = Some(database);
                 }
             }
             (b"exec" | b"discard", _) => self.transaction = None,
-            (b"reset", _) => (self.database, self.transaction) = (None, None),
+            (b"reset", _) => (self.database, self.transaction, self.is_resp3) = (None, None, false),
             _ => {}
         }
     }
 
     /// Executes the commands on stdin, one per line, until stdin ends or stdout is closed.
     fn run_script(&mut self) -> Result<(), Failure> {
-        while let Some(line) = read_line()? {
+        while let Some(line) = input::read_line(&mut io::stdin().lock())? {
             match words_of(&line) {
                 None => {
                     self.has_failed = true;
@@ -274,7 +251,6 @@ impl Repl {
             let Some(name) = command.first().map(|word| word.to_ascii_lowercase()) else { continue };
             match name.as_slice() {
                 b"exit" | b"quit" => return Ok(ExitCode::SUCCESS),
-                b"help" => drop(show("Enter a Redis command such as 'set a 1', or 'exit'.\n")?),
                 _ => match self.execute(&command) {
                     Ok(true) => {}
                     Ok(false) => break,
@@ -287,20 +263,13 @@ impl Repl {
 }
 
 /// How many replies to a command follow the first one. UNSUBSCRIBE has a reply for each channel. After
-/// SUBSCRIBE, messages arrive until the connection is closed.
+/// SUBSCRIBE and MONITOR, messages arrive until the connection is closed.
 fn further_replies(command: &[Vec<u8>]) -> usize {
     match command[0].to_ascii_lowercase().as_slice() {
-        b"subscribe" | b"psubscribe" | b"ssubscribe" => usize::MAX,
+        b"subscribe" | b"psubscribe" | b"ssubscribe" | b"monitor" => usize::MAX,
         b"unsubscribe" | b"punsubscribe" | b"sunsubscribe" => command.len().saturating_sub(2),
         _ => 0,
     }
-}
-
-fn read_line() -> Result<Option<Vec<u8>>, Failure> {
-    let mut line = Vec::new();
-    let length = io::stdin().lock().read_until(b'\n', &mut line);
-    let length = length.map_err(|error| Failure::io(format!("cannot read from stdin: {error}")))?;
-    Ok((length > 0).then_some(line))
 }
 
 #[cfg(test)]
@@ -336,12 +305,14 @@ mod tests {
             addresses: vec![format!("unix:{}", path.display()).parse().unwrap()],
             access: Access::default(),
             database: None,
+            is_resp3: false,
             transaction: None,
             is_formatted: false,
             has_failed: false,
         };
-        let [ok, queued] = ["OK", "QUEUED"].map(|text| Reply::Status(text.into()));
-        let note = |repl: &mut Repl, line: &str, reply: &Reply| {
+        let [ok, queued] = ["OK", "QUEUED"].map(|text| Value::Plain(Reply::Status(text.into())));
+        let array = |elements| Value::Aggregate(Aggregate::Array, elements);
+        let note = |repl: &mut Repl, line: &str, reply: &Value| {
             repl.note_reply(&words_of(line.as_bytes()).unwrap(), reply);
         };
         note(&mut repl, "multi", &ok);
@@ -349,27 +320,19 @@ mod tests {
         // The connection is lost, and with it the transaction.
         repl.connect().unwrap();
         note(&mut repl, "multi", &ok);
-        note(&mut repl, "exec", &Reply::Array(Vec::new()));
+        note(&mut repl, "exec", &array(Vec::new()));
         assert_eq!(repl.database, None);
         note(&mut repl, "multi", &ok);
         for line in ["select 1", "get a", "select x"] {
             note(&mut repl, line, &queued);
         }
         assert_eq!(repl.database, None);
-        note(&mut repl, "exec", &Reply::Array(vec![ok, Reply::Nil, Reply::Error(b"ERR".to_vec())]));
+        note(
+            &mut repl,
+            "exec",
+            &array(vec![ok, Value::Plain(Reply::Nil), Value::Plain(Reply::Error(b"ERR".to_vec()))]),
+        );
         assert_eq!((repl.database.as_deref(), repl.transaction), (Some("1"), None));
         std::fs::remove_file(path).unwrap();
-    }
-
-    #[test]
-    fn options_end_where_the_command_begins() {
-        let parse = |line: &str| ReplOptions::parse(line.split(' ').map(OsString::from).collect());
-        let options = parse("--connect unix:/a --raw decrby --raw -5").unwrap();
-        assert_eq!(options.addresses[0].to_string(), "unix:/a");
-        assert_eq!(options.is_formatted, Some(false));
-        assert_eq!(options.command, [&b"decrby"[..], b"--raw", b"-5"]);
-        assert!(parse("--connect 7000 ping").is_err());
-        assert!(parse("--nonsense").is_err());
-        assert_eq!(ReplOptions::parse(Vec::new()).unwrap().addresses[0].to_string(), "tcp:127.0.0.1:6379");
     }
 }

@@ -1,17 +1,19 @@
 //! Reads the lines of the prompt of `quorate cli`: with editing, completion of commands, and a history, which
 //! is stored in `~/.quorate_history`. Lines that can contain a password are not part of the history.
 
+use std::borrow::Cow;
 use std::path::PathBuf;
 
-use quorate_commands::{COMMANDS, Flags};
-use quorate_console::Failure;
+use quorate_console::{Failure, stdout_has_colors};
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
-use rustyline::hint::Hinter;
+use rustyline::hint::{Hint, Hinter};
 use rustyline::history::DefaultHistory;
 use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Editor, Helper};
+
+use super::syntax;
 
 const HISTORY_FILE: &str = ".quorate_history";
 
@@ -69,7 +71,7 @@ fn has_password(line: &str) -> bool {
         .any(|word| BEFORE_PASSWORDS.contains(&word))
 }
 
-/// Completes the names of commands and subcommands.
+/// Completes the names of commands and subcommands, and shows their syntax.
 struct CommandNames;
 
 impl Completer for CommandNames {
@@ -86,19 +88,41 @@ impl Completer for CommandNames {
     }
 }
 
-impl Hinter for CommandNames {
-    type Hint = String;
+/// The arguments that can follow. Unlike a `String`, this hint is not inserted by the right arrow key.
+struct SyntaxHint(String);
+
+impl Hint for SyntaxHint {
+    fn display(&self) -> &str {
+        &self.0
+    }
+
+    fn completion(&self) -> Option<&str> {
+        None
+    }
 }
 
-impl Highlighter for CommandNames {}
+impl Hinter for CommandNames {
+    type Hint = SyntaxHint;
+
+    fn hint(&self, line: &str, _: usize, _: &Context<'_>) -> Option<SyntaxHint> {
+        // Without colors, a hint would look like typed text.
+        syntax::hint(line).filter(|_| stdout_has_colors()).map(SyntaxHint)
+    }
+}
+
+impl Highlighter for CommandNames {
+    fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
+        format!("\x1b[90m{hint}\x1b[0m").into()
+    }
+}
+
 impl Validator for CommandNames {}
 impl Helper for CommandNames {}
 
 /// The commands that start with this text. Subcommands only if the text contains the name of their command.
 fn completions(typed: &str) -> Vec<String> {
     let lower_case = typed.to_lowercase();
-    let names = COMMANDS.iter().filter(|command| !command.flags.has(Flags::INTERNAL));
-    let names = names.map(|command| command.name.replace('|', " "));
+    let names = syntax::commands().map(|command| command.name.replace('|', " "));
     let found = names.filter(|name| name.strip_prefix(&*lower_case).is_some_and(|rest| !rest.contains(' ')));
     let is_upper_case = typed != lower_case;
     let mut found: Vec<String> =

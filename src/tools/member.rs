@@ -1,0 +1,259 @@
+//! `quorate member`: lists and changes the members of a cluster, with the commands `RAFT.*`.
+
+use std::process::ExitCode;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::{Arg, ArgMatches, Command};
+use quorate_client::{AccessOptions, Client, Reply};
+use quorate_console::arguments::{self, operand, parse_number, required, switch};
+use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
+use quorate_net::{Address, Url, quote_address};
+use serde_json::json;
+
+use crate::options::{addresses, connect, seconds};
+use crate::table::aligned;
+
+const NOTES: &str = "\
+Start a new node with 'quorate serve --join' and an empty directory. docs/operations.md has the steps.
+
+Exit codes: 0 success, 1 the change was rejected or is not complete, 64 invalid arguments, 74 connection \
+failed or lost";
+
+/// How long a node may take to reply. Without a leader, it replies with an error before that.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a change is repeated if it is rejected temporarily. An election usually takes less time.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The interval between two attempts, and between two checks whether a change is complete.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The command line.
+pub fn command() -> Command {
+    let subcommand = |name, summary| {
+        let node = connect("The first one that can be reached is used");
+        arguments::command(name, summary).arg(node).args(AccessOptions::arguments()).after_help(NOTES)
+    };
+    let new_node = [
+        id_operand("id", "ID", "the id of the new node"),
+        operand("address", "ADDRESS", "the address in its setting peer")
+            .required(true)
+            .value_parser(peer_address),
+        switch("no-wait", "do not wait until the node has caught up and is a voter"),
+        seconds("timeout", 0.0, "how long to wait; the change continues afterwards").default_value("600"),
+    ];
+    let replace = "add a node, and remove another one when the new one has caught up";
+    let old = "the id of the member to remove; if it equals ID, the member is removed first";
+    arguments::command("member", "list, add, remove or replace the members of a cluster")
+        .subcommands([
+            subcommand("list", "show the members").arg(switch("json", "print the result as JSON")),
+            subcommand("add", "add a node, which becomes a voter when it has caught up")
+                .args(new_node.clone())
+                .arg(switch("learner", "the node receives the log, but does not become a voter")),
+            subcommand("promote", "make a learner a voter").arg(id_operand(
+                "id",
+                "ID",
+                "the id of the learner",
+            )),
+            subcommand("remove", "remove a member").arg(id_operand("id", "ID", "the id of the member")),
+            subcommand("replace", replace).arg(id_operand("old", "OLD-ID", old)).args(new_node),
+        ])
+        .after_help(NOTES)
+}
+
+fn id_operand(name: &'static str, placeholder: &'static str, help: &'static str) -> Arg {
+    let parse = move |text: &str| parse_number(placeholder, text, &(0..=u16::MAX));
+    operand(name, placeholder, help).required(true).value_parser(parse)
+}
+
+/// Checks the address before anything is changed. The nodes look up its host themselves.
+fn peer_address(text: &str) -> Result<String, String> {
+    let invalid = |reason| format!("invalid address {} ({reason})", quote_address(text));
+    Address::parse_only(text, Url::Peer).map(|address| address.to_string()).map_err(invalid)
+}
+
+/// Runs the command.
+pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let missing = || Failure::usage_of("member", "expected list, add, promote, remove or replace");
+    let (name, matches) = matches.subcommand().ok_or_else(missing)?;
+    let mut node = Connection::open(matches)?;
+    if name == "list" {
+        return show(&list(&node.members()?, matches.get_flag("json")));
+    }
+    let id = required::<u16>(matches, "id").to_string();
+    let result = match name {
+        "promote" => node.change(&["RAFT.PROMOTE", &id]).map(|()| "is a voter".to_owned()),
+        "remove" => node.change(&["RAFT.REMOVE", &id]).map(|()| "was removed, and can be stopped".to_owned()),
+        "add" if matches.get_flag("learner") => {
+            let address: String = required(matches, "address");
+            node.change(&["RAFT.ADD", &id, &address, "LEARNER"]).map(|()| "is a learner".to_owned())
+        }
+        "add" => add_voter(&mut node, matches, &id, None),
+        _ => add_voter(&mut node, matches, &id, Some(&required::<u16>(matches, "old").to_string())),
+    };
+    show_progress("");
+    show(&format!("node {id} {}\n", result?))
+}
+
+/// Adds a voter, which can replace the member `old`. Returns the state of the new node.
+fn add_voter(
+    node: &mut Connection,
+    matches: &ArgMatches,
+    id: &str,
+    old: Option<&str>,
+) -> Result<String, Failure> {
+    let address: String = required(matches, "address");
+    let mut request = vec!["RAFT.ADD", id, &address];
+    let other = old.filter(|old| *old != id);
+    request.extend(other.into_iter().flat_map(|other| ["REPLACING", other]));
+    if old == Some(id) {
+        if node.own_id()? == id {
+            return Err(failed(format!(
+                "node {id} cannot add itself again; use --connect with another node"
+            )));
+        }
+        node.change(&["RAFT.REMOVE", id])?;
+        eprintln!("node {id} was removed");
+        // Otherwise the old member could be taken for the new one.
+        node.wait(RETRY_TIME_MAX, |members| role_of(members, id).is_none())?;
+    }
+    node.change(&request)?;
+    if matches.get_flag("no-wait") {
+        return Ok("was added, and becomes a voter when it has caught up".to_owned());
+    }
+    show_progress(&format!("node {id} was added; waiting until it has caught up"));
+    let is_complete = |members: &[Member]| {
+        role_of(members, id) == Some("voter") && other.is_none_or(|other| role_of(members, other).is_none())
+    };
+    if !node.wait(required(matches, "timeout"), is_complete)? {
+        return Err(failed(format!(
+            "node {id} was added, but is not a voter yet. Check that it runs with --join at {address}; \
+             'quorate member list' shows its role"
+        )));
+    }
+    Ok(other.map_or("is a voter".to_owned(), |other| format!("is a voter, and node {other} was removed")))
+}
+
+fn failed(message: String) -> Failure {
+    Failure { code: EXIT_FAILED, message }
+}
+
+struct Member {
+    id: i64,
+    role: String,
+    address: String,
+    is_leader: bool,
+}
+
+impl Member {
+    /// Parses an element of the reply to `RAFT.MEMBERS`.
+    fn parse(reply: &Reply) -> Option<Member> {
+        let Reply::Array(fields) = reply else { return None };
+        let field = |name: &str| {
+            fields.chunks_exact(2).find(|pair| pair[0].text().as_deref() == Some(name)).map(|pair| &pair[1])
+        };
+        let Reply::Integer(id) = *field("node")? else { return None };
+        let (role, address) = (field("standing")?.text()?, field("address")?.text()?);
+        Some(Member { id, role, address, is_leader: field("role")?.text()? == "leader" })
+    }
+}
+
+fn role_of<'a>(members: &'a [Member], id: &str) -> Option<&'a str> {
+    members.iter().find(|member| member.id.to_string() == id).map(|member| member.role.as_str())
+}
+
+fn list(members: &[Member], is_json: bool) -> String {
+    if is_json {
+        let member = |Member { id, role, address, is_leader }: &Member| {
+            json!({
+                "node": id,
+                "role": role,
+                "address": address,
+                "is_leader": is_leader,
+            })
+        };
+        return format!("{}\n", members.iter().map(member).collect::<serde_json::Value>());
+    }
+    let mut table = vec![["node", "role", "peer address", "leader"].map(str::to_owned).to_vec()];
+    table.extend(members.iter().map(|Member { id, role, address, is_leader }| {
+        vec![id.to_string(), role.clone(), address.clone(), if *is_leader { "yes" } else { "no" }.to_owned()]
+    }));
+    aligned(&table)
+}
+
+/// The connection to a node.
+struct Connection {
+    client: Client,
+    address: Address,
+}
+
+impl Connection {
+    /// Connects to the first node that can be reached.
+    fn open(matches: &ArgMatches) -> Result<Connection, Failure> {
+        let addresses = addresses(matches).map_err(|message| Failure::usage_of("member", message))?;
+        let access = AccessOptions::of(matches).read(&addresses)?;
+        let mut errors = Vec::new();
+        for address in addresses {
+            match Client::connect(&address, &access, Some(REPLY_TIMEOUT)) {
+                Ok(client) => return Ok(Connection { client, address }),
+                Err(error) => errors.push(format!("cannot connect to {address}: {error}")),
+            }
+        }
+        Err(Failure::io(errors.join("; ")))
+    }
+
+    /// Sends a request. An error reply is a failure with its text.
+    fn request(&mut self, words: &[&str]) -> Result<Reply, Failure> {
+        match self.client.request(words) {
+            Ok(Reply::Error(error)) => Err(failed(String::from_utf8_lossy(&error).into_owned())),
+            Ok(reply) => Ok(reply),
+            Err(error) => Err(Failure::io(format!(
+                "no reply from {}: {error}; 'quorate member list' shows the members",
+                self.address
+            ))),
+        }
+    }
+
+    /// Sends a change, and repeats it after errors which say that nothing was done.
+    fn change(&mut self, words: &[&str]) -> Result<(), Failure> {
+        let deadline = Instant::now() + RETRY_TIME_MAX;
+        let is_temporary = |failure: &Failure| {
+            ["TRYAGAIN", "CLUSTERDOWN", "LOADING"].iter().any(|code| failure.message.starts_with(code))
+        };
+        loop {
+            match self.request(words) {
+                Err(failure) if is_temporary(&failure) && Instant::now() < deadline => {
+                    thread::sleep(POLL_INTERVAL);
+                }
+                result => return result.map(drop),
+            }
+        }
+    }
+
+    /// The id of the node at the other end.
+    fn own_id(&mut self) -> Result<String, Failure> {
+        let info = self.request(&["INFO"])?.text().unwrap_or_default();
+        Ok(info.lines().find_map(|line| line.strip_prefix("node:")).unwrap_or_default().to_owned())
+    }
+
+    fn members(&mut self) -> Result<Vec<Member>, Failure> {
+        let members = match self.request(&["RAFT.MEMBERS"])? {
+            Reply::Array(members) => members.iter().map(Member::parse).collect(),
+            _ => None,
+        };
+        members.ok_or_else(|| Failure::io(format!("{} has sent an invalid list of members", self.address)))
+    }
+
+    /// Waits until the members fulfill a condition. Returns `false` after the timeout.
+    fn wait(&mut self, timeout: Duration, condition: impl Fn(&[Member]) -> bool) -> Result<bool, Failure> {
+        let deadline = Instant::now() + timeout;
+        while !condition(&self.members()?) {
+            if Instant::now() >= deadline {
+                return Ok(false);
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+        Ok(true)
+    }
+}

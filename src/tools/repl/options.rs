@@ -1,0 +1,247 @@
+//! The command line of `quorate cli`. It has the options of the other tools, and those of redis-cli.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::time::Duration;
+
+use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
+use quorate_client::AccessOptions;
+use quorate_console::arguments::{self, operand, option, parse_number, switch, value, values};
+use quorate_net::Address;
+
+use super::url::RedisUrl;
+use crate::options::{addresses, connect, seconds};
+
+const DESCRIPTION: &str = "\
+Examples:
+  quorate cli set greeting hello        one command
+  quorate cli < commands.txt            one command per line
+  quorate cli                           a prompt, on a terminal
+  quorate cli help set                  the syntax of a command, or of a group such as @list";
+
+const NOTES: &str = "\
+After SUBSCRIBE and MONITOR, messages are printed until you press Ctrl-C.
+
+The prompt shows the syntax of commands, completes them with the tab key, and stores them in \
+~/.quorate_history, except for those with passwords.
+
+In commands from stdin and at the prompt, \"double quotes\" may contain \\n, \\r, \\t, \\a, \\b and \\xHH; \
+'single quotes' have no escapes.
+
+Exit codes: 0 success, 1 an error reply or an invalid command, 64 invalid arguments, 74 connection failed \
+or lost";
+
+/// The command line.
+pub fn command() -> Command {
+    let words = operand("command", "COMMAND", "a command and its arguments, which can begin with a dash");
+    let raw = "print replies without quotes and types (default unless stdout is a terminal)";
+    let no_raw = "print replies with quotes and types (default if stdout is a terminal)";
+    let repeat = "execute the command N times; -1: until it is interrupted";
+    let pipe = "send the requests on stdin, in RESP or one per line, without waiting for each reply";
+    arguments::command("cli", "send commands to a node and print the replies")
+        .before_help(DESCRIPTION)
+        .mut_arg("help", |help| help.short(None).action(ArgAction::SetTrue))
+        .args([
+            words.value_parser(value_parser!(OsString)).num_args(1..).trailing_var_arg(true),
+            switch("raw", raw).overrides_with("no-raw"),
+            switch("no-raw", no_raw),
+            letter('2', switch("resp2", "use RESP2 (default)")).overrides_with("resp3"),
+            letter('3', switch("resp3", "use RESP3")),
+            letter('x', switch("stdin", "read the last argument from stdin")),
+            letter('r', option("repeat", "N", repeat))
+                .value_parser(|text: &str| parse_number("-r", text, &(-1..=i64::MAX))),
+            seconds("interval", 0.0, "time between repetitions, or between the requests of --scan")
+                .short('i'),
+            switch("scan", "list the keys with SCAN"),
+            option("pattern", "PATTERN", "with --scan: only keys that match")
+                .value_parser(value_parser!(OsString)),
+            option("count", "N", "with --scan: keys per request (default: 1000)"),
+            switch("pipe", pipe),
+            letter('c', switch("cluster", "has no effect: every node accepts every command")),
+            letter('e', switch("errors", "has no effect: an error reply always causes exit code 1")),
+        ])
+        .group(ArgGroup::new("mode").args(["command", "scan", "pipe"]))
+        .args(connection_arguments().map(|argument| argument.help_heading("Connection")))
+        .args(AccessOptions::arguments())
+        .mut_arg("tls-ca", |ca| ca.visible_alias("cacert"))
+        .mut_arg("tls-cert", |certificate| certificate.visible_alias("cert"))
+        .mut_arg("tls-key", |key| key.visible_alias("key"))
+        .next_help_heading("Access")
+        .args([
+            option("pass", "PASSWORD", "the password, which other users of this machine can then see")
+                .short('a')
+                .value_parser(value_parser!(OsString)),
+            switch("no-auth-warning", "do not warn of a password on the command line"),
+        ])
+        .after_help(NOTES)
+}
+
+fn connection_arguments() -> [Arg; 7] {
+    let url = "redis://[[USER:]PASSWORD@]HOST[:PORT][/DATABASE], or rediss://... for TLS";
+    let host = "the host of the node (default: 127.0.0.1); without HOST: show this text";
+    [
+        connect("The first one that can be reached is used")
+            .conflicts_with_all(["host", "port", "socket", "url", "tls"]),
+        operand("host", "HOST", host).short('h').num_args(0..=1),
+        letter('p', option("port", "PORT", "the port of the node (default: 6379)"))
+            .value_parser(|text: &str| parse_number("-p", text, &(0..=u16::MAX))),
+        letter('s', option("socket", "PATH", "the Unix socket of the node; overrides -h and -p"))
+            .conflicts_with("tls"),
+        letter('u', option("url", "URL", url))
+            .value_parser(RedisUrl::parse)
+            .conflicts_with_all(["host", "port", "socket"]),
+        switch("tls", "use TLS with -h, -p or -u"),
+        letter('n', option("database", "NUMBER", "use this database (default: 0)")),
+    ]
+}
+
+/// An option that has only a short name.
+fn letter(name: char, argument: Arg) -> Arg {
+    argument.long(None).short(name)
+}
+
+/// Whether there is a `--help`, or a `-h` without a host.
+pub(super) fn asks_for_help(matches: &ArgMatches) -> bool {
+    matches.get_flag("help") || (matches.contains_id("host") && value::<String>(matches, "host").is_none())
+}
+
+/// What `quorate cli` does.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// Executes the commands on stdin.
+    Lines,
+    Command {
+        words: Vec<Vec<u8>>,
+        /// Whether stdin is another argument.
+        reads_stdin: bool,
+        /// How often the command is executed.
+        count: u64,
+    },
+    /// Lists keys. The words are the options of SCAN.
+    Scan(Vec<Vec<u8>>),
+    Pipe,
+}
+
+#[derive(Debug)]
+pub(super) struct ReplOptions {
+    pub(super) addresses: Vec<Address>,
+    pub(super) access: AccessOptions,
+    /// The database to select.
+    pub(super) database: Option<String>,
+    pub(super) is_resp3: bool,
+    /// Whether to print types and quotes. `None`: only if stdout is a terminal.
+    pub(super) is_formatted: Option<bool>,
+    pub(super) warns_of_password: bool,
+    /// The time between repeated requests.
+    pub(super) interval: Duration,
+    pub(super) mode: Mode,
+}
+
+impl ReplOptions {
+    pub(super) fn of(matches: &ArgMatches) -> Result<ReplOptions, String> {
+        let url = value::<RedisUrl>(matches, "url");
+        let addresses = match redis_cli_address(matches, url.as_ref()) {
+            Some(text) => vec![text.parse()?],
+            None => addresses(matches)?,
+        };
+        let RedisUrl { user, password, database, .. } = url.unwrap_or_default();
+        let password = bytes(matches, "pass").or(password);
+        Ok(ReplOptions {
+            addresses,
+            warns_of_password: password.is_some() && !matches.get_flag("no-auth-warning"),
+            access: AccessOptions::of(matches).with_login(user, password),
+            database: value(matches, "database").or(database),
+            is_resp3: matches.get_flag("resp3"),
+            is_formatted: matches
+                .get_flag("no-raw")
+                .then_some(true)
+                .or(matches.get_flag("raw").then_some(false)),
+            interval: value(matches, "interval").unwrap_or_default(),
+            mode: mode(matches)?,
+        })
+    }
+}
+
+fn bytes(matches: &ArgMatches, name: &str) -> Option<Vec<u8>> {
+    value(matches, name).map(OsString::into_vec)
+}
+
+/// The address that the options of redis-cli describe. `None` if there are no such options.
+fn redis_cli_address(matches: &ArgMatches, url: Option<&RedisUrl>) -> Option<String> {
+    let is_tls = matches.get_flag("tls") || url.is_some_and(|url| url.is_tls);
+    let scheme = if is_tls { "tls" } else { "tcp" };
+    if let Some(path) = value::<String>(matches, "socket") {
+        return Some(format!("unix:{path}"));
+    }
+    if let Some(url) = url {
+        return Some(format!("{scheme}:{}", url.endpoint));
+    }
+    let (host, port) = (value::<String>(matches, "host"), value::<u16>(matches, "port"));
+    if host.is_none() && port.is_none() && !is_tls {
+        return None;
+    }
+    let (host, port) = (host.as_deref().unwrap_or("127.0.0.1"), port.unwrap_or(6379));
+    Some(match host.parse::<std::net::Ipv6Addr>() {
+        Ok(_) => format!("{scheme}:[{host}]:{port}"),
+        Err(_) => format!("{scheme}:{host}:{port}"),
+    })
+}
+
+fn mode(matches: &ArgMatches) -> Result<Mode, String> {
+    let words: Vec<Vec<u8>> = values(matches, "command").into_iter().map(OsString::into_vec).collect();
+    let is_set = |name| matches.contains_id(name);
+    if !matches.get_flag("scan") && (is_set("pattern") || is_set("count")) {
+        return Err("--pattern and --count need --scan".to_owned());
+    }
+    if words.is_empty() && (is_set("repeat") || matches.get_flag("stdin")) {
+        return Err("-r and -x need a command".to_owned());
+    }
+    Ok(if matches.get_flag("scan") {
+        let count = value(matches, "count").map_or(b"1000".to_vec(), String::into_bytes);
+        let pattern = bytes(matches, "pattern").map(|pattern| [b"MATCH".to_vec(), pattern]);
+        Mode::Scan([b"COUNT".to_vec(), count].into_iter().chain(pattern.into_iter().flatten()).collect())
+    } else if matches.get_flag("pipe") {
+        Mode::Pipe
+    } else if words.is_empty() {
+        Mode::Lines
+    } else {
+        let count = value(matches, "repeat").map_or(1, |count: i64| count.try_into().unwrap_or(u64::MAX));
+        Mode::Command { words, reads_stdin: matches.get_flag("stdin"), count }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Result<ReplOptions, String> {
+        ReplOptions::of(&arguments::parse(command(), line.split_whitespace())?)
+    }
+
+    #[test]
+    fn options_end_where_the_command_begins() {
+        let options = parse("--connect unix:/a --no-raw --raw decrby --no-raw -5 --").unwrap();
+        assert_eq!(options.is_formatted, Some(false));
+        let words = ["decrby", "--no-raw", "-5", "--"].map(Vec::from).into();
+        assert_eq!(options.mode, Mode::Command { words, reads_stdin: false, count: 1 });
+    }
+
+    #[test]
+    fn the_options_of_redis_cli_are_an_address() {
+        for (line, address) in [
+            ("--connect unix:/a --connect unix:/b", "unix:/b"),
+            ("-p 7000", "tcp:127.0.0.1:7000"),
+            ("-h ::1 ping", "tcp:[::1]:6379"),
+            ("--tls -h localhost -p7000", "tls:localhost:7000"),
+            ("-p 1 -s a.sock", "unix:a.sock"),
+            ("-u rediss://me:secret@127.0.0.1/3", "tls:127.0.0.1:6379"),
+        ] {
+            assert_eq!(parse(line).unwrap().addresses[0].to_string(), address);
+        }
+        for line in
+            ["--connect 7000", "--connect /a -p 1", "-p x", "--scan get", "--pattern a get", "--pipe -x"]
+        {
+            assert!(parse(line).is_err(), "{line}");
+        }
+    }
+}

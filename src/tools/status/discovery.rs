@@ -1,0 +1,111 @@
+//! Finds the other nodes of a cluster from one node, which lists their client addresses in `CLUSTER NODES`.
+//!
+//! Such an address may be unusable from here, or belong to another server: by default, nodes only accept
+//! clients of their own machine. So the identity of each node is checked, and a failure is not shown for a
+//! node to which the leader is connected.
+
+use std::net::IpAddr;
+use std::thread;
+use std::time::Duration;
+
+use quorate_base::limits::REPLICAS_MAX;
+use quorate_client::{Access, Client};
+use quorate_net::{Address, Url};
+
+use super::query::{Problem, TIMEOUT, probe, query};
+use super::{Report, Row, best_report};
+
+/// How long a node that the user has not named may take for its first reply.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The latest list of nodes. With `--watch`, it remains in use while the first node is down.
+#[derive(Debug, Default)]
+pub(super) struct Discovery {
+    cluster_id: String,
+    /// The ids and client addresses of the other nodes.
+    others: Vec<(String, Address)>,
+}
+
+impl Discovery {
+    /// Returns `first`, followed by the rows of the other nodes.
+    pub(super) fn complete(&mut self, first: Row, access: &Access) -> Vec<Row> {
+        if let (address, Ok(report)) = &first
+            && let Some(nodes) = cluster_nodes(address, access)
+        {
+            self.cluster_id = report.text("cluster_id").to_owned();
+            self.others = parse_nodes(&nodes, address);
+        }
+        let mut rows = vec![first];
+        thread::scope(|scope| {
+            let this = &*self;
+            let start = |node| scope.spawn(move || this.query(node, access));
+            let threads: Vec<_> = self.others.iter().map(start).collect();
+            rows.extend(threads.into_iter().map(|thread| thread.join().expect("a query does not panic")));
+        });
+        let disconnected = best_report(&rows).map(|report| report.text("disconnected_members").to_owned());
+        let is_down = |id: &str| disconnected.as_ref().is_none_or(|ids| ids.split(',').any(|it| it == id));
+        let found = rows.split_off(1).into_iter().zip(&self.others);
+        rows.extend(found.filter(|((_, report), (id, _))| report.is_ok() || is_down(id)).map(|(row, _)| row));
+        rows
+    }
+
+    fn query(&self, (id, address): &(String, Address), access: &Access) -> Row {
+        let mut address = address.clone();
+        let report = address.resolve().map_err(Problem::Unreachable).and_then(|()| {
+            probe(&address, &access.tls, PROBE_TIMEOUT)?;
+            let report = Report::new(query(&address, access, TIMEOUT)?);
+            match report.text("node") == id && report.text("cluster_id") == self.cluster_id {
+                true => Ok(report),
+                false => Err(Problem::Unreachable(format!("another node than {id} has this address"))),
+            }
+        });
+        (address, report)
+    }
+}
+
+/// The reply to `CLUSTER NODES`. `None` if there is none, for example because the user lacks the permission.
+fn cluster_nodes(address: &Address, access: &Access) -> Option<String> {
+    Client::connect(address, access, Some(TIMEOUT)).ok()?.request(&["CLUSTER", "NODES"]).ok()?.text()
+}
+
+/// The other nodes in lines like `ID HOST:PORT@PORT FLAGS ...`, which the node at `first` has sent. They use
+/// TLS if `first` does.
+fn parse_nodes(nodes: &str, first: &Address) -> Vec<(String, Address)> {
+    let (scheme, is_remote) = match first {
+        Address::Unix(_) => ("tcp", false),
+        Address::Tcp(endpoint) | Address::Tls(endpoint) => (
+            if matches!(first, Address::Tls(_)) { "tls" } else { "tcp" },
+            !endpoint.socket().is_ok_and(|socket| socket.ip().is_loopback()),
+        ),
+    };
+    let parse = |line: &str| {
+        let [id, endpoint, flags, ..] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+        let (host, port) = endpoint.split('@').next()?.rsplit_once(':')?;
+        let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        // Port 0: the address is unknown. The loopback address of another machine is not that of this one.
+        if flags.contains("myself") || port == "0" || (is_loopback && is_remote) {
+            return None;
+        }
+        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+        let address = Address::parse_only(&format!("{scheme}:{host}:{port}"), Url::Redis).ok()?;
+        Some((u16::from_str_radix(id, 16).ok()?.to_string(), address))
+    };
+    nodes.lines().filter_map(parse).take(REPLICAS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_addresses_that_are_usable_from_here_are_found() {
+        let nodes = "01 10.0.0.1:1@1 myself,master\n02 127.0.0.1:0@0 slave\n03 127.0.0.1:3@3 slave\n\
+                     0a fd00::4:4@4 slave,fail\nnonsense\n";
+        let found = |first: &str| -> Vec<String> {
+            let nodes = parse_nodes(nodes, &first.parse().unwrap());
+            nodes.iter().map(|(id, address)| format!("{id}={address}")).collect()
+        };
+        assert_eq!(found("unix:/a"), ["3=tcp:127.0.0.1:3", "10=tcp:[fd00::4]:4"]);
+        assert_eq!(found("tls:10.0.0.1:1"), ["10=tls:[fd00::4]:4"]);
+    }
+}

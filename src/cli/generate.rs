@@ -44,19 +44,29 @@ fn completions(shell: Shell, mut program: Command) -> Vec<u8> {
 
 /// One page, `quorate(1)`, with a section for each command.
 fn manual_page(program: &Command) -> io::Result<Vec<u8>> {
-    let source = format!("quorate {}", env!("CARGO_PKG_VERSION"));
-    let man = Man::new(program.clone()).title("QUORATE").source(source);
     let mut page = Vec::new();
-    man.render_title(&mut page)?;
+    // clap_mangen omits an empty date, so the version would take its place.
+    writeln!(page, ".TH QUORATE 1 \"\" \"quorate {}\" \"User Commands\"", env!("CARGO_PKG_VERSION"))?;
     // Without hyphenation and justified lines, commands in the text can be copied.
     page.write_all(b".nh\n.ad l\n")?;
-    man.render_name_section(&mut page)?;
+    Man::new(program.clone()).render_name_section(&mut page)?;
     page.write_all(b".SH SYNOPSIS\n\\fBquorate\\fR \\fIcommand\\fR [\\fIarguments\\fR]\n.SH DESCRIPTION\n")?;
     write_text(&mut page, program.get_after_help())?;
     for command in program.get_subcommands() {
         write_section(&mut page, command, "quorate")?;
     }
-    Ok(page)
+    Ok(without_redundant_breaks(&String::from_utf8_lossy(&page)).into_bytes())
+}
+
+/// Removes the line and paragraph breaks that have no effect, and of which `mandoc -T lint` warns.
+fn without_redundant_breaks(page: &str) -> String {
+    let page =
+        page.replace(".PP\n.br\n", ".PP\n").replace(".PP\n.TP\n", ".TP\n").replace(".br\n\n.br\n", ".br\n");
+    let mut follows_heading = false;
+    let is_needed = |line: &&str| {
+        !(std::mem::replace(&mut follows_heading, line.starts_with(".SH ")) && *line == ".PP\n")
+    };
+    page.split_inclusive('\n').filter(is_needed).collect()
 }
 
 /// Writes the section of a command, and those of its subcommands.

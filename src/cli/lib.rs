@@ -22,9 +22,9 @@ use quorate_tools::{bench, demo, member, repl, status};
 
 const NOTES: &str = "\
 Try it:
-  quorate demo                  and in another terminal:
-  quorate cli set greeting hello
-  quorate status
+  quorate demo                    start a cluster; then, in another terminal:
+  quorate cli set greeting hello  write a key
+  quorate status                  show the nodes
 
 Environment:
   QUORATE_CONNECT    client addresses of the nodes, instead of --connect (except for import)

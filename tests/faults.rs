@@ -34,6 +34,7 @@ mod faults {
     mod etcd;
     mod etcd_delays;
     mod etcd_lists;
+    mod failover;
     mod follow;
     mod full_disk;
     mod golden;

@@ -268,6 +268,7 @@ impl Group {
             | PeerMessage::ClientAddress(_)
             | PeerMessage::ClientAddresses(_)
             | PeerMessage::EtcdUrl(_)
+            | PeerMessage::NoLeases(_)
             | PeerMessage::Raft(..) => {}
         }
     }

@@ -12,6 +12,7 @@ pub enum Notice {
     BecameLeader { term: Term },
     NewLeader { leader: NodeId, term: Term },
     LostLeader { leader: NodeId, cause: LeaderLoss },
+    LeaderDown { leader: NodeId },
     SteppedDown { cause: LeaderLoss },
     TransferBecauseDiskFull { to: NodeId },
     ShuttingDown { successor: Option<NodeId> },
@@ -67,6 +68,7 @@ impl Notice {
         matches!(
             self,
             Notice::LostLeader { .. }
+                | Notice::LeaderDown { .. }
                 | Notice::SteppedDown { .. }
                 | Notice::Disconnected { .. }
                 | Notice::RejectedBy { .. }
@@ -104,6 +106,9 @@ impl Notice {
                     "another node started an election in term {}; the leader was node {}",
                     term.0, leader.0
                 )
+            }
+            Notice::LeaderDown { leader } => {
+                format!("the leader, node {}, refuses connections; an election follows", leader.0)
             }
             Notice::SteppedDown { cause: LeaderLoss::Timeout } => {
                 "stepped down as leader: no answers from a majority, or the disk is too slow".to_owned()

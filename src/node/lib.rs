@@ -15,6 +15,7 @@
 //! 3. wait for the next event, or until [`Node::deadline`].
 
 mod connections;
+mod failover;
 mod leader_history;
 mod ports;
 mod process_pause;
@@ -110,6 +111,7 @@ impl Node {
         let (pause, silence) =
             (PauseDetector::new(now.monotonic, config.election_timeout), Silence::new(&config));
         let mut replica = Replica::new(config, recovered, store, now.monotonic, seed);
+        replica.enable_fast_failover();
         replica.configure_memory_limit(setup.memory_limit);
         let Setup { clients_max, value_bytes_max, subscriber_bytes_max, .. } = setup;
         let ports = Ports::new(Limits { clients_max, value_bytes_max, subscriber_bytes_max }, seed);

@@ -9,7 +9,7 @@
 //! reliably. The range between one and two election timeouts is divided into one slot for each priority, and
 //! a follower draws its timeout within its slot. So the preferred follower usually starts the election alone
 //! and wins. A candidate that did not win draws from the whole range, as in the paper, so split votes do not
-//! repeat.
+//! repeat. `failover` has shorter waits for the first election after the loss of a leader.
 //!
 //! Votes also contain the voter's commit index. The winner has all committed entries (5.4.3), so it can use
 //! the highest of these indexes immediately. It then knows which entries its predecessor had committed.
@@ -93,7 +93,10 @@ impl Raft {
             // lead (R13). A node that has lost its data must not elect a leader (R18).
             return self.become_follower(now, None);
         }
-        let campaign = self.new_campaign(now, self.commit, false);
+        let mut campaign = self.new_campaign(now, self.commit, false);
+        if matches!(self.role, Role::Follower { .. }) {
+            campaign.resend_interval = self.first_pre_vote_interval();
+        }
         self.role = Role::PreCandidate(campaign);
         self.request_votes(now);
         self.advance_if_won(now);
@@ -223,6 +226,9 @@ impl Raft {
         let is_up_to_date = term >= self.hard_state.term && last >= self.log.last();
         let granted = is_up_to_date && !self.has_recent_leader(now) && !self.must_abstain();
         self.send_reply(from, Message::PreVoteReply { campaign, granted, commit: self.commit });
+        if granted {
+            self.defer_to(now, from, last);
+        }
     }
 
     /// Handles a reply to a pre-vote. A higher term ends the pre-vote. With a majority of votes, the election
@@ -263,7 +269,12 @@ impl Raft {
     }
 
     pub(super) fn on_vote_reply(&mut self, now: Instant, from: NodeId, granted: bool, commit: Index) {
+        let Role::Candidate(campaign) = &self.role else { return };
+        // The voter has probably voted for another candidate, so the votes may be split.
+        let is_first_rejection = !granted && campaign.votes.values().all(|vote| *vote == VoteResult::Granted);
+        let retry_at = if is_first_rejection { self.take_short_wait(now) } else { None };
         if let Role::Candidate(campaign) = &mut self.role {
+            campaign.deadline = retry_at.map_or(campaign.deadline, |at| at.min(campaign.deadline));
             campaign.record(from, granted, commit);
             self.advance_if_won(now);
         }

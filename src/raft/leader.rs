@@ -185,6 +185,9 @@ impl Raft {
         let others = self.memberships.active().members().iter().filter(|member| member.id != self.config.id);
         let mut followers: Vec<Progress> =
             others.map(|other| Progress::new(other, term_start, now)).collect();
+        // The previous leader has probably failed, so the majority should not depend on it.
+        let previous = self.failover.as_ref().and_then(|failover| failover.last_leader);
+        followers.sort_by_key(|follower| Some(follower.id) == previous);
         sort_by_priority(&mut followers);
         let leader = Leader {
             followers,

@@ -78,6 +78,7 @@
 //! * Linearizable reads without log entries (`reads`).
 //! * The leader assigns election priorities to its followers, so that usually only one of them starts an
 //!   election (`election`, `leader`).
+//! * Optionally, followers replace a leader that is down without waiting for the timeout (`failover`).
 //! * Followers that the majority does not need receive entries in batches (`batching`).
 //!
 //! # Files
@@ -100,6 +101,7 @@ mod catch_up;
 mod config;
 mod effects;
 mod election;
+mod failover;
 mod invariants;
 mod leader;
 mod leadership_transfer;

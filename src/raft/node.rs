@@ -9,6 +9,7 @@ use quorate_base::time::Instant;
 use super::config::{Config, ConfigError, ReadMode};
 use super::effects::{Committed, Effects, LogStart, LogWrite, SnapshotChunk, WriteAck};
 use super::election::Campaign;
+use super::failover::Failover;
 use super::leader::Leader;
 use super::log::Log;
 use super::membership_change::MembersVersion;
@@ -52,8 +53,11 @@ pub struct Raft {
     pub(super) is_storing_chunk: bool,
     pub(super) role: Role,
     /// When this node last received a message from a leader (R6). After a restart it is the start time: the
-    /// lease of a leader may still depend on this node not voting (R20). `None`: the node is new.
+    /// lease of a leader may still depend on this node not voting (R20). `None`: the node is new, or has
+    /// forgotten its leader (R28).
     pub(super) last_contact: Option<Instant>,
+    /// `None` unless [`Raft::enable_fast_failover`] was called.
+    pub(super) failover: Option<Failover>,
     /// Whether another node has detected that this node has lost its data (R18).
     has_lost_data: bool,
     /// Election priority, as assigned by the last leader; 0 is highest. Initially by node id.
@@ -173,6 +177,7 @@ impl Raft {
             // The election timeout depends on other fields, so the deadline is set below.
             role: Role::Follower { leader: None, deadline: now },
             last_contact: (!is_new).then_some(now),
+            failover: None,
             has_lost_data: false,
             prng: Prng::new(seed ^ u64::from(config.id.0)),
             send_after_write: Vec::new(),
@@ -521,7 +526,12 @@ impl Raft {
     /// Follows `leader`, or waits for a leader if it is `None`. Restarts the election timeout. If this node
     /// was the leader, its pending reads fail.
     pub(super) fn become_follower(&mut self, now: Instant, leader: Option<NodeId>) {
-        let deadline = now + self.randomized_election_timeout();
+        let timeout = if leader.is_some() && self.failover.is_some() {
+            self.config.election_timeout + self.priority_delay()
+        } else {
+            self.randomized_election_timeout()
+        };
+        let deadline = now + timeout;
         if let Role::Leader(former) = std::mem::replace(&mut self.role, Role::Follower { leader, deadline }) {
             former.reads.fail_all(&mut self.reads_failed);
         }
@@ -532,6 +542,7 @@ impl Raft {
         assert!(!self.is_leader(), "node {} and this node both lead the same term (S1)", from.0);
         self.last_contact = Some(now);
         self.priority = usize::from(priority);
+        self.reset_failover(from);
         self.become_follower(now, Some(from));
     }
 

@@ -22,6 +22,7 @@ mod administration;
 mod clock;
 mod events;
 mod execution;
+mod failover;
 mod follower_reads;
 mod large_commands;
 #[cfg(test)]

@@ -292,6 +292,11 @@ named! {
     SendOutputOnce = "send-output-once",
     /// Entries that a leader has read from its disk for a follower are lost.
     LoseEntriesFromDisk = "lose-entries-from-disk",
+    /// A follower forgets a leader that refuses connections, although that leader uses leases.
+    ForgetLeaderWithLeases = "forget-leader-with-leases",
+    /// A follower forgets its leader when another node asks for a pre-vote, so one broken link deposes the
+    /// leader.
+    ForgetLeaderAtPreVote = "forget-leader-at-pre-vote",
 }
 
 // The ranges in these functions depend on the order of the variants.

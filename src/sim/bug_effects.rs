@@ -371,6 +371,7 @@ impl World {
                 altered.extend_from_slice(frame);
                 continue;
             };
+            self.inject_bugs_into_failover(at, &message);
             for _ in 0..self.alter_message(bug, at, from, &mut message) {
                 append_frame(&mut altered, cluster, |buffer| codec::encode_into(&message, buffer));
             }

@@ -113,6 +113,7 @@ impl World {
                     *is_interrupted = true;
                 }
             }
+            Notice::LeaderDown { .. } => self.sometimes.leaders_forgotten += 1,
             Notice::Rejected { .. } => self.sometimes.connections_rejected += 1,
             Notice::ConnectionOutdated { .. } => self.sometimes.connections_outlived += 1,
             _ => {}

@@ -26,6 +26,8 @@ named! {
     Clog = "clog",
     /// All messages to one node take longer, by about an election timeout.
     Lag = "lag",
+    /// A firewall resets and refuses the connections between a node and one or all others.
+    Refuse = "refuse",
     /// A disk operation fails.
     FailDisk = "fail-disk",
     /// A disk is full for a while.

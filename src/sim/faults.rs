@@ -23,6 +23,9 @@ impl World {
         if self.selected_injections.as_ref().is_some_and(|selected| !selected.contains(&number)) {
             return Ok(());
         }
+        if !self.may_inject_fault() {
+            return Ok(());
+        }
         let own = Prng::new(self.injection_seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
         let shared = std::mem::replace(&mut self.prng, own);
         let outcome = self.inject_fault(number);
@@ -63,6 +66,7 @@ impl World {
                 let others = (0..self.machines.len()).filter(|other| *other != at);
                 self.network.latencies.extend(others.map(|other| ((other, at), latency)));
             }
+            Some(Fault::Refuse) => self.refuse_connections(at),
             Some(Fault::FailDisk) => self.fail_disk(at),
             Some(Fault::FillDisk) => self.fill_disk(at),
             Some(Fault::FlipBit) => self.flip_bits(at)?,

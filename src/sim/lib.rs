@@ -48,6 +48,7 @@ mod data_directory;
 mod disk_work;
 mod etcd_clients;
 mod events;
+mod failover;
 mod fault;
 mod faults;
 mod history;

@@ -84,6 +84,9 @@ impl World {
         if is_blocked || self.machines[at].is_powered_off {
             return self.retry(Event::Connect(id));
         }
+        if self.is_refused(id) {
+            return self.refuse(id);
+        }
         let now = self.local_time(at).monotonic;
         let machine = &mut self.machines[at];
         let Some(process) = &mut machine.process else { return self.refuse(id) };
@@ -102,7 +105,7 @@ impl World {
         self.schedule_turn(at);
     }
 
-    /// Refuses a connection because no process listens.
+    /// Refuses a connection because no process listens, or because of a firewall.
     fn refuse(&mut self, id: WireId) {
         let wire = self.network.wires.remove(&id).expect("the caller has found the connection");
         match wire.ends[0] {

@@ -175,6 +175,7 @@ impl World {
         self.faults_stopped = true;
         self.settings.stop_faults();
         self.heal();
+        self.network.refused.clear();
         let mut majority: Vec<usize> = (0..self.machines.len()).collect();
         let outsider_count = self.prng.place(self.machines.len().div_ceil(2));
         // After membership changes, a majority of all nodes may not contain a majority of the members. So all

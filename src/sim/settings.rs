@@ -79,6 +79,12 @@ const LOG_REQUESTS_SEED: u64 = 0x109;
 /// Cluster sizes. Common ones are more frequent.
 const SIZES: [u16; 10] = [1, 2, 3, 3, 3, 3, 4, 5, 5, 7];
 
+/// Changes the seed for the decision whether the leader of a run must not change.
+const STABLE_LEADER_SEED: u64 = 0x57ab_1e1e_ade2;
+
+/// The faults of a run whose leader must not change.
+const HARMLESS_FAULTS: &[Fault] = &[Fault::Refuse];
+
 /// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
@@ -112,6 +118,8 @@ pub(super) struct Settings {
     /// The weight of repairing all network paths instead of injecting a fault. Each element of
     /// `injected_faults` has the weight 1.
     pub(super) heal_weight: usize,
+    /// Whether network and disks were made fast; see [`Settings::expects_stable_leader`].
+    is_fast: bool,
     /// The maximum time between two faults.
     pub(super) fault_gap: Span,
     /// How long the cluster is idle at the end of the run.
@@ -239,6 +247,7 @@ impl Settings {
             rates,
             drifts: random_drifts(prng, nodes),
             heal_weight: 1 + prng.place(4),
+            is_fast: false,
             injected_faults: random_injected_faults(prng),
             fault_gap: Span(prng.pick(&[100_000, 300_000, 1_000_000])),
             idle_phase: random_idle_phase(options),
@@ -249,18 +258,13 @@ impl Settings {
             versions: SupportedVersions::default(),
             config,
         };
-        if bug.is_some() {
-            settings.clients.after_pipeline = AfterPipeline::KeepOpen;
-        }
-        settings.tune_for_bug(bug);
-        settings.tune_for_scripts(bug);
-        settings.tune_for_turns(bug);
-        settings.tune_for_stale_reads(bug, options.is_bug_disabled);
+        settings.tune(options);
         settings.choose_features(options);
         settings.clients.count = options.clients.unwrap_or(settings.clients.count);
         if bug.is_none() && Prng::new(options.seed ^ RELEASES_SEED).chance(250) {
             settings.injected_faults.extend([Fault::ChangeRelease; 3]);
         }
+        settings.tune_for_failover(options);
         if let Some(faults) = &options.faults {
             settings.limit_to(faults);
         }
@@ -275,6 +279,17 @@ impl Settings {
         }
         settings.choose_random_scripts(options);
         settings
+    }
+
+    /// Adjusts the parameters to the injected bug, if there is one.
+    fn tune(&mut self, options: &RunOptions) {
+        if options.bug.is_some() {
+            self.clients.after_pipeline = AfterPipeline::KeepOpen;
+        }
+        self.tune_for_bug(options.bug);
+        self.tune_for_scripts(options.bug);
+        self.tune_for_turns(options.bug);
+        self.tune_for_stale_reads(options.bug, options.is_bug_disabled);
     }
 
     /// In some runs, lets clients send random scripts. The oracle does not know their commands, so they must
@@ -550,6 +565,34 @@ impl Settings {
             }
             _ => {}
         }
+    }
+
+    /// In some runs, and for bugs in the detection of a failed leader: makes network and disks fast, and
+    /// selects only [`HARMLESS_FAULTS`].
+    fn tune_for_failover(&mut self, options: &RunOptions) {
+        match options.bug {
+            None if Prng::new(options.seed ^ STABLE_LEADER_SEED).chance(60) => self.is_fast = true,
+            Some(Bug::ForgetLeaderAtPreVote) => {
+                (self.is_fast, self.config.reads) = (true, ReadMode::ReadIndex);
+            }
+            // The leader must be cut off from all followers, so it may change.
+            Some(Bug::ForgetLeaderWithLeases) => {
+                self.config.reads = ReadMode::Lease;
+                (self.clients.count, self.clients.reads, self.clients.gap) = (8, 600, Span(10_000));
+                self.clients.timeout = ELECTION_TIMEOUT.divided(6);
+            }
+            _ => return,
+        }
+        self.limit_to(HARMLESS_FAULTS);
+        (self.network.delay_min, self.network.delay) = (self.network.delay_min.min(Span(1_000)), Span(1_000));
+        (self.disk.sync, self.turn_delay) = (self.disk.sync.min(Span(5_000)), self.turn_delay.min(Span(500)));
+        (self.config.heartbeat, self.heal_weight) = (ELECTION_TIMEOUT.divided(10), 1);
+        self.config.reply_timeout_min = self.config.reply_timeout_min.min(self.config.heartbeat);
+    }
+
+    /// Whether no fault of this run justifies an election (L10).
+    pub(super) fn expects_stable_leader(&self) -> bool {
+        self.is_fast && self.nodes >= 3 && self.faults().iter().all(|fault| HARMLESS_FAULTS.contains(fault))
     }
 
     /// Like [`Settings::tune_for_bug`], for bugs that need a deposed leader, such as stale reads.

@@ -42,6 +42,8 @@ counters! {
     etcd_events = "changes received by a watch",
     elections = "leaders elected",
     stepped_down = "leaders stepped down",
+    leaders_forgotten = "leaders forgotten because they refused connections",
+    single_links_broken = "single links broken in a run whose leader must not change",
     logs_truncated = "logs truncated at a conflict",
     logs_truncated_during_write = "logs truncated during a write",
     commits_before_own_disk = "commits before the entry was on the leader's disk",

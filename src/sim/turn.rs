@@ -302,6 +302,7 @@ impl World {
         if is_write {
             self.note_idle_write(at);
         }
+        self.check_stable_leader(at, &events)?;
         self.sometimes.note_members(&events);
         self.sometimes.elections += u64::from(events.was_elected);
         self.sometimes.stepped_down += u64::from(events.stepped_down);

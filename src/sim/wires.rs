@@ -84,6 +84,8 @@ pub(super) struct Network {
     pub(super) cut: BTreeSet<Path>,
     /// Paths that deliver nothing until the given time.
     clogged: BTreeMap<Path, Instant>,
+    /// Paths on which connections are refused until the given time.
+    pub(super) refused: BTreeMap<Path, Instant>,
     /// Paths on which all messages take longer, and by how much.
     pub(super) latencies: BTreeMap<Path, Span>,
     pub(super) wires: BTreeMap<WireId, Wire>,

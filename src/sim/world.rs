@@ -72,6 +72,8 @@ pub(super) struct World {
     /// The seed for the random number generators of the fault injections.
     pub(super) injection_seed: u64,
     pub(super) faults_stopped: bool,
+    /// Whether the leader must not change until the faults stop (L10).
+    pub(super) must_keep_leader: bool,
     /// The number of events so far.
     pub(super) events: u64,
     pub(super) sometimes: Sometimes,
@@ -130,6 +132,7 @@ impl World {
             selected_injections: options.injections.clone(),
             injection_seed,
             faults_stopped: false,
+            must_keep_leader: false,
             events: 0,
             sometimes: Sometimes::default(),
             transfers: Transfers::default(),

@@ -454,3 +454,10 @@ fn a_thousand_half_open_connections_do_not_affect_other_clients() {
     assert_eq!(cluster.nodes.info(leader, "term"), term, "there was no election");
     assert_eq!(cluster.nodes.leader(), leader);
 }
+
+#[test]
+fn a_crashed_leader_is_replaced_at_once() {
+    let mut cluster = Cluster::new("tls-crash", 11, 3).started();
+    let (_, pause) = super::failover::pause_after_crash(&mut cluster.nodes, 5_000);
+    assert!(pause <= 0.5, "{pause}");
+}

@@ -70,4 +70,7 @@ pub enum PeerMessage {
     /// These forwarded requests wait for a large command, so they must not time out. Repeated while they
     /// wait. Needs cluster version 5.
     InProgress(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<RequestNumber>),
+    /// The sender leads in this term and uses no leases, so its followers may vote as soon as it seems to be
+    /// down (R28). Sent after an election, and on every new connection. Needs cluster version 6.
+    NoLeases(Term),
 }

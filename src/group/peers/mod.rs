@@ -53,7 +53,7 @@ use quorate_base::prng::Prng;
 use quorate_base::small_map::SmallMap;
 use quorate_base::time::{Instant, Span};
 use quorate_net::Address;
-use quorate_raft::{Index, Membership, Message, NodeId};
+use quorate_raft::{Index, Membership, Message, NodeId, Term};
 use quorate_store::{ClusterVersion, SupportedVersions};
 use quorate_wire::frame::{FRAME_HEAD_BYTES, append_frame, append_frame_of};
 use serde::Serialize;
@@ -339,7 +339,7 @@ impl Peers {
         }
         self.lost.extend(is_lost.then_some(to));
         let Peers { outgoing, timeouts, prng, .. } = self;
-        outgoing.get_mut(to).expect("the connection was just found").close(now, timeouts, prng);
+        outgoing.get_mut(to).expect("the connection was just found").fail(now, timeouts, prng);
     }
 
     /// There may be something to read from a connection with another node.
@@ -464,12 +464,48 @@ impl Peers {
             {
                 self.connect(now, hello.from, address);
             }
+            self.connect_back(now, hello.from, changes.restarted.contains(&hello.from));
         }
         // Report a restarted node as connected again, even if the connection to its old process still appears
         // to be open: entries that the old process has received may be lost.
         self.connected.extend(changes.restarted.iter().filter(|id| self.outgoing.contains_key(**id)));
         if changes.has_ended {
             self.close_unneeded();
+        }
+    }
+
+    /// A node has connected to this one, so it is running. If the connection to it is closed, opens that at
+    /// once. `has_restarted`: it runs in a new process.
+    fn connect_back(&mut self, now: Instant, to: NodeId, has_restarted: bool) {
+        let is_stuck = |outgoing: &Outgoing| outgoing.is_opening_slowly(now, &self.timeouts);
+        if has_restarted && self.outgoing.get(to).is_some_and(is_stuck) {
+            self.close(now, to);
+        }
+        // The same process would probably repeat a rejection.
+        if let Some(outgoing) = self.outgoing.get_mut(to)
+            && (has_restarted || outgoing.rejection.is_empty())
+        {
+            outgoing.skip_pause(now, &self.timeouts);
+        }
+    }
+
+    /// Whether the process of a node seems to have ended: its connection to this node is closed, and it has
+    /// refused a new one. A firewall can have the same effect.
+    pub fn is_down(&self, id: NodeId) -> bool {
+        self.outgoing.get(id).is_some_and(|outgoing| outgoing.was_refused) && !self.incoming.is_connected(id)
+    }
+
+    /// Tells the connected nodes that this node leads in `term` without leases, unless they know it.
+    pub fn announce_no_leases(&mut self, term: Term) {
+        let must_know = |outgoing: &Outgoing| {
+            outgoing.announced_term != Some(term)
+                && outgoing.is_connected()
+                && outgoing.version >= ClusterVersion::V6
+        };
+        for outgoing in self.outgoing.values_mut().filter(|outgoing| must_know(outgoing)) {
+            outgoing.announced_term = Some(term);
+            let encode = |buffer: &mut Vec<u8>| codec::encode_into(&PeerMessage::NoLeases(term), buffer);
+            append_frame_of(outgoing.version.0, outgoing.buffers.output(), self.key.cluster, encode);
         }
     }
 
@@ -538,7 +574,9 @@ impl Peers {
                         let cause = "closed by the other node".to_owned();
                         self.notices.push(Notice::Disconnected { from: id, address, was_connected, cause });
                     }
-                    closed.push(id);
+                    self.lost.extend(outgoing.is_connected().then_some(id));
+                    self.actions.extend(outgoing.connection().map(|id| Action::Close(id, Vec::new())));
+                    outgoing.fail(now, &self.timeouts, &mut self.prng);
                 }
                 Response::Rejected(reason) => {
                     self.has_lost_data |= Rejection::is_about_lost_data(&reason, self.id);

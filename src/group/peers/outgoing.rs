@@ -3,7 +3,7 @@
 use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Span};
 use quorate_net::Address;
-use quorate_raft::{Envelope, Index, Message};
+use quorate_raft::{Envelope, Index, Message, Term};
 use quorate_replica::ClockReading;
 use quorate_store::ClusterVersion;
 
@@ -22,6 +22,8 @@ pub(super) struct Timeouts {
     retry_min: Span,
     /// The longest pause, without the random time.
     retry_max: Span,
+    /// The shortest time between two attempts if the pause is skipped; see [`Outgoing::skip_pause`].
+    attempt_interval_min: Span,
     /// How long it may take until a connection is open, and then until the other node answers the hello.
     connect: Span,
     /// How long a process has to answer a challenge.
@@ -36,6 +38,7 @@ impl Timeouts {
         Timeouts {
             retry_min: retry_max.divided(20),
             retry_max,
+            attempt_interval_min: retry_max.divided(100),
             connect: election_timeout.times(2).min(Span::milliseconds(5_000)),
             answer: retry_max,
         }
@@ -65,6 +68,12 @@ pub(super) struct Outgoing {
     has_ended: bool,
     /// The pause before the next attempt to connect.
     pause: Span,
+    /// When the last attempt to connect began.
+    attempted_at: Instant,
+    /// Whether the last attempt that has ended was refused, or closed before the other node had answered.
+    pub(super) was_refused: bool,
+    /// The last term for which `PeerMessage::NoLeases` was sent on this connection.
+    pub(super) announced_term: Option<Term>,
     /// When the last append, snapshot chunk or heartbeat was sent; `None` after a reply to it or to a later
     /// message.
     pub(super) unanswered: Option<Instant>,
@@ -118,6 +127,9 @@ impl Outgoing {
             is_readable: false,
             has_ended: false,
             pause: timeouts.retry_min,
+            attempted_at: Instant(0),
+            was_refused: false,
+            announced_term: None,
             unanswered: None,
             heartbeat: None,
             attempts: 0,
@@ -174,6 +186,7 @@ impl Outgoing {
             self.reported.clear();
         }
         self.attempts += 1;
+        (self.attempted_at, self.announced_term) = (now, None);
         self.state = OutgoingState::Opening(connection, now + timeouts.connect);
     }
 
@@ -224,9 +237,34 @@ impl Outgoing {
 
     /// The connection is closed. The next attempt begins after a pause.
     pub(super) fn close(&mut self, now: Instant, timeouts: &Timeouts, prng: &mut Prng) {
-        self.buffers = Buffers::default();
+        (self.buffers, self.was_refused) = (Buffers::default(), false);
         self.state = OutgoingState::Closed(now + self.pause + Span(prng.below(self.pause.0)));
         self.pause = self.pause.times(2).min(timeouts.retry_max);
+    }
+
+    /// Like [`Outgoing::close`], if the other side or the network has ended the connection without a reason.
+    /// A connection that has worked is opened again at once: that attempt shows whether the other process
+    /// has ended.
+    pub(super) fn fail(&mut self, now: Instant, timeouts: &Timeouts, prng: &mut Prng) {
+        let (has_worked, was_refused) = (self.is_connection_reported(), !self.is_connected());
+        self.close(now, timeouts, prng);
+        self.was_refused = was_refused;
+        if has_worked {
+            self.skip_pause(now, timeouts);
+        }
+    }
+
+    /// If the connection is closed, begins the next attempt as soon as possible.
+    pub(super) fn skip_pause(&mut self, now: Instant, timeouts: &Timeouts) {
+        if let OutgoingState::Closed(at) = &mut self.state {
+            *at = now.max(self.attempted_at + timeouts.attempt_interval_min).min(*at);
+        }
+    }
+
+    /// Whether an attempt has got no answer for so long that its first packet was probably lost. TCP repeats
+    /// that packet only after a second or more.
+    pub(super) fn is_opening_slowly(&self, now: Instant, timeouts: &Timeouts) -> bool {
+        matches!(self.state, OutgoingState::Opening(..)) && now - self.attempted_at > timeouts.retry_min
     }
 
     /// One of the two nodes has rejected the other. Returns whether the reason differs from that of the last
@@ -276,7 +314,7 @@ impl Outgoing {
             encode(&mut self.buffers, key.cluster, &answer);
             self.version = greeting.hello.versions.supported.latest.min(latest_of_other);
             if let OutgoingState::Greeting(connection, until) = self.state {
-                self.state = OutgoingState::Connected(connection, until);
+                (self.state, self.was_refused) = (OutgoingState::Connected(connection, until), false);
             }
         }
         if self.has_ended { Response::Closed } else { Response::Heartbeats(responses.heartbeats) }

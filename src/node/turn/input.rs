@@ -17,6 +17,7 @@ impl Node {
         self.peers
             .open_connections(now.monotonic, &mut || self.shared.connection_ids.next(ConnectionKind::Peer));
         self.receive_from_peers(now);
+        self.check_leader(now.monotonic);
         self.check_returned_requests();
         if self.shutdown.is_none() {
             self.group.transfer_leadership_if_disk_full(now, &mut self.shared.notices);
@@ -92,6 +93,7 @@ impl Node {
                 PeerMessage::ClientAddresses(addresses) => {
                     self.group.output.members_changed |= self.peers.set_client_addresses(from, addresses);
                 }
+                PeerMessage::NoLeases(term) => self.group.replica.record_term_without_leases(term),
                 PeerMessage::EtcdUrl(url) => self.peers.set_etcd_url(from, url),
                 message => self.group.receive(now, from, message, &mut self.peers),
             }

@@ -68,6 +68,7 @@ impl Node {
         self.for_each_port(|port, cluster| port.deliver_changes(now, &changes, cluster));
         self.measure_commit(now.monotonic);
         self.note_leader(now);
+        self.announce_no_leases();
         let (ports, mut cluster) = self.parts();
         let clocks = cluster.wall_clocks(now);
         ports.monitor.answer(now, &mut cluster);

@@ -11,6 +11,8 @@ mod batching;
 mod catch_up;
 #[path = "paper/elections.rs"]
 mod elections;
+#[path = "paper/failover.rs"]
+mod failover;
 #[path = "paper/figure_two.rs"]
 mod figure_two;
 #[path = "paper/leadership_transfer.rs"]

@@ -96,6 +96,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("L6", "After the last fault, no joint configuration remains."),
     ("L7", "Without faults all members accept each other's connections."),
     ("L8", "A client that stops waiting is removed from the queue of blocked clients."),
+    ("L10", "Neither one broken link nor a long script causes an election."),
 ];
 
 /// Reports that the invariant with this id is violated.

@@ -51,6 +51,7 @@ mod faults {
     mod large_replies;
     mod large_values;
     mod like_redis;
+    mod long_scripts;
     mod members;
     mod memory_limit;
     mod millions_of_keys;

@@ -116,8 +116,7 @@ pub const FUNCTIONS_BYTES_MAX: usize = 16 << 20;
 /// compiled.
 pub const SCRIPT_BYTES_MAX: usize = 2 << 20;
 
-/// Maximum number of steps of a script: instructions, and the work of library functions and commands. It
-/// takes less time than the shortest election timeout.
+/// Maximum number of steps of a script: instructions, and the work of library functions and commands.
 pub const SCRIPT_STEPS_MAX: usize = 20_000_000;
 
 /// When the scripts in a log entry have had this many steps, its other commands are proposed again. When

@@ -53,6 +53,11 @@ impl Silence {
         }
     }
 
+    /// Records that this node has read no messages for this time, because it executed commands.
+    pub fn record_busy_time(&mut self, busy: Span) {
+        self.senders.iter_mut().for_each(|sender| sender.last_message = sender.last_message + busy);
+    }
+
     /// Whether a node has sent nothing for an election timeout.
     pub(super) fn is_silent(&self, now: Instant, node: NodeId) -> bool {
         self.find(node)

@@ -4,6 +4,9 @@
 //! the configured number of bytes. So snapshots write at most half as many bytes as the log, and the log that
 //! a restart has to read stays in proportion to the data. If a follower needs the last snapshot and its file
 //! is damaged, the next snapshot is due at once.
+//!
+//! A short entry can contain a long script, which a restart executes again. So the steps of scripts count in
+//! the same way as bytes, with a minimum of their own.
 
 use quorate_base::time::Now;
 use quorate_raft::{Index, Position, Status};
@@ -16,6 +19,9 @@ use crate::workers::{SnapshotReport, SnapshotRequest};
 /// saves processor time for each write, and costs disk space and a longer restart, but no memory.
 const GROWTH_FACTOR: u64 = 2;
 
+/// Steps of scripts in the log that trigger a snapshot of a small store. They take one or two seconds.
+const STEPS_MIN: u64 = 50_000_000;
+
 /// Decides when snapshots are taken, and passes the store to the snapshot worker block by block.
 #[derive(Debug)]
 pub struct SnapshotSchedule {
@@ -26,6 +32,12 @@ pub struct SnapshotSchedule {
     /// The size of the log at the start of this process, plus all bytes written since. Deleting old entries
     /// does not reduce it.
     log_bytes: u64,
+    /// The least number of steps of scripts between two snapshots. Only the simulator changes it.
+    pub steps_min: u64,
+    /// The value of `Replica::entry_steps` when the last snapshot was begun or received.
+    steps_at_start: u64,
+    /// The number of snapshots that were due because of scripts.
+    pub begun_for_scripts: u64,
     /// The size of the last snapshot.
     last_bytes: u64,
     /// The position of the last snapshot that was begun. Reports of the snapshot worker contain it.
@@ -57,6 +69,9 @@ impl SnapshotSchedule {
             growth_min,
             log_bytes_at_start,
             log_bytes: log_bytes_at_start,
+            steps_min: STEPS_MIN,
+            steps_at_start: 0,
+            begun_for_scripts: 0,
             last_bytes,
             position: Position::default(),
             requested: None,
@@ -85,15 +100,18 @@ impl SnapshotSchedule {
     /// The next request to the snapshot worker, if there is one now.
     pub(super) fn next(&mut self, replica: &mut Replica) -> Option<SnapshotRequest> {
         let Status { applied, snapshot, .. } = replica.status();
+        let steps = replica.entry_steps - self.steps_at_start;
+        let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
         match self.state {
             SnapshotState::Writing => None,
-            SnapshotState::Idle if !self.is_due(applied) => None,
+            SnapshotState::Idle if !has_long_scripts && !self.is_due(applied) => None,
             // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
             // this is so until the replica knows which entries are committed. But if the last snapshot is
             // damaged, another one is `requested`.
             SnapshotState::Idle if applied <= snapshot && self.requested != Some(snapshot) => None,
             SnapshotState::Idle => {
-                self.log_bytes_at_start = self.log_bytes;
+                (self.log_bytes_at_start, self.steps_at_start) = (self.log_bytes, replica.entry_steps);
+                self.begun_for_scripts += u64::from(has_long_scripts);
                 (self.requested, self.cancelled) = (None, None);
                 self.state = SnapshotState::Writing;
                 self.position = replica.begin_snapshot();
@@ -155,6 +173,7 @@ impl SnapshotSchedule {
                 self.complete(id.last, id.bytes);
                 let ReplicatedState { store, membership } = *state;
                 replica.install(id, store, membership);
+                self.steps_at_start = replica.entry_steps;
                 return was_in_progress.then_some(SnapshotRequest::Cancel);
             }
         }

@@ -1,7 +1,9 @@
-//! Connects the state of the connections with the elections: a follower forgets a leader that is down (R28).
+//! Distinguishes failed nodes from busy ones: a follower forgets a leader that is down (R28), and a node
+//! sends heartbeats while it executes a long command (R30).
 
-use quorate_base::time::Instant;
+use quorate_base::time::{Instant, Now};
 use quorate_group::Notice;
+use quorate_group::peers::BusyHeartbeats;
 
 use crate::Node;
 
@@ -17,6 +19,21 @@ impl Node {
             // So `note_leader` does not report a timeout.
             self.leaders.last_status.leader = None;
         }
+    }
+
+    /// Lends the output for other nodes to `heartbeats`. Until [`Node::end_execution`], only [`Node::apply`]
+    /// may be called.
+    pub fn begin_execution(&mut self, now: Now, heartbeats: &mut BusyHeartbeats) {
+        heartbeats.begin(now, &self.group.replica, &mut self.peers);
+    }
+
+    /// Takes the output back. The time of the execution counts neither as a pause of this process nor as
+    /// silence of other nodes.
+    pub fn end_execution(&mut self, heartbeats: &mut BusyHeartbeats) {
+        let busy = heartbeats.end(&mut self.peers);
+        self.pause.last_turn = self.pause.last_turn + busy;
+        self.group.silence.record_busy_time(busy);
+        self.group.replica.record_busy_time(busy);
     }
 
     /// If this node leads without leases, tells its followers.

@@ -15,6 +15,7 @@
 
 use quorate_base::time::{Instant, Span};
 
+use super::message::MessageStamp;
 use super::node::{Raft, Role};
 use super::types::{NodeId, Position, Term};
 
@@ -29,6 +30,8 @@ const RETRIES_MAX: u8 = 4;
 pub(super) struct Failover {
     /// The last leader that this node has followed.
     pub(super) last_leader: Option<NodeId>,
+    /// The stamp of its last message.
+    pub(super) last_stamp: MessageStamp,
     /// The latest term whose leader has announced that it uses no leases.
     term_without_leases: Option<Term>,
     /// Number of short waits that are left until this node follows a leader again.
@@ -67,9 +70,10 @@ impl Raft {
     }
 
     /// Records a message of the leader.
-    pub(super) fn reset_failover(&mut self, leader: NodeId) {
+    pub(super) fn reset_failover(&mut self, leader: NodeId, stamp: MessageStamp) {
         if let Some(failover) = &mut self.failover {
-            (failover.last_leader, failover.retries) = (Some(leader), RETRIES_MAX);
+            (failover.last_leader, failover.last_stamp, failover.retries) =
+                (Some(leader), stamp, RETRIES_MAX);
         }
     }
 

@@ -97,6 +97,7 @@
 //!
 //! * The leader only promotes staging members by itself; an administrator promotes other learners.
 mod batching;
+mod busy;
 mod catch_up;
 mod config;
 mod effects;

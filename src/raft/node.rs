@@ -14,7 +14,7 @@ use super::leader::Leader;
 use super::log::Log;
 use super::membership_change::MembersVersion;
 use super::membership_history::MembershipHistory;
-use super::message::{AppendOutcome, Envelope, Message, MessageStamp, SnapshotOutcome};
+use super::message::{AppendOutcome, Envelope, LeaderHeader, Message, MessageStamp, SnapshotOutcome};
 use super::quorum::Voters;
 use super::types::{
     Entry, HardState, Index, NodeId, Payload, Position, ReadId, Recovered, SnapshotId, Term, WriteSequence,
@@ -363,17 +363,17 @@ impl Raft {
             Message::Vote { last, .. } => self.on_vote(now, from, last),
             Message::VoteReply { granted, commit } => self.on_vote_reply(now, from, granted, commit),
             Message::Append { header, previous, entries, commit } => {
-                self.accept_leader(now, from, header.priority);
+                self.accept_leader(now, from, header);
                 self.on_append(from, header.stamp, previous, entries, commit);
             }
             Message::AppendReply { stamp, outcome } => self.on_append_reply(now, from, stamp, outcome),
             Message::Heartbeat { header, commit, reply } => {
-                self.accept_leader(now, from, header.priority);
+                self.accept_leader(now, from, header);
                 self.on_heartbeat(from, header.stamp, commit, reply);
             }
             Message::HeartbeatReply { stamp } => self.on_heartbeat_reply(now, from, stamp),
             Message::Snapshot { header, id, offset, bytes } => {
-                self.accept_leader(now, from, header.priority);
+                self.accept_leader(now, from, header);
                 self.on_snapshot(from, header.stamp, SnapshotChunk { from, id, offset, bytes });
             }
             Message::SnapshotReply { stamp, last, outcome } => {
@@ -538,11 +538,11 @@ impl Raft {
     }
 
     /// Follows the sender as leader of the current term, and restarts the election timeout.
-    fn accept_leader(&mut self, now: Instant, from: NodeId, priority: u16) {
+    fn accept_leader(&mut self, now: Instant, from: NodeId, header: LeaderHeader) {
         assert!(!self.is_leader(), "node {} and this node both lead the same term (S1)", from.0);
         self.last_contact = Some(now);
-        self.priority = usize::from(priority);
-        self.reset_failover(from);
+        self.priority = usize::from(header.priority);
+        self.reset_failover(from, header.stamp);
         self.become_follower(now, Some(from));
     }
 

@@ -1,7 +1,7 @@
-//! What the owner of a replica needs to detect a failed leader early.
+//! What the owner of a replica needs to detect a failed leader early, and to keep a busy one.
 
-use quorate_base::time::Instant;
-use quorate_raft::Term;
+use quorate_base::time::{Instant, Span};
+use quorate_raft::{Envelope, Term};
 
 use crate::Replica;
 
@@ -24,5 +24,20 @@ impl Replica {
     /// See [`Raft::forget_leader`](quorate_raft::Raft::forget_leader).
     pub fn forget_leader(&mut self, now: Instant) -> bool {
         self.raft.forget_leader(now)
+    }
+
+    /// Whether the next [`Replica::apply`] may execute commands.
+    pub fn may_execute(&self) -> bool {
+        !self.effects.committed.is_empty() || !self.pending_reads.is_empty()
+    }
+
+    /// See [`Raft::heartbeats_while_busy`](quorate_raft::Raft::heartbeats_while_busy).
+    pub fn heartbeats_while_busy(&self, now: Instant, send: impl FnMut(Envelope)) {
+        self.raft.heartbeats_while_busy(now, send);
+    }
+
+    /// See [`Raft::record_busy_time`](quorate_raft::Raft::record_busy_time).
+    pub fn record_busy_time(&mut self, busy: Span) {
+        self.raft.record_busy_time(busy);
     }
 }

@@ -100,6 +100,8 @@ pub struct Replica {
     /// Reads on a follower that wait for an entry.
     pub awaited_reads: VecDeque<AwaitedRead>,
     last_read: ReadId,
+    /// The steps of the scripts in log entries since this process began, its recovery included.
+    pub entry_steps: u64,
     /// The commands that other threads execute.
     pub large: LargeCommands,
     clock: ClusterClock,
@@ -162,6 +164,7 @@ impl Replica {
         let raft = Raft::new(config, recovered, now, seed);
         Replica {
             last_at_start: raft.status().last,
+            entry_steps: store.interpreter().steps(),
             has_subscribers: false,
             has_caches: false,
             announces_commits: false,
@@ -372,6 +375,7 @@ impl Replica {
         self.reads_after_entries.extend(self.effects.reads_ready.drain(..).map(|read| (needed, read)));
         if has_committed {
             self.apply_all(steps_before);
+            self.entry_steps += self.store.interpreter().steps() - steps_before;
         }
         self.update_window();
         self.take_ready_reads();

@@ -31,6 +31,7 @@ use quorate_storage::node_files::{MemberIdentity, NodeFiles};
 use super::allocator::Pages;
 use super::commit_wait::CommitWait;
 use super::handshakes::Handshakes;
+use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
 use super::host_names::HostNames;
 use super::job_threads::JobThreads;
@@ -81,6 +82,7 @@ pub(super) struct EventLoop {
     pub(super) log: LogHandle<Directory>,
     pub(super) snapshots: MailboxSender<SnapshotRequest>,
     pub(super) jobs: JobThreads,
+    pub(super) heartbeats: HeartbeatThread,
     pub(super) pages: Pages,
     /// The addresses of other nodes whose host is a name.
     pub(super) host_names: HostNames,
@@ -485,6 +487,19 @@ impl Surroundings for EventLoop {
             }
         }
         Ok(())
+    }
+
+    fn apply(&mut self, now: Now) {
+        if !self.node.group.replica.may_execute() {
+            return self.node.apply(now);
+        }
+        for id in self.heartbeats.apply(now, &mut self.node, &mut self.state.connections) {
+            if let Some(connection) = self.state.connections.get_mut(&id)
+                && let Err(error) = connection.socket.await_room(self.poll.registry(), token(id))
+            {
+                self.fail(now, id, &error);
+            }
+        }
     }
 
     fn start_job(&mut self, job: Job) {

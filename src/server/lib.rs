@@ -5,8 +5,9 @@
 //! log, because a disk blocks its caller; between two batches it reads entries for followers that are behind.
 //! Some batches are written by the node thread itself (see `log_handle`). The *snapshots* thread writes,
 //! sends, receives and loads snapshots in small steps. The work of the log thread and the snapshots thread is
-//! in [`workers`](quorate_node::workers). Other threads execute large commands (see `job_threads`), wait
-//! for signals, look up host names, read changed certificates, and return unused memory to the system.
+//! in [`workers`](quorate_node::workers). Other threads execute large commands (see `job_threads`), send
+//! heartbeats during long scripts (see `heartbeat_thread`), wait for signals, look up host names, read
+//! changed certificates, and return unused memory to the system.
 //!
 //! A [`Cluster`] runs nodes inside another program; `host` has what differs then.
 //!
@@ -22,6 +23,7 @@ mod commit_wait;
 pub mod data_directory;
 mod event_loop;
 mod handshakes;
+mod heartbeat_thread;
 mod host;
 mod host_names;
 mod job_threads;

@@ -28,6 +28,7 @@ use signal_hook::iterator::Signals;
 use super::allocator::Pages;
 use super::certificates::Certificates;
 use super::event_loop::{EventLoop, LoopState, WAKE};
+use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
 use super::host_names::{
     HostNames, {self},
@@ -141,8 +142,9 @@ pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
         Host::Process => listen_to_signals(signals, to_node, to_certificates.clone())?,
         Host::Embedded(embedded) => embedded.attach(to_node),
     }
-    let request_timeout = config.election_timeout.times(2).clamp(REQUEST_TIMEOUT_MIN, REQUEST_TIMEOUT_MAX);
+    let heartbeats = HeartbeatThread::start(&host, clock, config.election_timeout)?;
     let node = quorate_node::Setup {
+        request_timeout: config.election_timeout.times(2).clamp(REQUEST_TIMEOUT_MIN, REQUEST_TIMEOUT_MAX),
         config,
         recovered,
         store,
@@ -153,7 +155,6 @@ pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
         value_bytes_max: setup.value_bytes_max,
         memory_limit: setup.memory_limit,
         subscriber_bytes_max: setup.subscriber_bytes_max,
-        request_timeout,
         process: process_info::read,
         random: fill_randomly,
         is_protected: setup.is_protected,
@@ -175,6 +176,7 @@ pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
         log,
         snapshots,
         jobs,
+        heartbeats,
         pages,
         host_names,
         on_ready,

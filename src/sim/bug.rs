@@ -297,6 +297,8 @@ named! {
     /// A follower forgets its leader when another node asks for a pre-vote, so one broken link deposes the
     /// leader.
     ForgetLeaderAtPreVote = "forget-leader-at-pre-vote",
+    /// A node sends nothing while it executes a long script.
+    NoHeartbeatsDuringScript = "no-heartbeats-during-script",
 }
 
 // The ranges in these functions depend on the order of the variants.

@@ -1,6 +1,6 @@
 //! The events of a run.
 
-use quorate_base::time::Span;
+use quorate_base::time::{Instant, Span};
 use quorate_group::JobResult;
 use quorate_group::workers::{LogReport, SnapshotReport};
 
@@ -57,6 +57,8 @@ pub(super) enum Event {
     RestorePath(Path),
     /// The pause of a process ends.
     Resume(MachineNumber, ProcessNumber),
+    /// The heartbeat thread wakes up during the long script that began at this time.
+    BusyTick(MachineNumber, Instant),
     EndSlowdown(MachineNumber),
     /// A full disk has space again.
     FreeDiskSpace(MachineNumber),

@@ -2,10 +2,11 @@
 
 use quorate_base::time::Span;
 use quorate_group::peers::PeerMessage;
-use quorate_raft::{Envelope, Message};
+use quorate_raft::{Envelope, Message, NodeId};
 
 use super::bug::Bug;
 use super::events::Event;
+use super::machine::Machine;
 use super::oracle::{Checked, TurnEvents, fail};
 use super::settings::{ELECTION_TIMEOUT, up_to};
 use super::wires::{End, WireId};
@@ -41,7 +42,7 @@ impl World {
     pub(super) fn refuse_connections(&mut self, at: usize) {
         let mut others: Vec<usize> = (0..self.machines.len()).filter(|other| *other != at).collect();
         let is_recent = self.network.refused.values().any(|until| self.now < *until + RECONNECT_TIME);
-        if others.is_empty() || self.must_keep_leader && is_recent {
+        if others.is_empty() || self.must_keep_leader && (is_recent || !self.are_all_connected()) {
             return;
         }
         if self.must_keep_leader || self.prng.chance(300) {
@@ -60,6 +61,15 @@ impl World {
                 (0..2).for_each(|side| self.enqueue(Span(0), Event::Reset(id, side)));
             }
         }
+    }
+
+    /// Whether every node can send to all others. Long scripts delay the repair of a broken link.
+    fn are_all_connected(&self) -> bool {
+        self.machines.iter().all(|machine| {
+            let mut others = self.machines.iter().map(Machine::id).filter(|id| *id != machine.id());
+            let peers = machine.process.as_ref().map(|process| &process.node.peers);
+            peers.is_some_and(|peers| others.all(|id| peers.is_connected(NodeId(id))))
+        })
     }
 
     /// Whether a firewall refuses this connection.

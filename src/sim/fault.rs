@@ -12,6 +12,8 @@ named! {
     CrashAll = "crash-all",
     /// A process is paused for a while.
     Pause = "pause",
+    /// A node executes a script for up to four election timeouts.
+    LongScript = "long-script",
     /// A node and its disks are slow for a while.
     Slow = "slow",
     /// The network is partitioned into two parts, in both directions or only one.

@@ -51,6 +51,7 @@ impl World {
             Some(Fault::Crash) => self.crash(at)?,
             Some(Fault::CrashAll) if self.prng.chance(300) => self.crash_all()?,
             Some(Fault::Pause) => self.pause(at),
+            Some(Fault::LongScript) => self.begin_long_script(at),
             Some(Fault::Slow) => self.slow(at),
             Some(Fault::Partition) => self.partition(),
             Some(Fault::Isolate) => self.isolate(at),

@@ -53,6 +53,7 @@ mod fault;
 mod faults;
 mod history;
 mod jobs;
+mod long_scripts;
 mod machine;
 mod members;
 mod named;

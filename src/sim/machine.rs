@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorate_base::identity::Incarnation;
 use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Now, Span};
+use quorate_group::peers::BusyHeartbeats;
 use quorate_group::{ConnectionId, Job};
 use quorate_node::Node;
 use quorate_raft::{Config, NodeId};
@@ -64,6 +65,8 @@ pub(crate) struct Machine {
     /// The number of consecutive turns that were each followed by another turn without a pause.
     pub(super) busy_turns: u32,
     pub(super) is_paused: bool,
+    /// The heartbeats of a process that counts as paused because it executes a long script.
+    pub(super) busy: Option<BusyHeartbeats>,
     /// Whether turns and disk operations take longer.
     pub(super) is_slow: bool,
     /// Whether the machine is without power. Then it does not respond to packets.
@@ -175,6 +178,7 @@ impl Machine {
             turn_began: None,
             busy_turns: 0,
             is_paused: false,
+            busy: None,
             is_slow: false,
             is_powered_off: false,
             flipped_bit: None,

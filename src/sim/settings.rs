@@ -83,7 +83,7 @@ const SIZES: [u16; 10] = [1, 2, 3, 3, 3, 3, 4, 5, 5, 7];
 const STABLE_LEADER_SEED: u64 = 0x57ab_1e1e_ade2;
 
 /// The faults of a run whose leader must not change.
-const HARMLESS_FAULTS: &[Fault] = &[Fault::Refuse];
+const HARMLESS_FAULTS: &[Fault] = &[Fault::LongScript, Fault::Refuse];
 
 /// The parameters of a run.
 #[derive(Clone, Debug)]
@@ -572,7 +572,7 @@ impl Settings {
     fn tune_for_failover(&mut self, options: &RunOptions) {
         match options.bug {
             None if Prng::new(options.seed ^ STABLE_LEADER_SEED).chance(60) => self.is_fast = true,
-            Some(Bug::ForgetLeaderAtPreVote) => {
+            Some(Bug::ForgetLeaderAtPreVote | Bug::NoHeartbeatsDuringScript) => {
                 (self.is_fast, self.config.reads) = (true, ReadMode::ReadIndex);
             }
             // The leader must be cut off from all followers, so it may change.

@@ -144,8 +144,9 @@ impl World {
         let settings = &self.machines[at].data.settings;
         let Storage { recovered, store, written_at_snapshot, writer, snapshots, .. } = storage;
         let last_snapshot_bytes = recovered.snapshot.map_or(0, |snapshot| snapshot.bytes);
-        let schedule =
+        let mut schedule =
             SnapshotSchedule::new(settings.snapshot_bytes, last_snapshot_bytes, written_at_snapshot);
+        schedule.steps_min = settings.snapshot_bytes;
         // A node that joins later only knows its own address, and learns the others.
         let is_known = |other: &usize| {
             *other == at || settings.config.voters.contains(&NodeId(self.machines[*other].id()))

@@ -126,6 +126,8 @@ impl SimulatedMachine<'_> {
             }
             world.trace.add_event(&[digest]);
         }
+        let snapshots = std::mem::take(&mut world.running(*at).node.group.snapshots.begun_for_scripts);
+        world.sometimes.snapshots_for_scripts += snapshots;
         world.inject_bugs_before_delivery(*at);
         Ok(())
     }

@@ -215,6 +215,7 @@ impl World {
             Event::TogglePath(path, period, left) => self.toggle_path(path, period, left),
             Event::RestorePath(path) if !self.faults_stopped => drop(self.network.cut.remove(&path)),
             Event::Resume(at, process_number) => self.resume(at, process_number),
+            Event::BusyTick(at, began) => self.send_busy_heartbeats(at, began),
             Event::EndSlowdown(at) => self.machines[at].is_slow = false,
             Event::FreeDiskSpace(at) => self.free_disk_space(at),
             Event::Start(at) => return self.start(at),
@@ -353,7 +354,7 @@ impl World {
     /// power.
     pub(super) fn end_process(&mut self, at: usize, has_power: bool) -> Checked {
         let machine = &mut self.machines[at];
-        machine.process = None;
+        (machine.process, machine.busy) = (None, None);
         machine.reports.clear();
         machine.jobs.clear();
         machine.deferred.clear();
@@ -386,7 +387,9 @@ impl World {
         for event in deferred.into_iter().filter(|_| !is_lost) {
             self.enqueue(Span(0), event);
         }
-        self.note_abandoned(at);
+        if !self.end_long_script(at) {
+            self.note_abandoned(at);
+        }
         // Turns that were due during the pause were skipped.
         self.machines[at].has_input = false;
         self.schedule_turn(at);

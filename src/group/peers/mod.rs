@@ -22,6 +22,7 @@
 //! commits nothing.
 
 mod addresses;
+mod busy;
 mod client_addresses;
 mod cluster_key;
 pub mod handshake;
@@ -34,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use addresses::PeerAddresses;
+pub use busy::BusyHeartbeats;
 pub use client_addresses::ClientAddresses;
 pub use cluster_key::{ClusterKey, Mac};
 use handshake::Greeting;

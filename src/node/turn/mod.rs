@@ -43,6 +43,12 @@ pub trait Surroundings {
     /// The node must end at once.
     fn request_storage(&mut self, step: Step) -> Result<(), Self::Error>;
 
+    /// Calls [`Node::apply`]. That can take long, so heartbeats may be sent meanwhile; see
+    /// [`Node::begin_execution`].
+    fn apply(&mut self, now: Now) {
+        self.node().apply(now);
+    }
+
     /// Begins a job on another thread. Its result must be passed to [`Node::job_done`].
     fn start_job(&mut self, job: Job);
 
@@ -80,7 +86,7 @@ pub fn run<S: Surroundings>(surroundings: &mut S, now: Now) -> Result<(), S::Err
     if surroundings.node().send_messages(now) {
         surroundings.send(now);
     }
-    surroundings.node().apply(now);
+    surroundings.apply(now);
     surroundings.node().check_version()?;
     surroundings.request_storage(Step::Applied)?;
     surroundings.node().deliver(now);

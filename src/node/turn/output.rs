@@ -27,7 +27,7 @@ impl Node {
     }
 
     /// The second part of a turn: executes the commands that were committed.
-    pub(super) fn apply(&mut self, now: Now) {
+    pub fn apply(&mut self, now: Now) {
         self.group.apply(now, &mut self.storage);
     }
 

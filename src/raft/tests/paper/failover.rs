@@ -1,8 +1,8 @@
-//! R28 (a leader that is down) and R29 (short waits in the next election).
+//! R28 (a leader that is down), R29 (short waits in the next election) and R30 (a busy node).
 
-use quorate_raft::{Config, Index, LeaderHeader, Message, MessageStamp, NodeId, Span, Term};
+use quorate_raft::{Config, Index, LeaderHeader, Message, MessageStamp, NodeId, ReadMode, Span, Term};
 
-use super::node::{Node, TIMEOUT, at, config, is_granted, pre_vote, vote, vote_reply};
+use super::node::{Node, TIMEOUT, at, config, heartbeat, is_granted, pre_vote, vote, vote_reply};
 
 /// The unit of the short waits.
 const SLOT: Span = TIMEOUT.divided(40);
@@ -129,4 +129,43 @@ fn r29_a_new_leader_gives_the_lowest_priority_to_the_previous_one() {
     node.settle();
     let receivers: Vec<NodeId> = node.take_sent().iter().map(|envelope| envelope.to).collect();
     assert_eq!(receivers, [NodeId(2), NodeId(1)]);
+}
+
+fn heartbeats_while_busy(node: &Node) -> Vec<(u16, Message)> {
+    let mut messages = Vec::new();
+    node.raft.heartbeats_while_busy(node.now, |envelope| messages.push((envelope.to.0, envelope.message)));
+    messages
+}
+
+#[test]
+fn r30_a_busy_leader_sends_heartbeats_and_keeps_its_leadership_but_not_its_lease() {
+    let mut node = Node::leading(Config { reads: ReadMode::Lease, ..config(3) });
+    let messages = heartbeats_while_busy(&node);
+    assert!(matches!(messages[..], [(1, Message::Heartbeat { .. }), (2, Message::Heartbeat { .. })]));
+    node.raft.record_busy_time(TIMEOUT.times(3));
+    node.read(1);
+    node.advance(TIMEOUT.times(3));
+    assert!(node.raft.is_leader() && node.ready.is_empty());
+    node.advance(TIMEOUT);
+    assert!(!node.raft.is_leader(), "the followers are silent after the execution, too");
+}
+
+#[test]
+fn r30_a_busy_follower_repeats_its_reply_and_keeps_its_leader() {
+    let mut node = follower(0);
+    let stamp = MessageStamp { is_copy: true, ..MessageStamp::default() };
+    assert_eq!(heartbeats_while_busy(&node), [(1, Message::HeartbeatReply { stamp })]);
+    node.raft.record_busy_time(TIMEOUT.times(3));
+    node.advance(TIMEOUT.times(3));
+    assert_eq!((node.leader(), grants_pre_vote(&mut node, 1)), (Some(1), false));
+}
+
+#[test]
+fn r30_a_busy_follower_sends_no_term_that_is_not_on_its_disk() {
+    let mut node = follower(0);
+    node.receive(2, 3, heartbeat(0));
+    node.turn();
+    assert_eq!(heartbeats_while_busy(&node), []);
+    node.settle();
+    assert_eq!(heartbeats_while_busy(&node).len(), 1);
 }

@@ -1,0 +1,120 @@
+//! The heartbeats of a node that executes a long command, such as a script (R30).
+//!
+//! While the node executes commands, it lends the output of its connections to [`BusyHeartbeats`]. Another
+//! thread calls [`BusyHeartbeats::tick`] and sends that output. If the process is frozen, so is that thread.
+
+use quorate_base::codec;
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::PEER_OUTPUT_BYTES_MAX;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_raft::Envelope;
+use quorate_replica::{ClockReading, Replica};
+use quorate_store::{ClusterTime, ClusterVersion};
+use quorate_wire::frame::append_frame_of;
+
+use super::{PeerMessage, Peers};
+use crate::{Buffers, ConnectionId};
+
+/// A node whose turn takes longer than this counts as hanging, and sends no more heartbeats.
+const BUSY_TIME_MAX: Span = Span::milliseconds(10_000);
+
+/// Number of ticks in an election timeout.
+const TICKS_PER_TIMEOUT: u64 = 10;
+
+/// The heartbeats and connections of a node while it executes commands.
+#[derive(Debug)]
+pub struct BusyHeartbeats {
+    election_timeout: Span,
+    cluster: ClusterId,
+    links: Vec<Link>,
+    /// When the execution began, and the clocks of the node at that time.
+    began: (Instant, ClockReading),
+    last_tick: Instant,
+    /// For how long the ticks have shown that the process is running.
+    busy_time: Span,
+}
+
+/// The connection to another node, and the message for it.
+#[derive(Debug)]
+struct Link {
+    connection: ConnectionId,
+    version: ClusterVersion,
+    buffers: Buffers,
+    heartbeat: Envelope,
+}
+
+impl BusyHeartbeats {
+    /// A value without connections, which can be used for any number of executions.
+    pub fn new(election_timeout: Span) -> BusyHeartbeats {
+        BusyHeartbeats {
+            election_timeout,
+            cluster: ClusterId(0),
+            links: Vec::new(),
+            began: (Instant(0), ClockReading::default()),
+            last_tick: Instant(0),
+            busy_time: Span(0),
+        }
+    }
+
+    /// How often [`BusyHeartbeats::tick`] must be called.
+    pub fn interval(&self) -> Span {
+        self.election_timeout.divided(TICKS_PER_TIMEOUT)
+    }
+
+    /// Takes the buffers of the connections. `peers` must not be used until [`BusyHeartbeats::end`].
+    pub fn begin(&mut self, now: Now, replica: &Replica, peers: &mut Peers) {
+        (self.cluster, self.began) = (peers.cluster(), (now.monotonic, replica.clock_reading(now)));
+        (self.last_tick, self.busy_time) = (now.monotonic, Span(0));
+        // Nothing may be sent before new identities of other nodes are stored.
+        if !peers.storing.is_empty() {
+            return;
+        }
+        replica.heartbeats_while_busy(now.monotonic, |heartbeat| {
+            if let Some(outgoing) = peers.outgoing.get_mut(heartbeat.to)
+                && let Some(connection) = outgoing.connection().filter(|_| outgoing.is_connected())
+            {
+                let (version, buffers) = (outgoing.version, std::mem::take(&mut outgoing.buffers));
+                self.links.push(Link { connection, version, buffers, heartbeat });
+            }
+        });
+    }
+
+    /// Adds a heartbeat to the output of each connection, if the execution takes long. Returns whether it
+    /// does.
+    pub fn tick(&mut self, now: Now) -> bool {
+        let (began, clocks) = self.began;
+        let elapsed = now.monotonic - began;
+        if elapsed < self.interval() || elapsed > BUSY_TIME_MAX {
+            return false;
+        }
+        let gap = now.monotonic - std::mem::replace(&mut self.last_tick, now.monotonic);
+        // A long gap is a pause of the whole process, which the node must notice.
+        if gap <= self.election_timeout.divided(2) {
+            self.busy_time = self.busy_time + gap;
+        }
+        let time = clocks.time.map(|(term, time)| (term, ClusterTime(time.0 + elapsed.0 / 1_000)));
+        for Link { version, buffers, heartbeat, .. } in &mut self.links {
+            if buffers.unsent().len() < PEER_OUTPUT_BYTES_MAX {
+                let message = PeerMessage::Raft(heartbeat.clone(), ClockReading { time, wall: now.wall });
+                let encode = |buffer: &mut Vec<u8>| codec::encode_into(&message, buffer);
+                append_frame_of(version.0, buffers.output(), self.cluster, encode);
+            }
+        }
+        true
+    }
+
+    /// The connections, each with the output to send.
+    pub fn outputs(&mut self) -> impl Iterator<Item = (ConnectionId, &mut Buffers)> {
+        self.links.iter_mut().map(|link| (link.connection, &mut link.buffers))
+    }
+
+    /// Returns the buffers to `peers`. The result is the time for which the process was certainly running.
+    pub fn end(&mut self, peers: &mut Peers) -> Span {
+        for Link { connection, buffers, .. } in self.links.drain(..) {
+            if let Some((_, outgoing)) = peers.outgoing_at(connection) {
+                outgoing.buffers = buffers;
+            }
+        }
+        self.busy_time
+    }
+}

@@ -1,0 +1,56 @@
+//! Nodes that execute a script for several election timeouts (R30).
+//!
+//! Scripts take no virtual time. So this is a pause of the node in which its heartbeats continue.
+
+use quorate_base::time::Instant;
+use quorate_group::peers::BusyHeartbeats;
+
+use super::bug::Bug;
+use super::events::Event;
+use super::settings::{ELECTION_TIMEOUT, up_to};
+use super::world::World;
+
+impl World {
+    /// Lets a node execute a long script, unless it is down or paused.
+    pub(super) fn begin_long_script(&mut self, at: usize) {
+        let now = self.local_time(at);
+        let machine = &mut self.machines[at];
+        let can_begin = !machine.is_paused;
+        let Some(process) = machine.process.as_mut().filter(|_| can_begin) else { return };
+        let mut heartbeats = BusyHeartbeats::new(ELECTION_TIMEOUT);
+        process.node.begin_execution(now, &mut heartbeats);
+        let (interval, process_number) = (heartbeats.interval(), machine.process_number);
+        (machine.is_paused, machine.paused_at, machine.busy) = (true, self.now, Some(heartbeats));
+        let span = up_to(&mut self.prng, ELECTION_TIMEOUT.times(4));
+        self.enqueue(span, Event::Resume(at, process_number));
+        self.enqueue(interval, Event::BusyTick(at, self.now));
+    }
+
+    /// Does the work of the heartbeat thread for the script that began at this time.
+    pub(super) fn send_busy_heartbeats(&mut self, at: usize, began: Instant) {
+        let now = self.local_time(at);
+        let machine = &mut self.machines[at];
+        let is_current = machine.paused_at == began;
+        let Some(heartbeats) = machine.busy.as_mut().filter(|_| is_current) else { return };
+        heartbeats.tick(now);
+        let (interval, mut outputs) = (heartbeats.interval(), Vec::new());
+        for (connection, buffers) in heartbeats.outputs() {
+            outputs.push((connection, buffers.unsent().to_vec()));
+            buffers.mark_sent(buffers.unsent().len());
+        }
+        if self.bug != Some(Bug::NoHeartbeatsDuringScript) {
+            for (connection, bytes) in outputs.into_iter().filter(|(_, bytes)| !bytes.is_empty()) {
+                self.sometimes.busy_heartbeats += 1;
+                self.send(at, connection, bytes);
+            }
+        }
+        self.enqueue(interval, Event::BusyTick(at, began));
+    }
+
+    /// Ends the long script of a node. Returns whether there was one.
+    pub(super) fn end_long_script(&mut self, at: usize) -> bool {
+        let Some(mut heartbeats) = self.machines[at].busy.take() else { return false };
+        self.running(at).node.end_execution(&mut heartbeats);
+        true
+    }
+}

@@ -54,9 +54,67 @@ impl Histogram {
     }
 }
 
+/// Counts durations in buckets that are at most an eighth as wide as their lower limit. Counts wrap around
+/// at 2^32, so it is meant for short periods.
+#[derive(Clone, Debug)]
+pub struct FineHistogram([u32; FINE_BUCKETS]);
+
+/// Eight buckets for each power of two, up to 2^26 µs (67 s). The last one also counts all longer durations.
+const FINE_BUCKETS: usize = 24 * 8;
+
+impl Default for FineHistogram {
+    fn default() -> FineHistogram {
+        FineHistogram([0; FINE_BUCKETS])
+    }
+}
+
+impl FineHistogram {
+    /// Records a duration in microseconds.
+    #[inline]
+    pub fn record(&mut self, microseconds: u64) {
+        // The four highest bits remain after the shift. Below 16 µs, each duration has its own bucket.
+        let shift = (microseconds | 8).ilog2() - 3;
+        let bucket = usize::try_from(u64::from(shift) * 8 + (microseconds >> shift)).unwrap_or(usize::MAX);
+        let count = &mut self.0[bucket.min(FINE_BUCKETS - 1)];
+        *count = count.wrapping_add(1);
+    }
+
+    /// A percentile, as the middle of its bucket in microseconds. `share` is in thousandths: 990 is p99.
+    /// `None` if nothing was recorded.
+    pub fn percentile(&self, share: u64) -> Option<u32> {
+        let total: u64 = self.0.iter().copied().map(u64::from).sum();
+        let (rank, mut seen) = ((total * share).div_ceil(1_000).max(1), 0);
+        let (bucket, _) = (0_u32..).zip(&self.0).find(|(_, count)| {
+            seen += u64::from(**count);
+            seen >= rank
+        })?;
+        let shift = (bucket / 8).saturating_sub(1);
+        Some(((bucket - shift * 8) << shift) + (1 << shift) / 2)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_fine_percentile_differs_from_the_duration_by_at_most_a_sixteenth() {
+        for microseconds in (0..5_000).chain((1..600).map(|step| step * 100_003)) {
+            let mut histogram = FineHistogram::default();
+            histogram.record(microseconds);
+            let found = u64::from(histogram.percentile(500).expect("there is a duration"));
+            assert!(found.abs_diff(microseconds) <= microseconds / 16, "{found} for {microseconds}");
+        }
+    }
+
+    #[test]
+    fn fine_percentiles_need_durations() {
+        let mut histogram = FineHistogram::default();
+        assert_eq!(histogram.percentile(500), None);
+        (0..99).for_each(|_| histogram.record(5));
+        histogram.record(u64::MAX);
+        assert_eq!([990, 1_000].map(|share| histogram.percentile(share)), [Some(5), Some(31 << 21)]);
+    }
 
     #[test]
     fn a_duration_is_counted_up_to_the_next_power_of_two() {

@@ -60,7 +60,10 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use acl::{Access, allows_subscriptions, authentication, check_local, hash_password};
+pub use acl::{
+    Access, allows_on_some_keys, allows_request, allows_subscriptions, authentication, check_local,
+    hash_password,
+};
 pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
     Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password, new_version,
@@ -71,8 +74,9 @@ pub use connection::{Credentials, Handshake, Hello};
 pub use context::{
     AuthenticatedUser, Call, ClientState, ClientsInfo, ClockInfo, CommandCounts, DenialLog, Invalidation,
     KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeInfo, NodeProcess, Pause,
-    PersistenceInfo, ProcessInfo, Rejection, ReplyMode, SharedModes, SharedStatistics, SharedSubscriptions,
-    SharedTracking, SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions, Tracking,
+    PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SharedModes, SharedStatistics,
+    SharedSubscriptions, SharedTracking, SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind,
+    Subscriptions, Tracking,
 };
 pub use error::CommandError;
 pub use execute::{

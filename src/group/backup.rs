@@ -16,7 +16,7 @@
 //! Known limitation: only the leader knows the latest permissions, and it checks only the first request.
 
 use quorate_base::limits::BACKUP_READS_MAX;
-use quorate_base::time::{Instant, Span};
+use quorate_base::time::{Instant, Span, WallClock};
 use quorate_raft::{Index, Position, SnapshotId};
 use quorate_replica::RequestNumber;
 
@@ -42,13 +42,32 @@ pub enum BackupRequest {
     Read(Position, u64),
 }
 
+/// A snapshot that a client has read to its end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CompletedBackup {
+    /// When the last chunk was read.
+    pub at: WallClock,
+    /// The size of the snapshot.
+    pub bytes: u64,
+}
+
+/// A read for a client that the snapshot worker has not completed.
+#[derive(Debug)]
+struct PendingRead {
+    request: RequestNumber,
+    offset: u64,
+    /// `None` if the snapshot is no longer kept.
+    snapshot_bytes: Option<u64>,
+}
+
 /// The snapshots that clients are reading.
 #[derive(Debug, Default)]
 pub(super) struct Backups {
     /// The snapshots, and when each was read last.
     kept: Vec<(SnapshotId, Instant)>,
-    /// Number of reads that the snapshot worker has not completed.
-    pending_reads: usize,
+    pending_reads: Vec<PendingRead>,
+    /// The latest backup since this node was started.
+    pub(super) completed: Option<CompletedBackup>,
     /// Reads for the snapshot worker.
     pub(super) requests: Vec<SnapshotRequest>,
 }
@@ -76,20 +95,26 @@ impl Backups {
         (last, offset): (Position, u64),
         bytes_max: usize,
     ) -> Result<(), &'static str> {
-        if self.pending_reads >= BACKUP_READS_MAX {
+        if self.pending_reads.len() >= BACKUP_READS_MAX {
             return Err(BUSY);
         }
-        if let Some((_, read_at)) = self.kept.iter_mut().find(|(id, _)| id.last == last) {
-            *read_at = now;
+        let mut snapshot_bytes = None;
+        if let Some((id, read_at)) = self.kept.iter_mut().find(|(id, _)| id.last == last) {
+            (*read_at, snapshot_bytes) = (now, Some(id.bytes));
         }
-        self.pending_reads += 1;
+        self.pending_reads.push(PendingRead { request, offset, snapshot_bytes });
         self.requests.push(SnapshotRequest::ReadForBackup { request: request.0, last, offset, bytes_max });
         Ok(())
     }
 
-    /// The snapshot worker has completed a read.
-    pub(super) fn read_completed(&mut self) {
-        self.pending_reads -= 1;
+    /// The snapshot worker has completed a read, with a chunk of `length` bytes.
+    pub(super) fn read_completed(&mut self, now: WallClock, request: RequestNumber, length: usize) {
+        let Some(place) = self.pending_reads.iter().position(|read| read.request == request) else { return };
+        let PendingRead { offset, snapshot_bytes, .. } = self.pending_reads.swap_remove(place);
+        let end = offset.saturating_add(length as u64);
+        if length > 0 && snapshot_bytes == Some(end) {
+            self.completed = Some(CompletedBackup { at: now, bytes: end });
+        }
     }
 
     /// The snapshots that must not be deleted, because clients are still reading them.

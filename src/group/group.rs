@@ -49,7 +49,7 @@ pub struct Group {
     pub silence: Silence,
     /// When snapshots are taken.
     pub snapshots: SnapshotSchedule,
-    backups: Backups,
+    pub(crate) backups: Backups,
     /// The output of the replica's last turn, until it is delivered.
     pub output: Output,
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
@@ -576,7 +576,7 @@ impl Group {
     /// Handles a report of the snapshot worker.
     pub fn snapshot_report(&mut self, now: Now, report: SnapshotReport, storage: &mut StorageRequests) {
         if let SnapshotReport::ReadForBackup { request, bytes } = report {
-            self.backups.read_completed();
+            self.backups.read_completed(now.wall, RequestNumber(request), bytes.as_ref().map_or(0, Vec::len));
             let value =
                 bytes.map_or(Value::Error(backup::DELETED.into()), |bytes| Value::Bytes(bytes.into()));
             return self.pending.respond(now.monotonic, RequestNumber(request), Response::Done(vec![value]));

@@ -8,7 +8,9 @@ use quorate_commands::{
     ClientsInfo, ClockInfo, DenialLog, KeyspaceInfo, Link, NodeInfo, PersistenceInfo, SharedModes,
     SharedStatistics, SharedSubscriptions, SharedTracking,
 };
+use serde::{Deserialize, Serialize};
 
+use crate::backup::CompletedBackup;
 use crate::clock_check::WallClocks;
 use crate::view::ClusterView;
 
@@ -29,7 +31,38 @@ pub struct ClientsState {
     pub denials: Arc<DenialLog>,
 }
 
+/// What the etcd port of a node publishes for the dashboard.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EtcdCounts {
+    /// The connections to this node.
+    pub connections: usize,
+    /// The watches on these connections.
+    pub watches: usize,
+    /// The leases of the cluster.
+    pub leases: usize,
+    /// The keys of the etcd API.
+    pub keys: usize,
+    /// Their revision; `None` before the first request.
+    pub revision: Option<u64>,
+}
+
 impl ClusterView<'_> {
+    /// Sets the result of [`ClusterView::etcd_counts`].
+    pub fn publish_etcd_counts(&mut self, counts: Option<EtcdCounts>) {
+        self.shared.etcd_counts = counts;
+    }
+
+    /// What the etcd port has last published; `None` if this node does not serve that API.
+    pub fn etcd_counts(&self) -> Option<EtcdCounts> {
+        self.shared.etcd_counts
+    }
+
+    /// The latest backup that a client has read from this node since its start.
+    pub fn last_backup(&self) -> Option<CompletedBackup> {
+        self.group.backups.completed
+    }
+
     /// The clock of this machine, and the time on which most nodes agree.
     pub fn wall_clocks(&self, now: Now) -> WallClocks {
         WallClocks { own: now.wall, agreed: self.group.replica.agreed_wall(now) }

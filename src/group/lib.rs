@@ -27,14 +27,14 @@ mod snapshot_schedule;
 mod view;
 pub mod workers;
 
-pub use backup::BackupRequest;
+pub use backup::{BackupRequest, CompletedBackup};
 pub use blocking::{BlockedRequest, End};
 pub use buffers::{Buffers, ConnectionId, ConnectionIds, ConnectionKind, Received};
 pub use clock_check::ClockCheck;
 pub use first_password::FirstPassword;
 pub use follower_reads::FollowerReads;
 pub use group::Group;
-pub use info::ClientsState;
+pub use info::{ClientsState, EtcdCounts};
 pub use jobs::{Job, JobResult};
 pub use notice::{LeaderLoss, Notice, SubscriberLoss};
 pub use output::{Action, Read, StorageRequests};

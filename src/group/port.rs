@@ -96,6 +96,9 @@ pub trait ClientPort: Port {
     /// Tells clients of the changes that they wait for.
     fn deliver_changes(&mut self, now: Now, changes: &Changes, cluster: &mut ClusterView<'_>);
 
+    /// Publishes counts that are too expensive to keep up to date, because the monitor is about to read them.
+    fn publish_counts(&mut self, _: Instant, _: &mut ClusterView<'_>) {}
+
     /// Whether clients wait for changes, so that this node should learn of each commit at once.
     fn awaits_changes(&self) -> bool;
 

@@ -15,7 +15,7 @@ use crate::buffers::{ConnectionId, ConnectionIds, ConnectionKind};
 use crate::clock_check::FineClock;
 use crate::first_password::FirstPassword;
 use crate::group::Group;
-use crate::info::ClientsState;
+use crate::info::{ClientsState, EtcdCounts};
 use crate::jobs::Job;
 use crate::notice::Notice;
 use crate::output::{Action, StorageRequests};
@@ -53,6 +53,7 @@ pub struct Shared {
     pub notices: Vec<Notice>,
     /// What the Redis port shows of its clients.
     pub clients: ClientsState,
+    pub(crate) etcd_counts: Option<EtcdCounts>,
     pub(crate) process: NodeProcess,
     pub(crate) fine_clock: FineClock,
 }
@@ -75,6 +76,7 @@ impl Shared {
             unsent: Vec::new(),
             notices: Vec::new(),
             clients,
+            etcd_counts: None,
             process,
             fine_clock: FineClock::default(),
         }

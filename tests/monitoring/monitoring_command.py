@@ -3,19 +3,19 @@
 import argparse
 import os
 import tempfile
-import threading
 import time
 from typing import Callable, Dict, List
 
 from clients.install import NotAvailable, redis_tools, system_package
 from clients.results import Results
 from cluster.cluster import Cluster, Node, StartFailed
-from cluster.resp import Connection
 from developer import build
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
 from . import tools
+from .dashboard import check_dashboard
 from .http_port import http_ports
+from .load import Load
 from .prometheus import Prometheus, check_metrics, check_rules
 
 DESCRIPTION = """\
@@ -23,33 +23,6 @@ Starts a cluster of three nodes and tests monitoring tools with it: promtool, Pr
 alerts and the Grafana dashboard in packaging/monitoring, redis_exporter, redis-cli --stat, and the
 built-in dashboard in a browser. Missing tools are installed with apt-get (as root).
 """
-PAUSE = 0.02
-
-
-class Load:
-    """Sends some reads and writes to every node while the block runs, so that no rate is zero."""
-
-    def __init__(self, nodes: List[Node]):
-        self._nodes = nodes
-        self._is_over = threading.Event()
-        self._thread = threading.Thread(target=self._run)
-
-    def __enter__(self) -> "Load":
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._is_over.set()
-        self._thread.join()
-
-    def _run(self) -> None:
-        connections = [Connection(node.client_socket, 10.0) for node in self._nodes]
-        while not self._is_over.wait(PAUSE):
-            for connection in connections:
-                connection.ask("SET", "key", "value")
-                connection.ask("GET", "key")
-        for connection in connections:
-            connection.close()
 
 
 class Checks:
@@ -85,7 +58,7 @@ class Checks:
 
     def _browser(self) -> None:
         system_package("chromium", "chromium")
-        tools.check_dashboard(self._nodes, self._ports)
+        check_dashboard(self._folder)
 
 
 NAMES = ("promtool", "prometheus", "exporter", "redis-cli", "browser")

@@ -1,12 +1,11 @@
-"""Tools that read INFO and the dashboard: redis_exporter, redis-cli --stat, and a browser."""
+"""Tools that read INFO: redis_exporter and redis-cli --stat."""
 
-import html
 import os
 import pty
 import re
 import subprocess
 import time
-from typing import Any, Dict, List
+from typing import Any, Dict
 
 from clients.results import expect, expect_true
 from cluster.cluster import Node
@@ -16,7 +15,6 @@ from cluster.resp import Connection
 from .http_port import get, samples
 
 TIMEOUT = 30.0
-TAG = re.compile(r"<[^>]*>")
 
 
 def info(node: Node) -> Dict[str, Any]:
@@ -73,39 +71,3 @@ def check_stat(node: Node) -> None:
     expect("blocked clients", int(row.group(4)), 0)
     expect_true("clients and requests: %r" % row.group(0),
                 min(int(row.group(3)), int(row.group(5)), int(row.group(6))) > 0)
-
-
-def browse(port: int, *options: str) -> str:
-    """The dashboard's document after some seconds in a browser."""
-    done = subprocess.run(
-        ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--virtual-time-budget=8000",
-         *options, "http://127.0.0.1:%d/" % port],
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-        timeout=2 * TIMEOUT, check=False)
-    return done.stdout.decode("utf-8", "replace")
-
-
-def cells(document: str) -> List[Dict[str, str]]:
-    """The rows of the table of nodes: the text of each cell, by its label."""
-    rows = re.findall(r"<tr[^>]*>(.*?)</tr>", document, re.DOTALL)
-    labelled = [re.findall(r'<td data-label="([^"]*)">(.*?)</td>', row) for row in rows]
-    return [{label: html.unescape(TAG.sub("", text)) for label, text in row}
-            for row in labelled if row]
-
-
-def check_dashboard(nodes: List[Node], ports: List[int]) -> None:
-    """Every node's page shows the whole cluster, as INFO describes it."""
-    expect_true("the page is small", len(get(ports[0], "/")) < 50_000)
-    for port in ports:
-        document = browse(port, "--dump-dom")
-        rows = cells(document)
-        expect("nodes", [row["node"] for row in rows], [str(node.id) for node in nodes])
-        for node, row in zip(nodes, rows):
-            fields = info(node)
-            expect("role of node %d" % node.id, row["role"], fields["state"])
-            keys = int(re.match(r"keys=(\d+)", fields["db0"]).group(1))
-            expect("keys of node %d" % node.id, row["keys"], "{:,}".format(keys))
-        leader = "Node %s has been the leader for " % info(nodes[0])["leader"]
-        expect_true("the page shows the leader", leader in document)
-        expect_true("the page shows the tolerated failures",
-                    "survives 1 more failure." in document)

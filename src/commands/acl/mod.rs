@@ -22,7 +22,7 @@ mod missing;
 pub(crate) mod permissions;
 mod rules;
 
-pub use permissions::{Access, allows_subscriptions, check_local};
+pub use permissions::{Access, allows_on_some_keys, allows_request, allows_subscriptions, check_local};
 pub(super) use permissions::{Denial, check};
 use quorate_base::hexadecimal;
 use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, User, Users, Value};

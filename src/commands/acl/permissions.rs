@@ -154,6 +154,19 @@ pub fn check_local(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Re
     Ok(check_user(user, command, command.arguments(words))?)
 }
 
+/// Whether the user may execute a request, including its keys, as far as this node knows.
+pub fn allows_request(access: Access<'_>, command: &Command, words: &[&[u8]]) -> bool {
+    find_user(access.users, access.user)
+        .is_some_and(|user| check_user(user, command, command.arguments(words)).is_ok())
+}
+
+/// Whether the user may use a command, regardless of its keys, as far as this node knows.
+pub fn allows_on_some_keys(access: Access<'_>, command: &Command) -> bool {
+    find_user(access.users, access.user).is_some_and(|user| {
+        std::iter::once(&user.permissions).chain(&user.selectors).any(|it| allows_command(it, command))
+    })
+}
+
 /// Checks a command against the rules of a user. One of its sets of permissions must permit the whole
 /// command. If none does, returns the denial that is closest to a permission, as Redis does.
 pub(super) fn check_user(user: &User, command: &Command, arguments: &[&[u8]]) -> Result<(), Denial> {

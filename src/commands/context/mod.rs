@@ -25,6 +25,8 @@ pub use node_info::{
     ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, NodeProcess, PersistenceInfo, ProcessInfo,
 };
 pub use slow_log::SlowCommand;
-pub use statistics::{CommandCounts, KeyCounts, LeaderChange, Rejection, SharedStatistics, Statistics};
+pub use statistics::{
+    CommandCounts, KeyCounts, LeaderChange, RecentLatencies, Rejection, SharedStatistics, Statistics,
+};
 pub use subscriptions::{Kind as SubscriptionKind, SharedSubscriptions, SubscriptionCounts, Subscriptions};
 pub use tracking::{Invalidation, SharedTracking, Tracking};

@@ -9,7 +9,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use quorate_base::histogram::Histogram;
+use quorate_base::histogram::{FineHistogram, Histogram};
 use quorate_base::time::{Instant, Span, WallClock};
 use quorate_raft::{NodeId, Term};
 use quorate_store::Databases;
@@ -57,6 +57,8 @@ pub struct Statistics {
     /// On the leader: the time from appending an entry until a majority has stored it. Only one entry at a
     /// time is measured.
     pub commits: Histogram,
+    /// The latencies since the monitor has last taken them.
+    pub recent: RecentLatencies,
     /// The number of times that this node has learned of a new leader, or of a new term of the same one.
     pub leader_changes: u64,
     /// The latest leader changes, the last one in front.
@@ -65,6 +67,15 @@ pub struct Statistics {
     pub slow_log: SlowLog,
     /// Events that took long.
     pub latency_events: LatencyEvents,
+}
+
+/// Like the fields of [`Statistics`] with the same names, but finer, and for a few seconds.
+#[derive(Debug, Default)]
+#[allow(missing_docs, reason = "see `Statistics`")]
+pub struct RecentLatencies {
+    pub reads: FineHistogram,
+    pub writes: FineHistogram,
+    pub syncs: FineHistogram,
 }
 
 /// How many keys were deleted without a request, and read.
@@ -249,6 +260,17 @@ impl Statistics {
         self.rejections[Rejection::ClientLimit as usize] + self.rejections[Rejection::ProtectedMode as usize]
     }
 
+    /// Records the time until the reply to a request.
+    #[inline]
+    pub fn record_latency(&mut self, is_write: bool, latency: Span) {
+        let (all, recent) = match is_write {
+            true => (&mut self.writes, &mut self.recent.writes),
+            false => (&mut self.reads, &mut self.recent.reads),
+        };
+        all.record(latency.0, 1);
+        recent.record(latency.0);
+    }
+
     /// Records the commands of a batch, and clears `commands`.
     pub fn record(&mut self, now: Instant, commands: &mut CommandCounts, latency: Span) {
         for (command, count) in &commands.0 {
@@ -304,6 +326,7 @@ impl Statistics {
     /// has for writes to its AOF.
     pub fn log_written(&mut self, now: WallClock, duration: Span) {
         self.syncs.record(duration.0, 1);
+        self.recent.syncs.record(duration.0);
         self.latency_events.record("aof-fsync-always", now, duration);
     }
 

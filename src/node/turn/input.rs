@@ -84,7 +84,11 @@ impl Node {
         self.group.unblock(now, &mut self.peers);
         for (from, message) in others {
             match message {
-                PeerMessage::ReportRequest => quorate_monitor::send_report(now, from, &mut self.parts().1),
+                PeerMessage::ReportRequest => {
+                    self.for_each_port(|port, cluster| port.publish_counts(now.monotonic, cluster));
+                    let (ports, mut cluster) = self.parts();
+                    ports.monitor.send_report(now, from, &mut cluster);
+                }
                 PeerMessage::Report(text) => self.ports.monitor.receive_report(now, from, &text),
                 PeerMessage::ClientAddress(address) => {
                     // `members` contains the address, so `configure` has to update it.

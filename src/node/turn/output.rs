@@ -69,6 +69,9 @@ impl Node {
         self.measure_commit(now.monotonic);
         self.note_leader(now);
         self.announce_no_leases();
+        if self.ports.monitor.has_request() {
+            self.for_each_port(|port, cluster| port.publish_counts(now.monotonic, cluster));
+        }
         let (ports, mut cluster) = self.parts();
         let clocks = cluster.wall_clocks(now);
         ports.monitor.answer(now, &mut cluster);

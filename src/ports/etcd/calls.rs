@@ -104,6 +104,11 @@ pub(super) struct Reply<'a> {
 }
 
 impl Call {
+    /// The number of watches of this call.
+    pub(super) fn watch_count(&self) -> usize {
+        if let Call::Watching(watches, _) = self { watches.count() } else { 0 }
+    }
+
     /// The memory that the call holds, in bytes. It counts toward the limit for all etcd connections.
     pub(super) fn size(&self) -> usize {
         match self {

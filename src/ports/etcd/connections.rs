@@ -424,6 +424,15 @@ impl Connection {
         }
     }
 
+    /// The number of watches on this connection.
+    pub(super) fn watch_count(&self) -> usize {
+        match &self.state {
+            ConnectionState::Calling(_, call) => call.watch_count(),
+            ConnectionState::Http2(session) => session.watch_count(),
+            _ => 0,
+        }
+    }
+
     /// With HTTP/2, adds responses to the output.
     fn flush(&mut self) {
         if let ConnectionState::Http2(session) = &mut self.state {

@@ -1,19 +1,23 @@
 //! The state of the port, and what the node calls.
 
-use quorate_base::time::{Instant, Now};
+use quorate_base::time::{Instant, Now, Span};
 use quorate_group::{
-    Action, Caller, Changes, ClientPort, ClusterView, ConnectionId, ConnectionKind, Outcome, Port, Read,
-    Received, RequestNumber,
+    Action, Caller, Changes, ClientPort, ClusterView, ConnectionId, ConnectionKind, EtcdCounts, Outcome,
+    Port, Read, Received, RequestNumber,
 };
+use quorate_store::etcd::EtcdKeys;
 use quorate_wire::http::{Request, Response};
 
-use crate::connections::EtcdConnections;
+use crate::connections::{Connection, EtcdConnections};
 use crate::handler::Handler;
 use crate::lists::Lists;
 
 /// Answers a request for the metrics, which etcd has at the same port as the keys. The `bool` says whether
 /// the client is on this machine.
 pub type Metrics = fn(Now, &Request<'_>, bool, &ClusterView<'_>) -> Response;
+
+/// The shortest time between two counts of the watches, which visit every connection that has one.
+const COUNT_INTERVAL: Span = Span::milliseconds(500);
 
 /// The port for clients of etcd.
 #[derive(Debug)]
@@ -24,13 +28,15 @@ pub struct EtcdPort {
     /// The latest revision in a response. This node may not have applied it yet.
     reported: u64,
     metrics: Metrics,
+    /// When the counts for the dashboard may be published again.
+    next_count: Instant,
 }
 
 impl EtcdPort {
     /// A port without connections.
     pub fn new(connections_max: usize, metrics: Metrics) -> EtcdPort {
         let (connections, lists) = Default::default();
-        EtcdPort { connections, connections_max, lists, reported: 0, metrics }
+        EtcdPort { connections, connections_max, lists, reported: 0, metrics, next_count: Instant(0) }
     }
 
     fn split<'a>(&'a mut self, cluster: &'a mut ClusterView<'_>) -> (Handler<'a>, &'a mut EtcdConnections) {
@@ -106,6 +112,24 @@ impl ClientPort for EtcdPort {
     fn deliver_changes(&mut self, now: Now, changes: &Changes, cluster: &mut ClusterView<'_>) {
         let (mut handler, connections) = self.split(cluster);
         handler.deliver_changes(now.monotonic, connections, changes.is_cut_off);
+    }
+
+    fn publish_counts(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
+        if now < self.next_count {
+            return;
+        }
+        self.next_count = now + COUNT_INTERVAL;
+        let has_url = !cluster.etcd_url(cluster.id()).is_empty();
+        let (handler, EtcdConnections { connections, watching, .. }) = self.split(cluster);
+        let keys = handler.etcd_keys();
+        let counts = (has_url || keys.is_some() || !connections.is_empty()).then(|| EtcdCounts {
+            connections: connections.len(),
+            watches: watching.iter().filter_map(|id| connections.get(id)).map(Connection::watch_count).sum(),
+            leases: keys.map_or(0, |keys| keys.leases().ids().len()),
+            keys: keys.map_or(0, EtcdKeys::key_count),
+            revision: keys.map(EtcdKeys::revision),
+        });
+        cluster.publish_etcd_counts(counts);
     }
 
     fn awaits_changes(&self) -> bool {

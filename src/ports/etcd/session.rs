@@ -119,6 +119,11 @@ impl Session {
         self.calls.values().any(|stream| matches!(stream.call, Some(Call::Listing(_))))
     }
 
+    /// The number of watches on all streams.
+    pub(super) fn watch_count(&self) -> usize {
+        self.calls.values().filter_map(|stream| stream.call.as_ref()).map(Call::watch_count).sum()
+    }
+
     /// Whether a call waits for changes: a watch, a lock, an election or a snapshot.
     pub(super) fn is_watching(&self) -> bool {
         self.calls.values().filter_map(|stream| stream.call.as_ref()).any(|call| !call.is_in_progress())

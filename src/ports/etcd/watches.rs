@@ -121,6 +121,11 @@ impl Watches {
         self.next_id - 1
     }
 
+    /// The number of watches.
+    pub(super) fn count(&self) -> usize {
+        self.watches.len()
+    }
+
     /// The size of all watches, in bytes.
     pub(super) fn size(&self) -> usize {
         self.watches.len() * size_of::<Watch>() + self.ranges().map(KeyRange::size).sum::<usize>()

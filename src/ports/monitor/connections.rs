@@ -88,6 +88,11 @@ impl HttpConnections {
         self.0.is_empty()
     }
 
+    /// Whether the next turn may answer a request.
+    pub(super) fn has_request(&self) -> bool {
+        self.0.values().any(HttpConnection::has_request)
+    }
+
     pub(super) fn contains(&self, id: ConnectionId) -> bool {
         self.0.contains_key(&id)
     }

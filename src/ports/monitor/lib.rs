@@ -1,36 +1,46 @@
 //! The HTTP port of a node: health checks, metrics, and the dashboard.
 
+mod busiest;
 mod connections;
+mod dashboard;
+mod history;
 mod metrics;
 mod pages;
 mod report;
+mod streams;
 
 use quorate_base::time::{Instant, Now};
 use quorate_group::{Action, Caller, ClusterView, ConnectionId, Port, Read, Received};
 use quorate_raft::NodeId;
 
 use crate::connections::HttpConnections;
+use crate::dashboard::Dashboard;
 pub use crate::pages::metrics;
-use crate::report::Reports;
-pub use crate::report::send_report;
 
 /// The port for operators and their tools.
 #[derive(Debug, Default)]
 pub struct Monitor {
     connections: HttpConnections,
-    reports: Reports,
+    dashboard: Dashboard,
 }
 
 impl Monitor {
-    /// Answers the requests of this turn.
+    /// Whether [`Monitor::answer`] may answer a request in this turn.
+    #[inline]
+    pub fn has_request(&self) -> bool {
+        !self.connections.is_empty() && self.connections.has_request()
+    }
+
+    /// Records the history when a sample is due, and answers the requests of this turn.
     pub fn answer(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        self.dashboard.turn(now, cluster);
         if self.connections.is_empty() {
             return;
         }
         let (mut actions, mut unsent) = (Vec::new(), Vec::new());
         self.connections.turn(
             now.monotonic,
-            &mut |caller| pages::respond(now, caller, &mut self.reports, cluster),
+            &mut |caller| pages::respond(now, caller, &mut self.dashboard, cluster),
             &mut actions,
             &mut unsent,
         );
@@ -40,7 +50,13 @@ impl Monitor {
 
     /// Another node has sent its report.
     pub fn receive_report(&mut self, now: Now, from: NodeId, text: &str) {
-        self.reports.receive(now, from, text);
+        self.dashboard.receive_report(now, from, text);
+    }
+
+    /// Sends a report about this node to another node that has requested it.
+    pub fn send_report(&self, now: Now, to: NodeId, cluster: &mut ClusterView<'_>) {
+        let report = self.dashboard.own_report(&cluster.info(now), cluster);
+        cluster.send_report(to, report.into_message());
     }
 }
 
@@ -80,6 +96,6 @@ impl Port for Monitor {
     }
 
     fn deadline(&self, now: Instant) -> Option<Instant> {
-        self.connections.deadline(now)
+        self.connections.deadline(now).into_iter().chain(self.dashboard.deadline()).min()
     }
 }

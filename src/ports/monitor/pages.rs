@@ -2,7 +2,8 @@
 //!
 //! `/livez` and `/readyz` are for everyone: they reveal only whether the node works. Everything else follows
 //! the rules of the client port: without a password only clients of this machine are served, and with users a
-//! client needs the permission for INFO, and that for SLOWLOG to see slow commands.
+//! client needs the permission for INFO, that for SLOWLOG to see slow commands, and that for XINFO GROUPS on
+//! a stream to see that stream.
 //!
 //! Unlike the client port, this node checks the password by itself, because monitoring matters most when
 //! there is no leader. So a node that is cut off accepts a removed password until it is connected again.
@@ -12,14 +13,13 @@ use std::convert::identity;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use quorate_base::time::Now;
-use quorate_commands::{Access, CommandError, NodeInfo, Rejection};
+use quorate_commands::{Access, NodeInfo, Rejection};
 use quorate_group::ClusterView;
 use quorate_store::{DEFAULT_USER, UserId};
 use quorate_wire::http::{Request, Response, Status};
 
-use super::report::DASHBOARD;
 use crate::connections::Caller;
-use crate::report::Reports;
+use crate::dashboard::{Dashboard, PAGE, check};
 
 /// Header with which a browser asks for a user and a password.
 const AUTHENTICATE: &str = "WWW-Authenticate: Basic realm=\"quorate\", charset=\"UTF-8\"\r\n";
@@ -28,7 +28,7 @@ const AUTHENTICATE: &str = "WWW-Authenticate: Basic realm=\"quorate\", charset=\
 pub(crate) fn respond(
     now: Now,
     (request, is_local): Caller<'_>,
-    reports: &mut Reports,
+    dashboard: &mut Dashboard,
     cluster: &mut ClusterView<'_>,
 ) -> Response {
     if !["GET", "HEAD"].contains(&request.method) {
@@ -50,11 +50,8 @@ pub(crate) fn respond(
         Err(response) => return response,
     };
     match request.path {
-        "/" => DASHBOARD,
-        "/cluster.json" => {
-            let shows_commands = allows(&info, user.as_ref(), &[b"slowlog", b"get"]).is_ok();
-            reports.respond(now, &info, shows_commands, cluster)
-        }
+        "/" => PAGE,
+        "/cluster.json" => dashboard.respond(now, &info, access(&info, user.as_ref()), cluster),
         "/metrics" => crate::metrics::response(&info),
         _ => Response::text(Status::NotFound, "unknown path; use /, /livez, /readyz or /metrics"),
     }
@@ -114,17 +111,17 @@ fn authorize(
         None if !info.needs_no_password() => return Err(needs_password()),
         None => None,
     };
-    allows(info, user.as_ref(), &[b"info"]).map_err(|error| Response::text(Status::Forbidden, &error.0))?;
+    check(access(info, user.as_ref()), &[b"info"])
+        .map_err(|error| Response::text(Status::Forbidden, &error.0))?;
     Ok(user)
 }
 
 /// The name of a user, and the revision at which it was created.
 type Authenticated = (String, u64);
 
-/// Checks whether a user may execute a command.
-fn allows(info: &NodeInfo, user: Option<&Authenticated>, words: &[&[u8]]) -> Result<(), CommandError> {
-    let user = user.map(|(name, created)| UserId { name, created: *created });
-    quorate_commands::check_local(Access { users: &info.users, user }, quorate_commands::find(words)?, words)
+/// The data with which the permissions of a user are checked.
+fn access<'a>(info: &'a NodeInfo, user: Option<&'a Authenticated>) -> Access<'a> {
+    Access { users: &info.users, user: user.map(|(name, created)| UserId { name, created: *created }) }
 }
 
 /// Checks credentials of HTTP Basic authentication, and returns their user. All credentials are rejected

@@ -1,35 +1,17 @@
-//! The state of the whole cluster, for a dashboard that can reach only one node.
+//! The report of a node: its state for the dashboard.
 //!
-//! When the dashboard sends a request, the node returns the latest reports of the other nodes, and requests
-//! new ones for the next time. So the request does not wait, and no reports are sent while no dashboard is
-//! open.
-//!
-//! Reports are sent as JSON, so that nodes of different releases understand each other.
+//! Reports are sent as JSON, so that nodes of different releases understand each other. Fields that earlier
+//! releases do not send are options, so that the dashboard shows no data for them instead of zeros.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{LeaderChange, NodeInfo, SlowCommand};
-use quorate_group::ClusterView;
-use quorate_raft::NodeId;
-use quorate_wire::http::{Response, Status};
+use quorate_group::{ClusterView, EtcdCounts};
 use serde::{Deserialize, Serialize};
 
-/// The page that shows the reports.
-pub(super) const DASHBOARD: Response = Response {
-    status: Status::Ok,
-    content_type: "text/html; charset=utf-8",
-    headers: "Content-Security-Policy: default-src 'none'; script-src 'unsafe-inline'; \
-              style-src 'unsafe-inline'; img-src data:; connect-src 'self'; frame-ancestors 'none'\r\n",
-    body: std::borrow::Cow::Borrowed(include_bytes!("dashboard.html")),
-};
-
-/// The shortest time between two requests to the other nodes for reports.
-const INTERVAL: Span = Span::milliseconds(500);
-
-/// Older reports are dropped: their nodes do not answer any more.
-const AGE_MAX: Span = Span::milliseconds(10_000);
+use crate::busiest::CommandReport;
+use crate::history::Sample;
 
 /// Longest report in bytes. Longer ones are ignored.
 const REPORT_BYTES_MAX: usize = 64 << 10;
@@ -40,20 +22,14 @@ const SLOW_COMMANDS: usize = 10;
 /// Maximum length of a slow command in a report. The rest is cut off.
 const COMMAND_CHARACTERS: usize = 200;
 
-/// The reports of the other nodes.
-#[derive(Debug, Default)]
-pub(super) struct Reports {
-    /// When this node last requested reports; `None` if it never did.
-    asked_at: Option<Instant>,
-    /// The latest report of each node, and when it arrived.
-    received: BTreeMap<NodeId, (Instant, Report)>,
-}
+/// Maximum length of a key, or of the name of a client or a consumer group. The rest is cut off.
+const NAME_BYTES: usize = 100;
 
 /// The state of a node. Sizes are in bytes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Report {
-    node: u16,
+pub(super) struct Report {
+    pub(super) node: u16,
     version: String,
     role: String,
     term: u64,
@@ -83,8 +59,37 @@ struct Report {
     writes: Vec<u64>,
     /// Writes to the log, by the time until they are synced.
     syncs: Vec<u64>,
-    slow: Vec<SlowReport>,
+    pub(super) slow: Vec<SlowReport>,
     changes: Vec<ChangeReport>,
+    cluster: Option<String>,
+    cluster_version: Option<u16>,
+    clients_limit: Option<usize>,
+    key_memory: Option<MemoryReport>,
+    /// The latest backup that was read from this node; empty if there was none since its start.
+    backups: Option<Vec<BackupReport>>,
+    etcd: Option<EtcdCounts>,
+    pub(super) busiest: Option<Vec<CommandReport>>,
+    /// The oldest sample first.
+    pub(super) history: Option<Vec<Sample>>,
+}
+
+/// The memory of the keys.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct MemoryReport {
+    used: usize,
+    /// `None` if there is no limit.
+    limit: Option<u64>,
+    policy: String,
+    evicted_keys: u64,
+}
+
+/// A backup: when it was completed, in milliseconds since 1970, and the size of its snapshot.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct BackupReport {
+    at: u64,
+    bytes: u64,
 }
 
 /// A member of the cluster, as the node of the report sees it.
@@ -94,15 +99,18 @@ struct MemberReport {
     id: u16,
     role: String,
     address: String,
+    client_address: Option<String>,
 }
 
 /// A slow command: when it was executed, in milliseconds since 1970, and its duration in microseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct SlowReport {
+pub(super) struct SlowReport {
     at: u64,
     micros: u64,
     command: String,
+    /// The name of the client, or else its address.
+    client: Option<String>,
 }
 
 /// A change of the leader; see [`LeaderChange`].
@@ -120,7 +128,8 @@ impl From<&SlowCommand> for SlowReport {
     fn from(slow: &SlowCommand) -> SlowReport {
         let words: Vec<String> = slow.words.iter().map(|word| word.escape_ascii().to_string()).collect();
         let command = words.join(" ").chars().take(COMMAND_CHARACTERS).collect();
-        SlowReport { at: slow.at.0, micros: slow.duration.0, command }
+        let client = printable(if slow.name.is_empty() { slow.address.as_bytes() } else { &slow.name });
+        SlowReport { at: slow.at.0, micros: slow.duration.0, command, client: Some(client) }
     }
 }
 
@@ -132,16 +141,19 @@ impl From<&LeaderChange> for ChangeReport {
 }
 
 impl Report {
-    /// The report of this node.
-    fn new(node: &NodeInfo) -> Report {
+    /// The report of this node, without its history and its busiest commands.
+    pub(super) fn new(node: &NodeInfo, cluster: &ClusterView<'_>) -> Report {
         let (statistics, process) = (node.statistics.borrow(), (node.process.info)());
         let members = node.members.iter().map(|member| MemberReport {
             id: member.id.0,
             role: member.role().to_owned(),
             address: member.address.clone(),
+            client_address: Some(member.client_address.to_string()).filter(|address| !address.is_empty()),
         });
         let mut slow: Vec<&SlowCommand> = statistics.slow_log.entries().collect();
         slow.sort_by_key(|entry| Reverse(entry.duration));
+        let backup =
+            cluster.last_backup().map(|backup| BackupReport { at: backup.at.0, bytes: backup.bytes });
         Report {
             node: node.id.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -168,59 +180,68 @@ impl Report {
             syncs: statistics.syncs.counts().to_vec(),
             slow: slow.into_iter().take(SLOW_COMMANDS).map(SlowReport::from).collect(),
             changes: statistics.last_leader_changes.iter().map(ChangeReport::from).collect(),
+            cluster: Some(node.cluster.to_string()),
+            cluster_version: Some(node.version.0),
+            clients_limit: Some(node.clients.connected_max),
+            key_memory: Some(MemoryReport {
+                used: node.keyspace.memory,
+                limit: Some(node.keyspace.memory_limit.bytes).filter(|bytes| *bytes > 0),
+                policy: node.keyspace.memory_limit.policy.name().to_owned(),
+                evicted_keys: node.keyspace.key_counts.evicted,
+            }),
+            backups: Some(backup.into_iter().collect()),
+            etcd: cluster.etcd_counts(),
+            busiest: None,
+            history: None,
         }
+    }
+
+    /// The report for another node. Older samples are omitted if it would be too long.
+    pub(super) fn into_message(mut self) -> String {
+        loop {
+            let text = serde_json::to_string(&self).expect("a report has only texts and numbers");
+            match &mut self.history {
+                Some(samples) if text.len() > REPORT_BYTES_MAX && !samples.is_empty() => {
+                    samples.drain(..samples.len().div_ceil(2));
+                }
+                _ => return text,
+            }
+        }
+    }
+
+    /// The report of another node; `None` if it is too long or invalid.
+    pub(super) fn from_message(text: &str) -> Option<Report> {
+        (text.len() <= REPORT_BYTES_MAX).then(|| serde_json::from_str(text).ok())?
     }
 }
 
-/// The reply to the dashboard.
-#[derive(Serialize)]
-struct ClusterReport {
-    /// The node that answers.
-    node: u16,
-    /// Whether the user may see slow commands.
-    shows_commands: bool,
-    nodes: Vec<Report>,
+/// The beginning of a key or a name, in printable ASCII.
+pub(super) fn printable(name: &[u8]) -> String {
+    let dots = if name.len() > NAME_BYTES { "..." } else { "" };
+    format!("{}{dots}", name[..name.len().min(NAME_BYTES)].escape_ascii())
 }
 
-impl Reports {
-    /// The response with the latest reports of all nodes. Also requests new reports, for the next call.
-    pub(super) fn respond(
-        &mut self,
-        now: Now,
-        info: &NodeInfo,
-        shows_commands: bool,
-        cluster: &mut ClusterView<'_>,
-    ) -> Response {
-        if self.asked_at.is_none_or(|at| now.monotonic - at >= INTERVAL) {
-            self.asked_at = Some(now.monotonic);
-            info.members.iter().for_each(|member| cluster.request_report(member.id));
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_that_an_earlier_release_lacks_are_null() {
+        let report =
+            Report::from_message(r#"{"node":2,"keys":7,"members":[{"id":2}]}"#).expect("it is valid");
+        let json = serde_json::to_value(report).expect("it is valid");
+        for field in ["history", "busiest", "key_memory", "backups", "etcd", "clients_limit"] {
+            assert_eq!(json.get(field), Some(&serde_json::Value::Null), "{field}");
         }
-        self.received.retain(|id, (at, _)| {
-            now.monotonic - *at < AGE_MAX && info.members.iter().any(|member| member.id == *id)
-        });
-        let others = self.received.values().map(|(_, report)| report.clone());
-        let mut nodes: Vec<Report> = std::iter::once(Report::new(info)).chain(others).collect();
-        if !shows_commands {
-            nodes.iter_mut().for_each(|report| report.slow.clear());
-        }
-        Response::json(Status::Ok, &ClusterReport { node: cluster.id().0, shows_commands, nodes })
+        assert_eq!(json["keys"], 7);
     }
 
-    /// Another node has sent its report. Ignores reports that were not requested, so that they use no memory.
-    pub(super) fn receive(&mut self, now: Now, from: NodeId, text: &str) {
-        let is_expected = self.asked_at.is_some_and(|at| now.monotonic - at < AGE_MAX);
-        if is_expected
-            && text.len() <= REPORT_BYTES_MAX
-            && let Ok(report) = serde_json::from_str::<Report>(text)
-            && report.node == from.0
-        {
-            self.received.insert(from, (now.monotonic, report));
-        }
+    #[test]
+    fn a_report_that_is_too_long_loses_its_oldest_samples() {
+        let history = (0..5_000).map(|at| Sample { at, ..Sample::default() }).collect();
+        let message = Report { history: Some(history), ..Report::default() }.into_message();
+        let history = Report::from_message(&message).and_then(|report| report.history).expect("it fits");
+        assert!(history[0].at > 0);
+        assert_eq!(history.last().map(|sample| sample.at), Some(4_999));
     }
-}
-
-/// Sends a report about this node to another node that has requested it.
-pub fn send_report(now: Now, to: NodeId, cluster: &mut ClusterView<'_>) {
-    let report = serde_json::to_string(&Report::new(&cluster.info(now)));
-    cluster.send_report(to, report.expect("a report has only texts and numbers"));
 }

@@ -536,8 +536,7 @@ impl Client {
             return statistics.record(now.monotonic, &mut self.session.counts, Span(0));
         };
         let latency = now.monotonic - began;
-        let latencies = if is_write { &mut statistics.writes } else { &mut statistics.reads };
-        latencies.record(latency.0, 1);
+        statistics.record_latency(is_write, latency);
         if statistics.slow_log.is_slow(latency) {
             statistics.slow_log.add(self.describe_batch(now, latency, bounds));
         }

@@ -1,0 +1,155 @@
+// The state of the cluster, and its tables. Their argument `cluster` is the result of `summarize`.
+
+const panel = id => element(id).lastElementChild
+const lastSample = report => report.history?.at(-1)
+// The share of the memory limit above which the page warns, unless keys are evicted.
+const MEMORY_WARNING = 0.9
+
+// Shows whether the cluster works, and how many more failures it survives.
+function showState({ reports, leader, members, memory }) {
+  const spare = leader?.tolerated_failures, voters = members.filter(it => it.role != "learner").length
+  const isMemoryLow = memory?.limit && memory.policy == "noeviction"
+    && memory.used > memory.limit * MEMORY_WARNING
+  const warnings = [
+    ...members.filter(member => !member.report).map(member => `Node ${member.id} does not answer.`),
+    ...reports.filter(report => report.is_disk_full).map(report => `The disk of node ${report.node} is full.`),
+    ...isMemoryLow ? ["The keys are near the memory limit, at which writes are rejected."] : [],
+  ]
+  // Also a warning if fewer voters can fail than when all of them work.
+  element("state").className = spare == null ? "bad"
+    : spare < Math.floor((voters - 1) / 2) || warnings.length ? "warn" : "good"
+  const since = leader?.changes[0]?.at
+  fill(element("headline"), !leader ? "No leader: the cluster cannot serve commands"
+    : since ? `Node ${leader.node} has been the leader for ${duration((leader.time - since) / 1000)}`
+    : `Node ${leader.node} is the leader`)
+  const tolerated = spare == null
+    ? "Writes are impossible: too many voters are down, far behind or have full disks."
+    : spare > 0 ? `The cluster survives ${spare} more ${spare == 1 ? "failure" : "failures"}.`
+    : voters < 3 ? "The failure of a voter stops the cluster." : "The next failure stops the cluster."
+  fill(element("details"), [tolerated, ...warnings].join(" "))
+}
+
+function tile(name, value, ...details) {
+  const made = make("section", "", make("small", "", name), make("b", "", value), make("small", "", ...details))
+  made.dataset.label = name
+  return made
+}
+function memoryTile(memory) {
+  const name = "Memory of the keys"
+  if (!memory?.limit) return tile(name, bytes(memory?.used), memory ? "no limit" : "")
+  const share = memory.used / memory.limit, evicts = memory.policy != "noeviction"
+  const meter = Object.assign(make("meter"), { value: share, high: evicts ? 1 : MEMORY_WARNING })
+  return tile(name, bytes(memory.used), meter, `${Math.round(share * 100)}% of ${bytes(memory.limit)}`,
+    evicts ? `, ${compact(memory.evicted_keys)} evicted (${memory.policy})` : "")
+}
+// A node knows only the backups that were read from it since its start.
+function backupTile({ reports, members, now }) {
+  const all = reports.flatMap(report => (report.backups ?? []).map(it => ({ ...it, node: report.node })))
+  const last = all.sort((one, other) => other.at - one.at)[0], name = "Last backup"
+  if (last) {
+    const age = duration((now - last.at) / 1000).split(" ").slice(0, 2).join(" ")
+    return tile(name, age + " ago", `${bytes(last.bytes)} from node ${last.node}`)
+  }
+  if (members.some(member => !member.report?.backups)) return tile(name, NO_DATA, "not all nodes report it")
+  return tile(name, NO_DATA, "none in the last " + duration(Math.min(...reports.map(it => it.uptime))))
+}
+function showTiles(cluster) {
+  const { reports, newest } = cluster, last = reports.map(lastSample)
+  const latencyTile = (name, field) => {
+    const [median, high] = [0, 1].map(place => highest(last.map(sample => sample?.[field]?.[place])))
+    const details = high == null ? "no data in the last 10 s" : "median; 99%: " + latency(high)
+    return tile(name, latency(median), details)
+  }
+  const errors = total(last.map(sample => sample?.q[1]))
+  fill(element("tiles"),
+    tile("Commands per second", number(total(reports.map(report => report.commands_per_second))),
+      errors == null ? "" : plural(errors, "error") + " per second"),
+    latencyTile("Read latency", "r"), latencyTile("Write latency", "w"), memoryTile(cluster.memory),
+    tile("Keys", number(newest.keys), plural(total(reports.map(report => report.clients)), "client")),
+    backupTile(cluster))
+}
+
+function showNodes(cluster) {
+  const { leader, members } = cluster, reported = value => ({ report }) => report && value(report)
+  const address = ({ client_address, address }) => make("span", "", client_address ?? NO_DATA,
+    make("small", "", address ? "peers: " + address.replace(/^(unix:).{2,}(.{16})$/, "$1…$2") : ""))
+  fill(panel("nodes"), table([
+    ["node", ({ id }) => make("span", "", swatch(colorOf(cluster, id)), id), "left"],
+    ["role", ({ report }) => report?.role ?? "no answer", "left"],
+    ["address", address, "left"],
+    ["version", reported(it => it.version), "left"],
+    ["entries behind", ({ id }) => number(leader?.lags[id])],
+    ["commands/s", reported(it => number(it.commands_per_second))],
+    ["clients", reported(it => number(it.clients)
+      + (it.clients_limit ? " of " + compact(it.clients_limit) : ""))],
+    ["keys", reported(it => number(it.keys))],
+    ["process memory", reported(it => bytes(it.memory || null))],
+    ["log", reported(it => bytes(it.log_bytes))],
+    ["snapshot", reported(it => bytes(it.snapshot_bytes || null))],
+    ["disk free", reported(it => it.disk_size ? bytes(it.disk_free) : null)],
+    ["running for", reported(it => duration(it.uptime))],
+  ], members, member => member.report ? "" : "bad"))
+}
+
+function showBusiest({ reports, members }) {
+  const all = reports.flatMap(report => report.busiest ?? [])
+  const rows = [...new Set(all.map(command => command.name))].map(name => {
+    const sum = value => total(all.filter(command => command.name == name).map(value))
+    const rate = sum(it => it.per_second), micros = rate ? sum(it => it.micros * it.per_second) / rate : null
+    return { name, rate, micros, errors: sum(it => it.errors_per_second) }
+  }).sort((one, other) => other.rate - one.rate).slice(0, 8)
+  const missing = members.filter(member => !member.report?.busiest).map(member => "node " + member.id)
+  fill(panel("busiest"), !rows.length ? note("No commands.") : table([
+    ["command", it => make("code", "", it.name.replace("|", " ").toUpperCase()), "left"],
+    ["calls/s", it => number(it.rate)], ["errors/s", it => number(it.errors)],
+    // Commands that are answered in the turn in which they arrive are not measured.
+    ["mean latency", it => latency(it.micros || null)],
+  ], rows), missing.length ? note(`No data from ${missing.join(", ")}.`) : "")
+}
+
+function showStreams({ streams: found }) {
+  if (!found) return fill(panel("streams"), note("To see them, a user needs the permission for XINFO GROUPS."))
+  // One row for each group, and one for a stream without groups.
+  const rows = found.streams.flatMap(stream => (stream.groups.length ? stream.groups : [{}])
+    .map((group, place) => ({ ...group, stream: place ? null : stream })))
+  const key = ({ key, database, groups, group_count }) => make("span", "", make("code", "", key),
+    make("small", "", [database && "database " + database,
+      group_count > groups.length && group_count + " groups"].filter(Boolean).join(", ")))
+  const remark = !found.is_complete ? "The search of all keys is in progress."
+    : found.has_more ? "There are more streams." : rows.length ? "" : "No streams."
+  fill(panel("streams"), !rows.length ? "" : table([
+    ["key", ({ stream }) => stream ? key(stream) : "", "left"],
+    ["length", ({ stream }) => stream ? number(stream.length) : ""],
+    ["group", ({ name, consumers }) => name == null ? null
+      : make("span", "", make("code", "", name), make("small", "", plural(consumers, "consumer"))), "left"],
+    ["lag", it => number(it.lag)], ["pending", it => number(it.pending)],
+  ], rows), remark && note(remark))
+}
+
+function showEtcd({ reports, members }) {
+  const counts = reports.map(report => report.etcd).filter(Boolean)
+  element("etcd").hidden = !counts.length
+  if (!counts.length) return
+  const { keys, leases, revision } = counts.sort((one, other) => other.revision - one.revision)[0]
+  fill(element("etcd").querySelector("small"), `${plural(keys, "key")}, ${plural(leases, "lease")}`,
+    revision == null ? "" : ", revision " + number(revision))
+  const ofNode = ({ id, report }) => ["node " + id, field => number(report?.etcd?.[field])]
+  fill(panel("etcd"), table([["", field => field, "left"], ...members.map(ofNode),
+    ["total", field => number(total(counts.map(it => it[field])))]], ["watches", "connections"]))
+}
+
+function showSlow({ reports, shows_commands }) {
+  const all = reports.flatMap(report => report.slow.map(entry => ({ node: report.node, ...entry })))
+  const items = all.sort((one, other) => other.micros - one.micros).slice(0, 6).map(entry =>
+    make("li", "", make("b", "", latency(entry.micros)), " ", make("code", "", entry.command),
+      make("div", "soft", `${dateAndTime(entry.at)}, node ${entry.node}`,
+        entry.client ? ", client " + entry.client : "")))
+  fill(panel("slow"), ...items.length ? items : [make("li", "soft", shows_commands ? "No command was slow."
+    : "To see them, a user needs the permission for SLOWLOG.")])
+}
+
+function showChanges({ changes }) {
+  fill(panel("changes"), ...changes.slice(0, 6).map(change =>
+    make("li", "", `Node ${change.leader} became the leader: ${change.cause}.`,
+      make("div", "soft", `${dateAndTime(change.at)}, term ${change.term}`))))
+}

@@ -2,24 +2,76 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate::util::limits;
 use quorate::{commands, raft};
 
-/// All Rust sources below a folder, as one text.
-fn sources(folder: &Path) -> String {
+/// All files below a folder that have this extension.
+fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).expect("a folder of the repository");
-    let text = |path: &Path| match path.extension() {
-        _ if path.is_dir() => sources(path),
-        Some(kind) if kind == "rs" => fs::read_to_string(path).expect("a source file"),
-        _ => String::new(),
+    let found = |path: PathBuf| match path.extension() {
+        _ if path.is_dir() => files(&path, extension),
+        Some(kind) if kind == extension => vec![path],
+        _ => Vec::new(),
     };
-    entries.map(|entry| text(&entry.expect("a file").path())).collect()
+    entries.flat_map(|entry| found(entry.expect("a file").path())).collect()
 }
 
-fn read(file: &str) -> String {
+/// All Rust sources below a folder, as one text.
+fn sources(folder: &Path) -> String {
+    files(folder, "rs").into_iter().map(read).collect()
+}
+
+fn read(file: impl AsRef<Path>) -> String {
     fs::read_to_string(file).expect("a file of the repository")
+}
+
+/// A page without its blocks of code.
+fn prose(page: &str) -> String {
+    page.split("```").step_by(2).collect()
+}
+
+/// Whether a page has a heading to which links refer with this name.
+fn has_heading(page: &Path, anchor: &str) -> bool {
+    let is_kept = |letter: char| letter.is_alphanumeric() || "-_ ".contains(letter);
+    let name = |heading: &str| heading.to_lowercase().replace(|it| !is_kept(it), "").trim().replace(' ', "-");
+    prose(&read(page)).lines().any(|line| line.starts_with('#') && name(line) == anchor)
+}
+
+/// The relative links of a page that lead nowhere, and the paths like `src/...` that do not exist.
+fn broken_references(page: &Path, text: &str) -> Vec<String> {
+    let text = prose(text);
+    let is_broken = |link: &&str| {
+        let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let target = if file.is_empty() { page.to_owned() } else { page.with_file_name(file) };
+        !link.contains("://") && !(target.exists() && (anchor.is_empty() || has_heading(&target, anchor)))
+    };
+    let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next()).filter(is_broken);
+    let is_missing = |path: &&str| {
+        ["src/", "tests/", "docs/"].iter().any(|folder| path.starts_with(folder))
+            && !path.contains([' ', '*'])
+            && !Path::new(path).exists()
+    };
+    links.chain(text.split('`').skip(1).step_by(2).filter(is_missing)).map(str::to_owned).collect()
+}
+
+#[test]
+fn links_and_paths_lead_somewhere() {
+    let mut pages = files(Path::new("docs"), "md");
+    pages
+        .extend(["README.md", "CHANGELOG.md", "fuzz/README.md", "tests/golden/README.md"].map(PathBuf::from));
+    let broken = pages.iter().map(|page| (page, broken_references(page, &read(page))));
+    let broken: Vec<_> = broken.filter(|(_, references)| !references.is_empty()).collect();
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn broken_links_and_paths_are_found() {
+    let text = "[a](../README.md#limits) [b](#sizing) [c](https://d) `src/lib.rs` \
+                [e](README.md) [f](../README.md#none) `src/none.rs`";
+    let broken = broken_references(Path::new("docs/choosing.md"), text);
+    assert_eq!(broken, ["README.md", "../README.md#none", "src/none.rs"]);
 }
 
 /// The words of a text that name a rule or an invariant: a letter of these and one or two digits.

@@ -43,7 +43,7 @@ class Step(NamedTuple):
 CARGO_TEST = ["cargo", "test", "--profile", "checked", "--locked", "--all-features",
               "--target-dir", "target"]
 TESTS = CARGO_TEST + ["--test", "*"]
-# The unit tests are a second copy of the whole library. Optimizing it takes longer than it saves.
+# The unit tests are a second copy of each crate. Optimizing them takes longer than it saves.
 UNOPTIMIZED = (("CARGO_PROFILE_CHECKED_OPT_LEVEL", "0"),
                ("CARGO_PROFILE_CHECKED_CODEGEN_UNITS", "16"))
 BINARIES = ((build.FOLDER_VARIABLE, "target/checked"),)

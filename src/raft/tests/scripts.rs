@@ -1,6 +1,6 @@
 //! Golden scripts: commands, each followed by everything that happened. Each file describes one situation.
 //!
-//! A file in `tests/scripts/raft` contains lines `> command`, each followed by the actions of the cluster,
+//! A file in `scripts/raft` contains lines `> command`, each followed by the actions of the cluster,
 //! and comments that start with `#`. The test executes the commands and compares the output. After an
 //! intended change, `UPDATE_SCRIPTS=1 cargo test --test scripts` rewrites all files. Read every changed line
 //! before you commit it, because each is a decision of the consensus core, and check that the comments are

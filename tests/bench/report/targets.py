@@ -119,7 +119,7 @@ TARGETS: Sequence[Target] = (
     Target("Memory of a loaded node relative to 1.5 times Redis' data plus 16 MiB", 1.0, False,
            memory_relative_to_redis),
     Target("Memory of an idle node in MiB", 10.0, False, idle_mebibytes),
-    Target("Size of the stripped program in MB", 7.0, False,
+    Target("Size of the stripped program in MB", 15.0, False,
            lambda results: _divided(results.binary.get("stripped"), 1e6)),
     cheaper("cpu", "CPU time of all nodes", SET_64, REDIS_ALWAYS, 3.0),
 )

@@ -446,9 +446,15 @@ fn cli_has_the_options_of_redis_cli() {
     assert!(code == Some(0) && output.ends_with("errors: 0, replies: 5001\n"), "{output}");
     let (code, keys) = ask("-n 2 --scan --pattern k* --count 700", "");
     assert_eq!((code, keys.lines().count()), (Some(0), 5_000));
-    for (input, replies) in
-        [("ping\n*2\r\n$3\r\nGET\r\n", 1), ("incr h\nping\n", 2), ("subscribe a\nping\n", 0)]
-    {
+    assert_eq!(ask("", "\u{feff}ping\r\n"), success("PONG\n"));
+    assert_eq!(ask("--pipe", "\u{feff}multi\r\nping\r\nexec\r\n").0, Some(0));
+    for (input, replies) in [
+        ("ping\n*2\r\n$3\r\nGET\r\n", 1),
+        ("incr h\nping\n", 2),
+        ("subscribe a\nping\n", 0),
+        ("multi\nping\n", 2),
+        ("multi\nincr h\nexec\n", 3),
+    ] {
         let (code, output) = ask("--pipe", input);
         assert!(code == Some(1) && output.ends_with(&format!("errors: 1, replies: {replies}\n")), "{output}");
     }

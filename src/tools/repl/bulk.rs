@@ -48,6 +48,8 @@ pub(super) fn scan(
 /// `false` if there was an error.
 pub(super) fn pipe(client: &mut Client) -> Result<bool, Failure> {
     let mut stdin = BufReader::with_capacity(BATCH_BYTES, io::stdin().lock());
+    input::skip_byte_order_mark(&mut stdin)?;
+    let mut is_in_transaction = false;
     let (mut batch, mut unanswered, mut replies, mut errors) = (Vec::new(), 0, 0_u64, 0_u64);
     let end = loop {
         let request = read_request(&mut stdin);
@@ -56,6 +58,11 @@ pub(super) fn pipe(client: &mut Client) -> Result<bool, Failure> {
         {
             batch.extend(encode(words));
             unanswered += 1;
+            match words[0].to_ascii_lowercase().as_slice() {
+                b"multi" => is_in_transaction = true,
+                b"exec" | b"discard" | b"reset" => is_in_transaction = false,
+                _ => {}
+            }
         }
         // If stdin has no more bytes for now, its next ones can take long.
         if batch.len() >= BATCH_BYTES || stdin.buffer().is_empty() || request.is_err() {
@@ -78,6 +85,10 @@ pub(super) fn pipe(client: &mut Client) -> Result<bool, Failure> {
             errors += 1;
         }
     }
+    if is_in_transaction {
+        eprintln!("quorate: the last MULTI has no EXEC, so its commands were not executed");
+        errors += 1;
+    }
     show(&format!("errors: {errors}, replies: {replies}\n"))?;
     Ok(errors == 0)
 }
@@ -89,7 +100,9 @@ fn exchange(client: &mut Client, requests: &[u8], mut count: u64) -> io::Result<
     while count > 0 {
         let reply = client.receive()?;
         count -= u64::from(!reply.is_invalidation());
-        if let Some(error) = reply.error() {
+        // The errors of a transaction are inside the reply to EXEC.
+        let elements = if let Value::Aggregate(_, elements) = &reply { &elements[..] } else { &[] };
+        for error in elements.iter().chain([&reply]).filter_map(Value::error) {
             eprintln!("{}", String::from_utf8_lossy(error));
             errors += 1;
         }

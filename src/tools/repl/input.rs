@@ -2,10 +2,17 @@
 
 use std::io::{self, BufRead, Read};
 
+use quorate_base::text::without_byte_order_mark;
 use quorate_console::Failure;
 
 /// Longest line or argument in bytes: that of a value in Redis.
 const BYTES_MAX: u64 = 512 << 20;
+
+/// Skips the mark with which some editors begin a file.
+pub(super) fn skip_byte_order_mark(stdin: &mut impl BufRead) -> Result<(), Failure> {
+    let length = stdin.fill_buf().map(|bytes| bytes.len() - without_byte_order_mark(bytes).len());
+    check(length.inspect(|length| stdin.consume(*length)))
+}
 
 /// Reads a line with its end. `None` at the end of the input.
 pub(super) fn read_line(stdin: &mut impl BufRead) -> Result<Option<Vec<u8>>, Failure> {

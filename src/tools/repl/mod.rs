@@ -212,6 +212,7 @@ impl Repl {
 
     /// Executes the commands on stdin, one per line, until stdin ends or stdout is closed.
     fn run_script(&mut self) -> Result<(), Failure> {
+        input::skip_byte_order_mark(&mut io::stdin().lock())?;
         while let Some(line) = input::read_line(&mut io::stdin().lock())? {
             match words_of(&line) {
                 None => {

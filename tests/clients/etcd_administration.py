@@ -3,6 +3,8 @@
 The same commands are sent to three members of etcd and to three nodes, and the output is compared.
 """
 
+from __future__ import annotations
+
 import json
 import os
 import re

@@ -12,6 +12,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable
+from itertools import zip_longest
 
 from cluster.ports import HOST
 
@@ -299,7 +300,7 @@ def check(ctl: Etcdctl, etcd: Etcdctl, one: Callable[[Etcdctl], list[str]]) -> s
     """Says what differs, or nothing."""
     wanted, found = one(etcd), one(ctl)
     different = [f"etcd {theirs!r}, quorate {ours!r}"
-                 for theirs, ours in zip(wanted, found, strict=True) if theirs != ours]
+                 for theirs, ours in zip_longest(wanted, found) if theirs != ours]
     return "; ".join(different)
 
 

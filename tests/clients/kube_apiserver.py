@@ -5,6 +5,8 @@ Meanwhile, another client of each node reads and writes a key, and measures its 
 Afterwards, lists and watches must work, and the cluster must still be in the same term.
 """
 
+from __future__ import annotations
+
 import base64
 import http.client
 import json

@@ -2,6 +2,8 @@
 output.
 """
 
+from __future__ import annotations
+
 import os
 import sys
 from concurrent.futures import Future, ThreadPoolExecutor

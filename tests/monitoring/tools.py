@@ -64,7 +64,7 @@ def check_stat(node: Node) -> None:
     process.terminate()
     process.wait()
     os.close(controller)
-    row = re.search(rb"\n(\d+) +(\S+)M +(\d+) +(\d+) +(\d+) \(\+\d+\) +(\d+)", text)
+    row = re.search(rb"\n(\d+) +(\S+)[BKM] +(\d+) +(\d+) +(\d+) \(\+\d+\) +(\d+)", text)
     expect_true("a row of numbers: %r" % text, row is not None)
     keys = int(re.match(r"keys=(\d+)", info(node)["db0"]).group(1))
     expect("keys", int(row.group(1)), keys)

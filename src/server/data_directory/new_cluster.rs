@@ -63,9 +63,9 @@ pub fn next_steps(data: &Path, id: NodeId) -> String {
     format!(
         "It is a new cluster with one node. Start it with its usual settings:\n  \
          quorate serve --id {id} --data {data} ...\n\
-         To add a node, start it with an empty directory, and run RAFT.ADD on the first one:\n  \
+         To add a node, start it with an empty directory, and add it on the first one:\n  \
          quorate serve --id {second_id} --data DIR --join ...\n  \
-         quorate cli RAFT.ADD {second_id} tcp:HOST:PORT\n",
+         quorate member add {second_id} tcp:HOST:PORT\n",
         id = id.0,
         data = shell_word(data.as_os_str().as_encoded_bytes())
     )

@@ -54,6 +54,8 @@ def check_exporter(node: Node) -> None:
 
 def check_stat(node: Node) -> None:
     """redis-cli --stat shows keys, memory, clients, and the number of requests."""
+    with Connection(node.client_socket, 10.0) as connection:
+        connection.ask("SET", "key", "value")  # The load may not have written it yet.
     controller, terminal = pty.openpty()
     process = subprocess.Popen(["redis-cli", "-p", str(node.client_port), "-i", "0.1", "--stat"],
                                stdin=subprocess.DEVNULL, stdout=terminal, stderr=terminal)

@@ -39,6 +39,7 @@ mod faults {
     mod full_disk;
     mod golden;
     mod greedy_clients;
+    mod hidden_failover;
     mod hostile_clients;
     mod http;
     mod http2_clients;

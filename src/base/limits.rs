@@ -210,8 +210,9 @@ pub const CLIENT_SESSIONS_MAX: usize = 1024;
 /// for two of the largest entries, and for small ones.
 pub const UNCOMMITTED_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX + (16 << 20);
 
-/// Maximum number of pending requests on a node. Further ones are rejected.
-pub const PENDING_REQUESTS_MAX: usize = 16 << 10;
+/// Maximum number of pending requests on a leader. Further ones are rejected. After an election, all clients
+/// of all nodes can send one at the same time.
+pub const PENDING_REQUESTS_MAX: usize = 128 << 10;
 
 /// Maximum number of nodes in a new cluster. When a member is added later, a lower limit applies:
 /// `MEMBERS_MAX` in `raft/membership.rs`.
@@ -324,12 +325,13 @@ pub const SUBSCRIPTIONS_BYTES_MAX: usize = 64 << 20;
 /// the node tells clients to remove some keys from their caches.
 pub const TRACKED_BYTES_MAX: usize = 128 << 20;
 
-/// Maximum number of requests that a node queues while no leader is known. Further ones are rejected.
-pub const QUEUED_REQUESTS_MAX: usize = 1_000;
+/// Maximum number of requests that a node queues while no leader is known. Further ones are rejected. There
+/// is room for every connection of both ports for clients, and for more calls on those of etcd.
+pub const QUEUED_REQUESTS_MAX: usize = 4 * CLIENT_CONNECTIONS_MAX;
 
 /// Maximum size of the requests that a node queues while no leader is known, in bytes. Only the last
 /// request may exceed it.
-pub const QUEUED_BYTES_MAX: usize = 16 << 20;
+pub const QUEUED_BYTES_MAX: usize = 64 << 20;
 
 /// Maximum number of reports in the queue from the storage threads to the node thread, and of requests in the
 /// queue of the log thread.

@@ -66,8 +66,8 @@ pub use acl::{
 };
 pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
-    Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password, new_version,
-    new_wall_offset, password_reset, replica_count, transaction, unblocking, without_growth,
+    Attempt, Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password,
+    new_version, new_wall_offset, password_reset, replica_count, transaction, unblocking, without_growth,
 };
 pub use cluster_settings::{cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};

@@ -36,7 +36,8 @@ pub enum End {
     Timeout,
     /// `CLIENT UNBLOCK id ERROR`: the reply is the error of that command.
     Error,
-    /// This node shuts down: the reply is an error.
+    /// This node shuts down: there is no reply, as in Redis. The connection ends with the node, and the
+    /// client sends its command to another one.
     Shutdown,
 }
 
@@ -228,7 +229,7 @@ impl Group {
                 BlockingEvent::Removed(command) => {
                     if let Some(request) = self.blocked.take(number) {
                         let outcome = outcome_of_removal(request.end, request.until, &command);
-                        self.finish(request.client, outcome);
+                        self.pending.outcomes.extend(request.client.zip(outcome));
                     }
                 }
             }
@@ -246,7 +247,7 @@ impl Group {
     /// A command of this node has entered the queue. If its client does not wait any more, the wait ends at
     /// once, which removes the command.
     fn begin_to_wait(&mut self, now: Instant, number: RequestNumber) {
-        let pending = self.pending.requests.remove(&number);
+        let pending = self.pending.remove(number);
         let until = pending.as_ref().and_then(|pending| pending.blocks_until).unwrap_or(now);
         let client = pending.map(|pending| pending.client);
         self.blocked.add(number, client, until);
@@ -270,18 +271,18 @@ impl Group {
 
 /// The outcome of a command that was removed from the queue. If `end` is `None`, this node did not ask for
 /// the removal: the leader had lost the connection to this node. Then the command is sent again.
-fn outcome_of_removal(end: Option<End>, until: Instant, command: &[u8]) -> Outcome {
+fn outcome_of_removal(end: Option<End>, until: Instant, command: &[u8]) -> Option<Outcome> {
     let reply = match end {
         Some(End::Timeout) => Value::NilArray,
         Some(End::Error) => Value::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
-        Some(End::Shutdown) => Value::Error("TRYAGAIN nothing was done: this node is shutting down".into()),
+        Some(End::Shutdown) => return None,
         None => {
             let commands = quorate_commands::Batch::try_from(command.to_vec()).unwrap_or_default();
             let batch = ClientBatch { blocks_until: Some(until), ..ClientBatch::new(commands) };
-            return Outcome::Partial(Vec::new(), Box::new(batch));
+            return Some(Outcome::Partial(Vec::new(), Box::new(batch)));
         }
     };
-    Outcome::Done(vec![reply])
+    Some(Outcome::Done(vec![reply]))
 }
 
 #[cfg(test)]
@@ -315,7 +316,7 @@ mod tests {
         assert_eq!((due(&mut blocked, 250), blocked.len()), ((vec![1], 0), 1));
         let request = blocked.take(RequestNumber(1)).expect("it waits");
         let outcome = outcome_of_removal(request.end, request.until, b"");
-        assert!(matches!(outcome, Outcome::Done(values) if values == [Value::NilArray]));
+        assert!(matches!(outcome, Some(Outcome::Done(values)) if values == [Value::NilArray]));
         assert_eq!(blocked.deadline(), None, "without a timeout there is nothing to do");
     }
 
@@ -345,7 +346,8 @@ mod tests {
     #[test]
     fn a_client_that_was_removed_without_a_reason_waits_again() {
         let command = quorate_commands::Batch::one(&["blpop", "a", "0"]);
-        let Outcome::Partial(values, batch) = outcome_of_removal(None, Instant(5), command.as_bytes()) else {
+        let Some(Outcome::Partial(values, batch)) = outcome_of_removal(None, Instant(5), command.as_bytes())
+        else {
             panic!("the command is sent again")
         };
         assert!(

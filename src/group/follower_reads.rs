@@ -136,7 +136,7 @@ impl Group {
                 Some(answer) => self.handle_answer(now, &answer, reads, peers),
                 // A new leader does not know the question.
                 None if asked != leader => {
-                    self.pending.forget(number);
+                    self.pending.remove(number);
                     self.submit_all(now, reads, peers);
                 }
                 None => self.reads.question = Some(Question { number, leader: asked, reads }),

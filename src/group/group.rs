@@ -1,11 +1,10 @@
 //! One Raft group: its replica, the requests of this node's clients, and the snapshot schedule.
 //!
 //! Any node accepts any command. If this node leads, its replica executes the command; otherwise the command
-//! is sent to the leader, once, and the reply comes back the same way.
+//! is sent to the leader (see `forwarding`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_base::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Access, AuthenticatedUser};
 use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, StorageRead, StoredData};
@@ -21,7 +20,7 @@ use super::backup::{
 };
 use super::blocking::BlockedRequests;
 use super::peers::{PeerMessage, Peers};
-use super::pending::{BUSY, DISK_FULL, PendingRequests, UNCERTAIN};
+use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::request::{Requester, check_administration};
 use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
 use crate::{
@@ -55,7 +54,7 @@ pub struct Group {
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
     has_flushed: bool,
     /// Whether a request was submitted since the replica's last turn began, so that it needs another turn.
-    has_new_requests: bool,
+    pub(crate) has_new_requests: bool,
     /// The clock reading of this turn. Every message to another replica contains it.
     clocks: ClockReading,
     /// Whether the log's disk is full.
@@ -141,7 +140,7 @@ impl Group {
     /// Whether this leader rejects a write because of full disks: if its own disk is full, or if fewer than a
     /// majority of the nodes have space. A retried write that was executed before is not rejected: its client
     /// gets the stored reply.
-    fn rejects_write(&self, request: &Request) -> bool {
+    pub(crate) fn rejects_write(&self, request: &Request) -> bool {
         let was_executed =
             request.once.as_ref().is_some_and(|id| self.replica.store().recorded_replies(id).is_some());
         if request.batch.is_read_only() || was_executed {
@@ -220,12 +219,18 @@ impl Group {
     /// request or the reply to one.
     pub fn receive(&mut self, now: Now, from: NodeId, message: PeerMessage, peers: &mut Peers) {
         match message {
-            PeerMessage::Request(_, Request { batch, .. })
-                if batch.size() > FORWARDED_BYTES_MAX || batch.len() > FORWARDED_COMMANDS_MAX =>
-            {
-                peers.reject_sender(from, "invalid message: it forwards a request that is too large");
+            PeerMessage::Request(number, request) => {
+                self.receive_request(now, (from, number, None), request, peers);
             }
-            PeerMessage::Request(number, request) => self.receive_request(now, from, number, request, peers),
+            PeerMessage::Write(number, term, request) => {
+                self.receive_request(now, (from, number, Some(term)), request, peers);
+            }
+            PeerMessage::Withdraw(first, last, term) => {
+                if let Some(index) = self.replica.withdraw(now, from, first..=last, term) {
+                    peers.send_short(from, &PeerMessage::Withdrawn(last, index));
+                }
+            }
+            PeerMessage::Withdrawn(last, index) => self.pending.forwarded.confirm_withdrawal(last, index),
             PeerMessage::ReadIndex(number, term) => {
                 self.questions += 1;
                 self.replica.on(now, Event::ReadIndex(from, number, term));
@@ -233,20 +238,24 @@ impl Group {
             PeerMessage::Admin(number, admin, user) => {
                 self.administrate(now, ReplyTo::Peer(from, number), admin, user.as_ref());
             }
-            PeerMessage::Response(number, response) if self.pending.was_sent_to(number, from) => {
+            PeerMessage::Response(attempt, response) => {
                 self.activity += 1;
                 let executed = self.executed_by_leader.filter(|(node, _)| *node == from);
                 self.pending.executed = executed.map(|(_, index)| index);
-                self.pending.respond(now.monotonic, number, response);
+                self.pending.receive_response(now.monotonic, from, attempt, response);
                 self.pending.executed = None;
             }
-            PeerMessage::NoSpace(number) if self.pending.was_sent_to(number, from) => {
-                self.pending.fail(number, DISK_FULL);
+            PeerMessage::NoSpace(attempt) => {
+                if let Some(number) = self.pending.request_of(attempt, from) {
+                    self.pending.fail(number, DISK_FULL);
+                }
             }
-            PeerMessage::InProgress(numbers) => {
-                numbers
-                    .into_iter()
-                    .for_each(|number| self.pending.restart_timeout(now.monotonic, number, from));
+            PeerMessage::InProgress(attempts) => {
+                for attempt in attempts {
+                    if let Some(number) = self.pending.request_of(attempt, from) {
+                        self.pending.restart_timeout(now.monotonic, number, from);
+                    }
+                }
             }
             PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
             PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
@@ -255,10 +264,8 @@ impl Group {
             PeerMessage::Executed(index) => self.executed_by_leader = Some((from, index)),
             PeerMessage::Unresponsive(nodes) => self.unresponsive = Some((from, nodes)),
             PeerMessage::Removed(index) => self.replica.report_removal(index),
-            // Replies to requests that have timed out, and messages that `Node` or `Peers` handles.
-            PeerMessage::Response(..)
-            | PeerMessage::NoSpace(_)
-            | PeerMessage::Hello(_)
+            // `Node` or `Peers` handles these.
+            PeerMessage::Hello(_)
             | PeerMessage::Challenge(..)
             | PeerMessage::Proof(_)
             | PeerMessage::Rejected(_)
@@ -270,32 +277,6 @@ impl Group {
             | PeerMessage::EtcdUrl(_)
             | PeerMessage::NoLeases(_)
             | PeerMessage::Raft(..) => {}
-        }
-    }
-
-    /// Handles a request that another node has forwarded.
-    fn receive_request(
-        &mut self,
-        now: Now,
-        from: NodeId,
-        number: RequestNumber,
-        request: Request,
-        peers: &mut Peers,
-    ) {
-        let reply_to = ReplyTo::Peer(from, number);
-        if !request.batch.is_read_only() && self.silence.may_be_old(now.monotonic, from) {
-            // The client may have left long ago. If not, its node sends the request again.
-            self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
-        } else if self.leads() && self.rejects_write(&request) {
-            // If the request has an id, an earlier attempt may still be in the log. So the outcome is
-            // unknown.
-            let message = match request.once {
-                Some(_) => PeerMessage::Response(number, Response::Dropped),
-                None => PeerMessage::NoSpace(number),
-            };
-            peers.send(from, &message);
-        } else {
-            self.replica.on(now, Event::Request(reply_to, request));
         }
     }
 
@@ -313,14 +294,14 @@ impl Group {
         peers.send_addresses(peer);
     }
 
-    /// The connection to another node was lost. Removes what that node has reported about itself, and fails
-    /// the requests that wait for its reply.
+    /// The connection to another node was lost. Removes what that node has reported about itself. The
+    /// requests that were sent there may be lost.
     pub fn disconnected(&mut self, now: Now, peer: NodeId) {
         self.full_peers.remove(&peer);
         self.peers_with_caches.remove(&peer);
         self.executed_by_leader.take_if(|(node, _)| *node == peer);
         self.replica.on(now, Event::ConnectionChanged(peer));
-        self.pending.connection_lost(peer);
+        self.pending.connection_lost(now.monotonic, peer);
     }
 
     /// Tells the other nodes whether clients of this node cache values, or wait until this node has executed
@@ -355,10 +336,8 @@ impl Group {
         }
         // Commands that change what this node reads itself, such as settings and users, end their batch.
         let changes_node = batch.admin.is_some() || batch.is_complete && batch.blocks_until.is_none();
-        if !self.leads() && batch.is_write() && (has_cache || changes_node) {
-            self.pending.awaiting_changes.insert(number);
-        }
-        self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
+        self.pending.add(now.monotonic, number, Requester::Client(client), &batch).reads_own_node =
+            batch.is_write() && (has_cache || changes_node);
         self.submit(now, number, batch, peers);
         number
     }
@@ -453,35 +432,6 @@ impl Group {
             },
         };
         self.pending.respond(now, number, Response::Done(vec![value]));
-    }
-
-    /// Forwards a request to the leader. The request fails if the leader's release lacks one of the commands,
-    /// or if too much output waits for the leader.
-    fn forward(
-        &mut self,
-        now: Instant,
-        number: RequestNumber,
-        batch: ClientBatch,
-        leader: NodeId,
-        peers: &mut Peers,
-    ) {
-        let needed_version = batch.request.batch.version();
-        if let Some(version) = peers.version(leader).filter(|version| needed_version > *version) {
-            return self.pending.fail_too_new(number, version);
-        }
-        let is_write = batch.is_write();
-        let message = match batch.admin {
-            Some(admin) => PeerMessage::Admin(number, admin.request, admin.user),
-            None if batch.request.batch.is_empty() && peers.version(leader) >= Some(ClusterVersion::V5) => {
-                PeerMessage::ReadIndex(number, self.replica.status().term)
-            }
-            None => PeerMessage::Request(number, batch.request),
-        };
-        if peers.send(leader, &message) {
-            self.pending.record_sent(now, number, leader, is_write);
-        } else {
-            self.pending.fail(number, BUSY);
-        }
     }
 
     /// The leader, if it can be reached and has not just replied that it does not lead.
@@ -596,9 +546,11 @@ impl Group {
         for (read_at, reply) in std::mem::take(&mut self.output.read_replies) {
             self.deliver_replies(now, read_at, &mut vec![reply], peers);
         }
+        self.answer_from_log(now.monotonic);
         self.restart_timeouts(now.monotonic, peers);
         self.has_stale_caches |= self.pending.release(now.monotonic, executed);
         self.handle_blocking_events(now.monotonic);
+        self.recover_lost_requests(now, peers);
         self.report_disk(peers);
         self.report_unresponsive(now.monotonic, peers);
         // A node that was down when it was removed does not know it.
@@ -618,13 +570,13 @@ impl Group {
         for Reply { reply_to, response } in replies.drain(..) {
             match reply_to {
                 ReplyTo::Local(number) => self.pending.respond(now.monotonic, number, response),
-                ReplyTo::Peer(node, number) => {
+                ReplyTo::Peer(node, number) | ReplyTo::Tracked(node, number, _) => {
                     if !informed.contains(&node) {
                         informed.push(node);
                         send_if_supported(node, ClusterVersion::V5, &PeerMessage::Executed(executed), peers);
                     }
                     // If too much output waits for that node, it only learns that the response was dropped.
-                    // Without a connection it learns nothing, and its client gets an error after a timeout.
+                    // Without a connection it learns nothing now, and finds out after the next connection.
                     if !peers.send(node, &PeerMessage::Response(number, response)) {
                         peers.send_short(node, &PeerMessage::Response(number, Response::Dropped));
                     }
@@ -648,7 +600,9 @@ impl Group {
         for reply_to in self.replica.delayed_requests() {
             match *reply_to {
                 ReplyTo::Local(number) => self.pending.restart_timeout(now, number, self.id),
-                ReplyTo::Peer(node, number) => forwarded.entry(node).or_default().push(number),
+                ReplyTo::Peer(node, number) | ReplyTo::Tracked(node, number, _) => {
+                    forwarded.entry(node).or_default().push(number);
+                }
                 ReplyTo::ByRequestId(_) => {}
             }
         }

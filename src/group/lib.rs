@@ -11,6 +11,8 @@ mod clock_check;
 
 mod first_password;
 mod follower_reads;
+mod forwarded;
+mod forwarding;
 mod group;
 mod info;
 mod jobs;

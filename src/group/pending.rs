@@ -12,19 +12,20 @@
 //! until this node has executed the same log entries. See `PendingRequests::awaiting_changes`.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::limits::{CLIENT_BATCH_BYTES, QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX, REPLY_BYTES_MAX};
 use quorate_base::time::{Instant, Span};
-use quorate_raft::{Index, NodeId};
+use quorate_raft::{Index, NodeId, Position};
 use quorate_replica::{RequestNumber, Response};
 use quorate_store::{ClusterVersion, Value};
 use quorate_wire::resp::errors::NO_LEADER;
 
 use crate::ClientBatch;
+use crate::forwarded::{Attempt, Forwarded, Tracking};
 use crate::request::Requester;
 
-/// The reply to a write whose log entry was replaced.
+/// The reply to a change of the members whose log entry was replaced.
 pub const OVERWRITTEN: &str = "TRYAGAIN nothing was done: the leader changed, send the request again";
 /// The reply if a queue is full.
 pub const BUSY: &str = "TRYAGAIN nothing was done: too many requests are waiting, try again later";
@@ -101,6 +102,17 @@ pub struct Pending {
     pub blocks_until: Option<Instant>,
     /// The maximum size of the replies, in bytes.
     reply_bytes_max: usize,
+    /// Whether the client may next read from the state of this node what the request has changed.
+    pub(crate) reads_own_node: bool,
+    /// The number of the present attempt, while the request is forwarded.
+    pub attempt: Option<RequestNumber>,
+}
+
+impl Pending {
+    fn record_sent(&mut self, now: Instant, to: NodeId, is_write: bool) {
+        (self.sent_to, self.sent_at) = (Some(to), now);
+        self.may_take_effect = is_write && !self.is_blocking_read;
+    }
 }
 
 /// A reply that is held back.
@@ -121,7 +133,10 @@ pub struct PendingRequests {
     /// The number of the latest request.
     last_number: RequestNumber,
     /// Requests that wait until there is a leader.
-    pub queue: VecDeque<(RequestNumber, ClientBatch)>,
+    pub queue: BTreeMap<RequestNumber, ClientBatch>,
+    /// The size of their commands, in bytes.
+    queued_bytes: usize,
+    pub(crate) forwarded: Forwarded,
     /// The clients of the requests that were returned to the queue since they were last taken, and how long
     /// after they were sent.
     pub returned: Vec<(Requester, Span)>,
@@ -153,7 +168,9 @@ impl PendingRequests {
             requests: BTreeMap::new(),
             // At most half of the largest number, so that the numbers never overflow.
             last_number: RequestNumber(seed >> 1),
-            queue: VecDeque::new(),
+            queue: BTreeMap::new(),
+            queued_bytes: 0,
+            forwarded: Forwarded::new(RequestNumber(seed >> 1)),
             returned: Vec::new(),
             not_leader: None,
             outcomes: Vec::new(),
@@ -178,7 +195,7 @@ impl PendingRequests {
         number: RequestNumber,
         client: Requester,
         batch: &ClientBatch,
-    ) {
+    ) -> &mut Pending {
         let blocks_until = batch.blocks_until;
         let additional = additional_timeout(batch.bytes());
         let deadline = now + self.timeout + additional;
@@ -193,41 +210,102 @@ impl PendingRequests {
             is_blocking_read: blocks_until.is_some() && batch.request.batch.is_blocking_read(),
             blocks_until,
             reply_bytes_max: batch.request.reply_bytes_max,
+            reads_own_node: false,
+            attempt: None,
         };
-        self.requests.insert(number, pending);
+        self.requests.entry(number).or_insert(pending)
     }
 
-    /// Keeps a request until there is a leader.
-    pub(crate) fn enqueue(&mut self, number: RequestNumber, mut batch: ClientBatch) {
-        let bytes: usize = self.queue.iter().map(|(_, batch)| batch.bytes()).sum();
-        if self.queue.len() >= QUEUED_REQUESTS_MAX || bytes >= QUEUED_BYTES_MAX {
+    /// Keeps a request until there is a leader, unless too many are waiting.
+    pub(crate) fn enqueue(&mut self, number: RequestNumber, batch: ClientBatch) {
+        if self.queue.len() >= QUEUED_REQUESTS_MAX || self.queued_bytes >= QUEUED_BYTES_MAX {
             return self.fail(number, BUSY);
         }
+        self.put_in_queue(number, batch);
+    }
+
+    fn put_in_queue(&mut self, number: RequestNumber, mut batch: ClientBatch) {
         if let Some(pending) = self.requests.get_mut(&number) {
-            (pending.sent_to, pending.may_take_effect) = (None, false);
-            // If another node has returned the batch with `NotLeader`, the batch no longer has its own limit.
+            (pending.sent_to, pending.may_take_effect, pending.attempt) = (None, false, None);
+            // A request that the replica has returned no longer has its own limit.
             batch.request.reply_bytes_max = pending.reply_bytes_max;
-            self.queue.push_back((number, batch));
+            self.queued_bytes += batch.bytes();
+            self.queue.insert(number, batch);
         }
     }
 
-    /// Takes the queued requests whose clients are still waiting.
-    pub(crate) fn take_queue(&mut self) -> Vec<(RequestNumber, ClientBatch)> {
-        let queue = std::mem::take(&mut self.queue).into_iter();
-        queue.filter(|(number, _)| self.requests.contains_key(number)).collect()
+    /// Queues a request again that was sent, and will never be executed.
+    fn take_back(&mut self, now: Instant, number: RequestNumber, batch: ClientBatch) {
+        if let Some(pending) = self.requests.get(&number) {
+            self.returned.push((pending.client, now - pending.sent_at));
+            self.put_in_queue(number, batch);
+        }
     }
 
-    /// A request was sent to a node, or to the replica of this node.
+    /// Ends an attempt that will never be executed, and queues its request again.
+    pub fn repeat(&mut self, now: Instant, attempt: RequestNumber) {
+        if let Some(Attempt { request, batch, .. }) = self.forwarded.remove(attempt) {
+            self.take_back(now, request, batch);
+        }
+    }
+
+    /// Queues the requests again whose attempts are lost, if this node has executed all entries up to
+    /// `applied`. Returns whether there are any.
+    pub fn queue_lost(&mut self, now: Instant, applied: Position) -> bool {
+        let lost = self.forwarded.lost(applied);
+        lost.iter().for_each(|attempt| self.repeat(now, *attempt));
+        !lost.is_empty()
+    }
+
+    /// Takes the queued requests, the oldest first.
+    pub(crate) fn take_queue(&mut self) -> BTreeMap<RequestNumber, ClientBatch> {
+        self.queued_bytes = 0;
+        std::mem::take(&mut self.queue)
+    }
+
+    /// The number for the next attempt to forward a request. Usually it is that of the request.
+    pub(crate) fn next_attempt(&mut self, request: RequestNumber) -> RequestNumber {
+        if request > self.forwarded.last { request } else { self.next_number() }
+    }
+
+    /// A request was forwarded to the leader.
+    pub(crate) fn record_forwarded(&mut self, now: Instant, number: RequestNumber, attempt: Attempt) {
+        let Some(pending) = self.requests.get_mut(&attempt.request) else { return };
+        pending.record_sent(now, attempt.leader, attempt.tracking != Tracking::Read);
+        pending.attempt = Some(number);
+        if pending.reads_own_node {
+            self.awaiting_changes.insert(attempt.request);
+        }
+        self.forwarded.add(number, attempt);
+    }
+
+    /// A request was passed to the replica of this node, whose id is `to`.
     pub(crate) fn record_sent(&mut self, now: Instant, number: RequestNumber, to: NodeId, is_write: bool) {
         if let Some(pending) = self.requests.get_mut(&number) {
-            (pending.sent_to, pending.sent_at) = (Some(to), now);
-            pending.may_take_effect = is_write && !pending.is_blocking_read;
+            pending.record_sent(now, to, is_write);
         }
     }
 
-    /// Whether a request was sent to `node`. Replies of other nodes are ignored.
-    pub(crate) fn was_sent_to(&self, number: RequestNumber, node: NodeId) -> bool {
-        self.requests.get(&number).is_some_and(|pending| pending.sent_to == Some(node))
+    /// The request of an attempt, if that is still in progress at `node`.
+    pub(crate) fn request_of(&self, attempt: RequestNumber, node: NodeId) -> Option<RequestNumber> {
+        self.forwarded.get(attempt).filter(|attempt| attempt.leader == node).map(|attempt| attempt.request)
+    }
+
+    /// The leader, or the node that was taken for the leader, has responded to an attempt.
+    pub(crate) fn receive_response(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        attempt: RequestNumber,
+        response: Response,
+    ) {
+        let Some(number) = self.request_of(attempt, from) else { return };
+        if let Response::NotLeader(_) | Response::Overwritten = response {
+            self.not_leader = Some((from, now + NOT_LEADER_PAUSE));
+            self.repeat(now, attempt);
+        } else {
+            self.respond(now, number, response);
+        }
     }
 
     /// Whether `node` has just replied that it does not lead.
@@ -241,7 +319,7 @@ impl PendingRequests {
         self.not_leader.take_if(|(_, until)| *until <= now);
     }
 
-    /// The leader, or the node that was taken for the leader, has responded to a request.
+    /// Handles the response to a request.
     pub(crate) fn respond(&mut self, now: Instant, number: RequestNumber, response: Response) {
         match response {
             Response::Done(values) => self.end_executed(now, number, Outcome::Done(values)),
@@ -255,13 +333,10 @@ impl PendingRequests {
                 self.end_executed(now, number, outcome);
             }
             Response::NotLeader(request) => {
-                if let Some(pending) = self.requests.get_mut(&number)
-                    && let Some(node) = pending.sent_to.take()
-                {
-                    self.returned.push((pending.client, now - pending.sent_at));
+                if let Some(node) = self.requests.get(&number).and_then(|pending| pending.sent_to) {
                     self.not_leader = Some((node, now + NOT_LEADER_PAUSE));
                 }
-                self.enqueue(number, request.into());
+                self.take_back(now, number, request.into());
             }
             Response::Overwritten => self.fail(number, OVERWRITTEN),
             Response::Rejected(refusal) => {
@@ -300,9 +375,9 @@ impl PendingRequests {
         let Some(pending) = self.requests.get(&number) else { return };
         if !pending.may_take_effect {
             self.read_at.push((pending.client, index));
-        } else if self.awaiting_changes.remove(&number) {
+        } else if self.awaiting_changes.contains(&number) {
             self.held.push(HeldReply { client: pending.client, outcome, index, until: now + HOLD_MAX });
-            self.requests.remove(&number);
+            self.remove(number);
             return;
         }
         self.end(number, outcome);
@@ -327,33 +402,53 @@ impl PendingRequests {
 
     /// Ends a request. Its outcome is passed to the client at the end of the turn.
     fn end(&mut self, number: RequestNumber, outcome: Outcome) {
-        self.awaiting_changes.remove(&number);
-        if let Some(pending) = self.requests.remove(&number) {
+        if let Some(pending) = self.remove(number) {
             self.outcomes.push((pending.client, outcome));
         }
     }
 
-    /// The connection to a node was lost, and with it the replies to all requests that were sent to that
-    /// node. Commands that take an element when they are executed continue to wait, because this node also
-    /// learns their outcome from the log.
-    pub(crate) fn connection_lost(&mut self, node: NodeId) {
-        let is_lost = |pending: &Pending| {
-            let takes_element = pending.blocks_until.is_some() && !pending.is_blocking_read;
-            pending.sent_to == Some(node) && !takes_element
-        };
-        let lost = self.requests.iter().filter(|(_, pending)| is_lost(pending));
-        let lost: Vec<(RequestNumber, bool)> =
-            lost.map(|(number, pending)| (*number, pending.may_take_effect)).collect();
-        for (number, may_take_effect) in lost {
-            self.fail(number, if may_take_effect { UNCERTAIN } else { READ_LOST });
+    /// The connection to a node was lost, and perhaps requests on it. Those whose outcome this node cannot
+    /// learn fail. Commands that take an element continue to wait, because every cluster version names them
+    /// in the log.
+    pub(crate) fn connection_lost(&mut self, now: Instant, node: NodeId) {
+        for number in self.replies_lost(now, node) {
+            let Some(pending) = self.requests.get(&number) else { continue };
+            if pending.blocks_until.is_none() || pending.is_blocking_read {
+                self.fail(number, if pending.may_take_effect { UNCERTAIN } else { READ_LOST });
+            }
         }
     }
 
-    /// The client of a request has disconnected.
-    pub(crate) fn forget(&mut self, number: RequestNumber) {
-        self.requests.remove(&number);
+    /// Responses of a node may have been lost. Repeats the reads there. Returns the requests whose outcome
+    /// only a response can tell.
+    pub fn replies_lost(&mut self, now: Instant, node: NodeId) -> Vec<RequestNumber> {
+        let mut unknown = Vec::new();
+        for number in self.forwarded.messages_lost(node) {
+            match self.forwarded.get(number) {
+                Some(Attempt { tracking: Tracking::None, request, .. }) => unknown.push(*request),
+                _ => self.repeat(now, number),
+            }
+        }
+        unknown
+    }
+
+    /// Removes a request without an outcome, for example because its client has disconnected.
+    pub(crate) fn remove(&mut self, number: RequestNumber) -> Option<Pending> {
+        let pending = self.requests.remove(&number)?;
         self.awaiting_changes.remove(&number);
-        self.queue.retain(|(queued, _)| *queued != number);
+        if let Some(attempt) = pending.attempt {
+            self.forwarded.remove(attempt);
+        } else if let Some(batch) = self.queue.remove(&number) {
+            self.queued_bytes = self.queued_bytes.saturating_sub(batch.bytes());
+        }
+        Some(pending)
+    }
+
+    /// This process was paused, so the requests have had no chance to end. Their timeouts begin again.
+    pub fn restart_all_timeouts(&mut self, now: Instant) {
+        self.requests
+            .values_mut()
+            .for_each(|pending| pending.deadline = pending.deadline.max(now + self.timeout));
     }
 
     /// Another part of a large message has arrived from `node`. The message may be the reply to any request
@@ -396,12 +491,8 @@ impl PendingRequests {
 
     /// Ends the requests that have timed out.
     pub(crate) fn enforce_timeouts(&mut self, now: Instant) {
-        let before = self.requests.len();
         while let Some((number, error)) = self.find_expired(now) {
             self.fail(number, error);
-        }
-        if self.requests.len() < before {
-            self.queue.retain(|(number, _)| self.requests.contains_key(number));
         }
     }
 
@@ -417,6 +508,7 @@ impl PendingRequests {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::Term;
     use quorate_store::BlockedId;
 
     use super::*;
@@ -431,7 +523,9 @@ mod tests {
         let batch = ClientBatch { blocks_until: Some(Instant(u64::MAX)), ..ClientBatch::new(commands) };
         let (number, client) = (RequestNumber(number), ConnectionId(1));
         pending.add(Instant(0), number, Requester::Client(client), &batch);
-        pending.record_sent(Instant(0), number, LEADER, true);
+        let attempt =
+            Attempt { request: number, batch, leader: LEADER, term: Term(1), tracking: Tracking::None };
+        pending.record_forwarded(Instant(0), number, attempt);
     }
 
     #[test]
@@ -439,7 +533,7 @@ mod tests {
         let mut pending = PendingRequests::new(Span::milliseconds(8_000), 0);
         forward(&mut pending, 1, &["blpop", "l", "0"]);
         let request = ClientBatch::new(quorate_commands::Batch::one(&["blpop", "l", "0"])).request;
-        pending.respond(Instant(0), RequestNumber(1), Response::NotLeader(request));
+        pending.receive_response(Instant(0), LEADER, RequestNumber(1), Response::NotLeader(request));
         let later = Instant(NOT_LEADER_PAUSE.0 + 1);
         assert_eq!(pending.deadline(later), Some(later));
         pending.end_pause(later);
@@ -447,12 +541,12 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_xread_fails_at_once_because_it_changes_nothing() {
+    fn before_version_6_a_lost_xread_fails_at_once_because_it_changes_nothing() {
         let mut pending = PendingRequests::new(Span(100), 0);
         forward(&mut pending, 1, &["xread", "block", "0", "streams", "s", "0"]);
         forward(&mut pending, 2, &["xreadgroup", "group", "g", "c", "block", "0", "streams", "s", ">"]);
         forward(&mut pending, 3, &["blpop", "l", "0"]);
-        pending.connection_lost(LEADER);
+        pending.connection_lost(Instant(0), LEADER);
         let errors = |pending: &mut PendingRequests| -> Vec<String> {
             let outcomes = std::mem::take(&mut pending.outcomes).into_iter();
             outcomes.map(|(_, outcome)| format!("{outcome:?}")).collect()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_base::identity::ClusterId;
-use quorate_base::time::{Now, WallClock};
+use quorate_base::time::{Instant, Now, WallClock};
 use quorate_commands::{Member, NodeProcess, Rejection};
 use quorate_raft::{NodeId, Status};
 use quorate_replica::RequestNumber;
@@ -39,6 +39,8 @@ pub struct Shared {
     pub is_shutting_down: bool,
     /// Whether this process has just continued after a pause.
     pub is_resuming: bool,
+    /// When this node has lost its leader, if that is so long ago that clients should use another node.
+    pub cut_off_since: Option<Instant>,
     /// When the last snapshot was completed, or this node was started.
     pub last_save: WallClock,
     /// The size of the log on the disk, in bytes.
@@ -69,6 +71,7 @@ impl Shared {
             is_removed: false,
             is_shutting_down: false,
             is_resuming: false,
+            cut_off_since: None,
             last_save: now.wall,
             log_bytes: 0,
             connection_ids: ConnectionIds::default(),
@@ -141,7 +144,7 @@ impl ClusterView<'_> {
 
     /// The client of a request has disconnected.
     pub fn forget(&mut self, number: RequestNumber) {
-        self.group.pending.forget(number);
+        self.group.pending.remove(number);
         self.group.blocked.forget(number);
     }
 
@@ -211,6 +214,11 @@ impl ClusterView<'_> {
     /// Whether this node was removed from its cluster.
     pub fn is_removed(&self) -> bool {
         self.shared.is_removed
+    }
+
+    /// See [`Shared::cut_off_since`].
+    pub fn cut_off_since(&self) -> Option<Instant> {
+        self.shared.cut_off_since.filter(|_| self.status().leader.is_none())
     }
 
     /// Whether this node is shutting down.

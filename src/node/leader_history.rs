@@ -12,8 +12,6 @@ use crate::Node;
 pub(super) struct LeaderHistory {
     /// Term and leader after the last turn.
     pub(super) last_status: Status,
-    /// Since when this node has known no leader; `None` if it knows one.
-    pub(super) leaderless_since: Option<Instant>,
     /// The last known leader.
     pub(super) previous: Option<NodeId>,
     /// The latest term whose election the previous leader has requested, to transfer its leadership.

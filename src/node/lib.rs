@@ -16,6 +16,7 @@
 
 mod connections;
 mod failover;
+mod isolation;
 mod leader_history;
 mod ports;
 mod process_pause;
@@ -36,6 +37,7 @@ use quorate_redis::Limits;
 use quorate_replica::Replica;
 use quorate_store::{MemoryLimit, NodeVersions, PasswordHash, Store, SupportedVersions};
 
+use crate::isolation::Isolation;
 use crate::leader_history::LeaderHistory;
 pub use crate::ports::Ports;
 use crate::process_pause::PauseDetector;
@@ -98,6 +100,7 @@ pub struct Node {
     shared: Shared,
     clock_check: ClockCheck,
     leaders: LeaderHistory,
+    isolation: Isolation,
     /// `None` until the node is told to shut down.
     shutdown: Option<Shutdown>,
 }
@@ -110,6 +113,7 @@ impl Node {
         let active = store.version_of_data();
         let (pause, silence) =
             (PauseDetector::new(now.monotonic, config.election_timeout), Silence::new(&config));
+        let isolation = Isolation::new(config.election_timeout);
         let mut replica = Replica::new(config, recovered, store, now.monotonic, seed);
         replica.enable_fast_failover();
         replica.configure_memory_limit(setup.memory_limit);
@@ -132,6 +136,7 @@ impl Node {
             shared,
             clock_check: ClockCheck::default(),
             leaders: LeaderHistory::default(),
+            isolation,
             shutdown: None,
         };
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };

@@ -69,6 +69,11 @@ impl PauseDetector {
         }
     }
 
+    /// Whether a turn at this time is the first one after a pause.
+    fn is_after_pause(&self, now: Instant) -> bool {
+        now - self.last_turn > self.election_timeout
+    }
+
     /// Records a turn. If a hold ends with it, returns the duration of the pause.
     fn begin_turn(&mut self, now: Instant) -> Option<Span> {
         let pause = now - std::mem::replace(&mut self.last_turn, now);
@@ -112,6 +117,9 @@ impl Node {
 
     /// Begins or ends a hold. At its end, discards the connections that their clients have closed.
     pub(super) fn check_pause(&mut self, now: Now) {
+        if self.pause.is_after_pause(now.monotonic) {
+            self.group.pending.restart_all_timeouts(now.monotonic);
+        }
         let pause = self.pause.begin_turn(now.monotonic);
         self.shared.is_resuming = self.is_resuming();
         let Some(pause) = pause else { return };

@@ -1,7 +1,7 @@
 //! Ends a node without a long pause for the cluster, and without lost replies.
 
 use quorate_base::time::{Instant, Now, Span};
-use quorate_group::{ClientPort, End, Notice};
+use quorate_group::{ClientPort, Notice};
 use quorate_raft::NodeId;
 
 use crate::Node;
@@ -21,7 +21,6 @@ impl Node {
     /// Begins to shut down: transfers the leadership and completes the requests in progress.
     pub fn shut_down(&mut self, now: Now) {
         if self.shutdown.is_none() {
-            self.group.blocked.end_all(End::Shutdown);
             self.shared.is_shutting_down = true;
             self.for_each_port(|port, cluster| port.shut_down(cluster));
             self.shutdown = Some(Shutdown { deadline: now.monotonic + SHUTDOWN_TIMEOUT, successor: None });

@@ -5,7 +5,7 @@ use quorate_raft::{Change, ChangeOutcome, ChangeRejection, Membership, NodeId};
 use quorate_store::Value;
 
 use crate::events::{ReplyTo, Response};
-use crate::{Replica, done};
+use crate::{PendingWrite, Replica, done};
 
 /// Maximum number of membership changes that wait for the end of the current one.
 const WAITING_CHANGES_MAX: usize = 16;
@@ -14,7 +14,12 @@ impl Replica {
     /// Starts a membership change for an administrator, or queues it until the current one has ended.
     pub(super) fn request_change(&mut self, now: Now, reply_to: ReplyTo, change: Change) {
         match self.raft.change(now.monotonic, &change) {
-            ChangeOutcome::Started(position) => self.wait_for(position, reply_to, None),
+            ChangeOutcome::Started(position) => self.wait_for(PendingWrite {
+                position: (position.index, position.term),
+                reply_to,
+                whole: None,
+                content: None,
+            }),
             ChangeOutcome::Rejected(ChangeRejection::Busy)
                 if self.raft.is_changing_members() && self.waiting_changes.len() < WAITING_CHANGES_MAX =>
             {

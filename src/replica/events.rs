@@ -97,6 +97,9 @@ pub enum ReplyTo {
     Peer(NodeId, RequestNumber),
     /// To a client without a connection. The replica that commits its request replies.
     ByRequestId(RequestId),
+    /// To a node that has forwarded a write, and looks for this attempt in the log. It may only be appended
+    /// in this term.
+    Tracked(NodeId, RequestNumber, Term),
 }
 
 /// A response and where to send it.
@@ -138,8 +141,8 @@ pub enum Response {
 impl Response {
     /// The response when `values` are the replies to the first commands of `batch`: `Done` if no command is
     /// left, otherwise `Partial` with the remaining commands, which must be sent again.
-    pub(super) fn to_first(values: Vec<Value>, batch: &Batch) -> Response {
-        if values.len() == batch.len() {
+    pub fn to_first(values: Vec<Value>, batch: &Batch) -> Response {
+        if values.len() >= batch.len() {
             return Response::Done(values);
         }
         let rest = batch.without_first(values.len());

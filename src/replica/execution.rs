@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use quorate_base::limits::{SCRIPT_STEPS_PER_ENTRY, STEPS_PER_TURN};
-use quorate_commands::{Batch, Update};
+use quorate_commands::{Attempt, Batch, Update};
 use quorate_raft::{Committed, Index, Payload, Position, Term};
 use quorate_store::{BlockingEvent, Value};
 
+use crate::attempts::OwnEntry;
 use crate::events::{ReplyTo, Request, RequestNumber, Response};
 use crate::{PendingWrite, Replica};
 
@@ -65,16 +66,17 @@ impl Replica {
             previous = update.commands.look_up_first(previous);
             update
         };
-        let updates = entries.iter().map(|(index, term, bytes)| (*index, *term, decode(bytes)));
-        let updates: Vec<(Index, Term, Update<'_>)> = updates.collect();
+        let updates = entries.iter().map(|(index, term, bytes)| (*index, *term, &**bytes, decode(bytes)));
+        let updates: Vec<(Index, Term, &[u8], Update<'_>)> = updates.collect();
         let may_be_large =
             quorate_commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
-        for (index, term, update) in updates {
+        for (index, term, bytes, update) in updates {
             if may_be_large && !self.prepare_entry(index, update.commands) {
                 self.raft.return_unapplied(Index(index.0 - 1));
                 return false;
             }
-            self.apply_update(index, term, &update);
+            let own = Attempt::of_entry(bytes).filter(|attempt| attempt.node == self.raft.id().0);
+            self.apply_update(index, term, &update, own.map(|attempt| RequestNumber(attempt.number)));
             if self.is_turn_long(steps_before) {
                 self.raft.return_unapplied(index);
                 return false;
@@ -84,11 +86,12 @@ impl Replica {
         true
     }
 
-    /// Applies one entry to the store, and replies to its request.
-    fn apply_update(&mut self, index: Index, term: Term, update: &Update<'_>) {
+    /// Applies one entry to the store, and replies to its request. `own`: the attempt, if this node has
+    /// forwarded the request.
+    fn apply_update(&mut self, index: Index, term: Term, update: &Update<'_>, own: Option<RequestNumber>) {
         let (reply_to, whole) = self.complete(index, term).map(|write| (write.reply_to, write.whole)).unzip();
         let reply_to = match reply_to {
-            Some(reply_to @ (ReplyTo::Local(_) | ReplyTo::Peer(..))) => Some(reply_to),
+            Some(reply_to @ (ReplyTo::Local(_) | ReplyTo::Peer(..) | ReplyTo::Tracked(..))) => Some(reply_to),
             // A client without a connection gets its reply from the leader that commits the entry. Earlier
             // leaders have replied to entries up to `commit`.
             _ if self.raft.commit_at_election().is_some_and(|commit| index > commit) => {
@@ -113,6 +116,10 @@ impl Replica {
         // start.
         self.has_message_gap |= !is_since_start && self.has_subscribers && self.store.has_published();
         let is_blocked = self.collect_blocking_events(reply_to.is_some(), &values);
+        if let Some(attempt) = own.filter(|_| !is_blocked) {
+            let values = std::mem::take(&mut values);
+            self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: had_job });
+        }
         if had_job {
             let unused = if reply_to.is_none() { std::mem::take(&mut values) } else { Vec::new() };
             self.large.free(std::mem::take(self.store.precomputed_mut()), unused);
@@ -151,21 +158,36 @@ impl Replica {
         is_blocked
     }
 
-    /// Called when the entry of `term` at `index` is committed. Returns where to send its result. If this
-    /// replica had proposed another entry for the same index, that entry's request gets the reply
-    /// [`Response::Overwritten`].
+    /// Called when the entry of `term` at `index` is committed. Returns where to send its result. Ends the
+    /// requests whose entries can never be committed now.
     pub(super) fn complete(&mut self, index: Index, term: Term) -> Option<PendingWrite> {
+        // Terms never decrease in a log, so later entries of earlier terms are lost, too. A client without a
+        // connection has repeated its request meanwhile, and needs no early answer.
+        let is_decided = |write: &mut PendingWrite| {
+            write.position.0 <= index
+                || write.position.1 < term && !matches!(write.reply_to, ReplyTo::ByRequestId(_))
+        };
         let mut waiting = None;
-        while let Some(first) = self.pending_writes.pop_front_if(|first| first.position.0 <= index) {
+        while let Some(first) = self.pending_writes.pop_front_if(is_decided) {
             if let ReplyTo::ByRequestId(id) = &first.reply_to {
                 self.pending_ids.remove(id);
             }
             if first.position.1 == term {
                 waiting = Some(first);
             } else {
-                self.reply(first.reply_to, Response::Overwritten);
+                let response = first.request().map_or(Response::Overwritten, Response::NotLeader);
+                self.reply(first.reply_to, response);
             }
         }
         waiting
+    }
+}
+
+impl PendingWrite {
+    /// The request, to send it to the next leader. `None` unless its client is one of this node.
+    fn request(&self) -> Option<Request> {
+        let Update { once, commands, .. } = Update::decode(self.content.as_ref()?).ok()?;
+        let batch = self.whole.as_deref().cloned().unwrap_or_else(|| commands.into());
+        Some(Request { once, ..Request::new(batch) })
     }
 }

@@ -5,7 +5,7 @@
 //! * A leader executes a request when its log entry is committed, and sends the reply even if it has lost the
 //!   leadership since.
 //! * A request is reported as not executed only when that is certain: another entry was committed at the same
-//!   index.
+//!   index, or one of a later term before it.
 //! * In the protocols of the course simulators (`docs/course.md`), clients have no connections. The leader
 //!   that commits a request replies to it, and finds the request's id in the log entry. So a new leader also
 //!   replies to requests that the previous leader left uncommitted.
@@ -19,6 +19,7 @@
 //! expired, the leader proposes an entry that deletes it.
 
 mod administration;
+mod attempts;
 mod clock;
 mod events;
 mod execution;
@@ -36,6 +37,7 @@ mod write_window;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+pub use attempts::{Attempts, OwnEntry};
 pub use clock::{AGREEMENT_MS, ClockReading};
 pub use events::{
     AdminRequest, Event, Job, Output, Purpose, Reply, ReplyTo, Request, RequestNumber, Response,
@@ -43,12 +45,14 @@ pub use events::{
 use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands as commands;
-use quorate_commands::{Batch, Invocation, LeaderState, Update, large, leader_states};
+use quorate_commands::{Attempt, Batch, Invocation, LeaderState, Update, large, leader_states};
 use quorate_raft::{
     Change, Config, Effects, EntryRange, Index, Membership, NodeId, Payload, Position, ProposalOutcome, Raft,
     ReadId, Recovered, SnapshotId, Status, Term, WriteAck,
 };
-use quorate_store::{BlockingEvent, ClusterVersion, MemoryLimit, OutdatedKey, RequestId, Store, Value};
+use quorate_store::{
+    BlockingEvent, ClusterTime, ClusterVersion, MemoryLimit, OutdatedKey, RequestId, Store, Value,
+};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::clock::ClusterClock;
@@ -66,6 +70,9 @@ struct PendingWrite {
     reply_to: ReplyTo,
     /// All commands of the request, if the entry has only the first ones.
     whole: Option<Box<Batch>>,
+    /// The content of the entry, for a client of this node. If the entry is lost, the request is made from
+    /// it.
+    content: Option<Arc<[u8]>>,
 }
 
 /// One replica.
@@ -104,6 +111,8 @@ pub struct Replica {
     pub entry_steps: u64,
     /// The commands that other threads execute.
     pub large: LargeCommands,
+    /// The writes that nodes have forwarded.
+    pub attempts: Attempts,
     clock: ClusterClock,
     /// What this replica knows beside the store while it leads.
     pub leader_states: Vec<Box<dyn LeaderState>>,
@@ -187,6 +196,7 @@ impl Replica {
             last_read: ReadId(0),
             reads_after_entries: VecDeque::new(),
             large: LargeCommands::default(),
+            attempts: Attempts::default(),
             clock,
             leader_states: leader_states(),
             last_internal: None,
@@ -282,6 +292,7 @@ impl Replica {
             self.large.note_change(&self.store, None);
             self.has_message_gap = true;
             self.has_blocking_gap = true;
+            self.attempts.has_gap = true;
             while let Some(first) =
                 self.pending_writes.pop_front_if(|first| first.position.0 <= id.last.index)
             {
@@ -372,6 +383,8 @@ impl Replica {
         self.large.turn_steps = 0;
         // The reads that are ready need all entries that the consensus core has returned.
         let needed = self.raft.status().applied;
+        let is_awaited =
+            self.effects.committed.first().is_some_and(|first| first.index <= self.attempts.awaited);
         self.reads_after_entries.extend(self.effects.reads_ready.drain(..).map(|read| (needed, read)));
         if has_committed {
             self.apply_all(steps_before);
@@ -402,7 +415,7 @@ impl Replica {
         output.has_blocking_gap |= std::mem::take(&mut self.has_blocking_gap);
         let has_blocking_news = std::mem::take(&mut self.has_blocking_news);
         output.outdated.append(&mut self.outdated);
-        let caches_need_commit = self.announces_commits && has_committed;
+        let caches_need_commit = self.announces_commits && has_committed || is_awaited;
         if self.store.take_messages(&mut output.messages) || caches_need_commit || has_blocking_news {
             // The clients of the followers should not wait for the next heartbeat.
             self.raft.announce_commit(now.monotonic);
@@ -582,10 +595,15 @@ impl Replica {
         }
     }
 
-    /// Proposes a log entry with these commands. A leader renews leases without log entries. If a renewed
-    /// lease would end when the entry is applied, first proposes another entry that contains the renewals.
+    /// Proposes a log entry with these commands.
     fn propose(&mut self, now: Now, once: Option<&RequestId>, batch: &Batch) -> ProposalOutcome {
         let time = self.clock.time(now.monotonic);
+        self.propose_encoded(time, Update::encode(time, once, batch))
+    }
+
+    /// Proposes a log entry with this timestamp and content. If a [`LeaderState`] needs an entry before it,
+    /// first proposes that one.
+    fn propose_encoded(&mut self, time: ClusterTime, content: Arc<[u8]>) -> ProposalOutcome {
         let is_behind = !self.has_applied_term() && self.version() >= ClusterVersion::V4;
         let mut rejection = None;
         for state in &mut self.leader_states {
@@ -599,24 +617,39 @@ impl Replica {
                 return outcome;
             }
         }
-        self.raft.propose(Payload::Command(Update::encode(time, once, batch)))
+        self.raft.propose(Payload::Command(content))
     }
 
     /// Proposes the first `count` commands of a client, or fewer if they need much memory, or all if the
     /// request has an id. The reply follows when they are committed, and returns the other commands. Returns
     /// the index of the entry, or `None` if the proposal was rejected; that is replied at once.
     fn write(&mut self, now: Now, reply_to: ReplyTo, request: Request, count: usize) -> Option<Index> {
+        if !self.may_append(&reply_to) {
+            self.reply(reply_to, Response::Overwritten);
+            return None;
+        }
         let (count, growth) = self.part_within_window(&request, count);
         let first =
             (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
-        match self.propose(now, request.once.as_ref(), first.as_ref().unwrap_or(&request.batch)) {
+        let (time, once) = (self.clock.time(now.monotonic), request.once.as_ref());
+        let batch = first.as_ref().unwrap_or(&request.batch);
+        let content = match reply_to {
+            ReplyTo::Tracked(node, number, _) => {
+                Update::encode_forwarded(time, Attempt { node: node.0, number: number.0 }, once, batch)
+            }
+            _ => Update::encode(time, once, batch),
+        };
+        let kept = matches!(reply_to, ReplyTo::Local(_)).then(|| Arc::clone(&content));
+        match self.propose_encoded(time, content) {
             ProposalOutcome::Appended(position) => {
                 if let ReplyTo::ByRequestId(id) = &reply_to {
                     self.pending_ids.insert(id.clone());
                 }
                 self.window.record_appended(position.index, growth);
-                self.wait_for(position, reply_to, first.map(|_| Box::new(request.batch)));
-                return Some(position.index);
+                let whole = first.map(|_| Box::new(request.batch));
+                let position = (position.index, position.term);
+                self.wait_for(PendingWrite { position, reply_to, whole, content: kept });
+                return Some(position.0);
             }
             ProposalOutcome::NotLeader => self.reply(reply_to, Response::NotLeader(request)),
             ProposalOutcome::Full => self.reply(reply_to, Response::Busy),
@@ -624,13 +657,10 @@ impl Replica {
         None
     }
 
-    /// Records where to send the result of the entry at this position. `whole`: all commands of the request,
-    /// if the entry has only the first ones.
-    fn wait_for(&mut self, at: Position, reply_to: ReplyTo, whole: Option<Box<Batch>>) {
-        let position = (at.index, at.term);
+    /// Records where to send the result of an entry.
+    fn wait_for(&mut self, write: PendingWrite) {
         // Search from the end: the entry is almost always later than all pending ones.
-        let earlier = self.pending_writes.iter().rposition(|write| write.position < position);
-        let write = PendingWrite { position, reply_to, whole };
+        let earlier = self.pending_writes.iter().rposition(|other| other.position < write.position);
         self.pending_writes.insert(earlier.map_or(0, |last| last + 1), write);
     }
 

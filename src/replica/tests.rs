@@ -18,8 +18,8 @@ fn a_pending_write_is_found_although_a_later_term_begins_at_a_lower_index() {
     let mut replica = replica();
     let reply_to = |index, term| ReplyTo::Local(RequestNumber(index * 10 + term));
     for (index, term) in [(5, 1), (7, 1), (5, 3), (6, 3)] {
-        let at = Position { index: Index(index), term: Term(term) };
-        replica.wait_for(at, reply_to(index, term), None);
+        let (position, reply_to) = ((Index(index), Term(term)), reply_to(index, term));
+        replica.wait_for(PendingWrite { position, reply_to, whole: None, content: None });
     }
     assert_eq!(replica.complete(Index(5), Term(3)).map(|write| write.reply_to), Some(reply_to(5, 3)));
     let replaced = Reply { reply_to: reply_to(5, 1), response: Response::Overwritten };

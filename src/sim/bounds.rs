@@ -62,7 +62,10 @@ impl World {
         {
             return fail("C9", format!("read {number:?} waits at node {at}, which is not the leader"));
         }
-        machine.requests.retain(|number, _| requests.contains_key(number));
+        // After a pause, all timeouts begin again.
+        let was_paused = now.monotonic > machine.checked_at + ELECTION_TIMEOUT;
+        machine.checked_at = now.monotonic;
+        machine.requests.retain(|number, _| requests.contains_key(number) && !was_paused);
         for (number, request) in requests {
             let since = machine.requests.entry(*number).or_insert(now.monotonic);
             // While a request waits for a large command or for eviction, its timeout begins again and again.

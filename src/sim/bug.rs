@@ -299,6 +299,21 @@ named! {
     ForgetLeaderAtPreVote = "forget-leader-at-pre-vote",
     /// A node sends nothing while it executes a long script.
     NoHeartbeatsDuringScript = "no-heartbeats-during-script",
+    /// A node sends its forwarded writes again as soon as it knows a later term, before it has executed an
+    /// entry of that term.
+    ResendAtNewTerm = "resend-at-new-term",
+    /// A node sends its withdrawn writes again before it has executed the leader's log.
+    ResendBeforeEndOfLog = "resend-before-end-of-log",
+    /// A node sends its forwarded writes again although a snapshot may contain them.
+    ResendAfterSnapshot = "resend-after-snapshot",
+    /// A node does not recognize its forwarded writes in the log.
+    OverlookOwnEntry = "overlook-own-entry",
+    /// A leader appends a write that was forwarded to it in an earlier term.
+    AppendInLaterTerm = "append-in-later-term",
+    /// A leader does not answer when a node withdraws its writes.
+    IgnoreWithdrawal = "ignore-withdrawal",
+    /// A deposed leader replies with an error instead of sending its clients' writes to the new leader.
+    FailReplacedWrite = "fail-replaced-write",
 }
 
 // The ranges in these functions depend on the order of the variants.

@@ -12,7 +12,7 @@ use quorate_commands::etcd::{EtcdRequest, Operation, PutRequest, Txn};
 use quorate_commands::{Batch, Update};
 use quorate_group::peers::{Caller, Hello, PeerMessage};
 use quorate_group::workers::{LogReport, SnapshotReport, SnapshotRequest};
-use quorate_group::{Action, BlockedRequest, ClientBatch, ConnectionId, Group, Outcome, Requester, pending};
+use quorate_group::{Action, BlockedRequest, ClientBatch, ConnectionId, Group, Outcome, pending};
 use quorate_node::Node;
 use quorate_raft::{
     AppendOutcome, Entry, Envelope, HardState, LogStart, Message, NodeId, Payload, Position, Recovered,
@@ -34,6 +34,7 @@ use super::script_bugs::without_inner_checks;
 use super::stream_bugs::hide_delivered_entries;
 use super::wires::{End, WireId, frames};
 use super::world::World;
+use crate::hidden_failures;
 
 impl World {
     fn has_bug(&self, bug: Bug) -> bool {
@@ -99,14 +100,7 @@ impl World {
                 }
             }
             Bug::TrustLoggedLeases => trust_logged_leases(node),
-            Bug::SubmitTwice => {
-                let queue = &mut node.group.pending.queue;
-                let copies: Vec<_> = queue.iter().cloned().collect();
-                // Without this limit, the queue would double in every turn.
-                if copies.len() <= self.clients.len() {
-                    queue.extend(copies);
-                }
-            }
+            Bug::SubmitTwice => copy_queued(node, |_| true),
             Bug::QueueForgetsToken => {
                 node.group.pending.queue.iter_mut().for_each(|(_, batch)| batch.request.once = None);
             }
@@ -136,10 +130,6 @@ impl World {
                 wake_blocked(node, |_| true);
             }
             Bug::ReplyAtBlockingTimeout => wake_blocked(node, |request| request.until <= now.monotonic),
-            Bug::ResendAfterLostConnection => {
-                let requests = node.group.pending.requests.iter();
-                bug_state.requests = requests.map(|(number, request)| (*number, request.clone())).collect();
-            }
             _ => inject_into_reads(bug, node, bug_state.read_index),
         }
     }
@@ -163,7 +153,8 @@ impl World {
     /// Injects bugs into the replies of a turn before they leave the node.
     pub(super) fn inject_bugs_before_delivery(&mut self, at: usize) {
         let Some(bug) = self.bug else { return };
-        let Machine { process, bug_state, data, .. } = &mut self.machines[at];
+        let now = self.local_time(at);
+        let Machine { process, data, .. } = &mut self.machines[at];
         let Some(process) = process else { return };
         let node = &mut process.node;
         match bug {
@@ -176,24 +167,6 @@ impl World {
                 let forwarded = requests.iter().filter(|(_, pending)| pending.sent_to != own);
                 let forwarded: Vec<RequestNumber> = forwarded.map(|(number, _)| *number).collect();
                 forwarded.into_iter().for_each(|number| node.group.pending.fail(number, pending::BUSY));
-            }
-            Bug::ResendAfterLostConnection => {
-                let pending = &mut node.group.pending;
-                for (number, request) in std::mem::take(&mut bug_state.requests) {
-                    let is_lost = |outcome: &(Requester, Outcome)| {
-                        let is_uncertain =
-                            matches!(&outcome.1, Outcome::Failed(error) if error.starts_with("UNCERTAIN"));
-                        outcome.0 == request.client && is_uncertain
-                    };
-                    // Instead of replying `UNCERTAIN`, the node queues the request again.
-                    let Some(batch) = bug_state.forwarded.get(&number) else { continue };
-                    let before = pending.outcomes.len();
-                    pending.outcomes.retain(|outcome| !is_lost(outcome));
-                    if pending.outcomes.len() < before {
-                        pending.requests.insert(number, request);
-                        pending.queue.push_back((number, ClientBatch::new(batch.clone())));
-                    }
-                }
             }
             Bug::ServeAnotherClient | Bug::ServeTwoClients => {
                 serve_another(node, bug == Bug::ServeTwoClients);
@@ -208,7 +181,7 @@ impl World {
                     *last = Position { term: last.term, index: last.index.previous() };
                 }
             }
-            _ => {}
+            _ => hidden_failures::inject_before_delivery(bug, node, now),
         }
     }
 
@@ -386,18 +359,22 @@ impl World {
         let others: Vec<usize> = others.collect();
         let Machine { process, bug_state, .. } = &mut self.machines[at];
         let Some(process) = process else { return 1 };
-        if answer_unconfirmed(bug, &mut process.node, from, message) {
+        if answer_unconfirmed(bug, &mut process.node, from, message)
+            || !hidden_failures::inject_into_message(bug, &process.node, message)
+        {
             return 0;
         }
         alter_read_index(bug, &process.node, &mut bug_state.read_index, message);
         let status = process.replica().status();
         match message {
-            PeerMessage::Request(_, forwarded) => return alter_request(bug, process.replica(), forwarded),
+            PeerMessage::Request(_, forwarded) | PeerMessage::Write(.., forwarded) => {
+                return alter_request(bug, process.replica(), forwarded);
+            }
             PeerMessage::Response(number, _) if bug == Bug::MisrouteResponse => {
                 let from = Some(NodeId(u16::try_from(from).expect("few nodes")));
                 let requests = &process.node.group.pending.requests;
                 let first = requests.iter().find(|(_, pending)| pending.sent_to == from);
-                *number = first.map_or(*number, |(number, _)| *number);
+                *number = first.and_then(|(_, pending)| pending.attempt).unwrap_or(*number);
             }
             PeerMessage::Response(_, Response::Done(values)) if bug == Bug::ClaimOutOfMemory => {
                 values.fill(Value::Error("OOM command not allowed".into()));
@@ -442,18 +419,6 @@ impl World {
             _ => {}
         }
         1
-    }
-
-    /// For the injected bug `ResendAfterLostConnection`: remembers the requests that a node forwards.
-    pub(super) fn note_forwarded(&mut self, at: usize, bytes: &[u8]) {
-        if !self.has_bug(Bug::ResendAfterLostConnection) {
-            return;
-        }
-        for frame in frames(bytes) {
-            if let Ok(PeerMessage::Request(number, forwarded)) = codec::decode(&frame[FRAME_HEAD_BYTES..]) {
-                self.machines[at].bug_state.forwarded.insert(number, forwarded.batch);
-            }
-        }
     }
 
     /// For bugs that cause early replies: the reply that a node computes from its own store and sends at
@@ -717,4 +682,16 @@ fn trust_logged_leases(node: &mut Node) {
     for renewals in states.filter_map(|state| (&mut **state as &mut dyn Any).downcast_mut::<Renewals>()) {
         renewals.set_logged(&LoggedRenewals::All(ClusterTime::default()));
     }
+}
+
+/// Copies some of the requests that wait for a leader. The copies have other numbers, and no clients.
+pub(super) fn copy_queued(node: &mut Node, is_copied: impl Fn(&ClientBatch) -> bool) {
+    let pending = &mut node.group.pending;
+    let originals = pending
+        .queue
+        .iter()
+        .filter(|(number, batch)| pending.requests.contains_key(number) && is_copied(batch));
+    let copies: Vec<_> =
+        originals.map(|(number, batch)| (RequestNumber(number.0 / 2), batch.clone())).collect();
+    pending.queue.extend(copies);
 }

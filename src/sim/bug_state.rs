@@ -3,11 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_base::time::Instant;
-use quorate_commands::Batch;
 use quorate_group::ConnectionId;
-use quorate_group::pending::Pending;
 use quorate_raft::{MessageStamp, WriteAck};
-use quorate_replica::RequestNumber;
 
 /// The state of the injected bugs for one machine.
 #[derive(Default)]
@@ -20,10 +17,6 @@ pub(super) struct BugState {
     pub(super) newest_ack: Option<WriteAck>,
     /// The newest heartbeat round sent to each follower.
     pub(super) newest_heartbeats: BTreeMap<usize, MessageStamp>,
-    /// For `ResendAfterLostConnection`: the requests that the node has forwarded.
-    pub(super) forwarded: BTreeMap<RequestNumber, Batch>,
-    /// For `ResendAfterLostConnection`: the requests that were in progress before the turn.
-    pub(super) requests: Vec<(RequestNumber, Pending)>,
     /// The number of connections that the node has opened to other nodes so far.
     pub(super) connections: usize,
     /// For bugs that add code to the scripts of a node: the number of the process whose scripts have it.

@@ -20,10 +20,9 @@ impl World {
     pub(super) fn inject_next_fault(&mut self) -> Checked {
         let number = self.injections;
         self.injections += 1;
-        if self.selected_injections.as_ref().is_some_and(|selected| !selected.contains(&number)) {
-            return Ok(());
-        }
-        if !self.may_inject_fault() {
+        let is_excluded =
+            self.selected_injections.as_ref().is_some_and(|selected| !selected.contains(&number));
+        if !self.may_inject_fault() || is_excluded || !self.has_recovered() {
             return Ok(());
         }
         let own = Prng::new(self.injection_seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15));

@@ -51,6 +51,7 @@ mod events;
 mod failover;
 mod fault;
 mod faults;
+mod hidden_failures;
 mod history;
 mod jobs;
 mod long_scripts;

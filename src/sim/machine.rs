@@ -91,6 +91,8 @@ pub(crate) struct Machine {
     pub(super) deferred: Vec<Event>,
     /// The client requests in progress at the node, and since when, to check that they time out.
     pub(super) requests: BTreeMap<RequestNumber, Instant>,
+    /// When `requests` was last checked.
+    pub(super) checked_at: Instant,
     /// For `Bug::LyingDisk`: an old copy of the log's disk. After a power failure, it takes the place of the
     /// disk.
     pub(super) old_log: Option<SimDisk>,
@@ -191,6 +193,7 @@ impl Machine {
             snapshots_are_busy: false,
             deferred: Vec::new(),
             requests: BTreeMap::new(),
+            checked_at: Instant(0),
             old_log: None,
             bug_state: BugState::default(),
             clock_stopped: Span(0),

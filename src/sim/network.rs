@@ -207,7 +207,10 @@ impl World {
         let is_datagram = self.settings.config.transport == Transport::Datagram;
         let (mut stream, mut has_invalid) = (Vec::new(), false);
         for frame in frames(&bytes) {
-            if self.prng.chance(self.settings.network.damaged) && frame.len() > FRAME_HEAD_BYTES {
+            if self.prng.chance(self.settings.network.damaged)
+                && frame.len() > FRAME_HEAD_BYTES
+                && !self.is_too_early_for_faults()
+            {
                 let mut frame = frame.to_vec();
                 let bit = self.prng.place((frame.len() - FRAME_HEAD_BYTES) * 8) + FRAME_HEAD_BYTES * 8;
                 frame[bit / 8] ^= 1 << (bit % 8);

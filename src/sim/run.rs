@@ -228,7 +228,7 @@ impl World {
     }
 
     /// The common leader of these nodes and its term, if they agree.
-    fn leader_of(&self, nodes: &[usize]) -> Option<(Term, NodeId)> {
+    pub(crate) fn leader_of(&self, nodes: &[usize]) -> Option<(Term, NodeId)> {
         let mut statuses = self.statuses(&self.members_among(nodes)).into_iter();
         let first = statuses.next()??;
         let is_shared = statuses.all(|status| {

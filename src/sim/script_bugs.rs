@@ -67,17 +67,10 @@ impl World {
 
     /// Injects a bug: copies the scripts that wait for a new leader.
     fn submit_scripts_twice(&mut self, at: usize) {
-        let count_max = self.clients.len();
-        let Some(process) = &mut self.machines[at].process else { return };
-        let queue = &mut process.node.group.pending.queue;
         let is_copied = |batch: &quorate_group::ClientBatch| {
             batch.request.once.is_none() && has_script(batch.request.batch.commands())
         };
-        let copies: Vec<_> = queue.iter().filter(|(_, batch)| is_copied(batch)).cloned().collect();
-        // Without this limit, the queue would double in every turn.
-        if copies.len() <= count_max {
-            queue.extend(copies);
-        }
+        crate::bug_effects::copy_queued(&mut self.running(at).node, is_copied);
     }
 
     /// Injects a bug: a snapshot lacks the scripts.

@@ -119,7 +119,7 @@ pub(super) struct Settings {
     /// `injected_faults` has the weight 1.
     pub(super) heal_weight: usize,
     /// Whether network and disks were made fast; see [`Settings::expects_stable_leader`].
-    is_fast: bool,
+    pub(super) is_fast: bool,
     /// The maximum time between two faults.
     pub(super) fault_gap: Span,
     /// How long the cluster is idle at the end of the run.
@@ -134,6 +134,8 @@ pub(super) struct Settings {
     pub(super) work_max: Option<usize>,
     /// The versions that the first release of every node supports.
     pub(super) versions: SupportedVersions,
+    /// Whether the faults are so mild that no client may get an error; see `hidden_failures`.
+    pub(super) hides_failures: bool,
 }
 
 /// The network. The counts say how many of 1,000 messages are lost, duplicated and so on.
@@ -256,6 +258,7 @@ impl Settings {
             reply_bytes_max: None,
             work_max: None,
             versions: SupportedVersions::default(),
+            hides_failures: false,
             config,
         };
         settings.tune(options);
@@ -268,6 +271,7 @@ impl Settings {
         if let Some(faults) = &options.faults {
             settings.limit_to(faults);
         }
+        settings.choose_hidden_failures(options);
         settings.prefer_snapshots();
         if settings.clients.has_large_values {
             // With small chunks, a snapshot would have thousands of them.
@@ -429,7 +433,7 @@ impl Settings {
 
     /// Limits the faults to these, which `--faults` selects. Those that the seed did not select become active
     /// with a low frequency.
-    fn limit_to(&mut self, faults: &[Fault]) {
+    pub(crate) fn limit_to(&mut self, faults: &[Fault]) {
         self.injected_faults.retain(|fault| faults.contains(fault));
         let from_seed = self.injected_faults.clone();
         self.injected_faults

@@ -56,6 +56,8 @@ struct SimulatedMachine<'a> {
     script_steps: u64,
     /// Whether the node may execute reads in this turn. They can contain scripts.
     has_reads: bool,
+    /// What the output to clients has violated.
+    violation: Option<Violation>,
 }
 
 /// Why a turn has ended early.
@@ -174,7 +176,8 @@ impl Surroundings for SimulatedMachine<'_> {
 
     fn send(&mut self, _: Now) {
         if !self.world.inject_bugs_before_output(self.at, self.step) {
-            let sent = self.world.send_output(self.at);
+            let (sent, checked) = self.world.send_output(self.at);
+            self.violation = self.violation.take().or(checked.err());
             if self.step == Step::Processed && self.world.bug.is_some() {
                 self.world.machines[self.at].bug_state.sent_before_commands = sent;
             }
@@ -271,8 +274,11 @@ impl World {
             step: Step::Processed,
             script_steps: 0,
             has_reads: false,
+            violation: None,
         };
-        match turn::run(&mut machine, now) {
+        match turn::run(&mut machine, now)
+            .and_then(|()| machine.violation.map_or(Ok(()), |found| Err(found.into())))
+        {
             Err(Interruption::Violation(violation)) => return Err(violation),
             Err(Interruption::Refused) => return self.upgrade_refused(at),
             Ok(()) => {}
@@ -355,8 +361,8 @@ impl World {
 
     /// Sends the output of a node on its connections to clients and other nodes. With an injected bug,
     /// returns what was sent to other nodes, which `SendOutputAgain` and `SendOutputOnce` need later in the
-    /// turn.
-    fn send_output(&mut self, at: usize) -> Vec<(ConnectionId, Vec<u8>)> {
+    /// turn. Also returns the result of checking the replies.
+    fn send_output(&mut self, at: usize) -> (Vec<(ConnectionId, Vec<u8>)>, Checked) {
         let Process { node, .. } = self.running(at);
         // All output is collected before it is sent, because an injected bug can exchange the replies.
         let (mut replies, mut messages) = (Vec::new(), Vec::new());
@@ -376,16 +382,16 @@ impl World {
             let is_client = node.is_client(connection);
             if is_client { replies.push((connection, bytes)) } else { messages.push((connection, bytes)) }
         }
+        let checked = replies.iter().try_for_each(|(_, bytes)| self.check_hidden_failure(at, bytes));
         self.inject_bugs_into_replies(&mut replies);
         let sent = if self.bug.is_some() { messages.clone() } else { Vec::new() };
         for (connection, bytes) in messages {
-            self.note_forwarded(at, &bytes);
             self.send(at, connection, bytes);
         }
         for (connection, bytes) in replies {
             self.send(at, connection, bytes);
         }
-        sent
+        (sent, checked)
     }
 
     /// Schedules the next turn of a node at its deadline. B6: turns must not be due immediately forever.

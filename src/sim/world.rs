@@ -74,6 +74,8 @@ pub(super) struct World {
     pub(super) faults_stopped: bool,
     /// Whether the leader must not change until the faults stop (L10).
     pub(super) must_keep_leader: bool,
+    /// From when on no client may get an error about the cluster (C20).
+    pub(super) hides_failures_from: Option<Instant>,
     /// The number of events so far.
     pub(super) events: u64,
     pub(super) sometimes: Sometimes,
@@ -133,6 +135,7 @@ impl World {
             injection_seed,
             faults_stopped: false,
             must_keep_leader: false,
+            hides_failures_from: None,
             events: 0,
             sometimes: Sometimes::default(),
             transfers: Transfers::default(),

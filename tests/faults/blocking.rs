@@ -80,14 +80,14 @@ fn a_disconnected_client_takes_nothing() {
 }
 
 #[test]
-fn a_node_that_shuts_down_ends_the_wait_of_its_clients() {
+fn a_node_that_shuts_down_disconnects_its_blocked_clients() {
     let mut nodes = Nodes::new("blocking-stop", 3).with_long_timeouts().started();
     let (leader, followers) = nodes.roles();
     for id in [followers[0], leader] {
         let mut client = waiting(&nodes, id, &["BLPOP", "q", "0"]);
         nodes.signal(id, "TERM");
-        let reply = client.read_reply().expect("an error");
-        assert!(reply.is_error("TRYAGAIN nothing was done"), "{reply:?}");
+        // Libraries reconnect after that, but not after an error reply.
+        assert_eq!(client.read_reply().map_err(|error| error.kind()), Err(std::io::ErrorKind::UnexpectedEof));
         assert_eq!(nodes.wait_for_exit(id).0, Some(0));
         if id == followers[0] {
             nodes.restart(id);

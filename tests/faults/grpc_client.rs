@@ -142,8 +142,8 @@ impl GrpcConnection {
         streams
     }
 
-    /// Waits for the next frame. Panics if it ends the stream `awaited`.
-    fn read_frame(&mut self, awaited: Option<u32>) {
+    /// Waits for the next frame. If it ends the stream `awaited`, returns its trailers.
+    fn read_frame(&mut self, awaited: Option<u32>) -> Option<String> {
         let mut head = [0; 9];
         self.socket.read_exact(&mut head).expect("a frame");
         let [a, b, c, kind, flags, id @ ..] = head;
@@ -153,7 +153,7 @@ impl GrpcConnection {
         match kind {
             DATA => self.received.entry(id).or_default().extend_from_slice(&payload),
             HEADERS if Some(id) == awaited && flags & END_STREAM != 0 => {
-                panic!("the call has ended: {}", payload.escape_ascii())
+                return Some(payload.escape_ascii().to_string());
             }
             WINDOW_UPDATE => *self.credits.entry(id).or_default() += number(&payload),
             SETTINGS => {
@@ -162,12 +162,18 @@ impl GrpcConnection {
             }
             _ => {}
         }
+        None
+    }
+
+    /// Waits until a call ends, and returns its trailers.
+    pub(super) fn await_end(&mut self, stream: u32) -> String {
+        std::iter::repeat_with(|| self.read_frame(Some(stream))).flatten().next().expect("it is endless")
     }
 
     /// Waits until at least `count` bytes of a stream have arrived. Panics if the call ends before.
     pub(super) fn await_bytes(&mut self, stream: u32, count: usize) -> &mut Vec<u8> {
         while self.received.entry(stream).or_default().len() < count {
-            self.read_frame(Some(stream));
+            assert_eq!(self.read_frame(Some(stream)), None, "the call has ended");
         }
         self.received.entry(stream).or_default()
     }

@@ -51,6 +51,8 @@ fn a_second_signal_ends_the_process_immediately() {
 fn a_leader_without_a_possible_successor_ends_immediately() {
     let mut nodes = Nodes::new("all-end", 3).with_election_timeout(20_000).started();
     let (leader, followers) = nodes.roles();
+    // A follower is a possible successor when the leader has its reply.
+    assert_eq!(nodes.client(leader).run(&["SET", "k", "v"]), Reply::ok());
     followers.iter().for_each(|follower| nodes.signal(*follower, "STOP"));
     nodes.signal(leader, "TERM");
     nodes.await_log(leader, "shutting down; transferring the leadership to node");

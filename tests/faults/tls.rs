@@ -13,6 +13,7 @@ use quorate::cli::{Reply, read_reply};
 use quorate::net::{TlsFiles, TlsStream};
 
 use super::client::command;
+use super::hidden_failover::{Redis, check_failovers, election_timeout};
 use super::nodes::{Nodes, TIMEOUT, wait_until};
 use certificates::{Authority, Identity, Purpose};
 
@@ -72,10 +73,8 @@ impl Cluster {
     }
 
     fn start_by(&mut self, start: fn(&mut Nodes, u16, &[&str]), id: u16, more: &[&str]) {
-        let (certificate, key) = (format!("node{id}.crt"), format!("node{id}.key"));
-        let (tls, plain) = (format!("tls:{}:6379", self.host(id)), format!("tcp:{}:6380", self.host(id)));
-        let words = ["--client", &tls, "--client", &plain, "--tls-cert", &certificate, "--tls-key", &key];
-        start(&mut self.nodes, id, &[&words[..], &["--tls-ca", "ca.crt"], more].concat());
+        let host = self.host(id);
+        start_with_tls(&mut self.nodes, start, &host, id, more);
     }
 
     fn started(mut self) -> Cluster {
@@ -97,6 +96,19 @@ impl Cluster {
         stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         stream
     }
+}
+
+fn start_with_tls(
+    nodes: &mut Nodes,
+    start: fn(&mut Nodes, u16, &[&str]),
+    host: &str,
+    id: u16,
+    more: &[&str],
+) {
+    let (certificate, key) = (format!("node{id}.crt"), format!("node{id}.key"));
+    let (tls, plain) = (format!("tls:{host}:6379"), format!("tcp:{host}:6380"));
+    let words = ["--client", &tls, "--client", &plain, "--tls-cert", &certificate, "--tls-key", &key];
+    start(nodes, id, &[&words[..], &["--tls-ca", "ca.crt"], more].concat());
 }
 
 pub(super) fn connect(
@@ -460,4 +472,20 @@ fn a_crashed_leader_is_replaced_at_once() {
     let mut cluster = Cluster::new("tls-crash", 11, 3).started();
     let (_, pause) = super::failover::pause_after_crash(&mut cluster.nodes, 5_000);
     assert!(pause <= 0.5, "{pause}");
+}
+
+#[test]
+fn hidden_failover() {
+    let mut cluster = Cluster::new("tls-failover", 12, 3);
+    cluster.nodes = cluster.nodes.with_election_timeout(election_timeout());
+    let Cluster { mut nodes, authority, client, network } = cluster.started();
+    let restart = |nodes: &mut Nodes, id| {
+        start_with_tls(nodes, Nodes::start, &format!("{network}.{id}"), id, &[]);
+        nodes.await_ready(id);
+    };
+    check_failovers(&mut nodes, restart, |_, id| {
+        let connected =
+            connect(&format!("{network}.{id}"), 6379, Some(&client), &authority.certificate("ca"));
+        Redis(connected.expect("the node accepts this client"))
+    });
 }

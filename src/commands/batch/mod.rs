@@ -47,7 +47,7 @@ use quorate_base::limits::{
 use quorate_store::{ClusterVersion, Database, Origin, UserId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-pub use update::Update;
+pub use update::{Attempt, Update};
 
 use super::acl;
 use super::arguments::Words;

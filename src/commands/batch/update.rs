@@ -3,6 +3,9 @@
 //! A log entry ([`Update`]) begins with the timestamp (seven bytes, little-endian), a format byte (1), and
 //! the length of the `ONCE` token, which is 0 without a token. If there is a token, the client (u64,
 //! little-endian) and the token follow. The rest is a batch.
+//!
+//! From cluster version 6 on, the entry for a forwarded request has the format byte 3, which is followed by
+//! its [`Attempt`]: the node (u16) and the number (u64), both little-endian.
 
 use std::sync::Arc;
 
@@ -22,6 +25,31 @@ const FORMAT_AT: usize = 7;
 /// even if the replies are too large, because that build did the same.
 const CONVERTED: u8 = 2;
 
+/// The format of log entries that name their [`Attempt`].
+const FORWARDED: u8 = 3;
+
+/// The size of an encoded [`Attempt`].
+const ATTEMPT_BYTES: usize = 10;
+
+/// One attempt of a node to have a request executed by the leader. The node recognizes it in the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Attempt {
+    /// The node of the client.
+    pub node: u16,
+    /// Each attempt of this node has another number.
+    pub number: u64,
+}
+
+impl Attempt {
+    /// The attempt that a log entry names, if any.
+    pub fn of_entry(bytes: &[u8]) -> Option<Attempt> {
+        let [FORWARDED, low, high, number @ ..] = *bytes.get(FORMAT_AT..)?.first_chunk::<11>()? else {
+            return None;
+        };
+        Some(Attempt { node: u16::from_le_bytes([low, high]), number: u64::from_le_bytes(number) })
+    }
+}
+
 /// The content of a log entry. The default has no commands.
 #[derive(Clone, Debug, Default)]
 pub struct Update<'a> {
@@ -38,12 +66,31 @@ pub struct Update<'a> {
 impl Update<'_> {
     /// The content of a log entry.
     pub fn encode(stamp: ClusterTime, once: Option<&RequestId>, batch: &Batch) -> Arc<[u8]> {
-        Update::encode_as(FORMAT, stamp, once, batch)
+        Update::encode_as(FORMAT, stamp, &[], once, batch)
+    }
+
+    /// The content of a log entry for a request that another node has forwarded. Needs cluster version 6.
+    pub fn encode_forwarded(
+        stamp: ClusterTime,
+        attempt: Attempt,
+        once: Option<&RequestId>,
+        batch: &Batch,
+    ) -> Arc<[u8]> {
+        let mut encoded = [0; ATTEMPT_BYTES];
+        encoded[..2].copy_from_slice(&attempt.node.to_le_bytes());
+        encoded[2..].copy_from_slice(&attempt.number.to_le_bytes());
+        Update::encode_as(FORWARDED, stamp, &encoded, once, batch)
     }
 
     /// Encodes a log entry with this format byte. It replaces the highest byte of the timestamp, which would
     /// always be 0.
-    fn encode_as(format: u8, stamp: ClusterTime, once: Option<&RequestId>, batch: &Batch) -> Arc<[u8]> {
+    fn encode_as(
+        format: u8,
+        stamp: ClusterTime,
+        attempt: &[u8],
+        once: Option<&RequestId>,
+        batch: &Batch,
+    ) -> Arc<[u8]> {
         let mut head = stamp.0.to_le_bytes();
         head[FORMAT_AT] = format;
         let id = once.map(|RequestId { client, token }| {
@@ -53,7 +100,7 @@ impl Update<'_> {
             id.extend_from_slice(token.0.as_bytes());
             id
         });
-        let parts = [&head[..], id.as_deref().unwrap_or(&[0]), &batch.bytes];
+        let parts = [&head[..], attempt, id.as_deref().unwrap_or(&[0]), &batch.bytes];
         // Write directly into the allocation that is returned, because a batch can be large.
         let mut entry: Arc<[u8]> =
             std::iter::repeat_n(0, parts.iter().map(|part| part.len()).sum()).collect();
@@ -70,14 +117,16 @@ impl Update<'_> {
     ///
     /// If the entry does not have the present format.
     pub fn decode(bytes: &[u8]) -> Result<Update<'_>, Malformed> {
-        let is_converted = match bytes.get(FORMAT_AT) {
-            Some(&FORMAT) => false,
-            Some(&CONVERTED) => true,
+        let (is_converted, attempt_bytes) = match bytes.get(FORMAT_AT) {
+            Some(&FORMAT) => (false, 0),
+            Some(&CONVERTED) => (true, 0),
+            Some(&FORWARDED) => (false, ATTEMPT_BYTES),
             _ => return Err(Malformed),
         };
         let mut rest = bytes;
         // Replace the format, which is in the highest byte, by 0.
         let stamp = ClusterTime(read_u64(&mut rest)? & !(u64::from(u8::MAX) << (8 * FORMAT_AT)));
+        read_bytes(&mut rest, attempt_bytes)?;
         let once = match read_length(&mut rest)? {
             0 => None,
             length => {
@@ -92,11 +141,11 @@ impl Update<'_> {
     /// Converts a log entry that was written by build b60ec73 to the present format. Other entries, and
     /// malformed ones, remain as they are.
     pub fn upgrade(bytes: Arc<[u8]>) -> Arc<[u8]> {
-        if bytes.get(FORMAT_AT) == Some(&FORMAT) {
+        if let Some(&(FORMAT | FORWARDED)) = bytes.get(FORMAT_AT) {
             return bytes;
         }
         match legacy::convert(&bytes) {
-            Some((stamp, once, batch)) => Update::encode_as(CONVERTED, stamp, once.as_ref(), &batch),
+            Some((stamp, once, batch)) => Update::encode_as(CONVERTED, stamp, &[], once.as_ref(), &batch),
             None => bytes,
         }
     }

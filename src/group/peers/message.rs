@@ -73,4 +73,13 @@ pub enum PeerMessage {
     /// The sender leads in this term and uses no leases, so its followers may vote as soon as it seems to be
     /// down (R28). Sent after an election, and on every new connection. Needs cluster version 6.
     NoLeases(Term),
+    /// Like `Request`, for a write that the sender looks for in the log. The leader appends it only in this
+    /// term. Needs cluster version 6 to be active.
+    Write(RequestNumber, Term, Request),
+    /// The leader of this term must not append the sender's writes with these numbers any more, from the
+    /// first to the last one. Sent after a connection was lost. Needs cluster version 6.
+    Withdraw(RequestNumber, RequestNumber, Term),
+    /// The reply to `Withdraw`: the last withdrawn number, and the end of the leader's log. Needs cluster
+    /// version 6.
+    Withdrawn(RequestNumber, Index),
 }

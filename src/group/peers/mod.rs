@@ -130,6 +130,9 @@ pub struct Peers {
     pub connected: Vec<NodeId>,
     /// Nodes to which the connection was lost since the last turn.
     pub lost: Vec<NodeId>,
+    /// Nodes whose connections to this node were accepted since the last turn. Their messages on an earlier
+    /// connection may be lost.
+    pub accepted: Vec<NodeId>,
     /// Nodes that are sending a large message, of which another part has arrived since the last turn.
     pub sending_large: Vec<NodeId>,
     prng: Prng,
@@ -169,6 +172,7 @@ impl Peers {
             has_lost_data: false,
             connected: Vec::new(),
             lost: Vec::new(),
+            accepted: Vec::new(),
             sending_large: Vec::new(),
             prng,
             actions: Vec::new(),
@@ -456,6 +460,7 @@ impl Peers {
             return;
         }
         for hello in changes.accepted.values() {
+            self.accepted.push(hello.from);
             let is_new = self.addresses.record(hello.from, &hello.address);
             if is_new {
                 self.send_to_all(&PeerMessage::Address(hello.from, hello.address.clone()));

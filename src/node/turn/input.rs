@@ -105,6 +105,9 @@ impl Node {
         if std::mem::take(&mut self.peers.has_lost_data) {
             self.group.replica.data_lost();
         }
+        for peer in self.peers.accepted.drain(..) {
+            self.group.pending.replies_lost(now.monotonic, peer);
+        }
         for peer in std::mem::take(&mut self.peers.lost) {
             self.group.disconnected(now, peer);
             if self.shutdown.is_some_and(|shutdown| shutdown.successor == Some(peer)) {

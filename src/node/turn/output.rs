@@ -1,14 +1,11 @@
 //! The rest of a turn: messages for other nodes, the execution of commands, and replies.
 
-use quorate_base::time::{Instant, Now, Span};
-use quorate_group::{Changes, Requester};
+use quorate_base::time::Now;
+use quorate_group::{Changes, End, Requester};
 use quorate_store::UnsupportedVersion;
 
 use crate::Node;
-
-/// After this time without a leader, a node may have been removed from the cluster without learning it. So it
-/// disconnects its subscribers, and ends the waits of its blocked clients.
-const CUT_OFF_AFTER: Span = Span::milliseconds(30_000);
+use crate::isolation::CutOff;
 
 impl Node {
     /// Sends the messages of the consensus core before this node executes commands, so that the other nodes
@@ -51,10 +48,16 @@ impl Node {
         if std::mem::take(&mut self.group.output.members_changed) || has_new_version {
             self.configure(now.monotonic);
         }
-        let is_cut_off = self.check_cut_off(now.monotonic);
+        let has_leader = self.group.replica.status().leader.is_some();
+        let CutOff { is_cut_off, has_given_up } = self.isolation.turn(now.monotonic, has_leader);
+        self.shared.cut_off_since = self.isolation.cut_off_since(now.monotonic);
         self.group.deliver(now, &mut self.peers);
-        if is_cut_off {
+        if has_given_up {
             self.group.blocked.give_up_all(&mut self.group.pending.outcomes);
+        }
+        if self.shutdown.is_some() {
+            // Also for commands that were on their way to the log when the shutdown began.
+            self.group.blocked.end_all(End::Shutdown);
         }
         self.deliver_outcomes(now);
         let output = &mut self.group.output;
@@ -112,21 +115,5 @@ impl Node {
         outcomes.append(&mut self.group.pending.outcomes);
         self.group.pending.outcomes = outcomes;
         self.for_each_port(|port, cluster| port.end_answers(now, cluster));
-    }
-
-    /// Whether this node has known no leader for so long that it may have been removed without learning it.
-    /// Its subscribers and watches would get nothing more, and its blocked clients no elements. Without a
-    /// leader, returns `true` once every [`CUT_OFF_AFTER`].
-    fn check_cut_off(&mut self, now: Instant) -> bool {
-        if self.group.replica.status().leader.is_some() {
-            self.leaders.leaderless_since = None;
-            return false;
-        }
-        let since = self.leaders.leaderless_since.get_or_insert(now);
-        let is_cut_off = *since + CUT_OFF_AFTER <= now;
-        if is_cut_off {
-            *since = now;
-        }
-        is_cut_off
     }
 }

@@ -37,8 +37,11 @@ pub(super) struct Clients {
     busy: VecDeque<ConnectionId>,
     bounds: Bounds,
     pub(super) statistics: SharedStatistics,
-    /// Connections to close: because of CLIENT KILL, or because a blocked client has disconnected.
+    /// Connections to close: because of CLIENT KILL, because a blocked client has disconnected, or because
+    /// the client should use another node.
     pub(super) killed: Vec<ConnectionId>,
+    /// When this node has lost its leader, if that is so long ago that clients should use another node.
+    pub(crate) cut_off_since: Option<Instant>,
     /// The clients that pause between two requests for WAIT, and those whose input is discarded after a
     /// protocol error. The time is that of the next request, or of the end of the connection.
     pub(super) paused: BTreeSet<(Instant, ConnectionId)>,
@@ -83,6 +86,7 @@ impl Clients {
             bounds,
             statistics: SharedStatistics::default(),
             killed: Vec::new(),
+            cut_off_since: None,
             notices: Vec::new(),
             next_http_notice: Instant(0),
             unblocked: Vec::new(),
@@ -247,6 +251,10 @@ impl Clients {
             }
             if client.discards_input() && !had_protocol_error {
                 self.paused.insert((now.monotonic + DISCARD_TIMEOUT, *connection));
+            }
+            if !batch.is_empty() && self.cut_off_since.is_some_and(|since| client.must_leave(since)) {
+                self.killed.push(*connection);
+                continue;
             }
             if !batch.is_empty() {
                 client.begin(now.monotonic, &mut batch);

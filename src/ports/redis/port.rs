@@ -136,6 +136,7 @@ impl RedisPort {
     fn submit_batches(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         cluster.update_clock(now);
         cluster.count_clients(self.counts());
+        self.clients.cut_off_since = cluster.cut_off_since();
         let info = cluster.info(now);
         self.clients.handle_requests(now, &info, &mut |client, batch| {
             let has_cache = info.tracking.borrow().contains(client.0 as u64);

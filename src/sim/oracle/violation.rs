@@ -82,6 +82,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("C17", "A script changes keys exactly like its commands, or changes nothing if it exceeds a limit."),
     ("C18", "With the policy allkeys-lru, the leader knows the reads of the clients of all nodes."),
     ("C19", "After a long pause, a node begins no request of a client that has closed its connection."),
+    ("C20", "While a majority is connected, no client of a running node gets an error about the cluster."),
     (
         "E1",
         "A lock whose key has a lease has one holder at a time, who does not lose it before the lease ends.",

@@ -1,0 +1,116 @@
+//! Both ends of a forwarded request: the node of the client, and the leader. `forwarded` has the rules by
+//! which a request survives a failure between them.
+
+use quorate_base::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
+use quorate_base::time::{Instant, Now};
+use quorate_raft::{NodeId, Term};
+use quorate_replica::{Event, Job, OwnEntry, Reply, ReplyTo, Request, RequestNumber, Response};
+use quorate_store::ClusterVersion;
+
+use crate::forwarded::{Attempt, Tracking};
+use crate::group::Group;
+use crate::peers::{PeerMessage, Peers};
+use crate::pending::BUSY;
+use crate::request::ClientBatch;
+
+impl Group {
+    /// Forwards a request to the leader, and keeps it until its outcome is known. The request fails if the
+    /// leader's release lacks one of the commands, or if too much output waits for the leader.
+    pub(crate) fn forward(
+        &mut self,
+        now: Instant,
+        request: RequestNumber,
+        mut batch: ClientBatch,
+        leader: NodeId,
+        peers: &mut Peers,
+    ) {
+        let supported = peers.version(leader);
+        if let Some(version) = supported.filter(|version| batch.request.batch.version() > *version) {
+            return self.pending.fail_too_new(request, version);
+        }
+        let has_attempts = Some(self.replica.store().version()).min(supported) >= Some(ClusterVersion::V6);
+        let tracking = match batch.is_write() {
+            false => Tracking::Read,
+            true if has_attempts && batch.admin.is_none() => Tracking::Log,
+            true => Tracking::None,
+        };
+        let (number, term) = (self.pending.next_attempt(request), self.replica.status().term);
+        let message = match &batch.admin {
+            Some(admin) => PeerMessage::Admin(number, admin.request.clone(), admin.user.clone()),
+            None if batch.is_empty() && supported >= Some(ClusterVersion::V5) => {
+                PeerMessage::ReadIndex(number, term)
+            }
+            None if tracking == Tracking::Log => {
+                PeerMessage::Write(number, term, std::mem::take(&mut batch.request))
+            }
+            None => PeerMessage::Request(number, std::mem::take(&mut batch.request)),
+        };
+        if !peers.send(leader, &message) {
+            return self.pending.fail(request, BUSY);
+        }
+        if let PeerMessage::Write(.., sent) | PeerMessage::Request(_, sent) = message {
+            batch.request = sent;
+        }
+        self.pending.record_forwarded(now, number, Attempt { request, batch, leader, term, tracking });
+    }
+
+    /// Handles a request that another node has forwarded. With a `term`, that node looks for it in the log.
+    pub(crate) fn receive_request(
+        &mut self,
+        now: Now,
+        (from, number, term): (NodeId, RequestNumber, Option<Term>),
+        request: Request,
+        peers: &mut Peers,
+    ) {
+        let reply_to = term.map_or(ReplyTo::Peer(from, number), |term| ReplyTo::Tracked(from, number, term));
+        if request.batch.size() > FORWARDED_BYTES_MAX || request.batch.len() > FORWARDED_COMMANDS_MAX {
+            peers.reject_sender(from, "invalid message: it forwards a request that is too large");
+        } else if !request.batch.is_read_only() && self.silence.may_be_old(now.monotonic, from) {
+            // The client may have left long ago. If not, its node sends the request again.
+            self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
+        } else if self.leads() && self.rejects_write(&request) {
+            // If the request has an id, an earlier attempt may still be in the log. So the outcome is
+            // unknown.
+            let message = match request.once {
+                Some(_) => PeerMessage::Response(number, Response::Dropped),
+                None => PeerMessage::NoSpace(number),
+            };
+            peers.send(from, &message);
+        } else {
+            self.replica.on(now, Event::Request(reply_to, request));
+        }
+    }
+
+    /// Answers the forwarded requests whose entries this node has just executed, unless the response of the
+    /// leader has arrived before.
+    pub(crate) fn answer_from_log(&mut self, now: Instant) {
+        self.pending.executed = Some(self.replica.status().applied);
+        for OwnEntry { attempt, values, is_large } in self.replica.attempts.own_entries.drain(..) {
+            match self.pending.forwarded.get(attempt) {
+                Some(attempt) => {
+                    let (request, response) =
+                        (attempt.request, Response::to_first(values, &attempt.batch.request.batch));
+                    self.pending.respond(now, request, response);
+                }
+                None if is_large => self.output.jobs.push(Job::Free(Vec::new(), values)),
+                None => {}
+            }
+        }
+        self.pending.executed = None;
+        if std::mem::take(&mut self.replica.attempts.has_gap) {
+            self.pending.forwarded.entries_skipped();
+        }
+    }
+
+    /// Queues the requests again that will never be executed, and withdraws those whose fate is unknown. Must
+    /// be called after the entries of this turn have answered their requests.
+    pub(crate) fn recover_lost_requests(&mut self, now: Now, peers: &mut Peers) {
+        self.replica.announce_new_term(now);
+        self.has_new_requests |= self.pending.queue_lost(now.monotonic, self.replica.applied_position());
+        let status = self.replica.status();
+        if let Some(leader) = status.leader {
+            let send = |first, last| peers.send(leader, &PeerMessage::Withdraw(first, last, status.term));
+            self.pending.forwarded.withdraw(status.term, send);
+        }
+    }
+}

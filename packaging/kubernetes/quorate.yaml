@@ -152,7 +152,9 @@ spec:
             timeoutSeconds: 5
           readinessProbe:
             httpGet: {path: /readyz, port: http}
-            periodSeconds: 2
+            # An election is shorter than two probes, so it takes no healthy node out of the Service.
+            periodSeconds: 1
+            failureThreshold: 2
           resources:
             requests: {cpu: 100m, memory: 256Mi}
           securityContext:

@@ -9,11 +9,12 @@ from typing import Callable, Dict, List
 from cluster.cluster import Cluster, StartFailed
 from cluster.resp import Connection
 from developer import build
-from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
+from developer.command_options import (EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError,
+                                       at_least)
 
-from . import (etcd_administration, etcd_failover, etcdctl, examples, failover, install,
-               kube_apiserver, kubernetes, raw_protocol, redis_benchmark, redis_tools, scripts,
-               sentinel)
+from . import (etcd_administration, etcd_failover, etcdctl, examples, failover, haproxy, install,
+               kube_apiserver, kubernetes, one_address, raw_protocol, redis_benchmark, redis_tools,
+               scripts, sentinel)
 from .certificates import make_certificates
 from .endpoint import PASSWORD, USER, Endpoint, endpoints, etcd_endpoints, tls_endpoints
 from .install import NotAvailable
@@ -24,8 +25,10 @@ Starts a cluster of three nodes, and tests real Redis clients with each node ove
 sockets. Missing clients are installed: redis-tools with apt-get (as root), the others in
 target/clients. Clients that cannot be installed are skipped with a message.
 
-`applications` stands for released applications that use scripts, such as Celery. Each of them runs
-with a follower of its own cluster, while the leader is killed and restarted.
+`applications` stands for released applications such as Celery. Each of them runs with a follower or
+a learner of its own cluster while leaders crash and freeze, or behind HAProxy in rolling restarts.
+
+`haproxy` stands for clients behind the packaged HAProxy, while the leader fails.
 
 `etcd-administration` stands for commands of etcdctl that change members, the leader or users.
 
@@ -101,8 +104,8 @@ WITH_ALL_NODES: Dict[str, Callable[[Results, Cluster], None]] = {
 
 NAMES = [*CLIENTS, *WITH_ALL_NODES]
 APPLICATIONS = "applications"
-# Programs that use the etcd port. Each has its own cluster, whose nodes fail or change.
-WITH_FAILURES = {"etcd-administration": etcd_administration.run,
+# Each of these has its own cluster, whose nodes fail or change.
+WITH_FAILURES = {"haproxy": haproxy.run, "etcd-administration": etcd_administration.run,
                  "etcd-failover": etcd_failover.run, "kubernetes": kubernetes.run,
                  "kube-apiserver": kube_apiserver.run}
 
@@ -115,6 +118,11 @@ def parser() -> Parser:
                       help="%s (default: all of these); %s; %s, or one of them: %s" % (
                           ", ".join(NAMES), ", ".join(WITH_FAILURES), APPLICATIONS,
                           ", ".join(failover.APPLICATIONS)))
+    made.add_argument("--through", choices=one_address.WAYS, default="follower",
+                      help="how applications reach the cluster (default: follower)")
+    made.add_argument("--failures", type=at_least(1), default=1, metavar="N",
+                      help="for applications: N crashes and N freezes of the leader, or N rolling "
+                      "restarts (default: 1)")
     made.add_argument("--require", action="store_true",
                       help="fail if a client cannot be installed")
     made.add_argument("--quick", action="store_true",
@@ -210,7 +218,7 @@ def main(arguments: List[str]) -> int:
         return EXIT_FAILED
     for name in names:
         if name in failover.APPLICATIONS:
-            failover.run(results, name)
+            failover.run(results, name, options.through, options.failures)
         elif name in WITH_FAILURES:
             WITH_FAILURES[name](results)
     print("%d checks passed, %d failed, %d clients skipped, %.1f s" % (

@@ -1,11 +1,10 @@
-"""Released applications with a follower, while the leader is killed and restarted.
+"""Released applications with their default settings, while nodes fail.
 
 Each application has a program in `applications/`, whose arguments and output work.py describes, and
 its own cluster.
 """
 
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -14,23 +13,19 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from bench.systems.process import StartFailed, wait_until
-from cluster.ports import HOST
-from cluster.resp import Connection
-from queues.quorate import Quorate
+from bench.systems.process import StartFailed
 
 from .install import HERE, NotAvailable, ioredis, python_environment, system_package
+from .one_address import WAYS, Follower
 from .results import Results
 from .scripts import parse
 
 PROGRAMS = os.path.join(HERE, "applications")
 READY_TIMEOUT = 120.0
-ELECTION_TIMEOUT = 60.0
 END_TIMEOUT = 300.0
-REPLY_TIMEOUT = 30.0
-# How long the application runs while the leader is down, and after its restart.
-PAUSE = 2.0
-DEVIATIONS = re.compile(r"^UNKNOWN (.+?): (\d+): (.*)$", re.MULTILINE)
+# The checks that must pass even if the application loses its connections.
+WITHOUT_LOSS = ("all jobs run", "no delayed job runs early", "the lock has one holder",
+                "no worker exits", "runs through")
 
 
 def _python(program: str) -> Callable[[], list[str]]:
@@ -69,49 +64,14 @@ APPLICATIONS: dict[str, Callable[[], list[str]]] = {
 }
 
 
-class Nodes(Quorate):
-    """Three nodes, of which one is restarted."""
-
-    def port(self, name: str) -> int:
-        return self._ports[name]
-
-    def restart_leader(self, leader: str) -> None:
-        self.kill(leader)
-        others = list(self._running.values())
-        wait_until(lambda: self.leader() is not None, others, ELECTION_TIMEOUT)
-        time.sleep(PAUSE)
-        self.start(leader)
-        wait_until(self.is_ready, list(self._running.values()), ELECTION_TIMEOUT)
-        time.sleep(PAUSE)
-
-    def uncertain_replies(self, name: str) -> int:
-        """How often this node has replied that the result of a command is unknown."""
-        with Connection((HOST, self.port(name)), REPLY_TIMEOUT) as connection:
-            count = connection.info().get("errorstat_UNCERTAIN", "count=0")
-        return int(count.removeprefix("count="))
-
-
-def outcomes_of(output: str, uncertain: int) -> dict[str, str]:
-    """The outcomes that a program has printed. With `uncertain` unknown replies, that many
-    deviations are allowed.
-    """
-    outcomes = parse(output)
-    for name, count, why in DEVIATIONS.findall(output):
-        outcomes[name] = "" if int(count) <= uncertain else (
-            f"{count} deviations, but only {uncertain} unknown replies: {why}")
-    return outcomes
-
-
-def _run_program(command: list[str], nodes: Nodes, folder: str) -> dict[str, str]:
-    """Runs a program with a follower, and restarts the leader when the program is ready."""
-    leader = nodes.leader()
-    assert leader is not None
-    follower = next(name for name in nodes.names() if name != leader)
+def _run_program(command: list[str], nodes: Follower, failures: int,
+                 folder: str) -> dict[str, str]:
+    """Runs a program, and causes the failures when it is ready."""
     paths = [os.path.join(folder, name) for name in ("output", "errors")]
     with open(paths[0], "wb") as output, open(paths[1], "wb") as errors:
         # Its own session, so that all of its processes can be killed.
         program = subprocess.Popen(
-            command + [str(nodes.port(follower)), folder], stdin=subprocess.PIPE, stdout=output,
+            command + [str(nodes.address()), folder], stdin=subprocess.PIPE, stdout=output,
             stderr=errors, start_new_session=True)
 
     def text(path: str) -> str:
@@ -126,7 +86,9 @@ def _run_program(command: list[str], nodes: Nodes, folder: str) -> dict[str, str
                 break
             time.sleep(0.1)
         else:
-            nodes.restart_leader(leader)
+            for _ in nodes.failures(failures):
+                if program.poll() is not None:
+                    break
         program.communicate(timeout=END_TIMEOUT)
         if program.returncode != 0:
             failure = f"status {program.returncode}"
@@ -138,27 +100,28 @@ def _run_program(command: list[str], nodes: Nodes, folder: str) -> dict[str, str
             os.killpg(program.pid, signal.SIGKILL)
         program.wait()
     nodes.check()
-    outcomes = outcomes_of(text(paths[0]), nodes.uncertain_replies(follower))
+    outcomes = parse(text(paths[0]))
     last = text(paths[1]).strip().splitlines()[-1:]
     outcomes["runs through"] = f"{failure}: {last}" if failure else ""
+    if nodes.breaks_connections:
+        return {name: why for name, why in outcomes.items() if name.startswith(WITHOUT_LOSS)}
+    outcomes["no error about the cluster"] = str(nodes.cluster_errors() or "")
     return outcomes
 
 
-def run(results: Results, name: str) -> None:
+def run(results: Results, name: str, way: str, failures: int) -> None:
     """Runs one application with a new cluster."""
-    try:
-        command = APPLICATIONS[name]()
-    except NotAvailable as error:
-        results.skip(name, f"skipped: {error}")
-        return
-    began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
-        logs, data = os.path.join(folder, "logs"), os.path.join(folder, "data")
         try:
-            nodes = Nodes(logs, data)
+            command = APPLICATIONS[name]()
+            began = time.monotonic()
+            nodes = WAYS[way](os.path.join(folder, "logs"), os.path.join(folder, "data"))
             with nodes:
                 nodes.start_all()
-                outcomes = _run_program(command, nodes, folder)
+                outcomes = _run_program(command, nodes, failures, folder)
+        except NotAvailable as error:
+            results.skip(name, f"skipped: {error}")
+            return
         except StartFailed as error:
             outcomes = {"all nodes are running": str(error)}
-        results.merge(name, {"follower": outcomes}, time.monotonic() - began)
+        results.merge(name, {way: outcomes}, time.monotonic() - began)

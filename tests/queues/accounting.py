@@ -7,6 +7,8 @@ The events of a job:
 * claimed: a consumer has done it, which took it over from a lost consumer
 * uncertain: a client got UNCERTAIN or lost its connection, so it does not know whether it has added
   or acknowledged the job
+
+The event `error` names a queue instead of a job: a command has ended with an exception.
 """
 
 import json
@@ -31,6 +33,8 @@ class Account:
     # The longest time in which no job was done for the first time, in seconds. Claimed jobs do not
     # count, because they are done only some time after their consumer was lost.
     longest_pause: float
+    # Commands that have ended with an exception.
+    errors: int
 
 
 def account(events: Iterable[Event]) -> Account:
@@ -38,11 +42,14 @@ def account(events: Iterable[Event]) -> Account:
     acknowledged, uncertain = set(), set()
     done: "Counter[str]" = Counter()
     times = []
+    errors = 0
     for event in events:
         if event["event"] == "acknowledged":
             acknowledged.add(event["job"])
         elif event["event"] == "uncertain":
             uncertain.add(event["job"])
+        elif event["event"] == "error":
+            errors += 1
         else:
             done[event["job"]] += 1
             if done[event["job"]] == 1 and event["event"] == "done":
@@ -54,7 +61,8 @@ def account(events: Iterable[Event]) -> Account:
         duplicated=duplicated,
         unexplained=[job for job in duplicated if job not in uncertain],
         longest_pause=max((after - before for before, after in zip(times, times[1:])),
-                          default=0.0))
+                          default=0.0),
+        errors=errors)
 
 
 def accounts(path: str) -> Dict[str, Account]:

@@ -10,6 +10,7 @@ from typing import Callable, Dict, List, Tuple
 
 from bench.systems.process import StartFailed
 from clients.install import NotAvailable, redis_py, system_package
+from clients.one_address import Learner
 from developer import build
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, at_least
 from developer.test_command import folder_for_data
@@ -22,8 +23,9 @@ from .trial import KILL_INTERVAL, Trial, TrialFailed
 DESCRIPTION = """\
 Runs the same producers and consumers with three quorate nodes and with three Redis servers and
 three Sentinels. The queues are lists, and streams with a consumer group. Every ten seconds it kills
-both leaders, and restarts them five seconds later. Then it counts the jobs that were acknowledged,
-lost and duplicated.
+the leaders, and restarts them five seconds later. Then it counts the jobs that were acknowledged,
+lost and duplicated, and the errors that reached the clients. Quorate runs twice: with clients at a
+learner, and with clients in Sentinel mode.
 
 Missing programs are installed: Redis and Sentinel with apt-get (as root), redis-py in
 target/clients. The logs of the last run are in target/queue.
@@ -40,7 +42,8 @@ ROWS: Dict[str, Callable[[Account], str]] = {
     "jobs duplicated": lambda found: "{:,}".format(len(found.duplicated)),
     "  although all results were known":
         lambda found: "{:,}".format(len(found.unexplained)),
-    "longest time in which no job was done": lambda found: "%.1f s" % found.longest_pause,
+    "errors that reached the application": lambda found: "{:,}".format(found.errors),
+    "longest time in which no job was done": lambda found: "%.2f s" % found.longest_pause,
 }
 
 
@@ -84,7 +87,7 @@ def table(results: List[Result]) -> List[str]:
         rows.append(("%ss" % kind, []))
         for title, cell in ROWS.items():
             rows.append(("  " + title, [cell(found[kind]) for _, found in results]))
-    lines = ["%-50s" % title + "".join("%21s" % cell for cell in cells) for title, cells in rows]
+    lines = ["%-40s" % title + "".join("%23s" % cell for cell in cells) for title, cells in rows]
     return [line.rstrip() for line in lines]
 
 
@@ -94,14 +97,16 @@ def compare(python: str, seconds: int) -> int:
     with tempfile.TemporaryDirectory(prefix="quorate-", dir=folder_for_data()) as folder, \
             ExitStack() as stack:
         trials = []
-        for kind, name in ((Quorate, "quorate"), (RedisWithSentinel, "redis")):
+        for kind, name in ((Learner, "learner"), (Quorate, "quorate"),
+                           (RedisWithSentinel, "redis")):
             logs = os.path.join(LOGS, name)
             servers = stack.enter_context(kind(logs, os.path.join(folder, name)))
             trials.append(stack.enter_context(Trial(servers, python, logs, say)))
         run(trials, seconds)
         results = finish(trials)
     say("\n" + "\n".join(table(results)))
-    ours = results[0][1].values()
+    ours = [found for trial, kinds in results if isinstance(trial.servers, Quorate)
+            for found in kinds.values()]
     lost = [job for found in ours for job in found.lost]
     unexplained = [job for found in ours for job in found.unexplained]
     for title, jobs in (("lost", lost), ("duplicated without a reason", unexplained)):

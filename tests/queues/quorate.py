@@ -15,7 +15,7 @@ CLUSTER = "jobs"
 class Quorate(Servers):
     """The nodes. Each of them is also a Sentinel for clients."""
 
-    name = "quorate"
+    name = "quorate, Sentinel mode"
 
     def __init__(self, logs: str, data: str):
         super().__init__(logs, data)

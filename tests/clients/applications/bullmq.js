@@ -2,24 +2,19 @@
 // arguments and the output.
 
 const { Queue, QueueEvents, Worker } = require("bullmq");
-const { PORT, repeat, report, waitFor } = require("./work.js");
+const { PORT, log, repeat, report, waitFor } = require("./work.js");
 
 const connection = { port: PORT };
 const DELAY = 3000;
 const FAILURES = 2;
-// More attempts than needed: a job that is done fails if the reply to the command that stores its result
-// is unknown.
-const defaultJobOptions = { attempts: FAILURES + 3, backoff: 100 };
 const DRAINED_JOBS = 3000;
 const LIMIT = { max: 5, duration: 1000 };
-// Jobs whose worker got no clear reply run again after this time.
-const LOCK = { lockDuration: 5000, stalledInterval: 2000 };
 
 // A kind of job for each loop of `repeat`.
 const KINDS = [
   { queue: "jobs", name: "plain" },
   { queue: "jobs", name: "delayed", options: { delay: DELAY } },
-  { queue: "jobs", name: "failing" },
+  { queue: "jobs", name: "failing", options: { attempts: FAILURES + 1, backoff: 100 } },
   { queue: "limited", name: "limited" },
 ];
 const SCHEDULES = { repeated: { every: 500 }, scheduled: { pattern: "* * * * * *" } };
@@ -47,19 +42,19 @@ const drain = async () => {
 const main = async () => {
   const queues = {}, all = [];
   for (const name of ["jobs", "limited"]) {
-    queues[name] = new Queue(name, { connection, defaultJobOptions });
+    queues[name] = new Queue(name, { connection });
     const events = new QueueEvents(name, { connection, lastEventId: "0-0" });
     events.on("completed", ({ jobId, returnvalue }) => completed.set(`${name} ${jobId}`, returnvalue));
     const limiter = name === "limited" ? LIMIT : undefined;
-    const worker = new Worker(name, run, { connection, concurrency: 10, limiter, ...LOCK });
+    const worker = new Worker(name, run, { connection, concurrency: 10, limiter });
     all.push(worker, events, queues[name]);
   }
-  all.forEach((part) => part.on("error", (error) => console.error(String(error))));
+  all.forEach((part) => part.on("error", log));
   for (const [name, times] of Object.entries(SCHEDULES)) {
     await queues.jobs.upsertJobScheduler(name, times, { name });
   }
 
-  const unfinished = [], early = [], notRepeated = [];
+  const unfinished = [], early = [], notRepeated = [], twice = [];
   await repeat(async (number) => {
     const { queue, name, options } = KINDS[number];
     const began = Date.now();
@@ -68,9 +63,11 @@ const main = async () => {
     const attempts = executed.filter((job) => job.name === name && job.id === id);
     if (name === "delayed" && attempts[0]?.time < began + DELAY) early.push(id);
     if (name === "failing" && attempts.length <= FAILURES) notRepeated.push(id);
+    if (attempts.length > (name === "failing" ? FAILURES + 1 : 1)) twice.push(`${name} ${id}`);
   });
 
   report("all jobs run", unfinished.length, `no result of ${unfinished.slice(0, 9)}`);
+  report("no job runs twice", twice.length, `${twice.slice(0, 9)}`);
   report("no delayed job runs early", early.length, `early: ${early.slice(0, 9)}`);
   report("failing jobs run again", notRepeated.length, `fewer attempts: ${notRepeated.slice(0, 9)}`);
   const limited = executed.filter((job) => job.name === "limited");
@@ -82,8 +79,8 @@ const main = async () => {
     const goesOn = await waitFor(() => executed.some((job) => job.name === name && job.time > end));
     const ids = executed.filter((job) => job.name === name).map((job) => job.id);
     report(`${name} jobs continue`, goesOn ? 0 : 1, `${ids.length} jobs, none after the restart`);
-    const twice = ids.length - new Set(ids).size;
-    report(`${name} jobs run once`, twice, `${twice} of ${ids.length} jobs ran again`);
+    const again = ids.length - new Set(ids).size;
+    report(`${name} jobs run once`, again, `${again} of ${ids.length} jobs ran again`);
   }
   await Promise.all(all.map((part) => part.close()));
   await drain();

@@ -13,9 +13,6 @@ URL = os.environ.setdefault("REDIS_URL", work.URL)
 FOLDER = os.environ.setdefault("FOLDER", sys.argv[-1])
 
 app = Celery("celery_jobs", broker=URL, backend=URL)
-app.conf.broker_connection_retry_on_startup = True
-# After this number of seconds, Celery repeats the tasks of a worker that has exited.
-app.conf.broker_transport_options = {"visibility_timeout": 5}
 
 
 @app.task
@@ -25,7 +22,6 @@ def job(number: int) -> int:
 
 
 def main() -> None:
-    # An unknown reply to the worker ends it.
     with work.Worker([sys.executable, "-B", "-m", "celery", "-A", "celery_jobs", "worker", "--pool",
                       "threads", "--concurrency", "4", "--loglevel", "INFO"],
                      cwd=os.path.dirname(os.path.abspath(__file__))):

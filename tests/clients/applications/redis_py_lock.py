@@ -19,7 +19,7 @@ class Client(threading.Thread):
 
     def __init__(self, stop: threading.Event):
         super().__init__(daemon=True)
-        self.node = redis.Redis(port=work.PORT, socket_timeout=30)
+        self.node = redis.Redis(port=work.PORT)
         self.stop = stop
         self.increments = 0
 
@@ -59,7 +59,7 @@ def main() -> None:
         client.join(work.END_TIMEOUT)
     work.report("the lock has one holder", len(Client.conflicts), Client.conflicts[:3])
     increments = sum(client.increments for client in clients)
-    found = int(redis.Redis(port=work.PORT, socket_timeout=30).get("counter") or 0)
+    found = int(redis.Redis(port=work.PORT).get("counter") or 0)
     work.report("the counter is right", abs(found - increments),
                 f"found {found}, wanted {increments}")
 

@@ -47,11 +47,8 @@ def main() -> None:
         added = queue.enqueue_in(timedelta(seconds=delay), "rq_jobs.job", folder, number) \
             if delay else queue.enqueue("rq_jobs.job", folder, number)
         results[number] = readers.submit(added.latest_result, timeout=int(work.END_TIMEOUT))
-    # An unknown reply ends the scheduler. The worker starts it again after the maintenance
-    # interval.
     with readers, work.Worker([sys.executable, "-B", "-m", "rq.cli", "worker", "--url", work.URL,
-                               "--with-scheduler", "--maintenance-interval", "5", "--worker-class",
-                               "rq.SimpleWorker", "--path", here, "jobs"], cwd=folder):
+                               "--with-scheduler", "--path", here, "jobs"], cwd=folder):
         work.run_jobs(folder, add)
         errors = {number: str(result.exception()) for number, result in results.items()
                   if result.exception()}

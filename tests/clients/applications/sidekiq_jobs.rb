@@ -23,7 +23,7 @@ if $PROGRAM_NAME == __FILE__
     begin
       delay.to_f > 0 ? Job.perform_in(delay.to_f, number.to_i) : Job.perform_async(number.to_i)
       puts "ok"
-    rescue StandardError => error # the reply is unknown, or nothing was done
+    rescue StandardError => error
       puts "#{error.class}: #{error.message}"
     end
   end

@@ -7,9 +7,16 @@ const READY_TIMEOUT = 90000;
 const END_TIMEOUT = 90000;
 const CLIENTS = 4;
 
+const exceptions = [];
+
+const log = (error) => {
+  exceptions.push(String(error));
+  console.error(String(error));
+};
+
 const connect = (options = {}) => {
   const redis = new Redis({ port: PORT, maxRetriesPerRequest: null, ...options });
-  redis.on("error", (error) => console.error(String(error)));
+  redis.on("error", log);
   return redis;
 };
 
@@ -22,9 +29,7 @@ const waitFor = async (holds, timeout = END_TIMEOUT) => {
   return holds();
 };
 
-// Prints an outcome. The deviations are allowed if as many replies were `UNCERTAIN`.
-const report = (name, deviations, why) =>
-  console.log(deviations ? `UNKNOWN ${name}: ${deviations}: ${why}` : `ok ${name}`);
+const report = (name, deviations, why) => console.log(deviations ? `FAILED ${name}: ${why}` : `ok ${name}`);
 
 // Repeats `step` in several loops at the same time until standard input ends. Each loop must succeed
 // once before the program is ready.
@@ -42,12 +47,13 @@ const repeat = async (step) => {
           console.log("ready");
         }
       } catch (error) {
-        console.error(String(error));
+        log(error);
         await sleep(10);
       }
     }
   };
   await Promise.all([...waiting].map(loop));
+  report("no exception", exceptions.length, exceptions.slice(0, 3));
 };
 
-module.exports = { CLIENTS, PORT, connect, repeat, report, sleep, waitFor };
+module.exports = { CLIENTS, PORT, connect, log, repeat, report, sleep, waitFor };

@@ -5,14 +5,15 @@ or locks work, continues until its standard input ends, and then prints its outc
 
     ok NAME
     FAILED NAME: WHY
-    UNKNOWN NAME: COUNT: WHY    failed, unless the node has sent that many replies `UNCERTAIN`
 """
 
+import atexit
 import os
 import subprocess
 import sys
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
@@ -29,6 +30,8 @@ WAITING_MAX = 20
 READY_TIMEOUT = 90.0
 END_TIMEOUT = 90.0
 
+_exceptions: list[str] = []
+
 
 def stopped() -> threading.Event:
     """An event that occurs when standard input ends."""
@@ -43,18 +46,16 @@ def stopped() -> threading.Event:
 
 def ready() -> None:
     print("ready", flush=True)
+    atexit.register(lambda: report("no exception", len(_exceptions), _exceptions[:3]))
 
 
 def report(name: str, deviations: int, why: object) -> None:
-    """Prints an outcome. The deviations are allowed if as many replies were `UNCERTAIN`."""
-    if deviations:
-        print(f"UNKNOWN {name}: {deviations}: {why}", flush=True)
-    else:
-        print(f"ok {name}", flush=True)
+    print(f"FAILED {name}: {why}" if deviations else f"ok {name}", flush=True)
 
 
 def log(error: BaseException) -> None:
-    print(f"{type(error).__name__}: {error}", file=sys.stderr, flush=True)
+    _exceptions.append(f"{type(error).__name__}: {error}")
+    print(_exceptions[-1], file=sys.stderr, flush=True)
 
 
 def wait_for(what: str, holds: Callable[[], bool], timeout: float) -> bool:
@@ -76,6 +77,7 @@ class Worker:
     def __init__(self, command: list[str], **options: Any):
         self._command, self._options = command, options
         self._stop = threading.Event()
+        self._exits: list[int] = []
         self._process = self._start()
         self._thread = threading.Thread(target=self._supervise, daemon=True)
 
@@ -88,7 +90,7 @@ class Worker:
             status = self._process.wait()
             if self._stop.wait(1.0):
                 return
-            print(f"the worker exited with status {status}", file=sys.stderr, flush=True)
+            self._exits.append(status)
             self._process = self._start()
 
     def __enter__(self) -> "Worker":
@@ -100,6 +102,7 @@ class Worker:
         while self._thread.is_alive():
             self._process.terminate()
             self._thread.join(10.0)
+        report("no worker exits", len(self._exits), f"the exit codes are {self._exits}")
 
 
 def run_job(folder: str, number: int) -> None:
@@ -141,12 +144,14 @@ def run_jobs(folder: str, add: Callable[[int, float], object]) -> None:
         try:
             add(number, DELAY if number % 5 == 0 else 0.0)
             added[number] = began
-        except Exception as error:  # noqa: BLE001 - the reply is unknown, or nothing was done
+        except Exception as error:  # noqa: BLE001 - each library has its own
             log(error)
     wait_for("execution of all jobs", lambda: not missing(), END_TIMEOUT)
     report("all jobs run, also delayed ones", len(missing()),
            f"{len(missing())} of {len(added)} did not run: {missing()[:9]}")
     early = [job for job, when in executed_jobs(folder)
              if job % 5 == 0 and job in added and when < added[job] + DELAY - CLOCK_TOLERANCE]
-    print(f"FAILED no delayed job runs early: {early[:9]!r}" if early
-          else "ok no delayed job runs early", flush=True)
+    report("no delayed job runs early", len(early), early[:9])
+    twice = [job for job, runs in Counter(job for job, _ in executed_jobs(folder)).items()
+             if runs > 1]
+    report("no job runs twice", len(twice), f"{len(twice)} of {len(added)}: {twice[:9]}")

@@ -4,7 +4,6 @@ import sys
 import unittest
 
 from clients.endpoint import Endpoint, endpoints
-from clients.failover import outcomes_of
 from clients.redis_benchmark import _rows
 from clients.results import Mismatch, Results, expect
 from clients.scripts import parse, run_at
@@ -66,13 +65,6 @@ class Programs(unittest.TestCase):
     def test_rates_of_redis_benchmark(self):
         text = '"test","rps","avg"\n"SET","125.5","0.1"\n"MSET (10 keys)","inf","0.1"\n'
         self.assertEqual(_rows(text), {"SET": 125.5, "MSET (10 keys)": float("inf")})
-
-
-class Deviations(unittest.TestCase):
-    def test_as_many_deviations_are_allowed_as_replies_were_unknown(self):
-        output = "ready\nok a\nUNKNOWN all jobs run: 2: 2 of 9 did not run\n"
-        self.assertEqual(outcomes_of(output, 2), {"a": "", "all jobs run": ""})
-        self.assertIn("2 of 9 did not run", outcomes_of(output, 1)["all jobs run"])
 
 
 class Endpoints(unittest.TestCase):

@@ -1,7 +1,7 @@
-"""A connection to the leader, with redis-py in Sentinel mode."""
+"""A connection of redis-py: to the leader in Sentinel mode, or to a node that forwards commands."""
 
 import time
-from typing import Any, List, Tuple
+from typing import Any, Callable, List, Tuple
 
 import redis
 from redis.backoff import NoBackoff
@@ -24,11 +24,17 @@ class Uncertain(Exception):
 
 class Leader:
     """Sends commands to the leader. redis-py must not repeat them, because a repeated command
-    could take effect twice.
+    could take effect twice. With a single address, that is a node, and no Sentinel. `record` gets
+    each error of a command.
     """
 
-    def __init__(self, sentinels: List[Tuple[str, int]], name: str):
+    def __init__(self, sentinels: List[Tuple[str, int]], name: str, record: Callable[[str], None]):
+        self._record = record
         retry = Retry(NoBackoff(), 0)
+        self._is_direct = len(sentinels) == 1
+        if self._is_direct:
+            self._client = redis.Redis(*sentinels[0], socket_timeout=REPLY_TIMEOUT, retry=retry)
+            return
         found = Sentinel(sentinels, sentinel_kwargs={
             "socket_timeout": SENTINEL_TIMEOUT, "retry": retry})
         self._client = found.master_for(name, socket_timeout=REPLY_TIMEOUT, retry=retry)
@@ -38,7 +44,7 @@ class Leader:
         while True:
             self._client.connection_pool.disconnect()
             try:
-                if self._client.execute_command("ROLE")[0] == b"master":
+                if self._client.execute_command("ROLE")[0] == b"master" or self._is_direct:
                     return
             except redis.RedisError:
                 pass
@@ -54,10 +60,12 @@ class Leader:
             try:
                 return self._client.execute_command(*words)
             except (redis.ResponseError, redis.BusyLoadingError) as error:
+                self._record(str(error))
                 if str(error).startswith("UNCERTAIN"):
                     raise Uncertain(str(error)) from error
                 time.sleep(PAUSE)
             except redis.RedisError as error:
+                self._record(str(error))
                 if was_not_executed(error):
                     raise NotExecuted(str(error)) from error
                 raise Uncertain("%s: %s" % (type(error).__name__, error)) from error

@@ -1,12 +1,13 @@
 """Runs producers until standard input ends, and consumers until all jobs are done.
 
-Arguments: the ports of all Sentinels, separated by commas, the name of the master, and the file for
-the history.
+Arguments: the ports of all Sentinels, separated by commas, or that of one node; the name of the
+master; and the file for the history.
 """
 
 import os
 import sys
 import threading
+from functools import partial
 from itertools import product
 from typing import Any
 
@@ -42,13 +43,14 @@ def main() -> None:
     producers, consumers = [], []
     for (kind, (consumer, command)), (speed, interval) in product(KINDS.items(), QUEUES.items()):
         queue = "%s-%s" % (kind, speed)
+        connect = partial(Leader, sentinels, master, partial(history.add, "error", queue, ""))
         if kind == "stream":
-            Leader(sentinels, master).call("XGROUP", "CREATE", queue, GROUP, "0", "MKSTREAM")
+            connect().call("XGROUP", "CREATE", queue, GROUP, "0", "MKSTREAM")
         for number in range(PRODUCERS):
             name = "%s%d" % (queue, number)
             producers.append(Producer(name, command.format(queue=queue).split(),
-                                      Leader(sentinels, master), history, INTERVAL, is_over))
-            consumers.append(consumer("consumer-" + name, queue, Leader(sentinels, master), history,
+                                      connect(), history, INTERVAL, is_over))
+            consumers.append(consumer("consumer-" + name, queue, connect(), history,
                                       interval, is_queue_complete))
     for client in consumers + producers:
         client.start()

@@ -33,6 +33,10 @@ class Accounting(unittest.TestCase):
                                "done a", "done b", "done b"))
         self.assertEqual((found.duplicated, found.unexplained), (["a", "b"], ["b"]))
 
+    def test_errors_are_counted_and_are_no_jobs(self):
+        found = account(events("error list", "acknowledged a", "error list", "done a"))
+        self.assertEqual((found.errors, found.duplicated, found.longest_pause), (2, [], 0.0))
+
     def test_repeated_jobs_do_not_end_a_pause(self):
         found = account(events("acknowledged a", "done a", "acknowledged b", "done a", "done b"))
         self.assertEqual(found.longest_pause, 3.0)

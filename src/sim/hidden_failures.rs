@@ -179,9 +179,8 @@ pub(crate) fn inject_before_delivery(bug: Bug, node: &mut Node, now: Now) {
         Bug::ResendAfterSnapshot => group.replica.attempts.has_gap = false,
         Bug::FailReplacedWrite => {
             for reply in &mut group.output.replies {
-                let is_local = matches!(reply.reply_to, ReplyTo::Local(_));
-                if is_local
-                    && matches!(&reply.response, Response::NotLeader(request) if !request.batch.is_read_only())
+                if let (ReplyTo::Local(_), Response::NotLeader(request)) = (&reply.reply_to, &reply.response)
+                    && !request.batch.is_read_only()
                 {
                     reply.response = Response::Overwritten;
                 }

@@ -1,8 +1,8 @@
 //! Executes the same commands in Redis and in our store, and compares the replies.
 //!
-//! Commands are random, and many arguments are invalid, so that error texts are compared, too. The test needs
-//! `redis-server` (7.0) and passes without it. `REDIS_DIFFERENCE_STEPS` sets the number of commands,
-//! `REDIS_DIFFERENCE_SEED` the seed.
+//! Commands are random, and many arguments are invalid, so that error texts are compared, too. The test
+//! compares with each server in `servers` that is installed. `REDIS_DIFFERENCE_STEPS` sets the number of
+//! commands for each, `REDIS_DIFFERENCE_SEED` the seed.
 //!
 //! Known differences, which the test avoids or ignores:
 //!
@@ -37,6 +37,8 @@ mod files;
 mod notifications;
 #[path = "redis_difference/scripts.rs"]
 mod scripts;
+#[path = "redis_difference/servers.rs"]
+mod servers;
 #[path = "redis_difference/settings.rs"]
 mod settings;
 #[path = "redis_difference/streams.rs"]
@@ -49,10 +51,11 @@ use std::process::{Child, Command as Process, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate::commands::{self, Batch, CommandError, Update};
-use quorate::store::{ClusterTime, Database, Score, Store, SupportedVersions, Value};
+use quorate::store::{ClusterTime, Database, Score, Store, Value};
 use quorate::util::prng::Prng;
 
 use client::Reply;
+use servers::{Server, with_each_server};
 
 /// Maximum difference between two clocks that are read one after the other, in milliseconds.
 const TOLERANCE: i64 = 10_000;
@@ -77,9 +80,9 @@ struct Connection(client::Client);
 
 impl Redis {
     /// Starts Redis. `test` names its folder.
-    fn start(test: &str) -> Option<Redis> {
+    fn start(server: Server, test: &str) -> Redis {
         Redis::start_with(test, |folder| {
-            let mut process = Process::new("redis-server");
+            let mut process = Process::new(server.program());
             process.args(["--port", "0", "--save", "", "--appendonly", "no", "--unixsocket", "s"]);
             process.arg("--dir").arg(folder);
             process
@@ -87,15 +90,15 @@ impl Redis {
     }
 
     /// Starts a server with this command, which has to create the socket `s` in its folder.
-    fn start_with(test: &str, command: impl FnOnce(&Path) -> Process) -> Option<Redis> {
+    fn start_with(test: &str, command: impl FnOnce(&Path) -> Process) -> Redis {
         let name = format!("redis-{test}-{}", std::process::id());
         let folder = env::temp_dir().join(name);
         std::fs::create_dir_all(&folder).expect("a folder for the socket");
         let mut process = command(&folder);
         process.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let child = process.spawn().ok()?;
+        let child = process.spawn().expect("the server is installed");
         let connection = Connection::new(&folder.join("s"));
-        Some(Redis { child, folder, connection })
+        Redis { child, folder, connection }
     }
 
     /// Another connection.
@@ -174,16 +177,14 @@ struct Ours {
     database: Database,
 }
 
-/// An empty store of a cluster with the latest version.
-impl Default for Ours {
-    fn default() -> Ours {
+impl Ours {
+    /// An empty store with the cluster version that behaves like a server.
+    fn like(server: Server) -> Ours {
         let mut store = Store::default();
-        store.activate(SupportedVersions::default().latest);
+        store.activate(server.cluster_version());
         Ours { store, database: Database::default() }
     }
-}
 
-impl Ours {
     /// The reply to a command, which is encoded and decoded as for the log.
     fn ask(&mut self, words: &[Vec<u8>]) -> Value {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
@@ -491,19 +492,23 @@ fn comparable(name: &str, mut value: Value) -> Value {
                 sorted(keys);
             }
         }
+        ("lcs", Value::Map(fields)) => return Value::Array(std::mem::take(fields)),
         ("randomkey", Value::Bytes(_)) => return Value::Text("some key".into()),
         _ => {}
     }
     value
 }
 
-fn agree(name: &str, words: &[String], theirs: &Value, ours: &Value) -> bool {
+fn agree(server: Server, name: &str, words: &[String], theirs: &Value, ours: &Value) -> bool {
     match (name, theirs, ours) {
         ("ttl" | "pttl" | "expiretime" | "pexpiretime", Value::Integer(theirs), Value::Integer(ours)) => {
             let tolerance = if name.starts_with('p') { TOLERANCE } else { TOLERANCE / 1_000 };
             (*theirs < 0) == (*ours < 0) && theirs.abs_diff(*ours) <= tolerance.unsigned_abs()
         }
         ("getex", Value::Nil, Value::Error(_)) => words.len() > 2,
+        // Valkey accepts a start without an end, and rejects unknown types.
+        ("bitcount", Value::Integer(_), Value::Error(_)) => server == Server::Valkey91 && words.len() == 3,
+        ("scan", Value::Error(text), _) if server == Server::Valkey91 => text.contains("unknown type name"),
         // The reply is infinity, and the key has a number beyond our range.
         ("incrbyfloat", Value::Error(_), Value::Error(_)) => true,
         _ => theirs == ours,
@@ -537,16 +542,17 @@ fn setting(name: &str, default: u64) -> u64 {
 
 #[test]
 fn replies_equal_those_of_redis() {
-    let Some(mut redis) = Redis::start("replies") else {
-        println!("skipped: there is no redis-server to compare with");
-        return;
-    };
+    with_each_server(compare_replies);
+}
+
+fn compare_replies(server: Server) {
+    let mut redis = Redis::start(server, "replies");
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
-    let mut store = Ours::default();
+    let mut store = Ours::like(server);
     let mut client = Client { prng: Prng::new(seed), start: now().0 };
     let mut differences = Vec::new();
     let words_of = |text: &[String]| text.iter().map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
-    for step in 0..setting("REDIS_DIFFERENCE_STEPS", 20_000) {
+    for step in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) {
         let text = client.command();
         let words = words_of(&text);
         if text[0] == "dbsize" {
@@ -558,7 +564,7 @@ fn replies_equal_those_of_redis() {
         if is_beyond_us(&text[0], &theirs, &ours) {
             let reset = words_of(&["set".into(), text[1].clone(), "0".into()]);
             assert_eq!(redis.ask(&reset), store.ask(&reset));
-        } else if !agree(&text[0], &text, &theirs, &ours) {
+        } else if !server.agrees(&theirs, &ours) && !agree(server, &text[0], &text, &theirs, &ours) {
             differences.push(format!("step {step}: {text:?}\n   redis {theirs:?}\n   store {ours:?}"));
         }
         if differences.len() >= 20 {
@@ -728,23 +734,36 @@ const ATTEMPTS: &[&str] = &[
     "get",
 ];
 
+/// Removes the flags from the reply to ACL LIST that newer servers show by default, and quorate does not.
+fn without_default_flags(reply: Value) -> Value {
+    match reply {
+        Value::Array(lines) => Value::Array(lines.into_iter().map(without_default_flags).collect()),
+        Value::Bytes(line) => {
+            let line = String::from_utf8_lossy(&line).replace(" sanitize-payload", "").replace(" alldbs", "");
+            Value::bytes(line.as_bytes())
+        }
+        other => other,
+    }
+}
+
 #[test]
 fn permissions_equal_those_of_redis() {
-    let Some(mut redis) = Redis::start("users") else {
-        println!("skipped: there is no redis-server to compare with");
-        return;
-    };
-    let (mut store, seed) = (Ours::default(), setting("REDIS_DIFFERENCE_SEED", 1));
+    with_each_server(compare_permissions);
+}
+
+fn compare_permissions(server: Server) {
+    let mut redis = Redis::start(server, "users");
+    let (mut store, seed) = (Ours::like(server), setting("REDIS_DIFFERENCE_SEED", 1));
     let mut prng = Prng::new(seed);
     let mut differences = std::collections::BTreeSet::new();
     let mut compare = |line: &str| {
         let words: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        let (theirs, ours) = (redis.ask(&words), store.ask(&words));
-        if theirs != ours {
+        let (theirs, ours) = (without_default_flags(redis.ask(&words)), store.ask(&words));
+        if !server.agrees(&theirs, &ours) {
             differences.insert(format!("{line}\n   redis {theirs:?}\n   store {ours:?}"));
         }
     };
-    for _ in 0..setting("REDIS_DIFFERENCE_STEPS", 20_000) / 20 {
+    for _ in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) / 20 {
         let rules: Vec<&str> = (0..1 + prng.place(3)).map(|_| RULES[prng.place(RULES.len())]).collect();
         compare(&format!("acl setuser alice {}", rules.join(" ")));
         for _ in 0..10 {

@@ -55,13 +55,15 @@ pub struct Arguments<'a> {
     /// Maximum size of the reply, in bytes. Commands that remove or replace the values that they return check
     /// it before they change anything.
     pub(super) reply_bytes_max: usize,
+    /// Whether a script executes the command.
+    pub(super) is_in_script: bool,
     words: &'a [&'a [u8]],
 }
 
 impl<'a> Arguments<'a> {
     /// The arguments of the command with this name. The caller has checked their number.
     pub fn new(command: &'static str, words: &'a [&'a [u8]]) -> Arguments<'a> {
-        Arguments { command, reply_bytes_max: REPLY_BYTES_MAX, words }
+        Arguments { command, reply_bytes_max: REPLY_BYTES_MAX, is_in_script: false, words }
     }
 
     /// The key at `index`.

@@ -71,6 +71,13 @@ impl CommandError {
     }
 }
 
+/// The start of an argument, on one line, for the text of an error.
+pub(crate) fn quote(word: &[u8]) -> String {
+    const BYTES_MAX: usize = 128;
+    let length = word.iter().take(BYTES_MAX).take_while(|byte| **byte != 0).count();
+    String::from_utf8_lossy(&word[..length]).replace(['\r', '\n'], " ")
+}
+
 impl From<CommandError> for Value {
     fn from(error: CommandError) -> Value {
         Value::Error(error.0)

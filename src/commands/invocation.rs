@@ -58,6 +58,7 @@ impl Invocation<'_> {
     pub fn arguments(&self) -> Arguments<'_> {
         let mut arguments = Arguments::new(self.command.name, &self.words);
         arguments.reply_bytes_max = self.reply_bytes_max;
+        arguments.is_in_script = self.is_in_script;
         arguments
     }
 }

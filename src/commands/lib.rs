@@ -91,6 +91,6 @@ pub use keyspace::transactions::{WatchedKey, revision_of};
 pub use leader_state::{LeaderState, leader_states};
 pub use pubsub::write_message;
 pub use sentinel::switch_master;
-pub use server::parse_wait;
+pub use server::{Wait, parse_wait};
 pub use spec::{Categories, Command, Flags, KeyUse, Keys, Outcome, Run, Special};
 pub use table::{COMMANDS, find, find_again, find_name, find_named};

@@ -8,6 +8,7 @@ use super::arguments::{Arguments, to_integer, to_option};
 use super::connection::REDIS_VERSION;
 use super::context::{Call, Member};
 use super::error::CommandError;
+use super::keyspace::collections::to_count;
 use super::spec::{Command, Keys, Outcome, Run, Special, commands};
 use super::subcommands::{container, help};
 use super::{info, settings};
@@ -92,10 +93,15 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "2.8.12" "O(1)"
         "Returns whether this node is the leader or a follower."
         => Run::Local(role);
-    "wait" 3 [NOSCRIPT] [CONNECTION] Keys::None,
+    "wait" 3 [] [CONNECTION] Keys::None,
         "generic" "3.0.0" "O(1)"
         "Waits until this number of other nodes have the writes of the connection. Returns their number."
         syntax "numreplicas timeout"
+        => Run::Special(Special::Wait);
+    "waitaof" 4 [VERSION_6] [CONNECTION BLOCKING] Keys::None,
+        "generic" "7.2.0" "O(1)"
+        "Like WAIT, which also counts the nodes with the writes on disk. Returns 1 and their number."
+        syntax "numlocal numreplicas timeout"
         => Run::Special(Special::Wait);
     "_replicas" -1 [READONLY INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(N) with N nodes"
@@ -191,6 +197,43 @@ fn take_snapshot(call: &mut Call<'_, '_>, reply: &str) {
     }
     call.node.modes.wants_snapshot.set(true);
     call.reply.simple(reply);
+}
+
+/// The arguments of WAIT or WAITAOF.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Wait {
+    /// How many other nodes must have the writes.
+    pub replicas: i64,
+    /// The maximum time to wait; `None` without a limit.
+    pub timeout: Option<Span>,
+    /// Whether the command is WAITAOF.
+    pub is_for_disks: bool,
+}
+
+impl Wait {
+    /// Parses the arguments of WAIT or WAITAOF.
+    ///
+    /// # Errors
+    ///
+    /// If they are not valid.
+    pub fn parse(command: &Command, arguments: &[&[u8]]) -> Result<Wait, CommandError> {
+        let is_for_disks = command.name == "waitaof";
+        if is_for_disks && !(0..=1).contains(&to_integer(arguments[0])?) {
+            return Err(CommandError::new("value is out of range, value must between 0 and 1"));
+        }
+        if is_for_disks {
+            to_count(arguments[1])?;
+        }
+        let (replicas, timeout) = parse_wait(&arguments[usize::from(is_for_disks)..])?;
+        Ok(Wait { replicas, timeout, is_for_disks })
+    }
+
+    /// The reply if this many other nodes have the writes. `is_confirmed`: whether the writes are confirmed,
+    /// which WAITAOF reports as its local write.
+    pub fn reply(&self, is_confirmed: bool, replicas: i64) -> Value {
+        let replicas = Value::Integer(replicas);
+        if self.is_for_disks { Value::Array(vec![Value::flag(is_confirmed), replicas]) } else { replicas }
+    }
 }
 
 /// Parses the arguments of WAIT: the number of nodes, and the maximum time to wait. A timeout of 0 means no

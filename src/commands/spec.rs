@@ -357,6 +357,7 @@ pub(super) mod usage {
     pub(crate) const RW_ACCESS_UPDATE: KeyUse = &["RW", "access", "update"];
     pub(crate) const RW_VARIABLE: KeyUse = &["RW", "access", "update", "variable_flags"];
     pub(crate) const RW_ACCESS_DELETE: KeyUse = &["RW", "access", "delete"];
+    pub(crate) const RW_UPDATE_DELETE: KeyUse = &["RW", "update", "delete"];
     pub(crate) const RW_DELETE: KeyUse = &["RW", "delete"];
     pub(crate) const OW_UPDATE: KeyUse = &["OW", "update"];
     pub(crate) const OW_INSERT: KeyUse = &["OW", "insert"];

@@ -5,8 +5,8 @@
 
 use super::error::CommandError;
 use super::keyspace::{
-    bitfields, bitmaps, blocking, expiry, field_expiry, geo, hashes, hyperloglog, keys, lists, objects,
-    payloads, sets, sort, sorted_sets, streams, strings, transactions,
+    bitfields, bitmaps, blocking, counters, expiry, field_expiry, geo, hashes, hyperloglog, keys, lists,
+    objects, payloads, sets, sort, sorted_sets, streams, strings, transactions,
 };
 use super::spec::{Command, Flags};
 use super::{
@@ -27,6 +27,7 @@ const FAMILIES: &[&[Command]] = &[
     cluster::COMMANDS,
     sentinel::COMMANDS,
     strings::COMMANDS,
+    counters::COMMANDS,
     bitmaps::COMMANDS,
     bitfields::COMMANDS,
     hyperloglog::COMMANDS,

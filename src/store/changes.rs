@@ -17,6 +17,8 @@ pub enum Change {
     Key(Key, Effect),
     /// All keys were deleted, or replaced by those of another database.
     AllKeys,
+    /// The name of a keyspace notification, from a command whose events do not follow from its changes.
+    Event(Key, &'static str),
 }
 
 /// What happened to a key.
@@ -72,6 +74,13 @@ impl Changes {
             }
             let expires = matches!(expiry, Expiry::At(_));
             self.add(key, Effect::Written { is_new: had_expired || old.is_none(), expires });
+        }
+    }
+
+    /// Records the name of a keyspace notification.
+    pub(super) fn add_event(&mut self, key: &Key, name: &'static str) {
+        if self.are_recorded {
+            self.list.push(Change::Event(key.clone(), name));
         }
     }
 

@@ -206,6 +206,11 @@ impl Keyspace {
         self.changes.are_recorded = are_wanted;
     }
 
+    /// Records a keyspace notification; see [`Change::Event`].
+    pub fn notify(&mut self, key: &Key, event: &'static str) {
+        self.changes.add_event(key, event);
+    }
+
     /// Returns and removes the changes that were recorded since the last call.
     pub(super) fn take_changes(&mut self) -> Vec<Change> {
         mem::take(&mut self.changes.list)

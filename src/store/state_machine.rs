@@ -177,6 +177,7 @@ impl Store {
                 let key = match change {
                     Change::Key(key, _) => Some(key.clone()),
                     Change::AllKeys => None,
+                    Change::Event(..) => continue,
                 };
                 self.outdated.push(OutdatedKey { key, origin });
             }

@@ -8,6 +8,7 @@ use quorate::commands::{self, Batch, Update};
 use quorate::store::{BlockedId, BlockingEvent, Database, Store, Value};
 use quorate::util::prng::Prng;
 
+use super::servers::{Server, with_each_server};
 use super::{Connection, Redis, now, setting, words};
 
 /// The number of clients.
@@ -93,7 +94,6 @@ fn batch(text: &[String]) -> Batch {
 }
 
 /// Our store. Client and request have the same number.
-#[derive(Default)]
 struct Ours(Store);
 
 impl Ours {
@@ -128,17 +128,18 @@ fn await_blocked(redis: &mut Redis, count: usize) -> bool {
 
 #[test]
 fn clients_are_served_in_the_order_of_redis() {
-    let Some(mut redis) = Redis::start("blocking") else {
-        println!("skipped: there is no redis-server to compare with");
-        return;
-    };
+    with_each_server(compare_with);
+}
+
+fn compare_with(server: Server) {
+    let mut redis = Redis::start(server, "blocking");
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
-    let (mut prng, mut store) = (Prng::new(seed), Ours::default());
+    let (mut prng, mut store) = (Prng::new(seed), Ours(super::Ours::like(server).store));
     let mut connections: BTreeMap<u64, Connection> = (0..CLIENTS).map(|id| (id, redis.connect())).collect();
     let mut blocked: Vec<u64> = Vec::new();
     // The last command with which each client has waited.
     let mut waiting: BTreeMap<u64, Vec<String>> = BTreeMap::new();
-    for step in 0..setting("REDIS_DIFFERENCE_STEPS", 20_000) / 10 {
+    for step in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) / 10 {
         let free: Vec<u64> = (0..CLIENTS).filter(|id| !blocked.contains(id)).collect();
         let is_waiting = free.len() > 1 && prng.chance(500);
         let client = free[prng.place(free.len())];

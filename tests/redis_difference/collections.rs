@@ -4,6 +4,7 @@ use quorate::store::Value;
 use quorate::util::prng::Prng;
 
 use super::files::exchange;
+use super::servers::{Server, with_each_server};
 use super::{Ours, Redis, delete_result, has_failed_to_sort, setting};
 
 /// The commands. A letter stands for a random argument; see `argument`. Words behind a question mark are left
@@ -61,6 +62,28 @@ const COMMANDS: &[&str] = &[
     "hincrbyfloat K M I",
     "hincrbyfloat K M inf",
     "hscan K 0 ?COUNT_100",
+    "new: hscan K 0 NOVALUES",
+    "new: hsetex K ?FNX ?EXAT_A FIELDS 2 M V M V",
+    "new: hsetex K ?FXX ?KEEPTTL FIELDS 1 M V",
+    "new: hgetex K ?EXAT_A FIELDS 2 M M",
+    "new: hgetex K PERSIST FIELDS 2 M M",
+    "new: hgetdel K FIELDS 2 M M",
+    "new: hexpireat K A ?C FIELDS 2 M M",
+    "new: hpersist K FIELDS 2 M M",
+    "new: hexpiretime K FIELDS 3 M M M",
+    "valkey: hsetex K C FIELDS 1 M V",
+    "valkey: zscan K 0 NOSCORES",
+    "redis: hsetex K ?FNX ?FXX ?KEEPTTL FIELDS N M V ?M_V ?EXAT_A",
+    "redis: hgetex K ?PERSIST FIELDS N M ?M ?EXAT_A",
+    "redis: hgetdel K FIELDS N M ?M",
+    "redis: hexpireat K A ?C FIELDS N M ?M ?C",
+    "redis: hexpiretime K FIELDS N M ?M",
+    "redis: increx K ?BYINT_I ?LBOUND_I ?UBOUND_I ?SATURATE ?EXAT_A ?ENX",
+    "redis: increx n ?BYINT_N ?LBOUND_N ?UBOUND_N ?SATURATE ?PERSIST ?EXAT_A",
+    "redis: increx f BYFLOAT Q ?LBOUND_Q ?UBOUND_Q ?SATURATE",
+    "redis: bitop J K K ?K ?K",
+    "redis: zunion 3 K K K ?WEIGHTS_S_S_S AGGREGATE COUNT WITHSCORES",
+    "redis: zinterstore K 2 K K ?WEIGHTS_S_S AGGREGATE COUNT",
     "sadd K M ?M ?M",
     "srem K M ?M",
     "smove K K M",
@@ -204,7 +227,8 @@ const UNORDERED: &[&str] = &[
 /// A random argument: K key, V value, M member or field, N number, S score, B bound of scores, L of names,
 /// D database; H HyperLogLog, R one of many numbers; G key, F key of a result, X longitude, Y latitude, W
 /// length and U unit of positions; E timeout, after which Redis replies as well;
-/// P pattern of SORT; T type, O offset and I value of BITFIELD.
+/// P pattern of SORT; T type, O offset and I value of BITFIELD; A Unix time, C condition of an expiry
+/// time; J operation of BITOP; Q number of INCREX.
 fn argument(prng: &mut Prng, kind: &str) -> Option<String> {
     let choices: &[&str] = match kind {
         "K" => &["a", "b", "c", "d", "e"],
@@ -230,24 +254,30 @@ fn argument(prng: &mut Prng, kind: &str) -> Option<String> {
         "T" => &["u8", "i8", "u1", "i1", "u5", "i13", "i64", "u63", "u64", "i65", "u0", "x", "i32", "u32"],
         "O" => &["0", "1", "7", "#1", "#0", "13", "100", "#-1", "-1", "x", "#3", "999999999999999"],
         "I" => &["0", "1", "-1", "100", "-100", "255", "70000", "9223372036854775807"],
+        "A" => &["4000000000", "4000000000", "4100000000", "4200000000", "1", "-1", "x"],
+        "Q" => &["0", "1", "-1", "2.5", "1e3", "-0.5", "inf", "-inf", "x", "nan"],
+        "C" => &["NX", "XX", "GT", "LT"],
+        "J" => &["DIFF", "DIFF1", "ANDOR", "ONE"],
         "L" => &["-", "+", "[m1", "(m2", "[m3", "(", "[", "m"],
         _ => return None,
     };
     Some(prng.pick(choices).to_string())
 }
 
-pub(super) fn command(prng: &mut Prng) -> Vec<String> {
-    command_of(COMMANDS, argument, prng)
+pub(super) fn command(server: Server, prng: &mut Prng) -> Vec<String> {
+    command_of(server, COMMANDS, argument, prng)
 }
 
 /// One of `commands`, with random arguments.
 pub(super) fn command_of(
+    server: Server,
     commands: &[&str],
     argument: fn(&mut Prng, &str) -> Option<String>,
     prng: &mut Prng,
 ) -> Vec<String> {
     let mut words = Vec::new();
-    for word in prng.pick(commands).split(' ') {
+    let template = std::iter::repeat_with(|| prng.pick(commands)).find_map(|it| server.supported(it));
+    for word in template.expect("there are enough attempts").split(' ') {
         let word = match word.strip_prefix('?') {
             Some(_) if prng.below(2) == 0 => continue,
             Some(word) => word,
@@ -314,6 +344,7 @@ fn sorted(words: &[String], value: Value, is_resp3: bool) -> Value {
     }
     let with_values = words.iter().any(|word| word.starts_with("WITH"));
     let width = match &*words[0] {
+        _ if words.iter().any(|word| word == "NOVALUES" || word == "NOSCORES") => 1,
         "hgetall" | "hscan" | "zscan" => 2,
         "hrandfield" | "zrandmember" if with_values && !is_resp3 => 2,
         _ => 1,
@@ -339,18 +370,19 @@ fn sorted(words: &[String], value: Value, is_resp3: bool) -> Value {
 
 #[test]
 fn replies_for_collections_equal_those_of_redis() {
+    with_each_server(compare_with);
+}
+
+fn compare_with(server: Server) {
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
     for is_resp3 in [false, true] {
-        let Some(mut redis) = Redis::start(if is_resp3 { "collections3" } else { "collections2" }) else {
-            println!("skipped: there is no redis-server to compare with");
-            return;
-        };
+        let mut redis = Redis::start(server, if is_resp3 { "collections3" } else { "collections2" });
         if is_resp3 {
             redis.ask(&[b"hello".to_vec(), b"3".to_vec()]);
         }
-        let (mut store, mut prng, mut differences) = (Ours::default(), Prng::new(seed), Vec::new());
-        for step in 0..setting("REDIS_DIFFERENCE_STEPS", 20_000) {
-            let words = command(&mut prng);
+        let (mut store, mut prng, mut differences) = (Ours::like(server), Prng::new(seed), Vec::new());
+        for step in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) {
+            let words = command(server, &mut prng);
             let bytes: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
             let reply = |value| sorted(&words, simplified(value, is_resp3), is_resp3);
             let (theirs, ours) = (reply(redis.ask(&bytes)), reply(store.ask(&bytes)));
@@ -358,11 +390,16 @@ fn replies_for_collections_equal_those_of_redis() {
                 let delete = delete_result(&words);
                 redis.ask(&delete);
                 store.ask(&delete);
-            } else if theirs != ours {
+            } else if !server.agrees(&theirs, &ours) {
                 differences.push(format!("step {step}: {words:?}\n   redis {theirs:?}\n   store {ours:?}"));
             }
             if step % 20 == 0 {
-                exchange(&mut redis, &mut store, prng.pick(&["a", "b", "c", "d", "e", "hll1", "geo1"]));
+                exchange(
+                    server,
+                    &mut redis,
+                    &mut store,
+                    prng.pick(&["a", "b", "c", "d", "e", "hll1", "geo1"]),
+                );
             }
             if differences.len() >= 50 {
                 break;

@@ -5,6 +5,7 @@ use std::process::Command as Process;
 
 use quorate::store::Value;
 
+use super::servers::{Server, with_each_server};
 use super::{Connection, Redis};
 
 /// Scripts. Each line begins with the number of its connection. A line without text waits for another reply.
@@ -75,23 +76,23 @@ fn run(server: &Redis, script: &[&str]) -> Vec<Value> {
 
 #[test]
 fn connections_behave_as_in_redis() {
-    let Some(redis) = Redis::start("connections") else {
-        println!("skipped: there is no redis-server to compare with");
-        return;
-    };
-    let node = Redis::start_with("node", |folder| {
+    with_each_server(compare_with);
+}
+
+fn compare_with(server: Server) {
+    let redis = Redis::start(server, "connections");
+    let mut node = Redis::start_with("node", |folder| {
         let mut process = Process::new(env!("CARGO_BIN_EXE_quorate"));
         process.current_dir(folder).args(["serve", "--data", "data", "--bootstrap"]);
         process.args(["--client", "unix:s", "--peer", "unix:p"]);
         process
     });
-    let mut node = node.expect("the binary exists");
     while node.ask(&[b"SET".to_vec(), b"k".to_vec(), b"1".to_vec()]) != Value::Okay {}
     run(&node, &[]);
     for script in SCRIPTS {
         let (theirs, ours) = (run(&redis, script), run(&node, script));
         for ((line, theirs), ours) in script.iter().zip(theirs).zip(ours) {
-            assert_eq!(theirs, ours, "Redis and ours, {line:?} in {script:?}");
+            assert!(server.agrees(&theirs, &ours), "{theirs:?} and our {ours:?}, {line:?} in {script:?}");
         }
     }
 }

@@ -11,18 +11,25 @@ use quorate::rdb::{FileReader, Record};
 use quorate::store::Value;
 use serde_json::json;
 
+use super::servers::{Server, with_each_server};
 use super::{Ours, Redis, words};
 use redis_files::{assert_same, described, expected, read, sorted};
 
+/// The type of a hash with fields that expire, in a payload of Redis.
+const EXPIRING_HASH: u8 = 24;
+
 /// Replaces the value of a key in each server by a payload of the other one.
-pub(super) fn exchange(redis: &mut Redis, store: &mut Ours, key: &str) {
+pub(super) fn exchange(server: Server, redis: &mut Redis, store: &mut Ours, key: &str) {
     let dump = words(&["dump", key]);
     match (redis.ask(&dump), store.ask(&dump)) {
         (Value::Bytes(theirs), Value::Bytes(ours)) => {
             let restore =
                 |payload: &[u8]| [words(&["restore", key, "0"]), vec![payload.to_vec()], words(&["replace"])];
             assert_eq!(store.ask(&restore(&theirs).concat()), Value::Okay, "{key}: {theirs:?}");
-            assert_eq!(redis.ask(&restore(&ours).concat()), Value::Okay, "{key}: {ours:?}");
+            // Valkey has its own format for fields that expire.
+            if server != Server::Valkey91 || ours[0] != EXPIRING_HASH {
+                assert_eq!(redis.ask(&restore(&ours).concat()), Value::Okay, "{key}: {ours:?}");
+            }
         }
         (theirs, ours) => assert_eq!(theirs, ours, "{key}"),
     }
@@ -30,11 +37,12 @@ pub(super) fn exchange(redis: &mut Redis, store: &mut Ours, key: &str) {
 
 #[test]
 fn restore_replies_like_redis() {
-    let Some(mut redis) = Redis::start("payloads") else {
-        println!("skipped: there is no redis-server to compare with");
-        return;
-    };
-    let mut store = Ours::default();
+    with_each_server(compare_with);
+}
+
+fn compare_with(server: Server) {
+    let mut redis = Redis::start(server, "payloads");
+    let mut store = Ours::like(server);
     assert_eq!(redis.ask(&words(&["set", "a", "10"])), store.ask(&words(&["set", "a", "10"])));
     let Value::Bytes(payload) = redis.ask(&words(&["dump", "a"])) else { panic!("a payload") };
     let damaged = [&payload[..3], b"x", &payload[4..]].concat();
@@ -120,7 +128,7 @@ fn public_files_have_their_expected_content() {
 /// Payloads of Redis are restored, and their values have the content of the file that contains them, too.
 #[test]
 fn public_payloads_are_restored() {
-    let mut store = Ours::default();
+    let mut store = Ours::like(Server::Redis88);
     let described = described("rdb");
     let Some(folder) = described.first().and_then(|(path, _)| path.parent()?.parent()) else { return };
     let payloads = fs::read(folder.join("made/dump-payloads.json")).expect("a readable file");

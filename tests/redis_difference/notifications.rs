@@ -6,6 +6,7 @@
 use quorate::store::{Message, Value};
 use quorate::util::prng::Prng;
 
+use super::servers::{Server, with_each_server};
 use super::{
     Client, Connection, Ours, Redis, collections, delete_result, has_failed_to_sort, is_beyond_us, now,
     setting, streams, words,
@@ -38,17 +39,18 @@ fn shown(Message { channel, payload, .. }: &Message) -> String {
 
 /// Whether a command may set an expiry time in the past.
 fn is_avoided(words: &[String]) -> bool {
-    let has_time = ["EXAT", "PXAT", "expireat", "pexpireat"];
+    let has_time = ["EXAT", "PXAT", "expireat", "pexpireat", "hexpireat"];
     words.iter().any(|word| has_time.contains(&&**word))
         && words.iter().any(|word| ["0", "-1", "1"].contains(&&**word))
 }
 
 #[test]
 fn keyspace_notifications_equal_those_of_redis() {
-    let Some(mut redis) = Redis::start("notifications") else {
-        println!("skipped: there is no redis-server to compare with");
-        return;
-    };
+    with_each_server(compare_with);
+}
+
+fn compare_with(server: Server) {
+    let mut redis = Redis::start(server, "notifications");
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
     let mut subscriber = redis.connect();
     for request in [["subscribe", MARKER], ["psubscribe", "__key*"]] {
@@ -56,20 +58,23 @@ fn keyspace_notifications_equal_those_of_redis() {
         subscriber.answer();
     }
     redis.ask(&words(&["config", "set", "notify-keyspace-events", "KEAn"]));
-    let mut ours = Ours::default();
+    let mut ours = Ours::like(server);
     let mut settings = *ours.store.databases().settings();
     settings.set("notify-keyspace-events", "KEAn").expect("valid classes");
     ours.store.change_settings(settings);
     ours.store.set_recorded(true, false);
     let (mut prng, mut client) = (Prng::new(seed), Client { prng: Prng::new(seed), start: now().0 });
     let (mut differences, mut count) = (Vec::new(), 0);
-    for step in 0..setting("REDIS_DIFFERENCE_STEPS", 20_000) {
+    for step in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) {
         let text = match prng.below(4) {
             0 | 1 => client.command(),
-            2 => collections::command(&mut prng),
-            _ => streams::command(&mut prng),
+            2 => collections::command(server, &mut prng),
+            _ => streams::command(server, &mut prng),
         };
-        if is_avoided(&text) {
+        // Valkey has the event `expired` for such times, where Redis has `del`.
+        let is_past =
+            text[0].contains("expire") && text.iter().any(|word| word == "0" || word.starts_with('-'));
+        if is_avoided(&text) || server == Server::Valkey91 && is_past {
             continue;
         }
         let request = words(&text);

@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate::store::Value;
 
+use super::servers::{Server, with_each_server};
 use super::{Client, Ours, Redis, setting};
 
 /// Values and variables.
@@ -290,15 +291,16 @@ fn is_documented(script: &str, theirs: &Value, ours: &Value) -> bool {
 
 #[test]
 fn scripts_have_the_replies_of_redis() {
-    let Some(mut redis) = Redis::start("scripts") else {
-        println!("skipped: there is no redis-server to compare with");
-        return;
-    };
+    with_each_server(compare_with);
+}
+
+fn compare_with(server: Server) {
+    let mut redis = Redis::start(server, "scripts");
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
     let mut client = Client { prng: quorate::util::prng::Prng::new(seed), start: 0 };
-    let mut store = Ours::default();
+    let mut store = Ours::like(server);
     let (mut differences, mut successes, mut documented) = (Vec::new(), 0, 0);
-    let steps = setting("REDIS_DIFFERENCE_SCRIPTS", 5_000);
+    let steps = setting("REDIS_DIFFERENCE_SCRIPTS", 2_000);
     for step in 0..steps {
         let script = client.script();
         let words: Vec<Vec<u8>> = ["eval", &script, "2", "k1", "k2", "10", "v"]
@@ -323,10 +325,16 @@ fn scripts_have_the_replies_of_redis() {
         let theirs = catch_unwind(AssertUnwindSafe(|| redis.ask(&words)))
             .unwrap_or_else(|_| panic!("seed {seed}, step {step}: no reply to {script}\n   store {ours:?}"));
         successes += u64::from(!matches!(theirs, Value::Error(_)));
-        if theirs != ours && is_documented(&script, &theirs, &ours) {
+        if server == Server::Valkey91
+            && ["redis lib", "Redis command"].iter().any(|it| format!("{ours:?}").contains(it))
+        {
+            // The script has caught an error, whose text Valkey has changed.
+            let clear = [b"flushall".to_vec()];
+            assert_eq!(redis.ask(&clear), store.ask(&clear));
+        } else if !server.agrees(&theirs, &ours) && is_documented(&script, &theirs, &ours) {
             println!("documented: {script}");
             documented += 1;
-        } else if theirs != ours {
+        } else if !server.agrees(&theirs, &ours) {
             differences.push(format!("step {step}: {script}\n   redis {theirs:?}\n   store {ours:?}"));
         }
         if differences.len() >= 20 {

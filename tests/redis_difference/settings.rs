@@ -5,6 +5,7 @@ use quorate::resp::ReplyWriter;
 use quorate::store::Value;
 
 use super::client::read_reply;
+use super::servers::{Server, with_each_server};
 use super::{Redis, to_value, words};
 
 /// The names of the settings without an effect that Redis 7.0 has, too. Old names are among them. Not
@@ -84,18 +85,25 @@ fn ask_node(client: &mut ClientState, node: &NodeInfo, request: &[&str]) -> Valu
 
 #[test]
 fn settings_without_an_effect_are_set_and_returned_as_in_redis() {
-    let Some(mut redis) = Redis::start("settings") else {
-        println!("skipped: there is no redis-server to compare with");
-        return;
-    };
+    // Valkey has other defaults.
+    with_each_server(|server| {
+        if server != Server::Valkey91 {
+            compare_with(server)
+        }
+    });
+}
+
+fn compare_with(server: Server) {
+    let mut redis = Redis::start(server, "settings");
     let (mut client, node, mut differences) = (ClientState::new(1, ""), NodeInfo::default(), Vec::new());
     let mut compare = |request: &[&str]| {
         let replies = [redis.ask(&words(request)), ask_node(&mut client, &node, request)];
-        if replies[0] != replies[1] {
+        if !server.agrees(&replies[0], &replies[1]) {
             differences.push(format!("{request:?}: {replies:?}"));
         }
     };
-    for name in NAMES {
+    // Redis 8.8 accepts fewer values for this setting.
+    for name in NAMES.iter().filter(|name| server == Server::Redis70 || **name != "maxmemory-samples") {
         compare(&["config", "get", name]);
         for value in VALUES {
             compare(&["config", "set", name, value]);

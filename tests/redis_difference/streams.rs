@@ -7,6 +7,7 @@ use quorate::store::{Restorer, Store, Value};
 use quorate::util::prng::Prng;
 
 use super::collections::simplified;
+use super::servers::{Server, with_each_server};
 use super::{Ours, Redis, collections, setting};
 
 /// The commands. A letter stands for a random argument; see `argument`. Words behind a question mark are left
@@ -60,6 +61,19 @@ const COMMANDS: &[&str] = &[
     "xinfo stream K ?FULL ?COUNT_N",
     "xinfo stream K FULL ?COUNT_N",
     "xinfo groups K",
+    "redis: xadd K R ?R MAXLEN T N ?LIMIT_N A F V",
+    "redis: xtrim K MINID T I ?LIMIT_N R",
+    "redis: xdelex K ?R IDS 2 I I",
+    "redis: xdelex K IDS N I ?I ?R ?R",
+    "redis: xackdel K G ?R IDS 3 I I I",
+    "redis: xnack K G M IDS 2 I I ?RETRYCOUNT_N ?FORCE",
+    "redis: xnack K G M ?FORCE IDS N I ?I",
+    "redis: xreadgroup GROUP G C CLAIM 0 ?NOACK STREAMS K >",
+    "redis: xreadgroup GROUP G C CLAIM E STREAMS K I",
+    "redis: xadd once IDMP F V * F V",
+    "redis: xadd once IDMPAUTO F * F V ?F_V",
+    "redis: xcfgset once ?IDMP-MAXSIZE_N ?IDMP-DURATION_5000",
+    "redis: xlen once",
     "xinfo consumers K G",
     "copy K K ?REPLACE",
     "rename K K",
@@ -70,7 +84,7 @@ const COMMANDS: &[&str] = &[
 ];
 
 /// A random argument: K key, A id of a new entry, I another id, F field, V value, N number, T how MAXLEN and
-/// MINID are applied, G group, C consumer, E time in milliseconds.
+/// MINID are applied, G group, C consumer, E time in milliseconds, R policy for references, M mode of XNACK.
 fn argument(prng: &mut Prng, kind: &str) -> Option<String> {
     let choices: &[&str] = match kind {
         "K" => &["s", "s", "s", "t", "u", "a"],
@@ -86,6 +100,8 @@ fn argument(prng: &mut Prng, kind: &str) -> Option<String> {
         "V" => &["x", "", "7", "-3", "a value that does not fit into a few bytes of an entry"],
         "N" => &["0", "1", "2", "3", "5", "50", "120", "-1", "x", "10", "100"],
         "T" => &["~", "=", "~", "="],
+        "R" => &["KEEPREF", "DELREF", "ACKED", "ACKED"],
+        "M" => &["SILENT", "FAIL", "FATAL", "x"],
         "G" => &["g1", "g1", "g2"],
         "C" => &["c1", "c2", "c3"],
         "E" => &["0", "0", "100000000", "200000000", "-1", "x"],
@@ -94,21 +110,32 @@ fn argument(prng: &mut Prng, kind: &str) -> Option<String> {
     Some(prng.pick(choices).to_string())
 }
 
-pub(super) fn command(prng: &mut Prng) -> Vec<String> {
-    collections::command_of(COMMANDS, argument, prng)
+pub(super) fn command(server: Server, prng: &mut Prng) -> Vec<String> {
+    collections::command_of(server, COMMANDS, argument, prng)
 }
 
 /// Replaces what differs between two servers: times, and the nodes of a radix tree.
 fn without_times(words: &[String], mut value: Value) -> Value {
     let has_time = |name: &Value| {
         let Value::Bytes(name) = name else { return false };
-        matches!(&**name, b"idle" | b"seen-time" | b"radix-tree-nodes")
+        matches!(&**name, b"idle" | b"inactive" | b"seen-time" | b"active-time" | b"radix-tree-nodes")
     };
     let name = words.first().map_or("", |name| name);
     match &mut value {
         // Only this key has ids with times.
         _ if words.iter().any(|word| word == "now") => return Value::Okay,
+        Value::Bytes(_) if words.iter().any(|word| word == "once") => return Value::Okay,
         Value::Array(parts) | Value::Map(parts) => {
+            // An entry of XREADGROUP CLAIM: its id, its fields, a time and the number of deliveries.
+            if let ("xreadgroup", [_, Value::Array(_), time @ Value::Integer(_), _]) = (name, &mut parts[..])
+            {
+                *time = Value::Okay;
+            }
+            // Entries that were delivered in the same millisecond can be claimed in another order.
+            if words.iter().any(|word| word == "CLAIM") && parts.iter().all(|part| part.elements().is_some())
+            {
+                parts.sort_by_key(|part| format!("{:?}", part.elements().and_then(<[Value]>::first)));
+            }
             // A pending entry: its id, the consumer, a time and the number of deliveries.
             if let ("xpending" | "xinfo", [Value::Bytes(_), Value::Bytes(_), time @ Value::Integer(_), _]) =
                 (name, &mut parts[..])
@@ -121,7 +148,7 @@ fn without_times(words: &[String], mut value: Value) -> Value {
                 *time = Value::Okay;
             }
             for at in 1..parts.len() {
-                if name == "xinfo" && has_time(&parts[at - 1]) {
+                if name == "xinfo" && has_time(&parts[at - 1]) && parts[at] != Value::Integer(-1) {
                     parts[at] = Value::Okay;
                 }
             }
@@ -132,6 +159,19 @@ fn without_times(words: &[String], mut value: Value) -> Value {
         _ => {}
     }
     value
+}
+
+/// Removes the fields from a reply to XINFO that Valkey lacks, or counts in another way than Redis 8.
+fn remove_fields_of_redis(value: &mut Value) {
+    if let Value::Array(parts) | Value::Map(parts) = value {
+        let starts: [&[u8]; 6] = [b"entries-read", b"lag", b"idmp-", b"iids-", b"pids-", b"nacked-"];
+        let is_new =
+            |name: &Value| matches!(name, Value::Bytes(name) if starts.iter().any(|it| name.starts_with(it)));
+        while let Some(at) = parts.iter().position(is_new) {
+            parts.drain(at..at + 2);
+        }
+        parts.iter_mut().for_each(remove_fields_of_redis);
+    }
 }
 
 /// A snapshot contains the whole store.
@@ -146,18 +186,23 @@ fn check_snapshot(store: &mut Store) {
 
 #[test]
 fn replies_for_streams_equal_those_of_redis() {
+    with_each_server(compare_with);
+}
+
+fn compare_with(server: Server) {
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
     for is_resp3 in [false, true] {
-        let Some(mut redis) = Redis::start(if is_resp3 { "streams3" } else { "streams2" }) else {
-            println!("skipped: there is no redis-server to compare with");
-            return;
-        };
+        let mut redis = Redis::start(server, if is_resp3 { "streams3" } else { "streams2" });
         if is_resp3 {
             redis.ask(&[b"hello".to_vec(), b"3".to_vec()]);
         }
-        let (mut store, mut prng, mut differences) = (Ours::default(), Prng::new(seed), Vec::new());
-        for step in 0..setting("REDIS_DIFFERENCE_STEPS", 20_000) {
-            let words = if prng.below(8) == 0 { collections::command(&mut prng) } else { command(&mut prng) };
+        let (mut store, mut prng, mut differences) = (Ours::like(server), Prng::new(seed), Vec::new());
+        for step in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) {
+            let words = if prng.below(8) == 0 {
+                collections::command(server, &mut prng)
+            } else {
+                command(server, &mut prng)
+            };
             let bytes: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
             let replies = [redis.ask(&bytes), store.ask(&bytes)];
             if step % 1_000 == 0 {
@@ -167,8 +212,12 @@ fn replies_for_streams_equal_those_of_redis() {
                 // The test of collections compares them.
                 continue;
             }
-            let [theirs, ours] = replies.map(|reply| without_times(&words, simplified(reply, is_resp3)));
-            if theirs != ours {
+            let [mut theirs, mut ours] =
+                replies.map(|reply| without_times(&words, simplified(reply, is_resp3)));
+            if server == Server::Valkey91 {
+                [&mut theirs, &mut ours].into_iter().for_each(remove_fields_of_redis);
+            }
+            if !server.agrees(&theirs, &ours) {
                 differences.push(format!("step {step}: {words:?}\n   redis {theirs:?}\n   store {ours:?}"));
             }
             if differences.len() >= 20 {

@@ -25,7 +25,7 @@ mod rules;
 pub use permissions::{Access, allows_on_some_keys, allows_request, allows_subscriptions, check_local};
 pub(super) use permissions::{Denial, check};
 use quorate_base::hexadecimal;
-use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, User, Users, Value};
+use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, Store, User, Users, Value};
 use ring::digest;
 pub(super) use rules::{to_logged_rules, version_of_rules};
 
@@ -62,7 +62,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "7.0.0" "O(1)"
         "Returns whether a user may execute a command, without executing it."
         syntax "username command [argument ...]"
-        => Run::ReadUsers(dry_run);
+        => Run::ReadStore(dry_run);
     "acl|genpass" -2 [NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
         "Generates a password."
@@ -72,7 +72,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "6.0.0" "O(N) with N rules"
         "Returns the rules of a user."
         syntax "username"
-        => Run::ReadUsers(get);
+        => Run::ReadStore(get);
     "acl|help" 2 [LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
         "Lists the subcommands."
@@ -208,9 +208,9 @@ fn delete(users: &mut Users, _: ClusterVersion, args: &Arguments<'_>) -> Outcome
 }
 
 /// `ACL GETUSER user`
-fn get(users: &Users, args: &Arguments<'_>) -> Outcome {
-    let user = std::str::from_utf8(args[0]).ok().and_then(|name| users.get(name));
-    Ok(user.map_or(Value::Nil, rules::describe))
+fn get(store: &Store, args: &Arguments<'_>) -> Outcome {
+    let user = std::str::from_utf8(args[0]).ok().and_then(|name| store.users().get(name));
+    Ok(user.map_or(Value::Nil, |user| rules::describe(user, store.version())))
 }
 
 /// `ACL LIST`: returns a line for each user, such as `user alice on ~* +get`.
@@ -225,7 +225,8 @@ fn names(users: &Users, _: &Arguments<'_>) -> Outcome {
 }
 
 /// `ACL DRYRUN user command [argument ...]`
-fn dry_run(users: &Users, args: &Arguments<'_>) -> Outcome {
+fn dry_run(store: &Store, args: &Arguments<'_>) -> Outcome {
+    let users = store.users();
     let shown = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     let user = std::str::from_utf8(args[0]).ok().and_then(|name| users.get(name));
     let user = user.ok_or_else(|| CommandError::new(&format!("User '{}' not found", shown(args[0]))))?;
@@ -235,23 +236,18 @@ fn dry_run(users: &Users, args: &Arguments<'_>) -> Outcome {
     if !command.accepts(words.len()) {
         return Err(CommandError::wrong_arity(command.name));
     }
-    Ok(match permissions::check_user(user, command, command.arguments(words)) {
-        Ok(()) => Value::Okay,
-        Err(Denial::Key(key)) => {
-            let text = format!("This user has no permissions to access the '{}' key", shown(&key));
-            Value::bytes(text.as_bytes())
-        }
-        Err(Denial::Channel(channel)) => {
-            let text = format!("This user has no permissions to access the '{}' channel", shown(&channel));
-            Value::bytes(text.as_bytes())
-        }
-        Err(denial) => {
-            let text = denial.to_string();
-            // In an error, the text follows a code such as NOPERM. This reply consists only of the text, so
-            // it begins with a capital letter.
-            Value::bytes(text.replacen("this", "This", 1).as_bytes())
-        }
-    })
+    let missing = match permissions::check_user(user, command, command.arguments(words)) {
+        Ok(()) => return Ok(Value::Okay),
+        Err(Denial::Key(key)) => format!("access the '{}' key", shown(&key)),
+        Err(Denial::Channel(channel)) => format!("access the '{}' channel", shown(&channel)),
+        Err(_) => format!("run the '{}' command", command.name),
+    };
+    let user = if store.version() >= ClusterVersion::V6 {
+        format!("User {}", shown(args[0]))
+    } else {
+        "This user".into()
+    };
+    Ok(Value::bytes(format!("{user} has no permissions to {missing}").as_bytes()))
 }
 
 /// `ACL CAT [category]`

@@ -6,7 +6,9 @@
 use std::fmt;
 
 use quorate_base::limits::KEY_BYTES_MAX;
-use quorate_store::{Bytes, KeyPattern, Permissions, Store, User, UserId, Users};
+use quorate_store::{
+    Bytes, ClusterVersion, DEFAULT_USER, KeyPattern, Permissions, Store, User, UserId, Users,
+};
 use quorate_wire::resp::number::matches;
 
 use crate::context::subscriptions::{Kind, Subscriptions};
@@ -30,6 +32,7 @@ pub(crate) enum Denial {
     Channel(Vec<u8>),
 }
 
+/// The texts of Redis 7.0, which log entries get before cluster version 6.
 impl fmt::Display for Denial {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -58,7 +61,30 @@ impl From<Denial> for CommandError {
 }
 
 impl Denial {
-    /// The error for a command of a script, which has another text, as in Redis.
+    /// The text of Redis 7.2 and later, for the user with this name.
+    fn describe(&self, user: &str) -> String {
+        match self {
+            Denial::NotAuthenticated => self.to_string(),
+            Denial::Command(name) => format!("User {user} has no permissions to run the '{name}' command"),
+            Denial::Key(_) => "No permissions to access a key".to_owned(),
+            Denial::Channel(_) => "No permissions to access a channel".to_owned(),
+        }
+    }
+
+    /// The error for this user from cluster version 6 on.
+    fn into_error(self, user: Option<UserId<'_>>, is_in_script: bool) -> CommandError {
+        let text = self.describe(user.map_or(DEFAULT_USER, |user| user.name));
+        match &self {
+            Denial::NotAuthenticated => self.into(),
+            _ if is_in_script => CommandError::new(&format!("ACL failure in script: {text}")),
+            Denial::Command(_) => CommandError(format!("NOPERM {text}").into()),
+            Denial::Key(name) | Denial::Channel(name) => {
+                CommandError(format!("NOPERM {text}\n{}", quote(name)).into())
+            }
+        }
+    }
+
+    /// The error for a command of a script in cluster version 5.
     fn in_script(self) -> CommandError {
         let denied = match self {
             Denial::NotAuthenticated => return self.into(),
@@ -84,6 +110,9 @@ fn quote(name: &[u8]) -> String {
 #[inline(never)]
 pub(crate) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), CommandError> {
     find_denial(store, invocation).map_err(|denial| match invocation.is_in_script {
+        is_in_script if store.version() >= ClusterVersion::V6 => {
+            denial.into_error(invocation.user, is_in_script)
+        }
         true => denial.in_script(),
         false => denial.into(),
     })
@@ -151,7 +180,7 @@ pub fn check_local(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Re
     if command.is_checked_by_store() {
         return Ok(());
     }
-    Ok(check_user(user, command, command.arguments(words))?)
+    check_user(user, command, command.arguments(words)).map_err(|denial| denial.into_error(id, false))
 }
 
 /// Whether the user may execute a request, including its keys, as far as this node knows.

@@ -392,12 +392,13 @@ fn channels(permissions: &Permissions) -> Vec<String> {
 }
 
 /// The reply to ACL GETUSER.
-pub(super) fn describe(user: &User) -> Value {
+pub(super) fn describe(user: &User, version: ClusterVersion) -> Value {
+    let flags = user.flags().into_iter().map(text).collect();
     let texts = |texts: Vec<&str>| Value::Array(texts.into_iter().map(text).collect());
     let passwords: Vec<String> = user.passwords.iter().map(|hash| hexadecimal::encode(&hash.0)).collect();
     let mut fields = vec![
         text("flags"),
-        texts(user.flags()),
+        if version >= ClusterVersion::V6 { Value::Set(flags) } else { Value::Array(flags) },
         text("passwords"),
         texts(passwords.iter().map(String::as_str).collect()),
     ];

@@ -535,7 +535,9 @@ impl fmt::Debug for Invocation<'_> {
             let [node, request] = [self.words[0], self.words[1]].map(<[u8]>::escape_ascii);
             return write!(formatter, " {node} {request} {:?}", commands.collect::<Vec<_>>());
         }
-        if matches!(self.command.run, Run::ReadUsers(_) | Run::WriteUsers(_)) {
+        if matches!(self.command.run, Run::ReadUsers(_) | Run::WriteUsers(_))
+            || self.command.name == "acl|dryrun"
+        {
             // The hash of a weak password is a secret, too.
             return formatter.write_str(" ...");
         }

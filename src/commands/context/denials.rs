@@ -37,6 +37,10 @@ struct Entry {
     client: String,
     /// The time of the latest denial.
     last: WallClock,
+    /// The time of the first denial.
+    first: WallClock,
+    /// Entries are numbered in the order of their first denials.
+    id: i64,
 }
 
 /// A denied request, as ACL LOG shows it.
@@ -44,7 +48,7 @@ struct Entry {
 struct Denied {
     /// What the user may not use (`command`, `key` or `channel`), or `auth` for a wrong password.
     reason: &'static str,
-    /// `multi` for a transaction, otherwise `toplevel`.
+    /// `multi` for a transaction, `lua` for a script, otherwise `toplevel`.
     context: &'static str,
     /// The name of the command, key or channel.
     object: String,
@@ -61,15 +65,18 @@ impl Denied {
             error.split_once('\n').map_or((error, None), |(line, name)| (line, Some(name)));
         let (context, line) = match line.strip_prefix("EXECABORT Transaction discarded because of: ") {
             Some(line) => ("multi", line),
+            None if line.starts_with("ERR ACL failure in script: ") => {
+                ("lua", line.split(" script: ").nth(1)?)
+            }
             None => ("toplevel", line),
         };
         let (reason, object) = match key_or_channel {
             _ if line.starts_with("WRONGPASS") => ("auth", "AUTH"),
-            _ if !line.starts_with("NOPERM") => return None,
+            _ if !line.starts_with("NOPERM") && context != "lua" => return None,
             // The error contains the name of the command in quotes.
-            None => ("command", line.split('\'').nth(1).unwrap_or_default()),
-            Some(channel) if line.contains("channels") => ("channel", channel),
-            Some(key) => ("key", key),
+            None if line.ends_with("' command") => ("command", line.rsplit('\'').nth(1).unwrap_or_default()),
+            // The error of a script does not name the key or channel.
+            name => (if line.contains("channel") { "channel" } else { "key" }, name.unwrap_or_default()),
         };
         let truncated = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
         Some(Denied { reason, context, object: truncated(object), user: truncated(user) })
@@ -88,9 +95,10 @@ impl DenialLog {
         let mut entries = self.entries();
         let is_same =
             |entry: &Entry| entry.denied == denied && now.0.saturating_sub(entry.last.0) < SAME_ENTRY_MS;
+        let next_id = entries.iter().map(|entry| entry.id + 1).max().unwrap_or(0);
         let previous = entries.iter().position(is_same).and_then(|place| entries.remove(place));
-        let count = previous.map_or(1, |entry| entry.count + 1);
-        entries.push_front(Entry { count, denied, client: client.describe(), last: now });
+        let (count, first, id) = previous.map_or((1, now, next_id), |it| (it.count + 1, it.first, it.id));
+        entries.push_front(Entry { count, denied, client: client.describe(), last: now, first, id });
         entries.truncate(ENTRIES_MAX);
     }
 }
@@ -115,7 +123,7 @@ impl Entry {
         let age = now.0.saturating_sub(self.last.0);
         let age = format!("{}.{:03}", age / 1_000, age % 1_000);
         let Denied { reason, context, object, user } = &self.denied;
-        reply.map(7);
+        reply.map(10);
         reply.bulk(b"count");
         reply.integer(self.count);
         for (name, text) in [
@@ -128,6 +136,14 @@ impl Entry {
         ] {
             reply.bulk(name.as_bytes());
             reply.bulk(text.as_bytes());
+        }
+        for (name, number) in [
+            ("entry-id", self.id),
+            ("timestamp-created", self.first.0.cast_signed()),
+            ("timestamp-last-updated", self.last.0.cast_signed()),
+        ] {
+            reply.bulk(name.as_bytes());
+            reply.integer(number);
         }
     }
 }

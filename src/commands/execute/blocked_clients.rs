@@ -50,7 +50,7 @@ fn take_or_wait(
 ) -> Result<Option<Value>, CommandError> {
     check(store, invocation)?;
     let arguments = invocation.arguments();
-    let request = Request::parse(&arguments)?;
+    let request = Request::parse(&arguments, store.version())?;
     let database = invocation.database;
     let taken = store.databases_mut().change(database, |space| request.execute(space));
     note_ready(store, invocation);
@@ -165,7 +165,8 @@ fn serve_client(
     if group.is_some_and(|group| finished_groups.iter().any(|finished| **finished == *group)) {
         return None;
     }
-    let request = Request::parse(&arguments).expect("it was parsed when the client was added");
+    let request =
+        Request::parse(&arguments, store.version()).expect("it was parsed when the client was added");
     // The permissions may have changed since the client has begun to wait.
     let reply = check(store, &invocation)
         .and_then(|()| store.databases_mut().change(database, |space| request.serve(space, key)));

@@ -130,6 +130,9 @@ fn events<'a>(invocation: Option<&Invocation<'_>>, changes: &'a [(Database, Chan
             .collect();
     };
     let (command, args) = (invocation.command, invocation.arguments());
+    if names_its_events(command.name) {
+        return named_events(command, changes);
+    }
     let mut changes = key_changes(changes, command.group == "hash");
     let mut events = Vec::with_capacity(changes.len());
     if finds_all_keys_first(command.name) {
@@ -163,9 +166,6 @@ fn events<'a>(invocation: Option<&Invocation<'_>>, changes: &'a [(Database, Chan
                 events.extend(source.iter().map(|change| event_of(*change, EventClasses::LIST, pop)));
             }
         }
-        ("xadd" | "xreadgroup" | "xclaim" | "xautoclaim" | "xack", changes) => {
-            events.extend(stream_events(command.name, changes));
-        }
         (_, changes) => {
             for change in changes {
                 if change.effect == Effect::Unchanged && !reports_unchanged(command.name) {
@@ -186,24 +186,35 @@ fn events<'a>(invocation: Option<&Invocation<'_>>, changes: &'a [(Database, Chan
     events
 }
 
-/// The events of commands that can change a stream twice.
-fn stream_events<'a>(name: &str, changes: &[KeyChange<'a>]) -> Vec<Event<'a>> {
-    if name != "xadd" {
-        // These commands have no events of their own. But if they change a stream twice, the first change is
-        // a new consumer.
-        let pairs = changes.windows(2).filter(|pair| pair[0].key == pair[1].key);
-        return pairs.map(|pair| pair[0].event(EventClasses::STREAM, "xgroup-createconsumer")).collect();
-    }
-    // The first write adds an entry, the second one trims the stream.
-    let (mut events, mut names) = (Vec::new(), ["xadd", "xtrim"].into_iter());
-    for change in changes.iter().filter(|change| change.effect != Effect::Unchanged) {
-        if change.is_new() {
+/// Whether a command records the names of its events with `Keyspace::notify`, because it has several or none.
+fn names_its_events(name: &str) -> bool {
+    let is_for_fields = matches!(name, "hsetex" | "hgetex" | "hgetdel" | "hpersist");
+    let expires_fields = matches!(name, "hexpire" | "hpexpire" | "hexpireat" | "hpexpireat");
+    let is_for_entries = matches!(name, "xadd" | "xdelex" | "xackdel" | "xcfgset" | "xidmprecord");
+    let is_for_group = matches!(name, "xreadgroup" | "xclaim" | "xautoclaim" | "xack" | "xnack");
+    is_for_fields || expires_fields || is_for_entries || is_for_group || name == "increx"
+}
+
+/// The events of a command that records their names. Before them come `expired` and `new`, and after them
+/// comes `del`.
+fn named_events<'a>(command: &Command, changes: &'a [(Database, Change)]) -> Vec<Event<'a>> {
+    let (of_keys, mut events) = (key_changes(changes, true), Vec::new());
+    for change in &of_keys {
+        if change.effect == Effect::Expired {
+            events.push(change.event(EventClasses::EXPIRED, "expired"));
+        } else if change.is_new() {
             events.push(change.event(EventClasses::NEW, "new"));
         }
-        let is_write = matches!(change.effect, Effect::Written { .. });
-        let name = if is_write { names.next().unwrap_or_default() } else { "" };
-        events.push(event_of(*change, EventClasses::STREAM, name));
     }
+    for (database, change) in changes {
+        if let Change::Event(key, name) = change {
+            let is_generic = matches!(*name, "expire" | "persist");
+            let class = if is_generic { EventClasses::GENERIC } else { class_of(command) };
+            events.push(Event { database: *database, key, class, name });
+        }
+    }
+    let deleted = of_keys.last().filter(|change| change.effect == Effect::Deleted);
+    events.extend(deleted.map(|change| change.event(EventClasses::GENERIC, "del")));
     events
 }
 
@@ -230,14 +241,9 @@ fn reports_unchanged(name: &str) -> bool {
     changes_hash || matches!(name, "lset" | "ltrim" | "xsetid" | "xgroup|setid")
 }
 
-/// The class and the name of the event for a key that a command has written. In most cases, the event has the
-/// name of the command.
-fn class_and_name(
-    command: &Command,
-    args: &Arguments<'_>,
-    change: KeyChange<'_>,
-) -> (EventClasses, &'static str) {
-    let class = match command.group {
+/// The class of most events of a command.
+fn class_of(command: &Command) -> EventClasses {
+    match command.group {
         "string" | "bitmap" | "hyperloglog" => EventClasses::STRING,
         "list" => EventClasses::LIST,
         "hash" => EventClasses::HASH,
@@ -245,7 +251,16 @@ fn class_and_name(
         "sorted-set" | "geo" => EventClasses::SORTED_SET,
         "stream" => EventClasses::STREAM,
         _ => EventClasses::GENERIC,
-    };
+    }
+}
+
+/// The class and the name of the event for a key that a command has written. In most cases, the event has the
+/// name of the command.
+fn class_and_name(
+    command: &Command,
+    args: &Arguments<'_>,
+    change: KeyChange<'_>,
+) -> (EventClasses, &'static str) {
     // In LMPOP and ZMPOP, the end (such as LEFT or MIN) follows the keys. A key can also be called `left`, so
     // the last of these words counts.
     let pops_from = |end: &str, opposite_end: &str| {
@@ -271,7 +286,6 @@ fn class_and_name(
         "lmpop" | "blmpop" if pops_from("left", "right") => "lpop",
         "lmpop" | "blmpop" => "rpop",
         "hmset" | "hsetnx" => "hset",
-        "hpexpire" | "hexpireat" | "hpexpireat" => "hexpire",
         "smove" if change.key.as_bytes() == args[0] => "srem",
         "smove" => "sadd",
         "zadd" if increments(args) => "zincr",
@@ -288,7 +302,7 @@ fn class_and_name(
         "xgroup|setid" => "xgroup-setid",
         name => name,
     };
-    (class, name)
+    (class_of(command), name)
 }
 
 /// Whether ZADD has the option INCR. Options come before the first score.

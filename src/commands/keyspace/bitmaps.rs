@@ -1,8 +1,10 @@
 //! Strings as arrays of bits. Bit 0 is the highest bit of the first byte.
 
+use std::iter::once;
+
 use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::portable::to_usize;
-use quorate_store::{Expiry, Keyspace, Value};
+use quorate_store::{ClusterVersion, Expiry, Keyspace, Value};
 
 use super::strings::{bytes_of, nearest_positions, positions};
 use crate::arguments::{Arguments, to_integer, to_option};
@@ -33,7 +35,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "bitop" -4 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::AfterOperation(usage::OW_UPDATE, usage::RO_ACCESS),
         "bitmap" "2.6.0" "O(N) with N bytes"
         "Combines the bits of several values, and stores the result."
-        syntax "<AND | OR | XOR | NOT> destination key [key ...]"
+        syntax "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destination key [key ...]"
         => Run::Write(bitop);
 };
 
@@ -73,16 +75,19 @@ fn getbit(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `BITCOUNT key [start end [BYTE | BIT]]`: both positions are included; negative ones count from the end.
 fn bitcount(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    // The key is checked before the other arguments, as in Redis 7.
     let key = args.key(0)?;
+    // Before cluster version 6, the key is checked before the other arguments, as in Redis 7.0.
+    if store.version() >= ClusterVersion::V6 {
+        match args.len() {
+            1 => {}
+            3 | 4 => drop((args.integer(1)?, args.integer(2)?, is_in_bits(args.get(3))?)),
+            _ => return Err(CommandError::syntax()),
+        }
+    }
     if store.get(&key).is_none() {
         return Ok(Value::Integer(0));
     }
-    let in_bits = match args.get(3).map(|unit| to_option(unit)).as_deref() {
-        None | Some("byte") => false,
-        Some("bit") => true,
-        _ => return Err(CommandError::syntax()),
-    };
+    let in_bits = is_in_bits(args.get(3))?;
     let value = bytes_of(store, &key)?;
     let units = if in_bits { 8 * value.len() } else { value.len() };
     let range = match args.len() {
@@ -101,6 +106,22 @@ fn bitcount(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     Ok(Value::count(all - count_ones(&[before, after])))
 }
 
+/// Parses the optional unit of a range: `BYTE` or `BIT`.
+fn is_in_bits(unit: Option<&&[u8]>) -> Result<bool, CommandError> {
+    match unit.map(|unit| to_option(unit)).as_deref() {
+        None | Some("byte") => Ok(false),
+        Some("bit") => Ok(true),
+        _ => Err(CommandError::syntax()),
+    }
+}
+
+/// Parses the range of BITPOS: its start, its end, and whether they count bits.
+fn to_search_range(args: &Arguments<'_>) -> Result<(i64, Option<i64>, bool), CommandError> {
+    let (start, in_bits) = (args.get(2).map_or(Ok(0), |start| to_integer(start))?, is_in_bits(args.get(4))?);
+    let end = args.get(3).map(|end| to_integer(end)).transpose()?;
+    if args.len() > 5 { Err(CommandError::syntax()) } else { Ok((start, end, in_bits)) }
+}
+
 /// The number of bits that are set.
 fn count_ones(bytes: &[u8]) -> usize {
     let (words, rest) = bytes.as_chunks();
@@ -116,18 +137,12 @@ fn bitpos(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         _ => return Err(CommandError::new("The bit argument must be 1 or 0.")),
     };
     let key = args.key(0)?;
+    if store.version() >= ClusterVersion::V6 {
+        to_search_range(args)?;
+    }
     // As in Redis, a missing key has no set bit, so the reply is -1. Its first clear bit is at position 0.
     let Some(value) = store.string(&key)? else { return Ok(Value::Integer(-i64::from(bit))) };
-    let start = args.get(2).map_or(Ok(0), |start| to_integer(start))?;
-    let in_bits = match args.get(4).map(|unit| to_option(unit)).as_deref() {
-        None | Some("byte") => false,
-        Some("bit") => true,
-        _ => return Err(CommandError::syntax()),
-    };
-    let end = args.get(3).map(|end| to_integer(end)).transpose()?;
-    if args.len() > 5 {
-        return Err(CommandError::syntax());
-    }
+    let (start, end, in_bits) = to_search_range(args)?;
     let unit = if in_bits { 1 } else { 8 };
     let range = nearest_positions(value.len() * 8 / unit, start, end.unwrap_or(-1));
     let bits = range.start * unit..range.end * unit;
@@ -157,23 +172,33 @@ fn combine<'a>(result: &mut [u8], values: impl Iterator<Item = &'a [u8]>, operat
     }
 }
 
-/// `BITOP AND | OR | XOR | NOT destination key ...`: shorter values count as followed by zeros.
+/// `BITOP operation destination key ...`: shorter values count as followed by zeros. `DIFF`, `DIFF1` and
+/// `ANDOR` combine the first value with the bits that any other value has.
 fn bitop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let operation = to_option(args[0]);
     match &*operation {
         "and" | "or" | "xor" => {}
         "not" if args.len() == 3 => {}
         "not" => return Err(CommandError::new("BITOP NOT must be called with a single source key.")),
+        _ if store.version() < ClusterVersion::V6 => return Err(CommandError::syntax()),
+        "diff" | "diff1" | "andor" if args.len() == 3 => {
+            let text =
+                format!("BITOP {} must be called with at least two source keys.", operation.to_uppercase());
+            return Err(CommandError::new(&text));
+        }
+        "diff" | "diff1" | "andor" | "one" => {}
         _ => return Err(CommandError::syntax()),
     }
     let (destination, mut keys) = (args.key(1)?, args.keys(2)?);
+    let has_first = matches!(&*operation, "diff" | "diff1" | "andor");
+    let first = if has_first { bytes_of(store, &keys.swap_remove(0))? } else { &[] };
     // The value of each key, and how often the key is repeated. The order of the keys does not matter.
     keys.sort_unstable();
     let repetitions = keys.chunk_by(|one, other| one == other);
     let values = repetitions.map(|keys| Ok((bytes_of(store, &keys[0])?, keys.len())));
     let values = values.collect::<Result<Vec<_>, CommandError>>()?;
     let lengths = || values.iter().map(|(value, _)| value.len());
-    let length = lengths().max().unwrap_or(0);
+    let length = lengths().max().unwrap_or(0).max(first.len());
     let mut result = vec![0; length];
     let all = values.iter().map(|(value, _)| *value);
     match &*operation {
@@ -189,7 +214,29 @@ fn bitop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
             let odd = values.iter().filter(|(_, count)| !count.is_multiple_of(2)).map(|(value, _)| *value);
             combine(&mut result, odd, |one, other| one ^ other);
         }
-        _ => combine(&mut result, all, |_, other| !other),
+        "not" => combine(&mut result, all, |_, other| !other),
+        "one" => {
+            // The bits that several values have.
+            let mut several = vec![0; length];
+            for (value, count) in &values {
+                for ((any, several), byte) in result.iter_mut().zip(&mut several).zip(*value) {
+                    *several |= if *count > 1 { *byte } else { *any & byte };
+                    *any |= byte;
+                }
+            }
+            combine(&mut result, once(&*several), |any, several| any & !several);
+        }
+        operation => {
+            combine(&mut result, all, |one, other| one | other);
+            match operation {
+                "diff" => combine(&mut result, once(first), |others, first| first & !others),
+                "diff1" => combine(&mut result, once(first), |others, first| !first & others),
+                _ => combine(&mut result, once(first), |others, first| first & others),
+            }
+            if operation != "diff1" {
+                result[first.len()..].fill(0);
+            }
+        }
     }
     if length == 0 {
         store.take(&destination);

@@ -7,7 +7,7 @@
 //! timeout has passed.
 
 use quorate_base::time::Span;
-use quorate_store::{BlockedId, Key, Keyspace, List, SortedSet, Store, Stream, Value};
+use quorate_store::{BlockedId, ClusterVersion, Key, Keyspace, List, SortedSet, Store, Stream, Value};
 
 use super::collections::numbered_keys;
 use super::lists::{
@@ -25,23 +25,23 @@ use crate::spec::{Categories, Command, Flags, Keys, Outcome, Run, commands, usag
 pub(crate) const BLOCK: &[u8] = b"_block";
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "blpop" -3 [WRITE NOSCRIPT BLOCKING VERSION_4] [LIST] Keys::AllButLast(usage::RW_ACCESS_DELETE),
+    "blpop" -3 [WRITE BLOCKING VERSION_4] [LIST] Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "list" "2.0.0" "O(N) with N keys"
         "Removes and returns the first value of a list. Waits until one of the lists has a value."
         syntax "key [key ...] timeout"
         => Run::Write(pop);
-    "brpop" -3 [WRITE NOSCRIPT BLOCKING VERSION_4] [LIST] Keys::AllButLast(usage::RW_ACCESS_DELETE),
+    "brpop" -3 [WRITE BLOCKING VERSION_4] [LIST] Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "list" "2.0.0" "O(N) with N keys"
         "Removes and returns the last value of a list. Waits until one of the lists has a value."
         syntax "key [key ...] timeout"
         => Run::Write(pop);
-    "blmove" 6 [WRITE DENYOOM NOSCRIPT BLOCKING VERSION_4] [LIST]
+    "blmove" 6 [WRITE DENYOOM BLOCKING VERSION_4] [LIST]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "6.2.0" "O(1)"
         "Moves a value from one list to another. Waits until there is one."
         syntax "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout"
         => Run::Write(pop);
-    "brpoplpush" 4 [WRITE DENYOOM NOSCRIPT BLOCKING VERSION_4] [LIST]
+    "brpoplpush" 4 [WRITE DENYOOM BLOCKING VERSION_4] [LIST]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "2.2.0" "O(1)"
         "Moves the last value of a list to the start of another. Waits until there is one."
@@ -53,13 +53,13 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Removes and returns values of a list. Waits until one of the lists has a value."
         syntax "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]"
         => Run::Write(pop);
-    "bzpopmin" -3 [WRITE NOSCRIPT BLOCKING FAST VERSION_4] [SORTEDSET]
+    "bzpopmin" -3 [WRITE BLOCKING FAST VERSION_4] [SORTEDSET]
         Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(log N) with N members"
         "Removes and returns the member with the lowest score. Waits until one of the sets has a member."
         syntax "key [key ...] timeout"
         => Run::Write(pop);
-    "bzpopmax" -3 [WRITE NOSCRIPT BLOCKING FAST VERSION_4] [SORTEDSET]
+    "bzpopmax" -3 [WRITE BLOCKING FAST VERSION_4] [SORTEDSET]
         Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(log N) with N members"
         "Removes and returns the member with the highest score. Waits until one of the sets has a member."
@@ -231,10 +231,10 @@ pub(crate) enum Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    pub(crate) fn parse(args: &Arguments<'a>) -> Result<Request<'a>, CommandError> {
+    pub(crate) fn parse(args: &Arguments<'a>, version: ClusterVersion) -> Result<Request<'a>, CommandError> {
         match args.command {
-            "xread" => StreamRead::parse(args).map(Request::Read),
-            "xreadgroup" => StreamRead::parse(args).map(Request::ReadGroup),
+            "xread" => StreamRead::parse(args, version).map(Request::Read),
+            "xreadgroup" => StreamRead::parse(args, version).map(Request::ReadGroup),
             _ => Pop::parse(args).map(Request::Pop),
         }
     }
@@ -259,6 +259,8 @@ impl<'a> Request<'a> {
     /// Executes the command of a client that has waited for this key. `None` if it has to wait longer.
     pub(crate) fn serve(&self, store: &mut Keyspace, key: &Key) -> Result<Option<Value>, CommandError> {
         match self {
+            // As in Redis, the whole command is executed again.
+            Request::Pop(pop) if store.version() >= ClusterVersion::V6 => pop.take_first(store),
             Request::Pop(pop) => pop.take(store, key),
             Request::Read(read) | Request::ReadGroup(read) => read.serve(store, key),
         }

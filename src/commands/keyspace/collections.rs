@@ -119,7 +119,7 @@ pub(super) struct Scan<'a> {
     cursor: u64,
     count: u64,
     pattern: Option<&'a [u8]>,
-    /// `false` with the option `NOVALUES` of HSCAN.
+    /// `false` with the option `NOVALUES` of HSCAN, or `NOSCORES` of ZSCAN.
     pub(super) has_values: bool,
 }
 
@@ -134,10 +134,14 @@ impl<'a> Scan<'a> {
         let cursor = cursor.ok_or_else(|| CommandError::new("invalid cursor"))?;
         let Some(collection) = store.collection(&args.key(0)?)? else { return Ok(None) };
         let scan = Scan { cursor, count: 10, pattern: None, has_values: true };
-        Ok(Some((scan.with_options(args)?, collection)))
+        Ok(Some((scan.with_options(args, store.version())?, collection)))
     }
 
-    fn with_options(mut self, args: &Arguments<'a>) -> Result<Scan<'a>, CommandError> {
+    fn with_options(
+        mut self,
+        args: &Arguments<'a>,
+        version: ClusterVersion,
+    ) -> Result<Scan<'a>, CommandError> {
         let mut rest = args[2..].iter();
         while let Some(option) = rest.next() {
             match &*to_option(option) {
@@ -150,6 +154,9 @@ impl<'a> Scan<'a> {
                         .ok_or_else(CommandError::syntax)?;
                 }
                 "novalues" if args.command == "hscan" => self.has_values = false,
+                _ if version < ClusterVersion::V6 => return Err(CommandError::syntax()),
+                "novalues" => return Err(CommandError::new("NOVALUES option can only be used in HSCAN")),
+                "noscores" if args.command == "zscan" => self.has_values = false,
                 _ => return Err(CommandError::syntax()),
             }
         }
@@ -206,7 +213,7 @@ pub(super) fn numbered_keys<'a>(
 }
 
 /// The number of elements that a command asks for, which must not be negative.
-pub(super) fn to_count(word: &[u8]) -> Result<usize, CommandError> {
+pub(crate) fn to_count(word: &[u8]) -> Result<usize, CommandError> {
     let count = to_integer(word).ok().and_then(to_usize);
     count.ok_or_else(|| CommandError::new("value is out of range, must be positive"))
 }

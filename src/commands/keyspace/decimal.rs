@@ -22,7 +22,7 @@ const TEXT_BYTES_MAX: usize = 512;
 
 /// A number, stored as an integer multiple of 10^-17.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Decimal(i128);
+pub(super) struct Decimal(pub(super) i128);
 
 /// A parsed number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

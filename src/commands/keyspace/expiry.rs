@@ -97,6 +97,17 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::WriteDatabases(set_wall_offset);
 };
 
+/// The unit and the base of the time after the option `ex`, `px`, `exat` or `pxat`. `None` for other options.
+pub(super) fn time_option(option: &str) -> Option<(Unit, TimeBase)> {
+    match option {
+        "ex" => Some((Unit::Seconds, TimeBase::Now)),
+        "px" => Some((Unit::Milliseconds, TimeBase::Now)),
+        "exat" => Some((Unit::Seconds, TimeBase::Epoch)),
+        "pxat" => Some((Unit::Milliseconds, TimeBase::Epoch)),
+        _ => None,
+    }
+}
+
 /// Converts a number in a command, which counts `unit`s from `base`, to cluster time. Times before 1970 count
 /// as 1970.
 pub(super) fn expiry_time<'a>(

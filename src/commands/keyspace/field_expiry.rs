@@ -1,13 +1,15 @@
-//! Expiry times of the fields of a hash, as in Redis 7.4.
+//! Expiry times of the fields of a hash, and commands that change fields together with them.
+
+use std::collections::BTreeSet;
 
 use quorate_base::portable::to_usize;
 use quorate_store::{
-    ClusterTime, Collection, Entry, ExpiringHash, Expiry, Hash, Key, Keyspace, Object, Value,
+    ClusterTime, ClusterVersion, Collection, Entry, ExpiringHash, Expiry, Hash, Key, Keyspace, Object, Value,
 };
 
-use super::expiry::{
-    Condition, NO_EXPIRY, NO_KEY, TimeBase, Unit, expiry_time, invalid_time, milliseconds_until,
-};
+use super::collections::reply_within;
+use super::expiry::{Condition, NO_EXPIRY, NO_KEY, TimeBase, Unit, milliseconds_until};
+use super::field_options::{FieldOptions, to_condition_and_fields, to_time};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -33,6 +35,23 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Sets the expiry time of fields as Unix time in milliseconds."
         syntax "key unix-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
         => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Epoch));
+    "hsetex" -6 [WRITE DENYOOM FAST VERSION_6] [HASH] Keys::One(usage::RW_UPDATE),
+        "hash" "8.0.0" "O(N) with N fields"
+        "Sets fields of a hash; options add a condition or an expiry time."
+        syntax "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT \
+                unix-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]"
+        => Run::Write(hsetex);
+    "hgetex" -5 [WRITE FAST VERSION_6] [HASH] Keys::One(usage::RW_ACCESS_UPDATE),
+        "hash" "8.0.0" "O(N) with N fields"
+        "Returns the values of fields and may change their expiry times."
+        syntax "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST] \
+                FIELDS numfields field [field ...]"
+        => Run::Write(hgetex);
+    "hgetdel" -5 [WRITE FAST VERSION_6] [HASH] Keys::One(usage::RW_ACCESS_DELETE),
+        "hash" "8.0.0" "O(N) with N fields"
+        "Returns the values of fields and deletes the fields."
+        syntax "key FIELDS numfields field [field ...]"
+        => Run::Write(hgetdel);
     "hpersist" -5 [WRITE FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "7.4.0" "O(N) with N fields"
         "Removes the expiry times of fields."
@@ -70,7 +89,7 @@ const SET: i64 = 1;
 const DELETED: i64 = 2;
 
 /// Parses `FIELDS number field ...`, and returns the names of the fields.
-fn to_fields<'a>(arguments: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], CommandError> {
+fn to_fields<'a>(store: &Keyspace, arguments: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], CommandError> {
     let [name, count, fields @ ..] = arguments else { return Err(CommandError::syntax()) };
     if to_option(name) != "fields" {
         let text = "Mandatory argument FIELDS is missing or not at the right position";
@@ -78,7 +97,11 @@ fn to_fields<'a>(arguments: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], CommandErr
     }
     let count = to_integer(count).ok().and_then(to_usize);
     let count = count.filter(|count| *count > 0);
-    let count = count.ok_or_else(|| CommandError::new("Parameter `numFields` should be greater than 0"))?;
+    let invalid = match store.version() >= ClusterVersion::V6 {
+        true => "Number of fields must be a positive integer",
+        false => "Parameter `numFields` should be greater than 0",
+    };
+    let count = count.ok_or_else(|| CommandError::new(invalid))?;
     if count != fields.len() {
         let text = "The `numfields` parameter must match the number of arguments";
         return Err(CommandError::new(text));
@@ -93,23 +116,42 @@ fn no_key(fields: &[&[u8]]) -> Outcome {
 
 /// `HEXPIRE key seconds [NX | XX | GT | LT] FIELDS number field ...` and its variants.
 fn expire(store: &mut Keyspace, args: &Arguments<'_>, unit: Unit, base: TimeBase) -> Outcome {
-    let number = args.integer(1)?;
-    if number < 0 {
-        return Err(CommandError::new("invalid expire time, must be >= 0"));
-    }
-    let time = expiry_time(args.command, number, unit, base, store)?.time;
-    if time >= ExpiringHash::TIME_MAX {
-        return Err(invalid_time(args.command));
-    }
-    let has_condition = matches!(&*to_option(args[2]), "nx" | "xx" | "gt" | "lt");
-    let (options, rest) = args[2..].split_at(usize::from(has_condition));
-    let (condition, fields) = (Condition::parse(options)?, to_fields(rest)?);
-    let (key, clock) = (args.key(0)?, store.clock());
+    check_type(store, args)?;
+    let time = to_time(store, args.command, args[1], unit, base)?;
+    let (condition, fields) = if store.version() >= ClusterVersion::V6 {
+        to_condition_and_fields(args.from(2))?
+    } else {
+        let has_condition = matches!(&*to_option(args[2]), "nx" | "xx" | "gt" | "lt");
+        let (options, rest) = args[2..].split_at(usize::from(has_condition));
+        (Condition::parse(options)?, to_fields(store, rest)?)
+    };
+    let key = args.key(0)?;
     if store.collection::<Hash>(&key)?.is_none() {
         return no_key(fields);
     }
+    let replies = expire_fields(store, &key, fields, &condition, time)?;
+    Ok(Value::Array(replies.into_iter().map(Value::Integer).collect()))
+}
+
+/// From cluster version 6 on, a wrong type is reported before invalid arguments, as in Redis.
+fn check_type(store: &Keyspace, args: &Arguments<'_>) -> Result<(), CommandError> {
+    if store.version() >= ClusterVersion::V6 {
+        store.collection::<Hash>(&args.key(0)?)?;
+    }
+    Ok(())
+}
+
+/// Sets the expiry time of the fields that meet a condition. Returns the reply of HEXPIRE for each field.
+fn expire_fields(
+    store: &mut Keyspace,
+    key: &Key,
+    fields: &[&[u8]],
+    condition: &Condition,
+    time: ClusterTime,
+) -> Result<Vec<i64>, CommandError> {
+    let clock = store.clock();
     // First determine which fields will change, without changing them.
-    let reply = |field: &&[u8]| match expiry_of(store, &key, field) {
+    let reply = |field: &&[u8]| match expiry_of(store, key, field) {
         Err(NO_KEY) => NO_KEY,
         expiry if condition.is_met(expiry.ok(), time) => SET,
         _ => NOT_MET,
@@ -117,9 +159,10 @@ fn expire(store: &mut Keyspace, args: &Arguments<'_>, unit: Unit, base: TimeBase
     let replies: Vec<i64> = fields.iter().map(reply).collect();
     // If no field changes, return before the hash is converted: WATCH would count the conversion as a change.
     if !replies.contains(&SET) {
-        return Ok(Value::Array(replies.into_iter().map(Value::Integer).collect()));
+        return Ok(replies);
     }
-    make_expiring(store, &key);
+    make_expiring(store, key);
+    store.notify(key, if time <= clock { "hdel" } else { "hexpire" });
     let set = |hash: &mut ExpiringHash, field: &[u8]| {
         if !hash.fields().contains(field) {
             NO_KEY
@@ -133,10 +176,77 @@ fn expire(store: &mut Keyspace, args: &Arguments<'_>, unit: Unit, base: TimeBase
             SET
         }
     };
-    let set_all = |hash: &mut ExpiringHash| {
-        fields.iter().map(|field| Value::Integer(set(hash, field))).collect::<Vec<_>>()
-    };
-    Ok(Value::Array(store.change(&key, set_all)?))
+    Ok(store.change(key, |hash: &mut ExpiringHash| fields.iter().map(|field| set(hash, field)).collect())?)
+}
+
+/// `HSETEX key [option ...] FIELDS number field value ...`: sets all fields, or none.
+fn hsetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
+    let FieldOptions { fields, expiry, fields_exist, key_exists } = FieldOptions::parse(store, args)?;
+    args.check_values(1)?;
+    let (key, (pairs, _)) = (args.key(0)?, fields.as_chunks::<2>());
+    let (hash, names): (_, Vec<&[u8]>) =
+        (store.collection::<Hash>(&key)?, fields.iter().copied().step_by(2).collect());
+    let exists = |field: &[u8]| hash.is_some_and(|hash| hash.contains(field));
+    if key_exists.is_some_and(|wanted| wanted != hash.is_some())
+        || fields_exist.is_some_and(|wanted| names.iter().any(|field| exists(field) != wanted))
+    {
+        return Ok(Value::flag(false));
+    }
+    if expiry.is_none() {
+        persist(store, &key, names.iter().copied())?;
+    }
+    store.change(&key, |hash: &mut Hash| {
+        for [field, value] in pairs {
+            hash.insert(field, value);
+        }
+    })?;
+    store.notify(&key, "hset");
+    if let Some(Expiry::At(time)) = expiry {
+        expire_fields(store, &key, &names, &Condition::default(), time)?;
+    }
+    Ok(Value::flag(true))
+}
+
+/// `HGETEX key [option] FIELDS number field ...`
+fn hgetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
+    check_type(store, args)?;
+    let (key, FieldOptions { fields, expiry, .. }) = (args.key(0)?, FieldOptions::parse(store, args)?);
+    let deletes = matches!(expiry, Some(Expiry::At(time)) if time <= store.clock());
+    let values = values_of(store, args, fields, deletes)?;
+    match expiry {
+        Some(Expiry::At(time)) => drop(expire_fields(store, &key, fields, &Condition::default(), time)?),
+        Some(_) => drop(persist_fields(store, &key, fields)?),
+        None => {}
+    }
+    Ok(Value::Array(values))
+}
+
+/// `HGETDEL key FIELDS number field ...`
+fn hgetdel(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
+    check_type(store, args)?;
+    let (key, fields) = (args.key(0)?, to_fields(store, &args[1..])?);
+    let values = values_of(store, args, fields, true)?;
+    if values.iter().any(|value| *value != Value::Nil) {
+        persist(store, &key, fields.iter().copied())?;
+        store.change(&key, |hash: &mut Hash| hash.remove_all(fields))?;
+        store.notify(&key, "hdel");
+    }
+    Ok(Value::Array(values))
+}
+
+/// The values of fields before a command changes them. If it `deletes` them, a repeated field is missing.
+fn values_of(
+    store: &Keyspace,
+    args: &Arguments<'_>,
+    fields: &[&[u8]],
+    deletes: bool,
+) -> Result<Vec<Value>, CommandError> {
+    let (hash, mut returned) = (store.collection::<Hash>(&args.key(0)?)?, BTreeSet::new());
+    let values = fields.iter().map(|field| {
+        let value = hash.and_then(|hash| hash.get(field)).filter(|_| !deletes || returned.insert(*field));
+        value.map_or(Value::Nil, Value::bytes)
+    });
+    reply_within(args.reply_bytes_max, values)
 }
 
 /// Converts a plain hash to one whose fields can expire.
@@ -181,22 +291,32 @@ fn expiry_of(store: &Keyspace, key: &Key, field: &[u8]) -> Result<ClusterTime, i
 
 /// `HPERSIST key FIELDS number field ...`
 fn hpersist(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let (key, fields) = (args.key(0)?, to_fields(&args[1..])?);
+    check_type(store, args)?;
+    let (key, fields) = (args.key(0)?, to_fields(store, &args[1..])?);
     if store.collection::<Hash>(&key)?.is_none() {
         return no_key(fields);
     }
+    persist_fields(store, &key, fields).map(Value::Array)
+}
+
+/// Removes the expiry times of fields. Returns the reply of HPERSIST for each field.
+fn persist_fields(store: &mut Keyspace, key: &Key, fields: &[&[u8]]) -> Result<Vec<Value>, CommandError> {
     let mut replies = Vec::with_capacity(fields.len());
     for field in fields {
-        let expiry = expiry_of(store, &key, field);
-        persist(store, &key, std::iter::once(*field))?;
+        let expiry = expiry_of(store, key, field);
+        persist(store, key, std::iter::once(*field))?;
         replies.push(Value::Integer(expiry.err().unwrap_or(SET)));
     }
-    Ok(Value::Array(replies))
+    if replies.contains(&Value::Integer(SET)) {
+        store.notify(key, "hpersist");
+    }
+    Ok(replies)
 }
 
 /// `HTTL key FIELDS number field ...` and its variants.
 fn ttl(store: &Keyspace, args: &Arguments<'_>, unit: Unit, base: TimeBase) -> Outcome {
-    let (key, fields) = (args.key(0)?, to_fields(&args[1..])?);
+    check_type(store, args)?;
+    let (key, fields) = (args.key(0)?, to_fields(store, &args[1..])?);
     if store.collection::<Hash>(&key)?.is_none() {
         return no_key(fields);
     }

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `strings`, `hashes`, `lists`, `sets`, `sorted_sets`, `streams` | commands for one type of value |
 //! | `bitmaps`, `bitfields`, `hyperloglog` | strings as arrays of bits, integers or registers |
-//! | `field_expiry` | hashes with fields that expire |
+//! | `field_expiry`, `field_options` | hashes with fields that expire |
+//! | `counters` | INCREX: a number with bounds and an expiry time |
 //! | `set_operations` | intersections, unions and differences of sets |
 //! | `score_ranges`, `weighted_sets` | ranges and combinations of sorted sets |
 //! | `geo`, `geohash` | sorted sets of positions |
@@ -17,9 +18,11 @@ pub(super) mod bitfields;
 pub(super) mod bitmaps;
 pub(super) mod blocking;
 pub(super) mod collections;
+pub(super) mod counters;
 pub(super) mod decimal;
 pub(super) mod expiry;
 pub(super) mod field_expiry;
+mod field_options;
 pub(super) mod geo;
 pub(super) mod geohash;
 pub(super) mod hashes;

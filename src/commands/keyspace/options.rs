@@ -6,7 +6,7 @@
 
 use quorate_store::{Expiry, Key, Keyspace};
 
-use super::expiry::{TimeBase, Unit, expiry_time};
+use super::expiry::{expiry_time, time_option};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 
@@ -131,13 +131,8 @@ fn to_condition<'a>(choice: &Choice<'a>) -> Result<Condition<'a>, CommandError> 
 
 /// Converts an option such as `EX` or `KEEPTTL` to what happens to the expiry time.
 fn to_expiry(command: &str, choice: &Choice<'_>, store: &Keyspace) -> Result<Expiry, CommandError> {
-    let (unit, base) = match &*choice.option {
-        "keepttl" => return Ok(Expiry::Keep),
-        "persist" => return Ok(Expiry::Never),
-        "ex" => (Unit::Seconds, TimeBase::Now),
-        "px" => (Unit::Milliseconds, TimeBase::Now),
-        "exat" => (Unit::Seconds, TimeBase::Epoch),
-        _ => (Unit::Milliseconds, TimeBase::Epoch),
+    let Some((unit, base)) = time_option(&choice.option) else {
+        return Ok(if choice.option == "keepttl" { Expiry::Keep } else { Expiry::Never });
     };
     let time = expiry_time(command, to_integer(choice.argument)?, unit, base, store)?;
     time.if_positive().map(Expiry::At)

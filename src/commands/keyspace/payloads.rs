@@ -4,7 +4,7 @@ use quorate_base::limits::RESTORED_BYTES_MAX;
 use quorate_base::portable::counted_size;
 use quorate_base::time::WallClock;
 use quorate_rdb::{Part, Reader, encoding, read_value, read_value_v5, write_value};
-use quorate_store::stream::StreamId;
+use quorate_store::stream::{Group, Groups, StreamId};
 use quorate_store::{
     ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Object, Score, Set, SortedSet,
     Stream, Value,
@@ -97,13 +97,33 @@ fn visit_stream(stream: &Stream, give: &mut dyn FnMut(&Part<'_>)) {
                 pending,
             }
         });
+        let mut consumers: Vec<_> = consumers.collect();
+        add_released(groups, &group, &mut consumers);
         give(&Part::Group(quorate_rdb::Group {
             name: name.to_vec(),
             last_delivered_id: group.last_id,
             entries_read: group.entries_read,
-            consumers: consumers.collect(),
+            consumers,
         }));
     }
+}
+
+/// Gives the entries that XNACK has released to a consumer with an empty name: in the format of Redis 7, each
+/// pending entry has a consumer.
+fn add_released(groups: &Groups, group: &Group, consumers: &mut Vec<quorate_rdb::Consumer>) {
+    if groups.released_count(group) == 0 {
+        return;
+    }
+    if consumers.first().is_none_or(|consumer| !consumer.name.is_empty()) {
+        let nobody =
+            quorate_rdb::Consumer { name: Vec::new(), seen_at: 0, active_at: None, pending: Vec::new() };
+        consumers.insert(0, nobody);
+    }
+    let all = groups.pending(group, StreamId::MIN, StreamId::MAX);
+    let unnamed = all.filter(|(_, pending)| groups.owner(group, pending).is_empty()).map(|(id, pending)| {
+        quorate_rdb::PendingEntry { id, delivered_at: pending.delivered_at.0, deliveries: pending.deliveries }
+    });
+    consumers[0].pending = unnamed.collect();
 }
 
 /// The options of RESTORE. Those about the last access have no effect.

@@ -7,7 +7,9 @@ use std::cmp::Ordering;
 
 use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::portable::to_usize;
-use quorate_store::{Collection, Entry, Expiry, Hash, Keyspace, List, Object, Value, WrongType};
+use quorate_store::{
+    ClusterVersion, Collection, Entry, Expiry, Hash, Keyspace, List, Object, Value, WrongType,
+};
 
 use super::collections::reply_within;
 use crate::arguments::{Arguments, to_integer, to_key, to_option};
@@ -161,9 +163,10 @@ fn sorted(
     let mut elements = elements(store, args)?;
     let is_unordered = store.get(&args.key(0)?).is_some_and(|entry| matches!(entry.value(), Object::Set(_)));
     // `BY nosort`, or another pattern without `*`, keeps the present order. But the elements of a set have no
-    // order for clients, so they are sorted as text before they are stored.
+    // order for clients, so they are sorted as text before they are stored, and for scripts.
     let keeps_order = options.by.is_some_and(|pattern| !pattern.contains(&b'*'));
-    let must_sort = keeps_order && is_unordered && options.destination.is_some();
+    let is_in_script = args.is_in_script && store.version() >= ClusterVersion::V6;
+    let must_sort = keeps_order && is_unordered && (options.destination.is_some() || is_in_script);
     if !keeps_order || must_sort {
         let by = options.by.filter(|_| !must_sort);
         // The value by which an element is sorted.

@@ -140,17 +140,17 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "zscan" -3 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.0" "O(1) for a call, O(N) for all N members"
         "Iterates over the members of a sorted set, some with each call."
-        syntax "key cursor [MATCH pattern] [COUNT count]"
+        syntax "key cursor [MATCH pattern] [COUNT count] [NOSCORES]"
         => Run::Read(scan);
     "zunion" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N log N) with N members of all sets"
         "Returns the members that any of the sorted sets has."
-        syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]"
+        syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]"
         => Run::Read(|store, args| combined(store, args, Combination::Union));
     "zinter" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the smallest with N members, M of them returned"
         "Returns the members that all sorted sets have."
-        syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]"
+        syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]"
         => Run::Read(|store, args| combined(store, args, Combination::Intersection));
     "zdiff" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the first with N members, M of them returned"
@@ -166,13 +166,13 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(N log N) with N members of all sets"
         "Stores the members that any of the sorted sets has."
-        syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX>]"
+        syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]"
         => Run::Write(|store, args| store_combined(store, args, Combination::Union));
     "zinterstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(N*K+M log M) with K sets, the smallest with N members, M of them stored"
         "Stores the members that all sorted sets have."
-        syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX>]"
+        syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]"
         => Run::Write(|store, args| store_combined(store, args, Combination::Intersection));
     "zdiffstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
@@ -507,7 +507,7 @@ fn random_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some((scan, set)) = Scan::begin::<SortedSet>(store, args)? else { return Scan::nothing() };
-    let score = |score: Score| Some(Value::Bytes(format_f64(score.get()).into()));
+    let score = |score: Score| scan.has_values.then(|| Value::Bytes(format_f64(score.get()).into()));
     scan.run(set.len(), |from| set.iter_from(from).map(|(hash, name, number)| (hash, name, score(number))))
 }
 

@@ -406,8 +406,6 @@ pub(super) fn nearest_positions(length: usize, start: i64, end: i64) -> Range<us
 const WORD_BITS: usize = 64;
 
 /// `LCS key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]`
-///
-/// Known limitation: with IDX the reply is an array in RESP3 too, where Redis returns a map.
 fn lcs(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (mut wants_length, mut wants_matches, mut with_lengths, mut length_min) = (false, false, false, 0);
     let mut options = args[2..].iter();
@@ -452,7 +450,8 @@ fn lcs(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     }
     let long = matches.into_iter().filter(|found| found.length >= length_min);
     let matches = Value::Array(long.map(|found| found.reply(with_lengths)).collect());
-    Ok(Value::Array(vec![Value::bytes(b"matches"), matches, Value::bytes(b"len"), Value::count(length)]))
+    let fields = vec![Value::bytes(b"matches"), matches, Value::bytes(b"len"), Value::count(length)];
+    Ok(if store.version() >= ClusterVersion::V6 { Value::Map(fields) } else { Value::Array(fields) })
 }
 
 /// A sequence of bytes that occurs in both values: where it starts in the first and in the second one.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use quorate_base::portable::to_usize;
-use quorate_store::{Entry, Key, Keyspace, Object, Score, Set, SortedSet, WrongType};
+use quorate_store::{ClusterVersion, Entry, Key, Keyspace, Object, Score, Set, SortedSet, WrongType};
 
 use super::sets::{to_limit, without_repetitions};
 use super::sorted_sets::to_new_score;
@@ -25,14 +25,21 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the sets that have the member.
+    Count,
 }
 
 impl Aggregate {
+    /// What a score contributes to the result, with the weight of its set.
+    fn weigh(self, weight: f64, score: f64) -> f64 {
+        if self == Aggregate::Count { weight } else { weight * score }
+    }
+
     /// Combines two scores. `other` is NaN if an infinite score was multiplied by a weight of zero.
     fn apply(self, one: Score, other: f64) -> Score {
         let is_chosen = match self {
             // Infinity minus infinity counts as zero, as in Redis.
-            Aggregate::Sum => return to_score_or_zero(one.get() + other),
+            Aggregate::Sum | Aggregate::Count => return to_score_or_zero(one.get() + other),
             Aggregate::Min => other < one.get(),
             Aggregate::Max => other > one.get(),
         };
@@ -93,8 +100,8 @@ impl<'a> Members<'a> {
 
 impl Input<'_> {
     /// A score, multiplied by the weight.
-    fn weighted(&self, score: f64) -> Score {
-        to_score_or_zero(self.weight * score)
+    fn weighted(&self, score: f64, aggregate: Aggregate) -> Score {
+        to_score_or_zero(aggregate.weigh(self.weight, score))
     }
 }
 
@@ -153,6 +160,7 @@ pub(super) fn combine(
                     Some("sum") => Aggregate::Sum,
                     Some("min") => Aggregate::Min,
                     Some("max") => Aggregate::Max,
+                    Some("count") if store.version() >= ClusterVersion::V6 => Aggregate::Count,
                     _ => return Err(CommandError::syntax()),
                 }
             }
@@ -177,7 +185,7 @@ fn combine_inputs(
         inputs.sort_by_key(|input| input.members.len());
     }
     let (first, others) = inputs.split_first().expect("there is at least one key");
-    let members = first.members.iter().map(|(member, score)| (member, first.weighted(score)));
+    let members = first.members.iter().map(|(member, score)| (member, first.weighted(score, aggregate)));
     match how {
         Combination::Union => union(&inputs, aggregate),
         Combination::Intersection => {
@@ -190,7 +198,7 @@ fn combine_inputs(
                     scores[input.key] = input.members.score(member)?;
                 }
                 for input in others {
-                    combined = aggregate.apply(combined, input.weight * scores[input.key]);
+                    combined = aggregate.apply(combined, aggregate.weigh(input.weight, scores[input.key]));
                 }
                 Some((member, combined))
             });
@@ -223,7 +231,7 @@ fn union(inputs: &[Input<'_>], aggregate: Aggregate) -> SortedSet {
         combined.resize(positions.len(), None);
         for (position, score) in &members {
             let combined = &mut combined[*position];
-            for score in repetitions.iter().map(|input| input.weighted(*score)) {
+            for score in repetitions.iter().map(|input| input.weighted(*score, aggregate)) {
                 *combined = Some(combined.map_or(score, |earlier| aggregate.apply(earlier, score.get())));
             }
         }

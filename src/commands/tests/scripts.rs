@@ -155,7 +155,7 @@ fn the_permissions_of_the_user_apply_to_each_command() {
         format_reply(&shell.apply(&batch))
     };
     assert_eq!(run("return redis.call('set', 'a', 1)"), "OK");
-    let (command, key) = ("run this command or subcommand", "access at least one of the keys mentioned");
+    let (command, key) = ("has no permissions to run the 'del' command", "No permissions to access a key");
     for (denied, reason) in [
         ("redis.call('get', 'b')", key),
         ("redis.call('get', 'to run the')", key),
@@ -163,8 +163,10 @@ fn the_permissions_of_the_user_apply_to_each_command() {
         ("redis.pcall('set', 'b', 1)", key),
     ] {
         let reply = run(&format!("return {denied}"));
-        let expected = format!("-ERR The user executing the script can't {reason}");
-        assert!(reply.starts_with(&expected), "{denied}: {reply}");
+        assert!(
+            reply.starts_with("-ERR ACL failure in script: ") && reply.contains(reason),
+            "{denied}: {reply}"
+        );
     }
     shell.run_script(&[("get b", "\"secret\"")]);
 }
@@ -249,11 +251,23 @@ fn scripts_may_be_saved_by_windows_editors() {
 }
 
 #[test]
+fn commands_do_not_wait_in_scripts_and_cluster_version_5_refuses_them() {
+    for (call, reply, old_error) in [
+        ("'XREAD', 'BLOCK', 0, 'STREAMS', 's', 0", "nil", "-ERR XREAD command is not allowed with BLOCK"),
+        ("'BLPOP', 'l', 0", "nil", "-ERR This Redis command is not allowed from script"),
+        ("'WAIT', 1, 0", "0", "-ERR This Redis command is not allowed from script"),
+        ("'WAITAOF', 0, 1, 0", "[0 0]", "-ERR Unknown Redis command called from script"),
+    ] {
+        let (script, mut old) = (format!("return redis.call({call})"), Shell::new());
+        assert_eq!(Shell::with_scripts().log(&["eval", &script, "0"]), reply);
+        old.store.activate(ClusterVersion::V5);
+        assert!(old.log(&["eval", &script, "0"]).starts_with(old_error), "{call}");
+    }
+}
+
+#[test]
 fn what_scripts_may_not_do_is_refused() {
     let mut shell = Shell::with_scripts();
-    let read = "return redis.call('XREAD', 'BLOCK', 0, 'STREAMS', 's', 0)";
-    let reply = shell.log(&["eval", read, "0"]);
-    assert!(reply.starts_with("-ERR XREAD command is not allowed with BLOCK option from scripts"), "{reply}");
     let library = "#!lua name=lib\nredis.pcall('incr', 'n')";
     let reply = shell.log(&["function", "load", library]);
     assert!(reply.contains("nonexistent global variable 'pcall'"), "{reply}");

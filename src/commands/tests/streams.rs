@@ -85,3 +85,82 @@ fn commands_need_cluster_version_5() {
     assert_eq!(version("xadd s * f v"), ClusterVersion::V5);
     assert_eq!(version("xread STREAMS s 0"), ClusterVersion::V5);
 }
+
+/// A shell with the latest cluster version, and a stream `s` with the entries 1-0 to 4-0 and the group `g`.
+fn with_group() -> Shell {
+    let mut shell = Shell::new();
+    shell.store.activate(ClusterVersion::V6);
+    (1..=4).for_each(|id| drop(shell.execute(&format!("xadd s {id} f v"))));
+    shell.run_script(&[("xgroup create s g 0", "OK")]);
+    shell
+}
+
+#[test]
+fn released_and_idle_entries_are_claimed_before_new_ones() {
+    let mut shell = with_group();
+    shell.execute("xreadgroup GROUP g one COUNT 1 STREAMS s >");
+    shell.wait(50);
+    shell.execute("xreadgroup GROUP g one COUNT 2 STREAMS s >");
+    shell.wait(50);
+    shell.run_script(&[
+        ("xnack s g SILENT IDS 2 3 4", "1"),
+        ("xpending s g - + 9", r#"[["1-0" "one" 100 1] ["2-0" "one" 50 1] ["3-0" "" -1 0]]"#),
+        (
+            "xreadgroup GROUP g two CLAIM 100 STREAMS s >",
+            r#"{"s" [["3-0" ["f" "v"] 1000100 0] ["1-0" ["f" "v"] 100 1] ["4-0" ["f" "v"] 0 0]]}"#,
+        ),
+        ("xgroup delconsumer s g one", "1"),
+        ("xreadgroup GROUP g two CLAIM 1 STREAMS s >", "nil-array"),
+    ]);
+}
+
+#[test]
+fn an_empty_read_resets_idle_but_not_inactive() {
+    let mut shell = with_group();
+    shell.execute("xreadgroup GROUP g one STREAMS s >");
+    shell.wait(70);
+    shell.run_script(&[
+        ("xreadgroup GROUP g one STREAMS s >", "nil-array"),
+        ("xinfo consumers s g", r#"[{"name" "one" "pending" 4 "idle" 0 "inactive" 70}]"#),
+    ]);
+}
+
+#[test]
+fn a_message_of_a_producer_is_remembered_for_a_limited_time_and_number() {
+    let mut shell = with_group();
+    shell.run_script(&[
+        ("xcfgset s IDMP-DURATION 2 IDMP-MAXSIZE 2", "OK"),
+        ("xadd s IDMP p a * f v", r#""1000000-0""#),
+        ("xadd s IDMP p b * f v", r#""1000000-1""#),
+        ("xadd s IDMP q a * f v", r#""1000000-2""#),
+        ("xadd s IDMP p a * f w", r#""1000000-0""#),
+        ("xadd s IDMP p c * f v", r#""1000000-3""#),
+        ("xadd s IDMP p a * f v", r#""1000000-4""#),
+    ]);
+    shell.wait(2_000);
+    shell.run_script(&[("xadd s IDMP q a * f v", r#""1000000-2""#)]);
+    shell.wait(1);
+    shell.run_script(&[("xadd s IDMP q a * f v", r#""1002001-0""#)]);
+    let info = format_reply(&shell.execute("xinfo stream s"));
+    assert!(
+        info.contains(r#""pids-tracked" 1 "iids-tracked" 1 "iids-added" 6 "iids-duplicates" 2"#),
+        "{info}"
+    );
+}
+
+#[test]
+fn cluster_version_5_has_none_of_the_newer_options() {
+    let mut shell = Shell::new();
+    shell.store.activate(ClusterVersion::V5);
+    let invalid_id = "-ERR Invalid stream ID specified as stream command argument";
+    shell.run_script(&[
+        ("xgroup create s g 0 MKSTREAM", "OK"),
+        ("xadd s ACKED * f v", invalid_id),
+        ("xadd s IDMPAUTO p * f v", invalid_id),
+        ("xread STREAMS s +", invalid_id),
+        ("xtrim s MAXLEN 0 DELREF", "-ERR syntax error"),
+        ("xreadgroup GROUP g one CLAIM 0 STREAMS s >", "-ERR syntax error"),
+        ("xreadgroup GROUP g one STREAMS s >", "nil-array"),
+        ("xinfo consumers s g", "[]"),
+    ]);
+}

@@ -1,4 +1,4 @@
-//! WAIT: how many other nodes have the writes of a client.
+//! WAIT and WAITAOF: how many other nodes have the writes of a client.
 //!
 //! A write is confirmed when a majority has stored it. If WAIT asks for more nodes than that, this node asks
 //! the leader, which knows how much of the log each follower has. This node repeats the question after
@@ -6,6 +6,7 @@
 //! nothing about a WAIT, and a new leader can answer the next question.
 
 use quorate_base::time::{Instant, Span};
+use quorate_commands::Wait;
 use quorate_group::{ClientBatch, Outcome};
 use quorate_store::Value;
 use quorate_wire::resp::errors::REMOVED;
@@ -20,8 +21,8 @@ const PAUSE_MAX: Span = Span::milliseconds(500);
 /// The state of a WAIT.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ReplicaWait {
-    /// The number of nodes that the client wants.
-    nodes_wanted: i64,
+    /// What the client waits for.
+    request: Wait,
     /// When the timeout of the WAIT has passed.
     pub(super) until: Instant,
     /// The pause before the next question.
@@ -32,8 +33,8 @@ pub(super) struct ReplicaWait {
 }
 
 impl ReplicaWait {
-    pub(super) fn new(nodes_wanted: i64, until: Instant) -> ReplicaWait {
-        ReplicaWait { nodes_wanted, until, pause: PAUSE_MIN, last_answer: None }
+    pub(super) fn new(request: Wait, until: Instant) -> ReplicaWait {
+        ReplicaWait { request, until, pause: PAUSE_MIN, last_answer: None }
     }
 
     /// The request that asks the leader how many nodes have the writes.
@@ -58,11 +59,11 @@ impl ReplicaWait {
         }
         // `None`, if the leader has never answered, is less than every number.
         let count = self.last_answer.map(|(_, count)| count);
-        if count < Some(self.nodes_wanted) && now < self.until {
+        if count < Some(self.request.replicas) && now < self.until {
             self.pause = self.pause.times(2).min(PAUSE_MAX);
             return Err(self);
         }
-        Ok(count.map_or(outcome, |count| Outcome::Done(vec![Value::Integer(count)])))
+        Ok(count.map_or(outcome, |count| Outcome::Done(vec![self.request.reply(true, count)])))
     }
 }
 
@@ -78,7 +79,7 @@ mod tests {
             Ok(Outcome::Done(values)) => values,
             other => panic!("{other:?} is no reply"),
         };
-        let wait = ReplicaWait::new(2, Instant(100));
+        let wait = ReplicaWait::new(Wait { replicas: 2, timeout: None, is_for_disks: false }, Instant(100));
         let wait = wait.handle_answer(Instant(0), answer(1)).expect_err("one is not enough");
         let wait =
             wait.handle_answer(Instant(50), Outcome::Failed("no leader".into())).expect_err("it tries again");

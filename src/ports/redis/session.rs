@@ -20,6 +20,7 @@ use quorate_store::{ClusterVersion, DEFAULT_USER, RequestId, Token, Users, Value
 use quorate_wire::resp::{ReplyWriter, Request};
 
 use crate::client_commands::ClientsRequest;
+use crate::encoding::write_value;
 use crate::login::Login;
 use crate::replica_wait::ReplicaWait;
 use crate::session::errors::Errors;
@@ -470,7 +471,7 @@ impl Session {
         Handled::Done
     }
 
-    /// Handles `WAIT count timeout`. Replies at once if the majority that has stored each write is enough.
+    /// Handles WAIT and WAITAOF. Replies at once if the majority that has stored each write is enough.
     /// Otherwise asks the leader how many nodes have the writes.
     fn wait(
         &mut self,
@@ -480,7 +481,7 @@ impl Session {
         output: &mut Vec<u8>,
     ) -> Handled {
         let words = Words::new(request.iter());
-        let (wanted, timeout) = match commands::parse_wait(&words[1..]) {
+        let wait = match commands::find(&words).and_then(|it| commands::Wait::parse(it, &words[1..])) {
             Ok(parsed) => parsed,
             Err(error) => {
                 self.reject(&error, output);
@@ -492,12 +493,12 @@ impl Session {
         }
         let certain = certain_replicas(node);
         // Before cluster version 4, the leader cannot say how many more nodes have the writes.
-        if wanted <= certain || node.version < ClusterVersion::V4 {
-            self.reply(output, |writer| writer.integer(certain));
+        if wait.replicas <= certain || node.version < ClusterVersion::V4 {
+            self.reply(output, |writer| write_value(writer, &wait.reply(true, certain)));
             return Handled::Done;
         }
-        let deadline = timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout);
-        let wait = self.next_wait.insert(Box::new(ReplicaWait::new(wanted, deadline)));
+        let deadline = wait.timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout);
+        let wait = self.next_wait.insert(Box::new(ReplicaWait::new(wait, deadline)));
         *batch = ClientBatch { is_complete: true, ..wait.batch() };
         self.await_value();
         Handled::Done

@@ -264,9 +264,9 @@ fn channels_need_permission() {
         ("MULTI", "+OK"),
         ("PUBLISH b 1", "+QUEUED"),
         ("EXEC", &denied.replace("NOPERM", "EXECABORT Transaction discarded because of: NOPERM")),
-        ("SUBSCRIBE ab b", denied),
-        ("PSUBSCRIBE ab*", denied),
-        ("SSUBSCRIBE b", denied),
+        ("SUBSCRIBE ab b", "-NOPERM No permissions to access a channel"),
+        ("PSUBSCRIBE ab*", "-NOPERM No permissions to access a channel"),
+        ("SSUBSCRIBE b", "-NOPERM No permissions to access a channel"),
         ("PSUBSCRIBE a*", "*3 $10 psubscribe $2 a* :1"),
         ("SUBSCRIBE ab", "*3 $9 subscribe $2 ab :2"),
     ]);
@@ -617,7 +617,7 @@ fn a_client_becomes_a_user_with_its_password() {
         ("SET a 1", "+OK"),
         ("GET b", "-NOPERM this user has no permissions to access one of the keys used as arguments"),
         ("DEL a", "-NOPERM this user has no permissions to run the 'del' command"),
-        ("INFO", "-NOPERM this user has no permissions to run the 'info' command"),
+        ("INFO", "-NOPERM User alice has no permissions to run the 'info' command"),
         ("AUTH alice wrong", WRONG_PASSWORD),
         ("ACL WHOAMI", "$5 alice"),
         ("RESET", "+RESET"),
@@ -690,14 +690,14 @@ fn each_command_of_a_transaction_needs_permission() {
         ),
         ("GET a", "$-1"),
         ("MULTI", "+OK"),
-        ("INFO", "-NOPERM this user has no permissions to run the 'info' command"),
+        ("INFO", "-NOPERM User alice has no permissions to run the 'info' command"),
         ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
         ("WATCH b", "-NOPERM this user has no permissions to access one of the keys used as arguments"),
         ("WATCH a", "+OK"),
         ("MULTI", "+OK"),
         ("AUTH default x", "-ERR Command not allowed inside a transaction"),
         ("DISCARD", "+OK"),
-        ("ONCE t GET a", "-NOPERM this user has no permissions to run the 'once' command"),
+        ("ONCE t GET a", "-NOPERM User alice has no permissions to run the 'once' command"),
     ]);
 }
 

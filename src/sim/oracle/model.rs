@@ -510,7 +510,9 @@ fn is_denial(value: &Value) -> bool {
 
 /// Whether an error says that the user lacks a permission for a command, or for one in a script.
 pub(crate) fn is_denial_text(error: &str) -> bool {
-    error.contains("NOPERM") || error.contains("The user executing the script can't")
+    error.contains("NOPERM")
+        || error.contains("ACL failure in script")
+        || error.contains("The user executing the script can't")
 }
 
 /// Whether a reply says that the memory is full.

@@ -6,27 +6,38 @@ use quorate_base::hexadecimal;
 use quorate_base::limits::COMMAND_BYTES_MAX;
 use quorate_lua as lua;
 use quorate_lua::{Arguments, Error, Host, Machine, Name, format_general};
-use quorate_store::{Database, Store, Value};
+use quorate_store::{ClusterVersion, Database, Store, Value};
 use smallvec::SmallVec;
 
 use super::registry::{Registered, Registry};
-use super::values::{error_table, to_script, with_field};
+use super::values::{error_table, to_argument, to_script, with_field};
 use super::{hash_of, work};
 use crate::arguments::{Words, to_database};
 use crate::error::CommandError;
 use crate::execute;
 use crate::execute::checks::{check_permission, check_version, unknown_in_script};
 use crate::invocation::Invocation;
-use crate::keyspace::blocking::may_wait;
 use crate::keyspace::geo::{
     GEORADIUS_STORE, {self},
 };
+use crate::keyspace::streams::waits_in_version_5;
 use crate::scripts::shebang::ALLOW_OOM;
-use crate::spec::{Categories, Command, Flags, Outcome};
+use crate::server::Wait;
+use crate::spec::{Command, Flags, Outcome};
 use crate::table::{find_any_arity, find_name};
 
-/// The version of Redis whose behaviour scripts find.
-const REDIS_VERSION: (u8, u8, u8) = (7, 0, 15);
+/// The version of Redis that scripts find. A change needs a new cluster version.
+const REDIS_VERSION: (u8, u8, u8) = (7, 4, 0);
+
+/// The same in cluster version 5.
+const REDIS_VERSION_5: (u8, u8, u8) = (7, 0, 15);
+
+/// `os.clock` counts this time for each step, so that it is equal on all nodes.
+const STEP_SECONDS: f64 = 1e-8;
+
+/// The commands that scripts cannot call in cluster version 5, although they have no flag `NOSCRIPT`.
+const BLOCKING_WITHOUT_SCRIPTS: [&str; 6] =
+    ["blpop", "brpop", "blmove", "brpoplpush", "bzpopmin", "bzpopmax"];
 
 /// How a script uses the store.
 pub(super) enum Access<'a> {
@@ -62,10 +73,11 @@ pub(super) enum HostFunction {
     AclCheck,
     RegisterFunction,
     MissingGlobal,
+    Clock,
 }
 
 impl HostFunction {
-    const ALL: [HostFunction; 12] = [
+    const ALL: [HostFunction; 13] = [
         Self::Call,
         Self::ProtectedCall,
         Self::Log,
@@ -78,11 +90,12 @@ impl HostFunction {
         Self::AclCheck,
         Self::RegisterFunction,
         Self::MissingGlobal,
+        Self::Clock,
     ];
 }
 
-/// Adds the table `redis`, which is also called `server`.
-pub(super) fn add_redis(machine: &mut Machine) {
+/// Adds the table `redis`, which is also called `server`, and from cluster version 6 on the table `os`.
+pub(super) fn add_redis(machine: &mut Machine, is_version_5: bool) {
     let (globals, redis) = (machine.globals(), machine.heap.table(0, 32));
     let functions = [
         ("call", HostFunction::Call),
@@ -100,7 +113,7 @@ pub(super) fn add_redis(machine: &mut Machine) {
         ("register_function", HostFunction::RegisterFunction),
     ];
     machine.add_host_functions(redis, &functions.map(|(name, function)| (name, function as u16)));
-    let (major, minor, patch) = REDIS_VERSION;
+    let (major, minor, patch) = if is_version_5 { REDIS_VERSION_5 } else { REDIS_VERSION };
     let number = f64::from(u32::from_be_bytes([0, major, minor, patch]));
     for (name, value) in [
         ("LOG_DEBUG", 0.0),
@@ -120,6 +133,10 @@ pub(super) fn add_redis(machine: &mut Machine) {
     machine.set_field(redis, "REDIS_VERSION", version);
     machine.set_field(globals, "redis", lua::Value::Table(redis));
     machine.set_field(globals, "server", lua::Value::Table(redis));
+    if !is_version_5 {
+        let os = machine.add_library("os", &[]);
+        machine.add_host_functions(os, &[("clock", HostFunction::Clock as u16)]);
+    }
 }
 
 /// What a script can use.
@@ -135,6 +152,8 @@ pub(super) struct ScriptHost<'a, 'b> {
     may_grow: bool,
     /// The steps of the latest command.
     work: usize,
+    /// The steps that were left at the first call of `os.clock`.
+    clock_start: Option<usize>,
     /// Whether the script has executed a command that writes, or would have.
     pub(super) attempted_write: bool,
     /// The functions of the library that is being loaded. `None` unless a library is loaded.
@@ -159,6 +178,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             is_readonly,
             may_grow: !script.is_memory_full || flags.is_some_and(|flags| flags & ALLOW_OOM != 0),
             work: 0,
+            clock_start: None,
             attempted_write: false,
             registry: None,
             has_checked_permission: false,
@@ -175,7 +195,12 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             Some(arguments) => (find_name(GEORADIUS_STORE).expect("it is in the table"), &**arguments),
             None => (command, arguments),
         };
+        let is_version_5 = self.access.store().version() < ClusterVersion::V6;
         match command.name {
+            // No node has the writes of the script before it ends.
+            "wait" | "waitaof" if !is_version_5 => {
+                return Wait::parse(command, arguments).map(|wait| wait.reply(false, 0));
+            }
             "time" => return Ok(self.time()),
             "echo" => return Ok(Value::bytes(arguments[0])),
             "ping" => {
@@ -187,10 +212,12 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             }
             _ => {}
         }
-        if command.flags.has(Flags::NOSCRIPT) || !command.uses_store() {
+        // Commands such as BLPOP do not wait in a script. Cluster version 5 rejects most of them.
+        let was_forbidden = is_version_5 && BLOCKING_WITHOUT_SCRIPTS.contains(&command.name);
+        if command.flags.has(Flags::NOSCRIPT) || was_forbidden || !command.uses_store() {
             return Err(CommandError::new("This Redis command is not allowed from script"));
         }
-        if may_wait(command, arguments) && command.categories().has(Categories::STREAM) {
+        if is_version_5 && waits_in_version_5(command, arguments) {
             let name = String::from_utf8_lossy(words[0]);
             let text = format!("{name} command is not allowed with BLOCK option from scripts");
             return Err(CommandError::new(&text));
@@ -226,6 +253,11 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
                 value => Ok(value),
             },
         }
+    }
+
+    /// `os.clock()`: the seconds since its first call. `steps`: how many steps the script has left.
+    fn clock(&mut self, steps: usize) -> lua::Value {
+        lua::Value::Number(self.clock_start.get_or_insert(steps).saturating_sub(steps) as f64 * STEP_SECONDS)
     }
 
     /// The reply to TIME: cluster time, converted to Unix time. In a log entry it is the entry's timestamp,
@@ -301,7 +333,7 @@ fn find(store: &Store, words: &[&[u8]]) -> Result<&'static Command, CommandError
     }
 }
 
-/// The words of a command. Numbers are converted with 17 digits.
+/// The words of a command. In cluster version 5, numbers are converted with 17 digits.
 fn words(machine: &Machine, arguments: Arguments) -> Result<SmallVec<[Cow<'_, [u8]>; 4]>, CommandError> {
     if arguments.is_empty() {
         return Err(CommandError::new("Please specify at least one argument for this redis lib call"));
@@ -310,7 +342,10 @@ fn words(machine: &Machine, arguments: Arguments) -> Result<SmallVec<[Cow<'_, [u
     for index in 0..arguments.len() {
         words.push(match machine.argument(arguments, index) {
             lua::Value::String(id) => Cow::Borrowed(machine.heap.bytes_of(id)),
-            lua::Value::Number(number) => Cow::Owned(format_general(number, 17, false).into_bytes()),
+            lua::Value::Number(number) if machine.is_version_5() || !number.is_finite() => {
+                Cow::Owned(format_general(number, 17, false).into_bytes())
+            }
+            lua::Value::Number(number) => Cow::Owned(to_argument(number).into_bytes()),
             _ => {
                 let text = "Lua redis lib command arguments must be strings or integers";
                 return Err(CommandError::new(text));
@@ -394,6 +429,7 @@ impl ScriptHost<'_, '_> {
                 };
                 return Ok(0);
             }
+            HostFunction::Clock => self.clock(machine.steps()),
             HostFunction::Accept => lua::Value::Boolean(true),
             HostFunction::Ignore => return Ok(0),
             HostFunction::AclCheck => {

@@ -69,7 +69,7 @@ impl From<CommandError> for ScriptError {
 fn new_machine(is_version_5: bool) -> Machine {
     let mut machine = Machine::with_libraries();
     let globals = machine.globals();
-    super::host::add_redis(&mut machine);
+    super::host::add_redis(&mut machine, is_version_5);
     set_arguments(&mut machine, [lua::Value::Nil; 2]);
     let metatable = machine.heap.table(0, 1);
     machine.add_host_functions(metatable, &[("__index", HostFunction::MissingGlobal as u16)]);

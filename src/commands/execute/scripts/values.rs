@@ -1,4 +1,4 @@
-//! Converts replies of commands to values of scripts.
+//! Converts replies of commands to values of scripts, and numbers of scripts to arguments.
 
 use quorate_lua as lua;
 use quorate_lua::{Error, Machine, Name};
@@ -11,6 +11,21 @@ pub(super) fn to_line(text: &[u8]) -> String {
     let line: Vec<u8> =
         text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }).collect();
     String::from_utf8(line).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
+}
+
+/// The shortest text for a finite number, with an exponent in the same cases as in Redis.
+pub(super) fn to_argument(number: f64) -> String {
+    if number.fract() == 0.0 && number.abs() <= (1u64 << 62) as f64 {
+        return quorate_lua::to_integer(number).to_string();
+    }
+    let scientific = format!("{number:e}");
+    let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");
+    let exponent: i32 = exponent.parse().expect("the exponent is a number");
+    let digits = i32::try_from(mantissa.bytes().filter(u8::is_ascii_digit).count()).expect("at most 17");
+    // The number of zeros after the digits. If it is negative, that of the decimal places.
+    let zeros = exponent + 1 - digits;
+    let is_plain = if zeros >= 0 { zeros < 8 } else { zeros > -7 || exponent.abs() < 4 };
+    if is_plain { number.to_string() } else { format!("{mantissa}e{exponent:+}") }
 }
 
 /// A table with one field, such as `{ok='OK'}`.

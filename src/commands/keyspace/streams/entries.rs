@@ -1,10 +1,12 @@
 //! XADD, XRANGE, XDEL, XTRIM and XSETID: the entries of a stream.
 
 use quorate_base::portable::to_usize;
-use quorate_store::stream::{Excess, Stream, StreamEntry, StreamId};
-use quorate_store::{Key, Keyspace, Value};
+use quorate_store::stream::{Excess, References, Stream, StreamEntry, StreamId};
+use quorate_store::{ClusterVersion, Key, Keyspace, Value};
 
 use super::ids::{invalid, reply_id, to_end, to_id, to_number, to_start};
+use super::producers::Producer;
+use super::references::to_references;
 use super::{stream_of, wall_time};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
@@ -29,25 +31,29 @@ struct Trim {
     excess: Excess,
     is_exact: bool,
     count_max: usize,
+    references: References,
 }
 
 /// The options of XADD and XTRIM.
-struct TrimOptions {
+struct TrimOptions<'a> {
     trim: Option<Trim>,
+    /// `IDMP` or `IDMPAUTO` of XADD.
+    producer: Option<Producer<'a>>,
     /// `NOMKSTREAM` of XADD.
     creates_no_stream: bool,
     /// The position of the first argument that is no option.
     end: usize,
 }
 
-impl TrimOptions {
+impl<'a> TrimOptions<'a> {
     /// Parses the options after the key, in the order of Redis.
-    fn parse(args: &Arguments<'_>) -> Result<TrimOptions, CommandError> {
+    fn parse(args: &Arguments<'a>, version: ClusterVersion) -> Result<TrimOptions<'a>, CommandError> {
+        let (mut references, mut producer, has_new_options) = (None, None, version >= ClusterVersion::V6);
         let (is_add, mut creates_no_stream) = (args.command == "xadd", false);
         let (mut excess, mut is_approximate, mut limit) = (None, false, None);
         let mut at = 1;
         while at < args.len() {
-            let rest = &args[at + 1..];
+            let rest = args.from(at + 1);
             match &*to_option(args[at]) {
                 name @ ("maxlen" | "minid") if !rest.is_empty() => {
                     if excess.is_some() {
@@ -70,29 +76,56 @@ impl TrimOptions {
                     at += 1;
                 }
                 "nomkstream" if is_add => creates_no_stream = true,
+                name if has_new_options && references.is_none() && to_references(name).is_some() => {
+                    references = to_references(name);
+                }
+                name @ ("idmp" | "idmpauto")
+                    if has_new_options && is_add && rest.len() > usize::from(name == "idmp") =>
+                {
+                    if producer.is_some() {
+                        return Err(CommandError::new(
+                            "syntax error, IDMP/IDMPAUTO specified multiple times",
+                        ));
+                    }
+                    producer = Some(Producer::new(rest[0], (name == "idmp").then(|| rest[1]))?);
+                    at += 1 + usize::from(name == "idmp");
+                }
                 _ if is_add => break,
                 _ => return Err(CommandError::syntax()),
             }
             at += 1;
         }
-        if is_add && let Some(word) = args.get(at) {
-            NewId::parse(word)?;
+        if is_add
+            && let Some(word) = args.get(at)
+            && !matches!(NewId::parse(word)?, NewId::Next)
+            && producer.is_some()
+        {
+            return Err(CommandError::new(
+                "syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
+            ));
         }
         if excess.is_none() && limit.is_some_and(|limit| limit > 0) {
             let text = "syntax error, LIMIT cannot be used without specifying a trimming strategy";
             return Err(CommandError::new(text));
         }
-        if limit.is_some() && !is_approximate {
-            let text = "syntax error, LIMIT cannot be used without the special ~ option";
-            return Err(CommandError::new(text));
+        if has_new_options && !is_add && excess.is_none() {
+            return Err(CommandError::new("syntax error, XTRIM must be called with a trimming strategy"));
         }
-        let count_max = match limit {
-            _ if !is_approximate => usize::MAX,
-            Some(0) => usize::MAX,
-            limit => limit.unwrap_or(TRIMMED_MAX),
-        };
-        let trim = excess.map(|excess| Trim { excess, is_exact: !is_approximate, count_max });
-        Ok(TrimOptions { trim, creates_no_stream, end: at })
+        let count_max = to_count_max(limit, is_approximate)?;
+        let references = references.unwrap_or_default();
+        let trim = excess.map(|excess| Trim { excess, is_exact: !is_approximate, count_max, references });
+        Ok(TrimOptions { trim, producer, creates_no_stream, end: at })
+    }
+}
+
+/// How many entries may be removed with this number after `LIMIT`.
+fn to_count_max(limit: Option<usize>, is_approximate: bool) -> Result<usize, CommandError> {
+    match (limit, is_approximate) {
+        (Some(_), false) => {
+            Err(CommandError::new("syntax error, LIMIT cannot be used without the special ~ option"))
+        }
+        (None, false) | (Some(0), true) => Ok(usize::MAX),
+        (limit, true) => Ok(limit.unwrap_or(TRIMMED_MAX)),
     }
 }
 
@@ -104,7 +137,12 @@ fn to_size(word: &[u8], error: &str) -> Result<usize, CommandError> {
 impl Trim {
     /// Removes entries. Returns their number.
     fn apply(&self, store: &mut Keyspace, key: &Key) -> Result<usize, CommandError> {
-        let trim = |stream: &mut Stream| stream.trim(self.excess, self.is_exact, self.count_max);
+        let Trim { excess, is_exact, count_max, references } = *self;
+        if references != References::Keep {
+            let trim = |stream: &mut Stream| stream.trim_each(excess, count_max, references);
+            return Ok(store.change(key, trim)?);
+        }
+        let trim = |stream: &mut Stream| stream.trim(excess, is_exact, count_max);
         let removed = store.change(key, trim)?;
         Ok(store.discard(removed))
     }
@@ -146,7 +184,7 @@ impl NewId {
 
 /// `XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value ...`
 pub(super) fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let TrimOptions { trim, creates_no_stream, end } = TrimOptions::parse(args)?;
+    let TrimOptions { trim, producer, creates_no_stream, end } = TrimOptions::parse(args, store.version())?;
     let (id, fields) = match args.from(end) {
         [id, fields @ ..] if !fields.is_empty() && fields.len().is_multiple_of(2) => {
             (NewId::parse(id)?, fields)
@@ -161,23 +199,36 @@ pub(super) fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     if creates_no_stream && store.collection::<Stream>(&key)?.is_none() {
         return Ok(Value::Nil);
     }
-    let now = wall_time(store).0;
+    let (now, message) =
+        (wall_time(store), producer.map(|producer| (producer.name, producer.message(fields))));
+    if let Some((producer, message)) = &message
+        && let Some(id) =
+            stream_of(store, args)?.and_then(|stream| stream.find_message(producer, message, now))
+    {
+        store.change(&key, Stream::count_duplicate)?;
+        return Ok(reply_id(id));
+    }
     let add = |stream: &mut Stream| {
-        let id = id.after(stream.totals().last_id, now)?;
+        let id = id.after(stream.totals().last_id, now.0)?;
         stream.add(id, fields);
+        if let Some((producer, message)) = &message {
+            stream.remember_message(producer, message, id, now);
+        }
         Ok::<_, CommandError>(id)
     };
     let id = store.change(&key, add)??;
-    if let Some(trim) = trim {
-        // This is a second change, so that it has a keyspace notification of its own.
-        trim.apply(store, &key)?;
+    store.notify(&key, "xadd");
+    if let Some(trim) = trim
+        && trim.apply(store, &key)? > 0
+    {
+        store.notify(&key, "xtrim");
     }
     Ok(reply_id(id))
 }
 
 /// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`
 pub(super) fn trim(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let trim = TrimOptions::parse(args)?.trim.ok_or_else(CommandError::syntax)?;
+    let trim = TrimOptions::parse(args, store.version())?.trim.ok_or_else(CommandError::syntax)?;
     let key = args.key(0)?;
     if store.collection::<Stream>(&key)?.is_none() {
         return Ok(Value::Integer(0));
@@ -258,6 +309,11 @@ pub(super) fn set_last_id(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome
         }
     }
     let stream = stream_of(store, args)?.ok_or_else(CommandError::no_such_key)?;
+    if last_id < stream.totals().max_deleted_id && store.version() >= ClusterVersion::V6 {
+        return Err(CommandError::new(
+            "The ID specified in XSETID is smaller than current max_deleted_entry_id",
+        ));
+    }
     let last_entry = stream.range_back(StreamId::MIN, StreamId::MAX).next();
     if last_entry.is_some_and(|entry| last_id < entry.id) {
         let text = "The ID specified in XSETID is smaller than the target stream top item";

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use quorate_base::portable::to_usize;
 use quorate_base::time::WallClock;
 use quorate_store::stream::{GroupEditor, Pending, Stream, StreamId};
-use quorate_store::{Keyspace, Value};
+use quorate_store::{ClusterVersion, Keyspace, Value};
 
 use super::entries::reply_entry;
 use super::ids::{reply_id, to_end, to_id, to_range_id, to_start};
-use super::{add_consumer, group_of, no_group, stream_of, wall_time};
+use super::references::DELIVERIES_MAX;
+use super::{add_consumer, group_of, no_group, see_idle_consumer, stream_of, wall_time};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::keyspace::collections::{reply, reply_within};
@@ -60,12 +61,23 @@ fn to_group_options(args: &Arguments<'_>, creates: bool) -> Result<(Option<u64>,
     Ok((entries_read, makes_stream))
 }
 
+/// From cluster version 6 on, a group cannot have read more entries than were ever added.
+fn limit_entries_read(
+    store: &Keyspace,
+    args: &Arguments<'_>,
+    read: Option<u64>,
+) -> Result<Option<u64>, CommandError> {
+    let added = stream_of(store, args)?.map_or(0, |stream| stream.totals().added);
+    Ok(read.map(|read| if store.version() >= ClusterVersion::V6 { read.min(added) } else { read }))
+}
+
 /// `XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD number]`
 pub(super) fn create(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (entries_read, makes_stream) = to_group_options(args, true)?;
     if stream_of(store, args)?.is_none() && !makes_stream {
         return Err(CommandError::no_stream());
     }
+    let entries_read = limit_entries_read(store, args, entries_read)?;
     let start = to_group_start(store, args, to_id)?;
     let create = |stream: &mut Stream| stream.create_group(args[1], start, entries_read);
     if store.change(&args.key(0)?, create)? {
@@ -96,6 +108,7 @@ fn change_group<R>(
 pub(super) fn set_id(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (entries_read, _) = to_group_options(args, false)?;
     check_group(store, args)?;
+    let entries_read = limit_entries_read(store, args, entries_read)?;
     let start = to_group_start(store, args, to_range_id)?;
     change_group(store, args, |group| {
         group.group.last_id = start;
@@ -141,6 +154,16 @@ pub(super) fn idle(now: WallClock, then: WallClock) -> u64 {
     now.0.saturating_sub(then.0)
 }
 
+/// Whether a pending entry was released, or has been idle for at least this many milliseconds.
+pub(super) fn is_idle(now: WallClock, pending: &Pending, min_idle: u64) -> bool {
+    pending.is_released() || idle(now, pending.delivered_at) >= min_idle
+}
+
+/// The number of deliveries after another one.
+pub(super) fn count_delivery(before: u64, version: ClusterVersion) -> u64 {
+    before.saturating_add(1).min(if version >= ClusterVersion::V6 { DELIVERIES_MAX } else { u64::MAX })
+}
+
 /// `XPENDING key group [[IDLE time] start end count [consumer]]`
 pub(super) fn pending(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (min_idle, range) = match args.from(2) {
@@ -182,9 +205,10 @@ pub(super) fn pending(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
             None => return Ok(Value::Array(Vec::new())),
         },
     };
-    let entries = entries.filter(|(_, pending)| idle(now, pending.delivered_at) >= min_idle).take(count);
+    let entries = entries.filter(|(_, pending)| is_idle(now, pending, min_idle)).take(count);
     let entries = entries.map(|(id, pending)| {
-        let idle = Value::Integer(idle(now, pending.delivered_at).cast_signed());
+        let idle = if pending.is_released() { -1 } else { idle(now, pending.delivered_at).cast_signed() };
+        let idle = Value::Integer(idle);
         let deliveries = Value::Integer(pending.deliveries.cast_signed());
         Value::Array(vec![reply_id(id), Value::bytes(groups.owner(&group, &pending)), idle, deliveries])
     });
@@ -206,9 +230,9 @@ struct Claim {
 
 impl Claim {
     /// The number of deliveries after the claim. `before`: that of a pending entry.
-    fn deliveries(&self, before: Option<u64>) -> u64 {
+    fn deliveries(&self, before: Option<u64>, version: ClusterVersion) -> u64 {
         let before = before.unwrap_or(1);
-        self.deliveries.unwrap_or(if self.only_ids { before } else { before.saturating_add(1) })
+        self.deliveries.unwrap_or(if self.only_ids { before } else { count_delivery(before, version) })
     }
 }
 
@@ -220,8 +244,8 @@ enum Step {
     Forget(StreamId),
 }
 
-/// Executes the steps of XCLAIM or XAUTOCLAIM, after the size of the reply was checked. Creates the consumer
-/// if it gets an entry. Raises the last delivered id of the group to `last_id` (option `LASTID`).
+/// Executes the steps of XCLAIM or XAUTOCLAIM, after the size of the reply was checked. Creates the
+/// consumer. Raises the last delivered id of the group to `last_id` (option `LASTID`).
 fn apply(
     store: &mut Keyspace,
     args: &Arguments<'_>,
@@ -232,6 +256,8 @@ fn apply(
     let is_delivered = steps.iter().any(|step| matches!(step, Step::Deliver(..)));
     if is_delivered {
         add_consumer(store, &args.key(0)?, args[1], args[2])?;
+    } else {
+        see_idle_consumer(store, &args.key(0)?, args[1], args[2])?;
     }
     change_group(store, args, |group| {
         group.group.last_id = group.group.last_id.max(last_id);
@@ -259,24 +285,25 @@ pub(super) fn claim(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let ids: Vec<StreamId> = args[4..].iter().map_while(|word| to_id(word, 0).ok()).collect();
     let (claim, last_id) = to_claim(args, 4 + ids.len(), min_idle, now)?;
     let (mut steps, groups) = (Vec::new(), stream.groups());
-    // When and how often the entries were delivered that this command has claimed. An id can be repeated.
-    let mut claimed: BTreeMap<StreamId, (WallClock, u64)> = BTreeMap::new();
+    // For the entries that this command has claimed: whether they are still idle for long enough, and their
+    // deliveries. An id can be repeated.
+    let mut claimed: BTreeMap<StreamId, (bool, u64)> = BTreeMap::new();
     let replies = ids.iter().filter_map(|id| {
         let pending = claimed.get(id).copied().or_else(|| {
             let (_, pending) = groups.pending(&group, *id, *id).next()?;
-            Some((pending.delivered_at, pending.deliveries))
+            Some((is_idle(now, &pending, claim.min_idle), pending.deliveries))
         });
         let Some(entry) = stream.get(*id) else {
             steps.extend(pending.map(|_| Step::Forget(*id)));
             return None;
         };
         let is_claimed = match &pending {
-            Some((delivered_at, _)) => idle(now, *delivered_at) >= claim.min_idle,
+            Some((is_idle, _)) => *is_idle,
             None => claim.is_forced,
         };
         is_claimed.then(|| {
-            let deliveries = claim.deliveries(pending.map(|(_, deliveries)| deliveries));
-            claimed.insert(*id, (claim.delivered_at, deliveries));
+            let deliveries = claim.deliveries(pending.map(|(_, deliveries)| deliveries), store.version());
+            claimed.insert(*id, (idle(now, claim.delivered_at) >= claim.min_idle, deliveries));
             steps.push(Step::Deliver(*id, deliveries));
             if claim.only_ids { reply_id(*id) } else { reply_entry(&entry) }
         })
@@ -384,8 +411,8 @@ pub(super) fn claim_next(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome 
                 count -= 1;
                 continue;
             };
-            if idle(now, pending.delivered_at) >= claim.min_idle {
-                steps.push(Step::Deliver(id, claim.deliveries(Some(pending.deliveries))));
+            if is_idle(now, &pending, claim.min_idle) {
+                steps.push(Step::Deliver(id, claim.deliveries(Some(pending.deliveries), store.version())));
                 count -= 1;
                 return Some(if only_ids { reply_id(id) } else { reply_entry(&entry) });
             }

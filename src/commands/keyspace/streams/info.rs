@@ -3,7 +3,7 @@
 use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::portable::to_usize;
 use quorate_store::stream::{Group, Stream, StreamId};
-use quorate_store::{Keyspace, Value};
+use quorate_store::{ClusterVersion, Keyspace, Value};
 
 use super::entries::reply_entry;
 use super::groups::idle;
@@ -17,6 +17,9 @@ use crate::spec::Outcome;
 /// `XINFO STREAM key FULL` returns this number of entries of each list without `COUNT`.
 const FULL_COUNT: usize = 10;
 
+/// The reply for a time of a consumer that has never got an entry.
+const NEVER: Value = Value::Integer(-1);
+
 fn existing<'s>(store: &'s Keyspace, args: &Arguments<'_>) -> Result<&'s Stream, CommandError> {
     stream_of(store, args)?.ok_or_else(CommandError::no_such_key)
 }
@@ -24,6 +27,11 @@ fn existing<'s>(store: &'s Keyspace, args: &Arguments<'_>) -> Result<&'s Stream,
 /// Fields with their names.
 fn map(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
     Value::Map(fields.into_iter().flat_map(|(name, value)| [Value::bytes(name.as_bytes()), value]).collect())
+}
+
+/// The fields of a reply that the cluster version has. Version 6 has added the field `new`.
+fn map_in<const N: usize>(version: ClusterVersion, new: &str, fields: [(&'static str, Value); N]) -> Value {
+    map(fields.into_iter().filter(|(name, _)| version >= ClusterVersion::V6 || *name != new))
 }
 
 fn number(number: u64) -> Value {
@@ -56,12 +64,25 @@ pub(super) fn stream(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         ("entries-added", number(totals.added)),
         ("recorded-first-entry-id", reply_id(stream.first_id().unwrap_or_default())),
     ];
+    if store.version() >= ClusterVersion::V6 {
+        let (deduplication, (producers, messages)) = (stream.deduplication(), stream.remembered_counts());
+        fields.extend([
+            ("idmp-duration", number(deduplication.seconds.into())),
+            ("idmp-maxsize", number(deduplication.messages_max.into())),
+            ("pids-tracked", Value::count(producers)),
+            ("iids-tracked", Value::count(messages)),
+            ("iids-added", number(deduplication.added)),
+            ("iids-duplicates", number(deduplication.duplicates)),
+        ]);
+    }
     let (all, back) = (|| stream.range(StreamId::MIN, StreamId::MAX), StreamId::MAX);
     if let Some(count) = count {
         let entries = reply(all().take(count).map(|entry| reply_entry(&entry)))?;
         let mut room = REPLY_BYTES_MAX;
         let groups = stream.groups();
-        let groups = groups.iter().map(|(name, group)| full_group(stream, name, &group, count, &mut room));
+        let groups = groups
+            .iter()
+            .map(|(name, group)| full_group(stream, store.version(), name, &group, count, &mut room));
         let groups = groups.collect::<Result<Vec<Value>, CommandError>>()?;
         fields.extend([("entries", Value::Array(entries)), ("groups", Value::Array(groups))]);
     } else {
@@ -79,14 +100,15 @@ fn entries_read(group: &Group) -> Value {
     group.entries_read.map_or(Value::Nil, number)
 }
 
-fn lag(stream: &Stream, group: &Group) -> Value {
-    stream.counter().lag(group).map_or(Value::Nil, Value::Integer)
+fn lag(stream: &Stream, version: ClusterVersion, group: &Group) -> Value {
+    stream.counter().in_version(version).lag(group).map_or(Value::Nil, Value::Integer)
 }
 
 /// A group for `XINFO STREAM key FULL`, with up to `count` pending entries in each list. `room` is the number
 /// of bytes that remain for such lists in the reply, and is reduced by those of this group.
 fn full_group(
     stream: &Stream,
+    version: ClusterVersion,
     name: &[u8],
     group: &Group,
     count: usize,
@@ -110,22 +132,32 @@ fn full_group(
         let owned = list(&mut owned.map(|(id, pending)| {
             Value::Array(vec![reply_id(id), number(pending.delivered_at.0), number(pending.deliveries)])
         }))?;
-        consumers.push(map([
-            ("name", Value::bytes(name)),
-            ("seen-time", number(consumer.seen_at.0)),
-            ("pel-count", Value::count(groups.owned_count(group, &consumer))),
-            ("pending", owned),
-        ]));
+        consumers.push(map_in(
+            version,
+            "active-time",
+            [
+                ("name", Value::bytes(name)),
+                ("seen-time", number(consumer.seen_at.0)),
+                ("active-time", consumer.active_at.map_or(NEVER, |time| number(time.0))),
+                ("pel-count", Value::count(groups.owned_count(group, &consumer))),
+                ("pending", owned),
+            ],
+        ));
     }
-    Ok(map([
-        ("name", Value::bytes(name)),
-        ("last-delivered-id", reply_id(group.last_id)),
-        ("entries-read", entries_read(group)),
-        ("lag", lag(stream, group)),
-        ("pel-count", Value::count(groups.pending_count(group))),
-        ("pending", pending),
-        ("consumers", Value::Array(consumers)),
-    ]))
+    Ok(map_in(
+        version,
+        "nacked-count",
+        [
+            ("name", Value::bytes(name)),
+            ("last-delivered-id", reply_id(group.last_id)),
+            ("entries-read", entries_read(group)),
+            ("lag", lag(stream, version, group)),
+            ("pel-count", Value::count(groups.pending_count(group))),
+            ("nacked-count", Value::count(groups.released_count(group))),
+            ("pending", pending),
+            ("consumers", Value::Array(consumers)),
+        ],
+    ))
 }
 
 /// `XINFO GROUPS key`
@@ -139,7 +171,7 @@ pub(super) fn groups(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
             ("pending", Value::count(groups.pending_count(&group))),
             ("last-delivered-id", reply_id(group.last_id)),
             ("entries-read", entries_read(&group)),
-            ("lag", lag(stream, &group)),
+            ("lag", lag(stream, store.version(), &group)),
         ])
     });
     reply(all).map(Value::Array)
@@ -151,11 +183,16 @@ pub(super) fn consumers(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (group, groups) = (group_of(stream, args)?, stream.groups());
     let now = store.wall_offset().wall(store.now());
     let all = groups.consumers(&group).map(|(name, consumer)| {
-        map([
-            ("name", Value::bytes(name)),
-            ("pending", Value::count(groups.owned_count(&group, &consumer))),
-            ("idle", number(idle(now, consumer.seen_at))),
-        ])
+        map_in(
+            store.version(),
+            "inactive",
+            [
+                ("name", Value::bytes(name)),
+                ("pending", Value::count(groups.owned_count(&group, &consumer))),
+                ("idle", number(idle(now, consumer.seen_at))),
+                ("inactive", consumer.active_at.map_or(NEVER, |time| number(idle(now, time)))),
+            ],
+        )
     });
     reply(all).map(Value::Array)
 }

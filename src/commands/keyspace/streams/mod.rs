@@ -5,14 +5,16 @@
 //! | `entries` | XADD, XRANGE, XREVRANGE, XDEL, XTRIM, XSETID |
 //! | `read` | XREAD, XREADGROUP |
 //! | `groups` | XGROUP, XACK, XPENDING, XCLAIM, XAUTOCLAIM |
+//! | `references` | XDELEX, XACKDEL, XNACK |
+//! | `producers` | `XADD IDMP`, XCFGSET, XIDMPRECORD |
 //! | `info` | XINFO |
 //! | `work` | estimates how many entries a read returns |
 //!
 //! Times and generated ids come from the log entry of the command, so they are the same on all nodes.
 
 use quorate_base::time::WallClock;
-use quorate_store::stream::{Group, Stream};
-use quorate_store::{Key, Keyspace, Value};
+use quorate_store::stream::{Group, GroupEditor, Stream};
+use quorate_store::{ClusterVersion, Key, Keyspace, Value};
 
 use crate::arguments::Arguments;
 use crate::error::CommandError;
@@ -23,18 +25,20 @@ mod entries;
 mod groups;
 mod ids;
 mod info;
+mod producers;
 mod read;
+mod references;
 mod work;
 
-pub(crate) use read::{StreamRead, reading_group, wait_time};
+pub(crate) use read::{StreamRead, reading_group, wait_time, waits_in_version_5};
 pub(super) use work::returned_entries;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "xadd" -5 [WRITE DENYOOM FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(1), or O(N) when N entries are trimmed"
         "Appends an entry to a stream. Returns its id."
-        syntax "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value \
-                [field value ...]"
+        syntax "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer | IDMP producer message] \
+                [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]"
         => Run::Write(entries::add);
     "xlen" 2 [READONLY FAST VERSION_5] [STREAM] Keys::One(usage::RO),
         "stream" "5.0.0" "O(1)"
@@ -56,10 +60,25 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Deletes entries. Returns their number."
         syntax "key id [id ...]"
         => Run::Write(entries::delete);
+    "xdelex" -5 [WRITE FAST VERSION_6] [STREAM] Keys::One(usage::RW_DELETE),
+        "stream" "8.2.0" "O(M*G log N) with N entries, M of them deleted, and G groups"
+        "Deletes entries, with regard to the groups in which they are pending."
+        syntax "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"
+        => Run::Write(references::delete);
+    "xcfgset" -2 [WRITE FAST VERSION_6] [STREAM] Keys::One(usage::RW_UPDATE),
+        "stream" "8.6.0" "O(1)"
+        "Sets how long and how many messages of each producer are remembered for XADD IDMP."
+        syntax "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]"
+        => Run::Write(producers::configure);
+    "xidmprecord" 5 [WRITE DENYOOM FAST VERSION_6] [STREAM] Keys::One(usage::RW_UPDATE),
+        "stream" "8.6.2" "O(log N) with N entries"
+        "Remembers the message of a producer for an existing entry."
+        syntax "key producer message id"
+        => Run::Write(producers::record);
     "xtrim" -4 [WRITE VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(N) with N entries removed"
         "Removes the oldest entries. Returns their number."
-        syntax "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]"
+        syntax "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]"
         => Run::Write(entries::trim);
     "xsetid" -3 [WRITE DENYOOM FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(1)"
@@ -108,14 +127,24 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "xreadgroup" -7 [WRITE BLOCKING MOVABLEKEYS VERSION_5] [STREAM] Keys::Streams(usage::RO_ACCESS, 4),
         "stream" "5.0.0" "O(M log N) with N entries, M of them returned"
         "Delivers entries of streams to a consumer of a group. Can wait until there are some."
-        syntax "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id \
-                [id ...]"
+        syntax "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] \
+                STREAMS key [key ...] id [id ...]"
         => Run::Write(read::read_group);
     "xack" -4 [WRITE FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(M log N) with N pending entries, M of them acknowledged"
         "Acknowledges entries. Returns how many of them were pending."
         syntax "key group id [id ...]"
         => Run::Write(groups::acknowledge);
+    "xackdel" -6 [WRITE FAST VERSION_6] [STREAM] Keys::One(usage::RW_UPDATE_DELETE),
+        "stream" "8.2.0" "O(M*G log N) with N entries, M of them acknowledged, and G groups"
+        "Acknowledges entries and deletes them."
+        syntax "key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"
+        => Run::Write(references::acknowledge_and_delete);
+    "xnack" -7 [WRITE FAST VERSION_6] [STREAM] Keys::One(usage::RW_UPDATE),
+        "stream" "8.8.0" "O(M log N) with N pending entries, M of them released"
+        "Releases pending entries, so that any consumer can claim them at once."
+        syntax "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]"
+        => Run::Write(references::release);
     "xpending" -3 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N pending entries, M of them returned"
         "Returns the entries that a group has not acknowledged."
@@ -183,17 +212,32 @@ fn wall_time(store: &Keyspace) -> WallClock {
     store.wall_offset().wall(store.clock())
 }
 
-/// Adds a consumer to an existing group, if it does not exist yet. Returns whether it is new. This is a
-/// change of its own, because it has a keyspace notification.
+/// Adds a consumer to an existing group, if it does not exist yet. Returns whether it is new.
 fn add_consumer(store: &mut Keyspace, key: &Key, group: &[u8], name: &[u8]) -> Result<bool, CommandError> {
     let stream = store.collection::<Stream>(key)?;
     let groups = stream.map(Stream::groups);
     if groups.is_some_and(|groups| groups.get(group).is_some_and(|it| groups.consumer(&it, name).is_some())) {
         return Ok(false);
     }
-    let now = wall_time(store);
-    store.change(key, |stream: &mut Stream| {
-        stream.change_group(group, |group| group.add_consumer(name, now));
-    })?;
+    let (now, has_active_time) = (wall_time(store), store.version() >= ClusterVersion::V6);
+    let add = |group: &mut GroupEditor<'_>| {
+        group.add_consumer(name, now);
+        if has_active_time {
+            group.set_times(name, now, |_| None);
+        }
+    };
+    store.change(key, |stream: &mut Stream| stream.change_group(group, add))?;
+    store.notify(key, "xgroup-createconsumer");
     Ok(true)
+}
+
+/// Records that a consumer has asked for entries, and has got none. Adds it if it does not exist. Cluster
+/// version 5 records nothing.
+fn see_idle_consumer(store: &mut Keyspace, key: &Key, group: &[u8], name: &[u8]) -> Result<(), CommandError> {
+    if store.version() >= ClusterVersion::V6 && !add_consumer(store, key, group, name)? {
+        let now = wall_time(store);
+        let see = |group: &mut GroupEditor<'_>| group.set_times(name, now, |active_at| active_at);
+        store.change(key, |stream: &mut Stream| stream.change_group(group, see))?;
+    }
+    Ok(())
 }

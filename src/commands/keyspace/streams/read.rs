@@ -5,19 +5,23 @@
 
 use quorate_base::portable::to_usize;
 use quorate_base::time::Span;
-use quorate_store::stream::{GroupEditor, Stream, StreamId};
-use quorate_store::{Key, Keyspace, Value};
+use quorate_store::stream::{GroupEditor, Stream, StreamEntry, StreamId};
+use quorate_store::{ClusterVersion, Key, Keyspace, SupportedVersions, Value};
 
 use super::entries::reply_entry;
-use super::ids::{reply_id, to_id};
-use super::{add_consumer, no_group, wall_time};
+use super::groups::{count_delivery, idle, is_idle};
+use super::ids::{invalid, reply_id, to_id};
+use super::{add_consumer, no_group, see_idle_consumer, wall_time};
 use crate::arguments::{Arguments, to_integer, to_key, to_option};
 use crate::error::CommandError;
 use crate::keyspace::collections::reply_within;
-use crate::spec::Outcome;
+use crate::spec::{Command, Outcome};
 
 /// A client that has waited without `COUNT` gets at most this number of entries.
 const SERVED_MAX: usize = 1_000;
+
+/// With `CLAIM`, a client waits for at least this many milliseconds, if its timeout is that long.
+const CLAIM_WAIT_MIN: u64 = 100;
 
 /// The parsed arguments of XREAD and XREADGROUP.
 pub(crate) struct StreamRead<'a> {
@@ -29,6 +33,8 @@ pub(crate) struct StreamRead<'a> {
     keys: &'a [&'a [u8]],
     ids: &'a [&'a [u8]],
     reply_bytes_max: usize,
+    /// Whether the command is executed again for a client that waits.
+    has_waited: bool,
 }
 
 /// A consumer of a group.
@@ -38,6 +44,8 @@ struct Reader<'a> {
     consumer: &'a [u8],
     /// With `NOACK`, entries count as acknowledged when they are delivered.
     needs_acknowledgement: bool,
+    /// With `CLAIM`, pending entries come first if they have been idle for this many milliseconds.
+    min_idle: Option<u64>,
 }
 
 /// Which entries of a stream are read.
@@ -51,7 +59,11 @@ enum Start {
 
 impl<'a> StreamRead<'a> {
     /// Parses the arguments up to the ids, which [`StreamRead::starts`] parses.
-    pub(crate) fn parse(args: &Arguments<'a>) -> Result<StreamRead<'a>, CommandError> {
+    pub(crate) fn parse(
+        args: &Arguments<'a>,
+        version: ClusterVersion,
+    ) -> Result<StreamRead<'a>, CommandError> {
+        let mut min_idle = None;
         let is_group_read = args.command == "xreadgroup";
         let (mut block, mut count, mut reader, mut needs_acknowledgement) = (None, None, None, true);
         let only_for_groups = |option: &str| {
@@ -79,6 +91,13 @@ impl<'a> StreamRead<'a> {
                     reader = Some((*group, *consumer));
                     rest
                 }
+                ("claim", [time, rest @ ..]) if version >= ClusterVersion::V6 => {
+                    if !is_group_read {
+                        return Err(only_for_groups("CLAIM"));
+                    }
+                    min_idle = Some(to_min_idle(time)?);
+                    rest
+                }
                 ("noack", rest) => {
                     if !is_group_read {
                         return Err(only_for_groups("NOACK"));
@@ -90,16 +109,23 @@ impl<'a> StreamRead<'a> {
             };
         };
         if !streams.len().is_multiple_of(2) {
-            let text =
-                "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
-            return Err(CommandError::new(text));
+            return Err(unbalanced(is_group_read, version));
         }
         if is_group_read && reader.is_none() {
             return Err(CommandError::new("Missing GROUP option for XREADGROUP"));
         }
-        let reader = reader.map(|(group, consumer)| Reader { group, consumer, needs_acknowledgement });
+        let reader =
+            reader.map(|(group, consumer)| Reader { group, consumer, needs_acknowledgement, min_idle });
         let (keys, ids) = streams.split_at(streams.len() / 2);
-        Ok(StreamRead { block, count, reader, keys, ids, reply_bytes_max: args.reply_bytes_max })
+        Ok(StreamRead {
+            block,
+            count,
+            reader,
+            keys,
+            ids,
+            reply_bytes_max: args.reply_bytes_max,
+            has_waited: false,
+        })
     }
 
     /// The keys of the streams.
@@ -118,11 +144,18 @@ impl<'a> StreamRead<'a> {
             }
             match (*id, self.reader) {
                 (b"$", None) => Ok(Start::After(stream.map_or(StreamId::MIN, |it| it.totals().last_id))),
-                (b"$", Some(_)) => Err(CommandError::new(
-                    "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of \
-                     this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID \
-                     would just return an empty result set.",
-                )),
+                (b"+", _) if store.version() < ClusterVersion::V6 => Err(invalid()),
+                (b"+", None) => {
+                    let last =
+                        stream.and_then(|stream| stream.range_back(StreamId::MIN, StreamId::MAX).next());
+                    Ok(Start::After(last.and_then(|entry| entry.id.previous()).unwrap_or_default()))
+                }
+                (b"$" | b"+", Some(_)) => Err(CommandError::new(&format!(
+                    "The {id} ID is meaningless in the context of XREADGROUP: you want to read the history \
+                     of this consumer by specifying a proper ID, or use the > ID to get new messages. The \
+                     {id} ID would just return an empty result set.",
+                    id = id.escape_ascii()
+                ))),
                 (b">", Some(_)) => Ok(Start::New),
                 (b">", None) => Err(CommandError::new(
                     "The > ID can be specified only when calling XREADGROUP using the GROUP <group> \
@@ -212,7 +245,8 @@ impl<'a> StreamRead<'a> {
             };
             match entries {
                 Ok(Some(entries)) => found.extend([name, entries]),
-                Ok(None) => {}
+                Ok(None) if self.has_waited => {}
+                Ok(None) => see_idle_consumer(store, &Key::new(key), reader.group, reader.consumer)?,
                 // The entries of the streams before are delivered already. The next call returns the others.
                 Err(_) if !found.is_empty() => break,
                 Err(error) => return Err(error),
@@ -226,6 +260,11 @@ impl<'a> StreamRead<'a> {
     pub(crate) fn serve(&self, store: &mut Keyspace, key: &Key) -> Result<Option<Value>, CommandError> {
         let key = key.as_bytes();
         let count = Some(self.count.unwrap_or(SERVED_MAX));
+        if store.version() >= ClusterVersion::V6 {
+            // As in Redis, the whole command is executed again.
+            let again = StreamRead { count, has_waited: true, ..*self };
+            return if self.reader.is_some() { again.deliver(store) } else { again.read(store) };
+        }
         let mut bytes_max = self.reply_bytes_max;
         let entries = match self.reader {
             Some(reader) => {
@@ -248,6 +287,18 @@ impl<'a> StreamRead<'a> {
     }
 }
 
+/// The error for an odd number of words after `STREAMS`.
+fn unbalanced(is_group_read: bool, version: ClusterVersion) -> CommandError {
+    let (name, id) = match is_group_read {
+        _ if version < ClusterVersion::V6 => ("XREAD", "ID or '$'"),
+        true => ("'xreadgroup'", "ID or '>'"),
+        false => ("'xread'", "ID, '+', or '$'"),
+    };
+    CommandError::new(&format!(
+        "Unbalanced {name} list of streams: for each stream key an {id} must be specified."
+    ))
+}
+
 /// The reply with these entries, unless there are none. Reduces the room for the next ones.
 fn finish(entries: Vec<Value>, bytes_max: &mut usize) -> Option<Value> {
     let entries = Some(entries).filter(|entries| !entries.is_empty()).map(Value::Array)?;
@@ -262,19 +313,44 @@ fn to_block(word: &[u8]) -> Result<i64, CommandError> {
     if time < 0 { Err(CommandError::new("timeout is negative")) } else { Ok(time) }
 }
 
+/// Parses the milliseconds after `CLAIM`.
+fn to_min_idle(word: &[u8]) -> Result<u64, CommandError> {
+    let time =
+        to_integer(word).map_err(|_| CommandError::new("min-idle-time is not an integer or out of range"))?;
+    u64::try_from(time).map_err(|_| CommandError::new("min-idle-time must be a positive integer"))
+}
+
+/// Parses arguments without a store. If the cluster version lacks an option, the store returns an error.
+fn parse_any<'a>(args: &Arguments<'a>) -> Option<StreamRead<'a>> {
+    StreamRead::parse(args, SupportedVersions::default().latest).ok()
+}
+
 /// How long XREAD and XREADGROUP wait: `None` if they do not. `Some(None)`: without a limit.
+///
+/// No log entry serves a client when a pending entry has become idle. So with `CLAIM`, the client waits no
+/// longer than that takes, and gets the entry with its next command.
 pub(crate) fn wait_time(args: &Arguments<'_>) -> Option<Option<Span>> {
-    let time = StreamRead::parse(args).ok()?.block?;
-    Some(Some(Span::milliseconds(1).times(time.unsigned_abs())).filter(|span| *span > Span(0)))
+    let read = parse_any(args)?;
+    let timeout = Some(read.block?.unsigned_abs()).filter(|time| *time > 0);
+    let until_idle = read.reader.and_then(|reader| reader.min_idle).map(|time| time.max(CLAIM_WAIT_MIN));
+    Some(timeout.into_iter().chain(until_idle).min().map(|time| Span::milliseconds(1).times(time)))
 }
 
-/// The group in the valid arguments of XREADGROUP. `None` for another command. When one waiting client finds
-/// no new entries, the other waiting clients of its group are skipped.
+/// Whether a command is XREAD or XREADGROUP with `BLOCK`, and valid in cluster version 5.
+pub(crate) fn waits_in_version_5(command: &Command, arguments: &[&[u8]]) -> bool {
+    matches!(command.name, "xread" | "xreadgroup")
+        && StreamRead::parse(&Arguments::new(command.name, arguments), ClusterVersion::V5)
+            .is_ok_and(|read| read.block.is_some())
+}
+
+/// The group in the valid arguments of XREADGROUP. `None` for another command, and with `CLAIM`. When one
+/// waiting client finds no new entries, the other waiting clients of its group are skipped.
 pub(crate) fn reading_group<'a>(args: &Arguments<'a>) -> Option<&'a [u8]> {
-    StreamRead::parse(args).ok()?.reader.map(|reader| reader.group)
+    parse_any(args)?.reader.filter(|reader| reader.min_idle.is_none()).map(|reader| reader.group)
 }
 
-/// Delivers entries that no consumer of the group has got yet. `None` if there are none.
+/// Delivers entries that no consumer of the group has got yet, and before them those that the reader claims.
+/// `None` if there are none.
 fn deliver_new(
     store: &mut Keyspace,
     key: &[u8],
@@ -282,23 +358,49 @@ fn deliver_new(
     count: Option<usize>,
     bytes_max: &mut usize,
 ) -> Result<Option<Value>, CommandError> {
-    let (key, now) = (Key::new(key), wall_time(store));
+    let (key, now, version) = (Key::new(key), wall_time(store), store.version());
+    if reader.min_idle.is_some() {
+        store
+            .change(&key, |stream: &mut Stream| stream.change_group(reader.group, |it| it.order_by_time()))?;
+    }
     let stream = store.collection::<Stream>(&key)?.expect("the key was checked");
     let group = stream.groups().get(reader.group).expect("the group was checked");
-    let (counter, mut ids) = (stream.counter(), Vec::new());
-    let first = group.last_id.next();
-    let new = first.into_iter().flat_map(|first| stream.range(first, StreamId::MAX));
-    let entries = new.take(count.unwrap_or(usize::MAX)).map(|entry| {
-        ids.push(entry.id);
-        reply_entry(&entry)
+    let (counter, mut claimed, mut ids) = (stream.counter().in_version(version), Vec::new(), Vec::new());
+    let reply = |entry: &StreamEntry<'_>, idle: u64, deliveries: u64| match reply_entry(entry) {
+        Value::Array(mut parts) if reader.min_idle.is_some() => {
+            parts.extend([idle, deliveries].map(|number| Value::Integer(number.cast_signed())));
+            Value::Array(parts)
+        }
+        reply => reply,
+    };
+    let claimable = reader.min_idle.into_iter().flat_map(|min_idle| {
+        stream
+            .groups()
+            .pending_by_time(&group)
+            .take_while(move |(_, pending)| is_idle(now, pending, min_idle))
     });
-    let entries = reply_within(*bytes_max, entries)?;
+    let claimable = claimable.filter_map(|(id, pending)| {
+        let entry = stream.get(id)?;
+        claimed.push((id, count_delivery(pending.deliveries, version)));
+        Some(reply(&entry, idle(now, pending.delivered_at), pending.deliveries))
+    });
+    let new = group.last_id.next().into_iter().flat_map(|first| stream.range(first, StreamId::MAX));
+    let new = new.map(|entry| {
+        ids.push(entry.id);
+        reply(&entry, 0, 0)
+    });
+    let entries = reply_within(*bytes_max, claimable.chain(new).take(count.unwrap_or(usize::MAX)))?;
     if entries.is_empty() {
         return Ok(None);
     }
     add_consumer(store, &key, reader.group, reader.consumer)?;
     let deliver = |group: &mut GroupEditor<'_>| {
-        let consumer = group.see_consumer(reader.consumer, now).expect("it was added");
+        // As in Redis, only an entry that becomes pending makes the consumer active.
+        let is_active = reader.needs_acknowledgement || !claimed.is_empty() || version < ClusterVersion::V6;
+        let consumer =
+            group.set_times(reader.consumer, now, |before| if is_active { Some(now) } else { before });
+        let consumer = consumer.expect("it was added");
+        claimed.iter().for_each(|(id, deliveries)| group.deliver(*id, &consumer, now, *deliveries));
         for id in &ids {
             counter.advance(&mut group.group, *id);
             if reader.needs_acknowledgement {
@@ -319,7 +421,7 @@ fn deliver_again(
     count: Option<usize>,
     bytes_max: &mut usize,
 ) -> Result<Value, CommandError> {
-    let (key, now) = (Key::new(key), wall_time(store));
+    let (key, now, version) = (Key::new(key), wall_time(store), store.version());
     add_consumer(store, &key, reader.group, reader.consumer)?;
     let stream = store.collection::<Stream>(&key)?.expect("the key was checked");
     let groups = stream.groups();
@@ -330,7 +432,7 @@ fn deliver_again(
     let pending = first.into_iter().flat_map(|first| groups.owned(&group, &consumer, first, StreamId::MAX));
     let entries = pending.take(count.unwrap_or(usize::MAX)).map(|(id, pending)| match stream.get(id) {
         Some(entry) => {
-            delivered.push((id, pending.deliveries + 1));
+            delivered.push((id, count_delivery(pending.deliveries, version)));
             reply_entry(&entry)
         }
         // The entry was deleted.
@@ -338,7 +440,8 @@ fn deliver_again(
     });
     let entries = reply_within(*bytes_max, entries)?;
     let deliver = |group: &mut GroupEditor<'_>| {
-        let consumer = group.see_consumer(reader.consumer, now).expect("it was added");
+        let active_at = |before| if version >= ClusterVersion::V6 { before } else { Some(now) };
+        let consumer = group.set_times(reader.consumer, now, active_at).expect("it was added");
         delivered.iter().for_each(|(id, deliveries)| group.deliver(*id, &consumer, now, *deliveries));
     };
     store.change(&key, |stream: &mut Stream| stream.change_group(reader.group, deliver))?;
@@ -349,10 +452,10 @@ fn deliver_again(
 
 /// XREAD without waiting.
 pub(super) fn read(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    Ok(StreamRead::parse(args)?.read(store)?.unwrap_or(Value::NilArray))
+    Ok(StreamRead::parse(args, store.version())?.read(store)?.unwrap_or(Value::NilArray))
 }
 
 /// XREADGROUP without waiting.
 pub(super) fn read_group(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    Ok(StreamRead::parse(args)?.deliver(store)?.unwrap_or(Value::NilArray))
+    Ok(StreamRead::parse(args, store.version())?.deliver(store)?.unwrap_or(Value::NilArray))
 }

@@ -28,7 +28,7 @@ pub(in crate::keyspace) fn returned_entries(
     let number = |word: &[u8]| to_integer(word).map(|number| to_usize(number).unwrap_or(0));
     let wanted = match (args.command, &args[..]) {
         ("xread", _) => {
-            let read = StreamRead::parse(args)?;
+            let read = StreamRead::parse(args, space.version())?;
             return read
                 .ranges(space)?
                 .map(|(key, first, wanted)| count(key, first, StreamId::MAX, wanted))

@@ -213,17 +213,21 @@ impl Session {
             if commands::is_for_cluster(command, &words) {
                 commands::cluster_settings(&words, node)?;
             }
-            Ok(command.run)
+            Ok((command, command.run))
         });
         match checked {
-            Ok(Run::Local(_)) if is_too_long => self.encode(|writer| writer.error(LOCAL_REPLIES_TOO_LONG)),
-            Ok(Run::Local(run)) => self.call(run, &words, node),
+            Ok((_, Run::Local(_))) if is_too_long => {
+                self.encode(|writer| writer.error(LOCAL_REPLIES_TOO_LONG))
+            }
+            Ok((_, Run::Local(run))) => self.call(run, &words, node),
             Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
-            Ok(Run::Special(Special::Select)) => {
+            Ok((_, Run::Special(Special::Select))) => {
                 self.encode(|writer| write_selected(writer, commands::to_database(words[1])))
             }
-            Ok(Run::Special(Special::Wait)) => match commands::parse_wait(&words[1..]) {
-                Ok(_) => self.encode(|writer| writer.integer(certain_replicas(node))),
+            Ok((command, Run::Special(Special::Wait))) => match commands::Wait::parse(command, &words[1..]) {
+                Ok(wait) => {
+                    self.encode(|writer| write_value(writer, &wait.reply(true, certain_replicas(node))))
+                }
                 Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
             },
             // EXPECT: the reply is only sent if the transaction was executed, so the revision was right.

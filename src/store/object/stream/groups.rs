@@ -11,9 +11,13 @@
 //! | `NAME` | numbers of the group and the consumer | name |
 //! | `PENDING` | number of the group, id | [`Pending`] |
 //! | `OWNED` | numbers of the group and the consumer, id | empty |
+//! | `BY_TIME` | number of the group, time of the delivery, id | empty |
 //!
 //! `NUMBER` finds a free number for a new group, and `NAME` one for a new consumer. `OWNED` lists the pending
-//! entries of each consumer.
+//! entries of each consumer. `BY_TIME` finds the entries that have been idle for the longest time. A group
+//! has these records from its first `XREADGROUP CLAIM` on, and one more without time and id, which says so.
+//!
+//! The higher kinds belong to `producers`.
 
 use std::ops::Range;
 
@@ -34,8 +38,12 @@ const CONSUMER: u8 = 2;
 const NAME: u8 = 3;
 const PENDING: u8 = 4;
 const OWNED: u8 = 5;
+const BY_TIME: u8 = 6;
 
-type RecordKey = SmallVec<[u8; 64]>;
+/// The number of the consumer of a pending entry that XNACK has released.
+const NOBODY: u32 = u32::MAX;
+
+pub(super) type RecordKey = SmallVec<[u8; 64]>;
 
 /// A consumer group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -50,11 +58,36 @@ pub struct Group {
 }
 
 /// A consumer of a group.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Consumer {
     number: u32,
     /// When the consumer last sent a command.
     pub seen_at: WallClock,
+    /// When the consumer last got an entry. `None`: never.
+    pub active_at: Option<WallClock>,
+}
+
+impl Consumer {
+    /// The value of its record. `active_at` is left out if it equals `seen_at`, as it always does in cluster
+    /// version 5.
+    fn encode(&self) -> Vec<u8> {
+        let mut value = codec::encode(&(self.number, self.seen_at));
+        if self.active_at != Some(self.seen_at) {
+            codec::encode_into(&self.active_at, &mut value);
+        }
+        value
+    }
+
+    fn decode(value: &[u8]) -> Option<Consumer> {
+        let (start, rest) = value.split_at_checked(size_of::<u32>() + size_of::<u64>())?;
+        let (number, seen_at) = codec::decode(start).ok()?;
+        let active_at = if rest.is_empty() { Some(seen_at) } else { codec::decode(rest).ok()? };
+        Some(Consumer { number, seen_at, active_at })
+    }
+
+    fn of_record(value: &[u8]) -> Consumer {
+        Consumer::decode(value).expect("records are checked when a snapshot is loaded")
+    }
 }
 
 /// An entry that was delivered to a consumer, but not acknowledged yet.
@@ -67,25 +100,33 @@ pub struct Pending {
     pub deliveries: u64,
 }
 
+impl Pending {
+    /// Whether XNACK has released the entry. It then has no consumer, and its time of delivery is 0.
+    pub fn is_released(&self) -> bool {
+        self.consumer == NOBODY
+    }
+}
+
 /// All groups of a stream.
 #[derive(Clone, Default, Debug)]
 pub struct Groups {
-    tree: Tree,
-    /// The sum of the digests of the records of kind `GROUP`. These contain the digests of all others.
-    digest: u64,
+    pub(super) tree: Tree,
+    /// The sum of the digests of the records about producers, and of kind `GROUP`. These contain the digests
+    /// of all others.
+    pub(super) digest: u64,
 }
 
-fn key(kind: u8, parts: &[&[u8]]) -> RecordKey {
+pub(super) fn key(kind: u8, parts: &[&[u8]]) -> RecordKey {
     let mut key = RecordKey::from_slice(&[kind]);
     parts.iter().for_each(|part| key.extend_from_slice(part));
     key
 }
 
-fn digest(key: &[u8], value: &[u8]) -> u64 {
+pub(super) fn digest(key: &[u8], value: &[u8]) -> u64 {
     xxh3_64_with_seed(value, xxh3_64(key))
 }
 
-fn decode<T: DeserializeOwned>(value: &[u8]) -> T {
+pub(super) fn decode<T: DeserializeOwned>(value: &[u8]) -> T {
     codec::decode(value).expect("records are checked when a snapshot is loaded")
 }
 
@@ -102,7 +143,7 @@ impl Groups {
 
     /// Whether there is no group.
     pub fn is_empty(&self) -> bool {
-        self.tree.len() == 0
+        self.len() == 0
     }
 
     /// The group with this name.
@@ -119,17 +160,20 @@ impl Groups {
     pub fn consumers(&self, group: &Group) -> impl ExactSizeIterator<Item = (&[u8], Consumer)> {
         let prefix = key(CONSUMER, &[&group.number.to_be_bytes()]);
         let length = prefix.len();
-        self.records(&prefix).map(move |element| (&element.key[length..], decode(element.value)))
+        self.records(&prefix).map(move |element| (&element.key[length..], Consumer::of_record(element.value)))
     }
 
     /// The consumer of a group with this name.
     pub fn consumer(&self, group: &Group, name: &[u8]) -> Option<Consumer> {
         let key = key(CONSUMER, &[&group.number.to_be_bytes(), name]);
-        self.tree.find(&key).1.map(|element| decode(element.value))
+        self.tree.find(&key).1.map(|element| Consumer::of_record(element.value))
     }
 
-    /// The name of the consumer to which an entry was delivered.
+    /// The name of the consumer to which an entry was delivered. Empty if the entry was released.
     pub fn owner(&self, group: &Group, pending: &Pending) -> &[u8] {
+        if pending.is_released() {
+            return &[];
+        }
         let key = key(NAME, &[&group.number.to_be_bytes(), &pending.consumer.to_be_bytes()]);
         self.tree.find(&key).1.expect("each consumer has a name").value
     }
@@ -142,6 +186,34 @@ impl Groups {
     /// The number of pending entries of a consumer.
     pub fn owned_count(&self, group: &Group, consumer: &Consumer) -> usize {
         self.positions(&owned(group.number, consumer.number)).len()
+    }
+
+    /// The number of pending entries that XNACK has released.
+    pub fn released_count(&self, group: &Group) -> usize {
+        self.positions(&owned(group.number, NOBODY)).len()
+    }
+
+    /// Whether an entry is pending in a group.
+    pub fn is_pending(&self, group: &Group, id: StreamId) -> bool {
+        self.pending_entry(group.number, id).is_some()
+    }
+
+    /// The pending entries of a group in the order of their deliveries, and of their ids within a
+    /// millisecond. Empty until [`GroupEditor::order_by_time`] was called.
+    pub fn pending_by_time<'a>(
+        &'a self,
+        group: &Group,
+    ) -> impl Iterator<Item = (StreamId, Pending)> + use<'a> {
+        let number = group.number;
+        self.records(&key(BY_TIME, &[&number.to_be_bytes()])).skip(1).map(move |element| {
+            let id = id_of(element.key);
+            (id, self.pending_entry(number, id).expect("each of these records has a pending entry"))
+        })
+    }
+
+    /// Whether a group has records of kind `BY_TIME`.
+    pub fn is_ordered_by_time(&self, group: &Group) -> bool {
+        self.tree.find(&key(BY_TIME, &[&group.number.to_be_bytes()])).1.is_some()
     }
 
     /// The pending entries of a group between two ids, which are included.
@@ -181,7 +253,7 @@ impl Groups {
     }
 
     /// The positions of the records whose keys begin with `prefix`.
-    fn positions(&self, prefix: &[u8]) -> Range<usize> {
+    pub(super) fn positions(&self, prefix: &[u8]) -> Range<usize> {
         let mut next = RecordKey::from_slice(prefix);
         // The next prefix of the same length. The kind of a record, its first byte, is never 255.
         while next.last() == Some(&u8::MAX) {
@@ -198,7 +270,7 @@ impl Groups {
         start..(end.at + usize::from(found.is_some())).max(start)
     }
 
-    fn records(&self, prefix: &[u8]) -> TreeRange<'_> {
+    pub(super) fn records(&self, prefix: &[u8]) -> TreeRange<'_> {
         self.tree.range(self.positions(prefix))
     }
 
@@ -209,7 +281,7 @@ impl Groups {
         }
         let last = self.positions(&[NUMBER]).next_back().map(|at| number_at(self.tree.locate(at).1.key, 1));
         let group = Group { number: last.map_or(0, |last| last + 1), last_id, entries_read, digest: 0 };
-        let mut editor = GroupEditor { groups: self, group };
+        let mut editor = GroupEditor { groups: self, group, is_ordered: None };
         editor.insert(&key(NUMBER, &[&group.number.to_be_bytes()]), &[]);
         let group = editor.group;
         self.save(name, &group);
@@ -223,7 +295,7 @@ impl Groups {
         change: impl FnOnce(&mut GroupEditor<'_>) -> R,
     ) -> Option<R> {
         let group = self.get(name)?;
-        let mut editor = GroupEditor { groups: self, group };
+        let mut editor = GroupEditor { groups: self, group, is_ordered: None };
         let result = change(&mut editor);
         let changed = editor.group;
         if changed != group {
@@ -244,7 +316,7 @@ impl Groups {
         let element = found?;
         let group: Group = decode(element.value);
         self.digest = self.digest.wrapping_sub(digest(element.key, element.value));
-        let others = [NUMBER, CONSUMER, NAME, PENDING, OWNED]
+        let others = [NUMBER, CONSUMER, NAME, PENDING, OWNED, BY_TIME]
             .map(|kind| self.positions(&key(kind, &[&group.number.to_be_bytes()])));
         Some(self.tree.remove_ranges(std::iter::once(place.at..place.at + 1).chain(others)))
     }
@@ -265,14 +337,14 @@ impl Groups {
         if !all().zip(all().skip(1)).all(|(one, next)| one.key < next.key) {
             return None;
         }
-        let (mut records, mut sum) = (0, 0u64);
+        let (mut records, mut sum) = groups.check_producers()?;
         for element in groups.records(&[GROUP]) {
             let group: Group = codec::decode(element.value).ok()?;
             sum = sum.wrapping_add(digest(element.key, element.value));
             records += 1 + groups.check(&group)?;
         }
         groups.digest = sum;
-        // Each record must belong to a group.
+        // Each other record must belong to a group.
         (records == groups.tree.len()).then_some(groups)
     }
 
@@ -280,27 +352,38 @@ impl Groups {
     /// their number, without the `GROUP` record; `None` if they are not valid.
     fn check(&self, group: &Group) -> Option<usize> {
         let number = group.number.to_be_bytes();
-        let [numbers, consumers, names, pending, owned] =
-            [NUMBER, CONSUMER, NAME, PENDING, OWNED].map(|kind| self.records(&key(kind, &[&number])));
-        let lengths = [&consumers, &names, &pending, &owned].map(ExactSizeIterator::len);
+        let [numbers, consumers, names, pending, owned, by_time] =
+            [NUMBER, CONSUMER, NAME, PENDING, OWNED, BY_TIME]
+                .map(|kind| self.records(&key(kind, &[&number])));
+        let lengths = [&consumers, &names, &pending, &owned, &by_time].map(ExactSizeIterator::len);
         let records = numbers.len() + lengths.iter().sum::<usize>();
         let mut sum = numbers.map(|it| digest(it.key, it.value)).fold(0, u64::wrapping_add);
         for element in consumers {
-            let consumer: Consumer = codec::decode(element.value).ok()?;
+            let consumer = Consumer::decode(element.value).filter(|consumer| consumer.number != NOBODY)?;
             let name = key(NAME, &[&number, &consumer.number.to_be_bytes()]);
             (self.tree.find(&name).1?.value == &element.key[5..]).then_some(())?;
             sum = sum.wrapping_add(digest(element.key, element.value));
         }
+        let is_ordered = self.is_ordered_by_time(group);
         for element in pending {
             let entry: Pending = codec::decode(element.value).ok()?;
             let consumer = entry.consumer.to_be_bytes();
-            self.tree.find(&key(NAME, &[&number, &consumer])).1?;
-            self.tree.find(&key(OWNED, &[&number, &consumer, element.key.get(5..21)?])).1?;
+            if !entry.is_released() {
+                self.tree.find(&key(NAME, &[&number, &consumer])).1?;
+            }
+            let id = StreamId::of_bytes(element.key.get(5..)?.try_into().ok()?);
+            self.tree.find(&key(OWNED, &[&number, &consumer, &id.to_bytes()])).1?;
+            if is_ordered {
+                self.tree.find(&time_key(group.number, id, &entry)).1?;
+            }
             sum = sum.wrapping_add(digest(element.key, element.value));
         }
-        let others = names.chain(owned).map(|it| digest(it.key, it.value));
+        let others = names.chain(owned).chain(by_time).map(|it| digest(it.key, it.value));
         sum = others.fold(sum, u64::wrapping_add);
-        let is_valid = lengths[0] == lengths[1] && lengths[2] == lengths[3] && sum == group.digest;
+        let is_valid = lengths[0] == lengths[1]
+            && lengths[2] == lengths[3]
+            && lengths[4] == if is_ordered { 1 + lengths[2] } else { 0 }
+            && sum == group.digest;
         is_valid.then_some(records)
     }
 }
@@ -310,13 +393,18 @@ fn owned(group: u32, consumer: u32) -> RecordKey {
     key(OWNED, &[&group.to_be_bytes(), &consumer.to_be_bytes()])
 }
 
+/// The key of the record of kind `BY_TIME` for a pending entry.
+fn time_key(group: u32, id: StreamId, pending: &Pending) -> RecordKey {
+    key(BY_TIME, &[&group.to_be_bytes(), &pending.delivered_at.0.to_be_bytes(), &id.to_bytes()])
+}
+
 /// The number at an offset of a key.
 fn number_at(key: &[u8], offset: usize) -> u32 {
     u32::from_be_bytes(key[offset..offset + 4].try_into().expect("four bytes"))
 }
 
 /// Inserts or replaces a record. Returns by how much the sum of the digests changes.
-fn insert(tree: &mut Tree, key: &[u8], value: &[u8]) -> u64 {
+pub(super) fn insert(tree: &mut Tree, key: &[u8], value: &[u8]) -> u64 {
     let new = Element { key, value };
     let (place, old) = tree.find(key);
     let old_digest = old.map_or(0, |old| digest(key, old.value));
@@ -333,6 +421,8 @@ pub struct GroupEditor<'a> {
     groups: &'a mut Groups,
     /// Its state. Changes are saved afterwards.
     pub group: Group,
+    /// Whether it has records of kind `BY_TIME`, once that was looked up.
+    is_ordered: Option<bool>,
 }
 
 impl GroupEditor<'_> {
@@ -356,23 +446,50 @@ impl GroupEditor<'_> {
         self.groups.tree.remove(place);
     }
 
-    /// Records that a consumer has sent a command. `None` if it does not exist.
+    fn is_ordered(&mut self) -> bool {
+        *self.is_ordered.get_or_insert_with(|| self.groups.is_ordered_by_time(&self.group))
+    }
+
+    /// From now on, keeps the pending entries in the order of their deliveries, too.
+    pub fn order_by_time(&mut self) {
+        if !self.is_ordered() {
+            let pending = self.groups.pending(&self.group, StreamId::MIN, StreamId::MAX);
+            let keys: Vec<RecordKey> = pending.map(|(id, it)| time_key(self.group.number, id, &it)).collect();
+            keys.iter().for_each(|key| self.insert(key, &[]));
+            self.insert(&key(BY_TIME, &[&self.number()]), &[]);
+            self.is_ordered = Some(true);
+        }
+    }
+
+    /// Records that a consumer has sent a command, and has got entries. `None` if it does not exist.
     pub fn see_consumer(&mut self, name: &[u8], now: WallClock) -> Option<Consumer> {
+        self.set_times(name, now, |_| Some(now))
+    }
+
+    /// Records when a consumer has sent a command. `active_at` gets and returns the time when it last got an
+    /// entry. `None` if the consumer does not exist.
+    pub fn set_times(
+        &mut self,
+        name: &[u8],
+        seen_at: WallClock,
+        active_at: impl FnOnce(Option<WallClock>) -> Option<WallClock>,
+    ) -> Option<Consumer> {
         let found = self.groups.consumer(&self.group, name)?;
-        let consumer = Consumer { seen_at: now, ..found };
+        let consumer = Consumer { seen_at, active_at: active_at(found.active_at), ..found };
         if consumer != found {
-            self.insert(&key(CONSUMER, &[&self.number(), name]), &codec::encode(&consumer));
+            self.insert(&key(CONSUMER, &[&self.number(), name]), &consumer.encode());
         }
         Some(consumer)
     }
 
-    /// Adds a consumer. The group must not have one with this name yet.
+    /// Adds a consumer, which counts as active. The group must not have one with this name yet.
     pub fn add_consumer(&mut self, name: &[u8], now: WallClock) {
         let last = self.groups.positions(&key(NAME, &[&self.number()])).next_back();
         let last = last.map(|at| number_at(self.groups.tree.locate(at).1.key, 5));
-        let consumer = Consumer { number: last.map_or(0, |last| last + 1), seen_at: now };
+        let consumer =
+            Consumer { number: last.map_or(0, |last| last + 1), seen_at: now, active_at: Some(now) };
         self.insert(&key(NAME, &[&self.number(), &consumer.number.to_be_bytes()]), name);
-        self.insert(&key(CONSUMER, &[&self.number(), name]), &codec::encode(&consumer));
+        self.insert(&key(CONSUMER, &[&self.number(), name]), &consumer.encode());
     }
 
     /// Deletes a consumer with its pending entries. Returns the number of these entries; `None` if there is
@@ -382,6 +499,12 @@ impl GroupEditor<'_> {
         let number = self.number();
         let owned = owned(self.group.number, consumer.number);
         let keys: Vec<RecordKey> = self.groups.records(&owned).map(|it| it.key.into()).collect();
+        if self.is_ordered() {
+            for id in keys.iter().map(|owned| id_of(owned)) {
+                let pending = self.pending(id).expect("each owned entry is pending");
+                self.remove(&time_key(self.group.number, id, &pending));
+            }
+        }
         let pending = keys.iter().map(|owned| key(PENDING, &[&number, &id_of(owned).to_bytes()]));
         let mut sum = 0u64;
         let mut note = |element: Element<'_>| sum = sum.wrapping_add(digest(element.key, element.value));
@@ -400,21 +523,36 @@ impl GroupEditor<'_> {
 
     /// Delivers an entry to a consumer. An entry that is already pending gets a new owner.
     pub fn deliver(&mut self, id: StreamId, consumer: &Consumer, delivered_at: WallClock, deliveries: u64) {
+        self.set_pending(id, Pending { consumer: consumer.number, delivered_at, deliveries });
+    }
+
+    /// Makes an entry pending without a consumer, so that any consumer can claim it at once.
+    pub fn release(&mut self, id: StreamId, deliveries: u64) {
+        self.set_pending(id, Pending { consumer: NOBODY, delivered_at: WallClock(0), deliveries });
+    }
+
+    fn set_pending(&mut self, id: StreamId, pending: Pending) {
         let old = self.pending(id);
+        if self.is_ordered() {
+            old.iter().for_each(|old| self.remove(&time_key(self.group.number, id, old)));
+            self.insert(&time_key(self.group.number, id, &pending), &[]);
+        }
         let (number, id) = (self.number(), id.to_bytes());
-        if old.is_none_or(|old| old.consumer != consumer.number) {
+        if old.is_none_or(|old| old.consumer != pending.consumer) {
             if let Some(old) = old {
                 self.remove(&key(OWNED, &[&number, &old.consumer.to_be_bytes(), &id]));
             }
-            self.insert(&key(OWNED, &[&number, &consumer.number.to_be_bytes(), &id]), &[]);
+            self.insert(&key(OWNED, &[&number, &pending.consumer.to_be_bytes(), &id]), &[]);
         }
-        let pending = Pending { consumer: consumer.number, delivered_at, deliveries };
         self.insert(&key(PENDING, &[&number, &id]), &codec::encode(&pending));
     }
 
     /// Removes a pending entry. Returns whether it existed.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending(id) else { return false };
+        if self.is_ordered() {
+            self.remove(&time_key(self.group.number, id, &pending));
+        }
         let (number, id) = (self.number(), id.to_bytes());
         self.remove(&key(PENDING, &[&number, &id]));
         self.remove(&key(OWNED, &[&number, &pending.consumer.to_be_bytes(), &id]));

@@ -4,6 +4,7 @@
 //! Redis, so that XINFO returns the same.
 
 use super::{Group, Stream, StreamId, Totals};
+use crate::version::ClusterVersion;
 
 /// What is known about the entries of a stream.
 #[derive(Clone, Copy, Debug)]
@@ -11,21 +12,34 @@ pub struct EntryCounter {
     totals: Totals,
     /// The id of the first entry; 0-0 if there is none.
     first_id: StreamId,
+    /// Whether the rules of Redis 7.0 apply, which count wrongly after unread entries were trimmed.
+    is_version_5: bool,
 }
 
 impl Stream {
     /// A copy of what is needed to calculate the lag of groups. It does not borrow the stream, so it can be
     /// used while a group is changed.
     pub fn counter(&self) -> EntryCounter {
-        EntryCounter { totals: self.totals, first_id: self.first_id().unwrap_or_default() }
+        EntryCounter {
+            totals: self.totals,
+            first_id: self.first_id().unwrap_or_default(),
+            is_version_5: false,
+        }
     }
 }
 
 impl EntryCounter {
+    /// The counter with the rules of this cluster version.
+    #[must_use]
+    pub fn in_version(self, version: ClusterVersion) -> EntryCounter {
+        EntryCounter { is_version_5: version < ClusterVersion::V6, ..self }
+    }
+
     /// Whether an entry with this id or a higher one was deleted from the middle of the stream.
     fn has_deleted_from(&self, id: StreamId) -> bool {
         let Totals { max_deleted_id, .. } = self.totals;
-        max_deleted_id != StreamId::MIN && max_deleted_id >= id.max(self.first_id) && self.totals.len > 0
+        let id = if self.is_version_5 { id.max(self.first_id) } else { id };
+        max_deleted_id != StreamId::MIN && max_deleted_id >= id && self.totals.len > 0
     }
 
     /// The number of entries that were ever added up to this id. `None` if it is unknown.
@@ -37,7 +51,7 @@ impl EntryCounter {
         if len == 0 && id <= last_id {
             return Some(added);
         }
-        if id > last_id {
+        if id > last_id || !self.is_version_5 && id != StreamId::MIN && id < max_deleted_id {
             return None;
         }
         if id == last_id {
@@ -52,8 +66,12 @@ impl EntryCounter {
 
     /// Records that a group has read an entry with a higher id than all before.
     pub fn advance(&self, group: &mut Group, id: StreamId) {
+        let has_missed_none = match self.is_version_5 {
+            true => !self.has_deleted_from(id),
+            false => group.last_id >= self.first_id && !self.has_deleted_from(group.last_id),
+        };
         group.entries_read = match group.entries_read {
-            Some(read) if !self.has_deleted_from(id) => Some(read + 1),
+            Some(read) if has_missed_none => Some(read + 1),
             read if self.totals.added == 0 => read,
             _ => self.count_to(id),
         };
@@ -65,6 +83,10 @@ impl EntryCounter {
     pub fn lag(&self, group: &Group) -> Option<i64> {
         if self.totals.added == 0 {
             return Some(0);
+        }
+        let is_before_all = group.last_id.max(self.totals.max_deleted_id) < self.first_id;
+        if !self.is_version_5 && (self.totals.len == 0 || is_before_all) {
+            return Some(self.totals.len.cast_signed());
         }
         let read = match group.entries_read {
             Some(read) if !self.has_deleted_from(group.last_id) => Some(read),

@@ -24,6 +24,8 @@ use super::tree::{Removed, Tree, TreeRange};
 mod block;
 mod groups;
 mod lag;
+mod producers;
+mod references;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +33,8 @@ pub use block::StreamEntry;
 use block::{Block, new_block};
 pub use groups::{Consumer, Group, GroupEditor, Groups, Pending};
 pub use lag::EntryCounter;
+pub use producers::Deduplication;
+pub use references::References;
 
 /// The size of an encoded id, in bytes.
 const ID_BYTES: usize = 16;

@@ -388,6 +388,11 @@ impl EventLoop {
                 Report::Terminate => {
                     self.host.notify(ServiceState::Stopping);
                     self.node.shut_down(now);
+                    self.state.ready_listeners.clear();
+                    if let Err(error) = self.listeners.close_for_clients(self.poll.registry(), FIRST_LISTENER)
+                    {
+                        warn!("cannot accept connections any more: {error}");
+                    }
                 }
             }
         }

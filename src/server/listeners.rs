@@ -101,6 +101,15 @@ impl Listeners {
             .try_for_each(|(place, listener)| listener.register(registry, Token(first + place)))
     }
 
+    /// Closes the listeners for clients: a proxy tries another node if its connection is refused, but not if
+    /// it is accepted and closed later. The other listeners get new tokens.
+    pub(super) fn close_for_clients(&mut self, registry: &Registry, first: usize) -> io::Result<()> {
+        self.clients.clear();
+        self.etcd.clear();
+        self.peers.iter_mut().chain(&mut self.http).try_for_each(|listener| listener.deregister(registry))?;
+        self.register(registry, first)
+    }
+
     /// The number of listeners, and so of the tokens that `register` uses.
     pub(super) fn count(&self) -> usize {
         self.clients.len() + self.peers.len() + self.http.len() + self.etcd.len()

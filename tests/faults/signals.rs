@@ -52,10 +52,13 @@ fn a_leader_without_a_possible_successor_ends_immediately() {
     let mut nodes = Nodes::new("all-end", 3).with_election_timeout(20_000).started();
     let (leader, followers) = nodes.roles();
     // A follower is a possible successor when the leader has its reply.
-    assert_eq!(nodes.client(leader).run(&["SET", "k", "v"]), Reply::ok());
+    let mut client = nodes.client(leader);
+    assert_eq!(client.run(&["SET", "k", "v"]), Reply::ok());
     followers.iter().for_each(|follower| nodes.signal(*follower, "STOP"));
     nodes.signal(leader, "TERM");
     nodes.await_log(leader, "shutting down; transferring the leadership to node");
+    // Meanwhile, clients learn that they must use another node.
+    assert!(client.is_closed() && !nodes.socket(leader).exists() && nodes.exit_status(leader).is_none());
     followers.iter().for_each(|follower| nodes.kill(*follower));
     let (code, log) = nodes.wait_for_exit(leader);
     assert!(code == Some(0) && log.lines().any(|line| line.ends_with("shutting down")), "{code:?}: {log}");

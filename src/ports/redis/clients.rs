@@ -341,6 +341,12 @@ impl Clients {
         }
     }
 
+    /// The clients that wait for nothing.
+    pub(super) fn idle(&self) -> Vec<ConnectionId> {
+        let is_idle = |client: &Client| client.may_be_idle() && client.buffers.unsent().is_empty();
+        self.connections.iter().filter(|(_, client)| is_idle(client)).map(|(id, _)| *id).collect()
+    }
+
     /// Disconnects the clients that were idle for longer than the setting `timeout`.
     pub(super) fn remove_idle(&mut self, now: Instant) {
         let timeout = self.modes.timeout.get();

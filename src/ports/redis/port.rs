@@ -122,6 +122,10 @@ impl RedisPort {
 
     /// Ends a turn: reports which connections have output, and which must be closed.
     pub fn end_turn(&mut self, cluster: &mut ClusterView<'_>) {
+        // Their next commands would not be read. Libraries replace a closed connection before they use it.
+        if cluster.is_shutting_down() && self.long_replies.is_empty() {
+            self.clients.idle().into_iter().for_each(|id| self.close(id, &[], cluster));
+        }
         let (actions, unsent) = cluster.sockets();
         self.clients.end_turn(actions, unsent);
     }

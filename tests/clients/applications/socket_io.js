@@ -57,7 +57,9 @@ const main = async () => {
     await sleep(100);
   }
 
-  const timer = setInterval(() => reconnecting.socket.io.engine.close(), RECONNECT_INTERVAL);
+  // A session is lost if the connection ends again while the session is restored.
+  const disconnect = () => reconnecting.socket.connected && reconnecting.socket.io.engine.close();
+  const timer = setInterval(disconnect, RECONNECT_INTERVAL);
   await repeat(async () => {
     for (let i = 0; i < MESSAGES; i += 1) send();
     const last = sent;

@@ -149,6 +149,13 @@ impl BlockedRequests {
         }
     }
 
+    /// This process was paused, so the leader has had no chance to remove commands. It gets the time again.
+    pub fn restart_removals(&mut self, now: Instant) {
+        let requested = self.requests.iter().filter(|(_, request)| request.removal_requested);
+        let numbers: Vec<RequestNumber> = requested.map(|(number, _)| *number).collect();
+        numbers.into_iter().for_each(|number| self.set_timer(number, now + self.retry));
+    }
+
     /// This node may never learn how the commands end. Their clients get the error `UNCERTAIN`, and the
     /// commands are removed from the queue as if the clients had disconnected.
     pub fn give_up_all(&mut self, outcomes: &mut Vec<(Requester, Outcome)>) {
@@ -298,6 +305,15 @@ mod tests {
         let mut outcomes = Vec::new();
         let numbers = blocked.due(Instant(now), &mut outcomes);
         (numbers.into_iter().map(|number| number.0).collect(), outcomes.len())
+    }
+
+    #[test]
+    fn a_pause_of_this_process_does_not_count_as_a_slow_leader() {
+        let mut blocked = BlockedRequests::new(RETRY);
+        blocked.add(RequestNumber(1), Some(CLIENT), Instant(50));
+        assert_eq!(due(&mut blocked, 50), (vec![1], 0));
+        blocked.restart_removals(Instant(900));
+        assert_eq!([999, 1_000].map(|now| due(&mut blocked, now)), [(vec![], 0), (vec![1], 1)]);
     }
 
     #[test]

@@ -6,6 +6,8 @@
 //!   has not seen the write. The leader appends it only in that term, and terms never decrease in a log.
 //! * Or a connection was lost while the term remains. Then this node withdraws the write, the leader replies
 //!   with the end of its log, and this node has executed all entries up to there without seeing the write.
+//!   That says nothing about writes of earlier terms: a later leader may still have them (figure 8 of the
+//!   Raft paper).
 //!
 //! Each attempt has a number of its own. So a late response to an earlier attempt is ignored.
 
@@ -49,8 +51,8 @@ pub(crate) struct Forwarded {
     pub(crate) last: RequestNumber,
     /// Whether a message may have been lost since the last withdrawal was sent.
     must_withdraw: bool,
-    /// The last withdrawn attempt, and the last entry that can contain one up to it.
-    withdrawn: Option<(RequestNumber, Index)>,
+    /// A term, its last withdrawn attempt, and the last entry that can contain one of them.
+    withdrawn: Option<(Term, RequestNumber, Index)>,
 }
 
 impl Forwarded {
@@ -101,20 +103,21 @@ impl Forwarded {
         }
     }
 
-    /// The leader has confirmed a withdrawal up to this attempt. Its log has ended at `index`.
-    pub(crate) fn confirm_withdrawal(&mut self, last: RequestNumber, index: Index) {
+    /// The leader of this term has confirmed a withdrawal up to this attempt. Its log has ended at `index`.
+    pub(crate) fn confirm_withdrawal(&mut self, last: RequestNumber, term: Term, index: Index) {
         // Other numbers are those of an earlier process.
         if (self.first..=self.last).contains(&last) {
-            self.withdrawn = self.withdrawn.max(Some((last, index)));
+            self.withdrawn = self.withdrawn.max(Some((term, last, index)));
         }
     }
 
     /// The attempts that can be repeated, if this node has executed all entries up to `applied`, and has
     /// removed those that it has found there.
     pub(crate) fn lost(&self, applied: Position) -> Vec<RequestNumber> {
-        let withdrawn = self.withdrawn.filter(|(_, index)| *index <= applied.index).map(|(last, _)| last);
+        let withdrawn = self.withdrawn.filter(|(.., index)| *index <= applied.index);
         let is_over = |(number, attempt): &(&RequestNumber, &Attempt)| {
-            attempt.term < applied.term || Some(**number) <= withdrawn
+            attempt.term < applied.term
+                || withdrawn.is_some_and(|(term, last, _)| attempt.term == term && **number <= last)
         };
         let over = self.attempts.iter().take_while(is_over);
         over.filter(|(_, attempt)| attempt.tracking != Tracking::None).map(|(number, _)| *number).collect()
@@ -151,6 +154,15 @@ mod tests {
         assert_eq!(lost(&forwarded, 101, 4), [13]);
     }
 
+    /// The leader of term 4 may fail, and that of term 5 may have the attempt at a later index.
+    #[test]
+    fn the_log_of_a_later_leader_decides_no_attempt_until_it_is_committed() {
+        let mut forwarded = forwarded(&[Tracking::Log]);
+        forwarded.confirm_withdrawal(RequestNumber(11), Term(4), Index(20));
+        assert_eq!(lost(&forwarded, 21, 3), [0; 0]);
+        assert_eq!(lost(&forwarded, 20, 4), [11]);
+    }
+
     #[test]
     fn a_withdrawn_attempt_is_lost_at_the_end_of_the_log_of_the_leader() {
         let mut forwarded = forwarded(&[Tracking::Log, Tracking::Read]);
@@ -165,8 +177,8 @@ mod tests {
             });
         }
         assert_eq!(sent, [(10, 12); 2], "it is repeated until it can be sent");
-        forwarded.confirm_withdrawal(RequestNumber(99), Index(0));
-        forwarded.confirm_withdrawal(RequestNumber(11), Index(7));
+        forwarded.confirm_withdrawal(RequestNumber(99), Term(3), Index(0));
+        forwarded.confirm_withdrawal(RequestNumber(11), Term(3), Index(7));
         assert_eq!(lost(&forwarded, 6, 3), [0; 0]);
         assert_eq!(lost(&forwarded, 7, 3), [11]);
     }

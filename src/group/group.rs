@@ -227,10 +227,12 @@ impl Group {
             }
             PeerMessage::Withdraw(first, last, term) => {
                 if let Some(index) = self.replica.withdraw(now, from, first..=last, term) {
-                    peers.send_short(from, &PeerMessage::Withdrawn(last, index));
+                    peers.send_short(from, &PeerMessage::Withdrawn(last, term, index));
                 }
             }
-            PeerMessage::Withdrawn(last, index) => self.pending.forwarded.confirm_withdrawal(last, index),
+            PeerMessage::Withdrawn(last, term, index) => {
+                self.pending.forwarded.confirm_withdrawal(last, term, index);
+            }
             PeerMessage::ReadIndex(number, term) => {
                 self.questions += 1;
                 self.replica.on(now, Event::ReadIndex(from, number, term));
@@ -436,9 +438,12 @@ impl Group {
 
     /// The leader, if it can be reached and has not just replied that it does not lead.
     fn leader(&self, now: Instant, peers: &Peers) -> Option<NodeId> {
-        let leader = self.replica.status().leader?;
-        let is_reachable = leader == self.id || peers.is_connected(leader);
-        (is_reachable && !self.pending.has_denied_leading(now, leader)).then_some(leader)
+        self.reachable_leader(peers).filter(|leader| !self.pending.has_denied_leading(now, *leader))
+    }
+
+    /// The leader, if this node can send to it. With a firewall, it may only receive from it.
+    pub fn reachable_leader(&self, peers: &Peers) -> Option<NodeId> {
+        self.replica.status().leader.filter(|leader| *leader == self.id || peers.is_connected(*leader))
     }
 
     /// Submits the requests that wait for a leader, if there is one now.

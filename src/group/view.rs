@@ -39,7 +39,7 @@ pub struct Shared {
     pub is_shutting_down: bool,
     /// Whether this process has just continued after a pause.
     pub is_resuming: bool,
-    /// When this node has lost its leader, if that is so long ago that clients should use another node.
+    /// Since when this node has been without a leader for so long that clients should use another node.
     pub cut_off_since: Option<Instant>,
     /// When the last snapshot was completed, or this node was started.
     pub last_save: WallClock,
@@ -218,7 +218,12 @@ impl ClusterView<'_> {
 
     /// See [`Shared::cut_off_since`].
     pub fn cut_off_since(&self) -> Option<Instant> {
-        self.shared.cut_off_since.filter(|_| self.status().leader.is_none())
+        self.shared.cut_off_since.filter(|_| !self.reaches_leader())
+    }
+
+    /// Whether this node knows the leader, and can send requests to it.
+    pub fn reaches_leader(&self) -> bool {
+        self.group.reachable_leader(self.peers).is_some()
     }
 
     /// Whether this node is shutting down.

@@ -58,9 +58,9 @@ impl Isolation {
         }
     }
 
-    /// When this node has lost its leader, if that is so long ago that clients should leave.
+    /// Since when clients should leave.
     pub(crate) fn cut_off_since(&self, now: Instant) -> Option<Instant> {
-        self.since.filter(|since| *since + self.leave_after <= now)
+        self.since.map(|since| since + self.leave_after).filter(|since| *since <= now)
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
         };
         assert_eq!(seconds(|turn| turn.is_cut_off)[..3], [13, 16, 19]);
         assert_eq!(seconds(|turn| turn.has_given_up), [40]);
-        assert_eq!([12, 13].map(|second| isolation.cut_off_since(at(second))), [None, Some(at(10))]);
+        assert_eq!([12, 13].map(|second| isolation.cut_off_since(at(second))), [None, Some(at(13))]);
         isolation.turn(at(46), true);
         assert_eq!(isolation.cut_off_since(at(60)), None);
     }

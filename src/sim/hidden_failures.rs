@@ -194,7 +194,7 @@ pub(crate) fn inject_before_delivery(bug: Bug, node: &mut Node, now: Now) {
 pub(crate) fn inject_into_message(bug: Bug, node: &Node, message: &mut PeerMessage) -> bool {
     match (bug, message) {
         (Bug::AppendInLaterTerm, PeerMessage::Write(_, term, _)) => *term = node.group.replica.status().term,
-        (Bug::ResendBeforeEndOfLog, PeerMessage::Withdrawn(_, index)) => *index = Index(0),
+        (Bug::ResendBeforeEndOfLog, PeerMessage::Withdrawn(.., index)) => *index = Index(0),
         (Bug::IgnoreWithdrawal, PeerMessage::Withdraw(..)) => return false,
         _ => {}
     }

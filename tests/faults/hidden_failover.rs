@@ -341,3 +341,15 @@ fn clients_leave_a_leader_that_is_cut_off() {
     (1..SURVIVOR).for_each(|id| nodes.signal(id, "CONT"));
     assert_eq!(nodes.client(SURVIVOR).run(&["GET", "a"]), Reply::bulk("b"));
 }
+
+#[test]
+fn clients_leave_a_node_that_hears_the_leader_but_cannot_connect_to_it() {
+    let mut nodes = cluster(3).with_election_timeout(2_000).started();
+    let leader = leader_elsewhere(&nodes);
+    nodes.kill(SURVIVOR);
+    std::fs::remove_file(nodes.folder.join(format!("p{leader}"))).expect("the leader listens there");
+    nodes.start(SURVIVOR, &[]);
+    let mut client = nodes.client(SURVIVOR);
+    wait_until("the connection is closed", || client.request(&["GET", "a"]).is_err());
+    assert_eq!(nodes.info(SURVIVOR, "leader"), leader.to_string());
+}

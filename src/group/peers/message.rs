@@ -79,7 +79,7 @@ pub enum PeerMessage {
     /// The leader of this term must not append the sender's writes with these numbers any more, from the
     /// first to the last one. Sent after a connection was lost. Needs cluster version 6.
     Withdraw(RequestNumber, RequestNumber, Term),
-    /// The reply to `Withdraw`: the last withdrawn number, and the end of the leader's log. Needs cluster
+    /// The reply to `Withdraw`: its last number and its term, and the end of the leader's log. Needs cluster
     /// version 6.
-    Withdrawn(RequestNumber, Index),
+    Withdrawn(RequestNumber, Term, Index),
 }

@@ -48,7 +48,7 @@ impl Node {
         if std::mem::take(&mut self.group.output.members_changed) || has_new_version {
             self.configure(now.monotonic);
         }
-        let has_leader = self.group.replica.status().leader.is_some();
+        let has_leader = self.group.reachable_leader(&self.peers).is_some();
         let CutOff { is_cut_off, has_given_up } = self.isolation.turn(now.monotonic, has_leader);
         self.shared.cut_off_since = self.isolation.cut_off_since(now.monotonic);
         self.group.deliver(now, &mut self.peers);

@@ -62,7 +62,7 @@ impl Handler<'_> {
             ("OPTIONS", ..) => Ok(Answer::Respond(Response::text(Status::Ok, ""))),
             ("GET", "/version", _) => Ok(Answer::Respond(Response::json(Status::Ok, &status::version()))),
             ("GET", "/health", _) => {
-                let is_healthy = self.cluster.status().leader.is_some();
+                let is_healthy = self.cluster.reaches_leader();
                 let status = if is_healthy { Status::Ok } else { Status::Unavailable };
                 let body = json!({"health": is_healthy.to_string()});
                 Ok(Answer::Respond(Response::json(status, &body)))

@@ -71,6 +71,8 @@ fn unready_reason(cluster: &ClusterView<'_>) -> Option<&'static str> {
         Some("this node is shutting down")
     } else if cluster.status().leader.is_none() {
         Some("no leader is known")
+    } else if !cluster.reaches_leader() {
+        Some("this node cannot connect to the leader")
     } else if cluster.awaits_password() {
         Some("the first password is not replicated yet")
     } else {

@@ -328,8 +328,8 @@ impl Client {
         self.is_reply_large = false;
     }
 
-    /// Whether the connection is closed instead of submitting its next batch, on a node that has had no
-    /// leader for a long time, `since` then. Libraries look for another node only after that, and then repeat
+    /// Whether the connection is closed instead of submitting its next batch, on a node that has been
+    /// cut off `since` this time. Libraries look for another node only after that, and then repeat
     /// the commands that have no reply. So all earlier replies must have been sent. A client that has
     /// connected later has found no other node, or is an administrator, and gets errors that say what is
     /// wrong.

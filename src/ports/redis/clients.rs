@@ -40,7 +40,7 @@ pub(super) struct Clients {
     /// Connections to close: because of CLIENT KILL, because a blocked client has disconnected, or because
     /// the client should use another node.
     pub(super) killed: Vec<ConnectionId>,
-    /// When this node has lost its leader, if that is so long ago that clients should use another node.
+    /// Since when this node has been without a leader for so long that clients should use another node.
     pub(crate) cut_off_since: Option<Instant>,
     /// The clients that pause between two requests for WAIT, and those whose input is discarded after a
     /// protocol error. The time is that of the next request, or of the end of the connection.

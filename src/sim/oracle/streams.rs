@@ -180,18 +180,19 @@ pub(super) fn read(invocation: &Invocation<'_>, value: impl Fn(&[u8]) -> Value) 
     })
 }
 
-/// The effect of a blocking command; `None` if it has to wait. `has_waited`: the client has waited before.
+/// The effect of a blocking command; `None` if it has to wait. `has_own_error`: the client has waited before,
+/// in a cluster version that has another error for this case.
 pub(super) fn take(
     invocation: &Invocation<'_>,
     value: impl Fn(&[u8]) -> Value,
-    has_waited: bool,
+    has_own_error: bool,
 ) -> Option<Effect> {
     if invocation.command.name == "xread" {
         let reply = read(invocation, value).filter(|reply| *reply != Value::Nil)?;
         return Some(Effect { changes: Vec::new(), reply });
     }
     let effect = execute_on_one(invocation, value).filter(|effect| effect.reply != Value::Nil)?;
-    if has_waited && matches!(effect.reply, Value::Error(_)) {
+    if has_own_error && matches!(effect.reply, Value::Error(_)) {
         return Some(error("NOGROUP the consumer group this client was blocked on no longer exists"));
     }
     Some(effect)

@@ -66,10 +66,12 @@ fn a_cluster_with_streams_opens_with_all_its_data() {
 
 #[test]
 fn a_cluster_with_version_6_opens_with_all_its_data() {
-    let nodes = check_streams("version-6");
-    let mut client = nodes.client(1);
-    assert_eq!(client.run(&["FCALL", "answer", "0"]), Reply::Integer(42));
-    assert_eq!(client.run(&["GET", "after-snapshot"]), Reply::bulk("yes"));
+    for archive in ["version-6", "version-6-forwarded"] {
+        let nodes = check_streams(archive);
+        let mut client = nodes.client(1);
+        assert_eq!(client.run(&["FCALL", "answer", "0"]), Reply::Integer(42));
+        assert_eq!(client.run(&["GET", "after-snapshot"]), Reply::bulk("yes"));
+    }
 }
 
 /// Starts the cluster in an archive, and checks its stream on all nodes.

@@ -34,7 +34,8 @@ ask xdel events 1-2
 value=$(printf '%0500d' 0)
 for key in $(seq 1 200); do ask set "key:$key" "$value$key"; done
 until ls n1/snapshots n2/snapshots n3/snapshots | grep -c snapshot$ | grep -q '[3-9]'; do sleep 0.1; done
-ask set after-snapshot yes
+# Through every node, because the entries of forwarded writes have a format of their own.
+for id in 1 2 3; do "$program" cli --connect unix:c$id append after-snapshot "$(echo yes | cut -c $id)" >/dev/null; done
 kill -9 $pids
 wait || true
 tar czf "$archive" n1 n2 n3

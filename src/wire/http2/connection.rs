@@ -75,6 +75,8 @@ const fn malformed(reason: &'static str) -> Invalid {
 #[derive(Debug)]
 pub struct Http2 {
     decoder: Decoder,
+    /// Whether the next header block must say how large its dynamic table is (RFC 7541, section 4.2).
+    owes_table_size: bool,
     streams: BTreeMap<StreamId, Stream>,
     /// The streams with output that was not written yet.
     ready: BTreeSet<StreamId>,
@@ -153,6 +155,7 @@ impl Http2 {
         frame::write(frame::WINDOW_UPDATE, 0, 0, &more.to_be_bytes(), output);
         Http2 {
             decoder: Decoder::default(),
+            owes_table_size: false,
             streams: BTreeMap::new(),
             ready: BTreeSet::new(),
             next: StreamId(0),
@@ -357,8 +360,8 @@ impl Http2 {
         Ok(())
     }
 
-    /// Applies and acknowledges a SETTINGS frame. Only the initial window matters: responses never push, use
-    /// no dynamic table, and have frames of at most the default size.
+    /// Applies and acknowledges a SETTINGS frame. Most settings do not matter: responses never push, use no
+    /// dynamic table, and have frames of at most the default size.
     fn receive_settings(&mut self, frame: Frame<'_>, output: &mut Vec<u8>) -> Result<(), Invalid> {
         let (settings, rest) = frame.payload.as_chunks::<6>();
         if !rest.is_empty() || frame.has(frame::ACK) && !settings.is_empty() {
@@ -369,6 +372,7 @@ impl Http2 {
         }
         for [name @ .., a, b, c, d] in settings {
             let value = i64::from(u32::from_be_bytes([*a, *b, *c, *d]));
+            self.owes_table_size |= u16::from_be_bytes(*name) == frame::HEADER_TABLE_SIZE;
             if u16::from_be_bytes(*name) == frame::INITIAL_WINDOW_SIZE {
                 if value > WINDOW_MAX {
                     return Err(Invalid(ErrorCode::FlowControlError, "the initial window is too large"));
@@ -433,7 +437,7 @@ impl Http2 {
         let Some(stream) = self.streams.get(&id) else { return };
         if !stream.is_reset {
             let flags = frame::END_HEADERS | if is_end { frame::END_STREAM } else { 0 };
-            write_block(id, flags, &encode(fields), output);
+            self.write_block(id, flags, &encode(fields), output);
         }
         if is_end {
             self.finish(id, output);
@@ -537,11 +541,25 @@ impl Http2 {
         stream.mark_written(count);
         if is_rest && let Some(ending) = stream.ending.take() {
             if !is_end {
-                write_block(id, frame::END_HEADERS | frame::END_STREAM, &ending, output);
+                self.write_block(id, frame::END_HEADERS | frame::END_STREAM, &ending, output);
             }
             self.finish(id, output);
         }
         true
+    }
+
+    /// Writes a header block. It fits into one frame, because responses have few fields.
+    fn write_block(&mut self, id: StreamId, flags: u8, block: &[u8], output: &mut Vec<u8>) {
+        if mem::take(&mut self.owes_table_size) {
+            return frame::write(
+                frame::HEADERS,
+                flags,
+                id.0,
+                &[&[hpack::EMPTY_TABLE], block].concat(),
+                output,
+            );
+        }
+        frame::write(frame::HEADERS, flags, id.0, block, output);
     }
 
     /// Whether all responses that are complete were written. A node that shuts down waits for this, but not
@@ -592,11 +610,6 @@ fn encode(fields: &[(&str, &str)]) -> Vec<u8> {
     let mut block = Vec::new();
     fields.iter().for_each(|(name, value)| hpack::encode(name, value, &mut block));
     block
-}
-
-/// Writes a header block. It fits into one frame, because responses have few fields.
-fn write_block(id: StreamId, flags: u8, block: &[u8], output: &mut Vec<u8>) {
-    frame::write(frame::HEADERS, flags, id.0, block, output);
 }
 
 fn write_reset(id: StreamId, code: ErrorCode, output: &mut Vec<u8>) {
@@ -671,6 +684,18 @@ mod tests {
         let ending = frame::END_HEADERS | frame::END_STREAM;
         assert_eq!(frames(&mut output), [(1, 4, 1, 1), (0, 0, 1, 4), (1, ending, 1, 15)]);
         assert_eq!((connection.streams.len(), connection.is_flushed(), connection.buffered()), (0, true, 0));
+    }
+
+    #[test]
+    fn the_first_header_block_after_a_new_limit_for_the_table_has_its_size() {
+        let (mut connection, mut output) = opened();
+        let limit = frame(frame::SETTINGS, 0, 0, b"\0\x01\0\0\0\0");
+        receive(&mut connection, &[limit, head(1, 1), head(3, 1)].concat(), &mut output).expect("valid");
+        for (stream, block) in [(1, &b"\x20\x88"[..]), (3, b"\x88")] {
+            output.clear();
+            connection.respond(StreamId(stream), &[(":status", "200")], true, &mut output);
+            assert_eq!(output[HEAD_BYTES..], *block);
+        }
     }
 
     #[test]

@@ -28,6 +28,7 @@ pub(super) const PADDED: u8 = 8;
 pub(super) const PRIORITIZED: u8 = 0x20;
 
 // Settings.
+pub(super) const HEADER_TABLE_SIZE: u16 = 1;
 pub(super) const MAX_CONCURRENT_STREAMS: u16 = 3;
 pub(super) const INITIAL_WINDOW_SIZE: u16 = 4;
 pub(super) const MAX_HEADER_LIST_SIZE: u16 = 6;

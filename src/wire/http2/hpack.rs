@@ -211,6 +211,9 @@ fn text(input: &mut &[u8]) -> Result<String, DecodeError> {
         .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned()))
 }
 
+/// At the start of a header block: the size of the dynamic table is now 0.
+pub(super) const EMPTY_TABLE: u8 = 0x20;
+
 /// Appends a field to a header block, without compression, so that it does not depend on other blocks.
 pub(super) fn encode(name: &str, value: &str, block: &mut Vec<u8>) {
     if let Some(index) = STATIC_FIELDS.iter().position(|known| *known == (name, value)) {

@@ -1,10 +1,11 @@
 //! Counts how many parts of large values commands change or free. The simulator derives from it how long they
-//! take.
+//! take. Also counts what searches visit, so that tests can check how their cost grows.
 
 use std::cell::Cell;
 
 thread_local! {
     static STEPS: Cell<u64> = const { Cell::new(0) };
+    static VISITS: Cell<u64> = const { Cell::new(0) };
     static REMOVES_ONE_BY_ONE: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -16,6 +17,16 @@ pub fn count_step() {
 /// The steps on this thread since the last call.
 pub fn take_steps() -> u64 {
     STEPS.take()
+}
+
+/// Counts one visit: a search has looked at a key, a change or a watch.
+pub fn count_visit() {
+    VISITS.set(VISITS.get() + 1);
+}
+
+/// The visits on this thread since the last call.
+pub fn take_visits() -> u64 {
+    VISITS.take()
 }
 
 /// Injects a bug on this thread, or ends it: many elements are removed one by one, and not at once.

@@ -206,11 +206,6 @@ impl ClusterView<'_> {
         self.peers.etcd_url(member)
     }
 
-    /// The size of the log on the disk, in bytes.
-    pub fn log_bytes(&self) -> u64 {
-        self.shared.log_bytes
-    }
-
     /// Whether this node was removed from its cluster.
     pub fn is_removed(&self) -> bool {
         self.shared.is_removed

@@ -11,6 +11,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::ops::{Deref, Range};
+use std::sync::Arc;
 
 use quorate_base::inline::inline;
 use quorate_base::limits::VALUE_BYTES_MAX_V3;
@@ -33,6 +34,11 @@ enum Form {
         bytes: Vec<u8>,
         digest: u64,
     },
+    /// Like `Heap`, but clones share the data until one of them is changed.
+    Shared {
+        bytes: Arc<[u8]>,
+        digest: u64,
+    },
 }
 
 /// Data up to this size is stored inline.
@@ -45,10 +51,18 @@ impl Bytes {
     /// The size that counts for this value without its allocation: tag, length and the bytes fill five words.
     pub const OWN_BYTES: usize = quorate_base::portable::counted_size::<Bytes>(40);
 
+    /// A copy of the data whose clones need no further memory.
+    pub fn shared(bytes: &[u8]) -> Bytes {
+        if bytes.len() <= INLINE_BYTES_MAX {
+            return Bytes::from(bytes);
+        }
+        Bytes(Form::Shared { bytes: bytes.into(), digest: 0 })
+    }
+
     /// The size of the data outside of this value, in bytes; 0 if it is stored inline. Unused capacity does
     /// not count, because it can differ between nodes, and all nodes must calculate the same memory usage.
     pub(super) fn heap_bytes(&self) -> usize {
-        if let Form::Heap { bytes, .. } = &self.0 { bytes.len() } else { 0 }
+        if let Form::Inline { .. } = &self.0 { 0 } else { self.len() }
     }
 
     /// Whether the data has more than 1 MiB, so that its digest is the sum of the hashes of its chunks.
@@ -61,22 +75,32 @@ impl Bytes {
     /// into chunks.
     pub(super) fn update_digest(&mut self, of_all: impl FnOnce(&[u8]) -> u64) {
         let is_hashed_in_chunks = self.is_hashed_in_chunks();
-        if let Form::Heap { bytes, digest } = &mut self.0 {
-            if !is_hashed_in_chunks {
-                *digest = of_all(bytes);
-            } else if *digest == 0 {
-                *digest = hash_chunks(bytes, &(0..bytes.len().div_ceil(CHUNK_BYTES)));
-            }
+        let (bytes, digest): (&[u8], _) = match &mut self.0 {
+            Form::Inline { .. } => return,
+            Form::Heap { bytes, digest } => (bytes, digest),
+            Form::Shared { bytes, digest } => (bytes, digest),
+        };
+        if !is_hashed_in_chunks {
+            *digest = of_all(bytes);
+        } else if *digest == 0 {
+            *digest = hash_chunks(bytes, &(0..bytes.len().div_ceil(CHUNK_BYTES)));
         }
     }
 
     /// The digest that [`Bytes::update_digest`] has stored. `None` for inline data.
     pub(super) fn digest(&self) -> Option<u64> {
-        if let Form::Heap { digest, .. } = &self.0 { Some(*digest) } else { None }
+        if let Form::Heap { digest, .. } | Form::Shared { digest, .. } = &self.0 {
+            Some(*digest)
+        } else {
+            None
+        }
     }
 
     /// Changes the bytes in a range in place. If the data is shorter, zeros are appended first.
     pub fn write<R>(&mut self, range: Range<usize>, change: impl FnOnce(&mut [u8]) -> R) -> R {
+        if let Form::Shared { bytes, digest } = &self.0 {
+            self.0 = Form::Heap { bytes: bytes.to_vec(), digest: *digest };
+        }
         // The chunks to hash again. If the data grows, its last chunk changes, too.
         let changed = self.len().min(range.start) / CHUNK_BYTES..range.end.div_ceil(CHUNK_BYTES);
         // The digest without the changed chunks. `None` if it must be calculated again.
@@ -92,6 +116,7 @@ impl Bytes {
                 *digest = kept_digest.map_or(0, |kept| kept.wrapping_add(hash_chunks(bytes, &changed)));
                 result
             }
+            Form::Shared { .. } => unreachable!("the data was copied above"),
         }
     }
 
@@ -136,6 +161,7 @@ impl Deref for Bytes {
         match &self.0 {
             Form::Inline { length, bytes } => &bytes[..usize::from(*length)],
             Form::Heap { bytes, .. } => bytes,
+            Form::Shared { bytes, .. } => bytes,
         }
     }
 }
@@ -261,6 +287,10 @@ mod tests {
                 let range = start..start + random(20) + random(2) * random(CHUNK_BYTES);
                 plain.resize(plain.len().max(range.end), 0);
                 plain[range.clone()].fill(step);
+                if step % 10 == 9 {
+                    bytes = Bytes::shared(&bytes);
+                    bytes.update_digest(xxh3_64);
+                }
                 bytes.write(range, |bytes| bytes.fill(step));
                 assert_eq!(*bytes, *plain);
                 if step > 20 {
@@ -278,7 +308,7 @@ mod tests {
         let (mut bytes, mut reallocations) = (Bytes::from(vec![0; 1 << 20]), 0);
         let capacity = |bytes: &Bytes| match &bytes.0 {
             Form::Heap { bytes, .. } => bytes.capacity(),
-            Form::Inline { .. } => 0,
+            Form::Inline { .. } | Form::Shared { .. } => 0,
         };
         for _ in 0..20_000 {
             let (length, old_capacity) = (bytes.len(), capacity(&bytes));

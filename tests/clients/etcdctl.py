@@ -201,7 +201,7 @@ DIFFERENCES: dict[str, str] = {
     "member list": "started, node-",
     "member list -w table": "IS LEARNER",
     "member list -w fields": '"IsLearner" : false',
-    "endpoint status": "3.5.24",
+    "endpoint status": "3.6.99",
     "endpoint status --cluster -w fields": '"IsLearner" : false',
     "endpoint health --cluster": "is healthy",
     "defrag --cluster": "Finished defragmenting etcd member",

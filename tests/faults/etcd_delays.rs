@@ -92,6 +92,20 @@ fn a_watch_on_a_follower_gets_changes_at_once() {
 }
 
 #[test]
+fn progress_on_a_follower_includes_the_put_of_the_client() {
+    let nodes = quiet_nodes("etcd-follower-progress", 3);
+    let mut connection = GrpcConnection::open(port(&nodes, nodes.roles().1[0]));
+    without_delay("progress", |_| {
+        let create = encode(&[(1, Bytes(&encode(&[(1, Bytes(b"b"))])))]);
+        let stream = connection.begin("/etcdserverpb.Watch/Watch", &[create]);
+        assert_eq!(number(&connection.message(stream), 3), 1, "it is created");
+        let put = connection.call("/etcdserverpb.KV/Put", &[(1, Bytes(b"a"))]);
+        connection.send(stream, &encode(&[(3, Bytes(b""))]));
+        assert_eq!(number(list(&connection.message(stream), 1)[0], 3), number(list(&put, 1)[0], 3));
+    });
+}
+
+#[test]
 fn a_snapshot_is_sent_when_all_keys_were_visited() {
     let nodes = quiet_nodes("etcd-visited", 1);
     let mut client = nodes.client(1);

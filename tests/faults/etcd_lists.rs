@@ -188,3 +188,26 @@ fn many_large_requests_on_one_connection_are_all_answered() {
     let revisions = streams.into_iter().map(|stream| number(list(&connection.message(stream), 1)[0], 3));
     assert_eq!(revisions.max(), Some(101));
 }
+
+#[test]
+fn a_large_change_reaches_100_clients_that_read_one_after_the_other() {
+    let nodes = nodes("etcd-large-change", 1).started();
+    let request = encode(&[(1, Bytes(&encode(&[(1, Bytes(b"a"))])))]);
+    let mut watchers: Vec<_> = (0..100).map(|_| GrpcConnection::open(port(&nodes, 1))).collect();
+    for watcher in &mut watchers {
+        let stream = watcher.begin("/etcdserverpb.Watch/Watch", std::slice::from_ref(&request));
+        assert_eq!(number(&watcher.message(stream), 3), 1, "it is created");
+    }
+    let mut in_json = connect(&nodes, 1).stream("/v3/watch", &json!({"create_request": {"key": "YQ=="}}));
+    in_json.next().expect("it is created");
+    (0..3).for_each(|_| create(&nodes, "a", VALUE_BYTES));
+    for revision in 2..5 {
+        for watcher in watchers.iter_mut().rev() {
+            let message = watcher.message(1);
+            let key = list(list(&message, 11)[0], 2)[0];
+            assert_eq!((number(key, 3), list(key, 5)[0].len()), (revision, VALUE_BYTES));
+        }
+        let message = in_json.next().expect("a change");
+        assert_eq!(message["result"]["events"][0]["kv"]["mod_revision"], revision.to_string());
+    }
+}

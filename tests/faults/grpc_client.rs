@@ -107,6 +107,13 @@ impl GrpcConnection {
         stream
     }
 
+    /// Sends another short message on a stream.
+    pub(super) fn send(&mut self, stream: u32, message: &[u8]) {
+        let length = u32::try_from(message.len()).expect("a short message").to_be_bytes();
+        let bytes = frame(DATA, 0, stream, &[&[0][..], &length, message].concat());
+        self.socket.get_mut().write_all(&bytes).expect("the node reads");
+    }
+
     /// Begins `count` calls with the same long message. Like the client of Go, sends a frame of each in turn,
     /// as far as the node allows. Returns the streams.
     pub(super) fn begin_together(&mut self, path: &str, message: &[u8], count: usize) -> Vec<u32> {

@@ -1,10 +1,11 @@
 //! Checks requests before they are executed, with the rules and limits of etcd.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use quorate_base::limits::{KEY_BYTES_MAX, LIST_DEPTH_MAX, VALUE_BYTES_MAX};
-use quorate_store::Bytes;
 use quorate_store::etcd::{EtcdKeys, KeyRange, RangeEnd};
+use quorate_store::{Bytes, ClusterVersion};
 
 use super::requests::{EtcdError, EtcdRequest, Operation, Txn};
 
@@ -13,7 +14,10 @@ const PATH_OPERATIONS_MAX: usize = 128;
 
 /// Maximum number of operations and comparisons in a transaction, counting both branches at every level. The
 /// limit for each path is not enough: nested transactions can have very many paths.
-const TOTAL_OPERATIONS_MAX: usize = 4 * PATH_OPERATIONS_MAX;
+const TOTAL_OPERATIONS_MAX: usize = PATH_OPERATIONS_MAX * PATH_OPERATIONS_MAX;
+
+/// The same limit before cluster version 6, whose nodes need quadratic time for a transaction.
+const TOTAL_OPERATIONS_MAX_V5: usize = 4 * PATH_OPERATIONS_MAX;
 
 /// Maximum number of keys that a transaction visits. More would block the cluster for seconds.
 const VISITED_KEYS_MAX: usize = 1_000_000;
@@ -22,14 +26,27 @@ const VISITED_KEYS_MAX: usize = 1_000_000;
 /// able to decode it.
 const DEPTH_MAX: usize = LIST_DEPTH_MAX - 1;
 
-/// Checks the number of operations in a request, and the keys and values in it.
+/// Like [`check_for_version`], with the limits that hold in every cluster version.
 ///
 /// # Errors
 ///
 /// Why the request is rejected.
 pub fn check(request: &EtcdRequest) -> Result<(), EtcdError> {
+    check_for_version(request, ClusterVersion::V5)
+}
+
+/// Checks the number of operations in a request, and the keys and values in it.
+///
+/// # Errors
+///
+/// Why the request is rejected.
+pub fn check_for_version(request: &EtcdRequest, version: ClusterVersion) -> Result<(), EtcdError> {
+    let count_max =
+        if version >= ClusterVersion::V6 { TOTAL_OPERATIONS_MAX } else { TOTAL_OPERATIONS_MAX_V5 };
     match request {
-        EtcdRequest::Keys(operation) if count(operation) > TOTAL_OPERATIONS_MAX => {
+        EtcdRequest::Keys(operation)
+            if count(operation) > count_max || count_past_ranges(operation) > TOTAL_OPERATIONS_MAX_V5 =>
+        {
             Err(EtcdError::TooManyOperations)
         }
         EtcdRequest::Keys(operation) => check_operation(operation, PATH_OPERATIONS_MAX, DEPTH_MAX),
@@ -41,6 +58,17 @@ pub fn check(request: &EtcdRequest) -> Result<(), EtcdError> {
 fn count(operation: &Operation) -> usize {
     let Operation::Txn(txn) = operation else { return 1 };
     1 + txn.compare.len() + txn.success.iter().chain(&txn.failure).map(count).sum::<usize>()
+}
+
+/// The number of reads of several keys at an old revision. Each can visit many keys that no longer exist.
+fn count_past_ranges(operation: &Operation) -> usize {
+    match operation {
+        Operation::Range(request) => {
+            usize::from(request.revision > 0 && request.range.end != RangeEnd::Single)
+        }
+        Operation::Txn(txn) => txn.success.iter().chain(&txn.failure).map(count_past_ranges).sum(),
+        Operation::Put(_) | Operation::Delete(_) => 0,
+    }
 }
 
 /// Checks that a transaction would not visit too many of the present keys, which would take too long.
@@ -77,7 +105,7 @@ fn visited(keys: &EtcdKeys, operation: &Operation, deleted: &mut usize) -> usize
         }
         Operation::Range(request) => {
             let count = count_in(keys, &request.range);
-            // For a past revision, all keys are copied first, whatever the limit is.
+            // For a past revision, the keys that were created later are visited, too.
             if request.revision > 0 || request.needs_all() {
                 count
             } else if request.count_only {
@@ -149,19 +177,42 @@ fn check_key(key: &Bytes) -> Result<(), EtcdError> {
 #[derive(Default)]
 struct Changes<'a> {
     puts: BTreeSet<&'a [u8]>,
-    deletes: Vec<&'a KeyRange>,
+    /// The start and the end of the deleted ranges, which do not overlap.
+    deletes: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl<'a> Changes<'a> {
     /// Adds a put. Fails if another operation puts or deletes the same key.
     fn put(&mut self, key: &'a [u8]) -> Result<(), EtcdError> {
-        // As in etcd, deleted ranges without an end are not checked.
-        let is_deleted = |range: &&KeyRange| range.end != RangeEnd::Unbounded && range.contains(key);
-        if self.deletes.iter().any(is_deleted) || !self.puts.insert(key) {
+        let before = self.deletes.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
+        if before.is_some_and(|(_, end)| *key < **end) || !self.puts.insert(key) {
             return Err(EtcdError::DuplicateKey);
         }
         Ok(())
     }
+
+    /// Adds a deleted range, and joins it with those that it overlaps.
+    fn delete(&mut self, (mut start, mut end): (Vec<u8>, Vec<u8>)) {
+        while let Some((other, other_end)) = self.deletes.range::<Vec<u8>, _>(..&end).next_back()
+            && start < *other_end
+        {
+            let other = other.clone();
+            end = end.max(other_end.clone());
+            self.deletes.remove(&other);
+            start = start.min(other);
+        }
+        self.deletes.insert(start, end);
+    }
+}
+
+/// The start and the end of a deleted range. As in etcd, ranges without an end are not checked.
+fn checked_bounds(range: &KeyRange) -> Option<(Vec<u8>, Vec<u8>)> {
+    let end = match &range.end {
+        RangeEnd::Single => [&range.start, &[0][..]].concat(),
+        RangeEnd::Before(end) if *end > range.start => end.to_vec(),
+        RangeEnd::Before(_) | RangeEnd::Unbounded => return None,
+    };
+    Some((range.start.to_vec(), end))
 }
 
 /// Checks that the operations of a transaction put no key twice, and delete no key that they put. Returns the
@@ -171,7 +222,7 @@ fn changes(operations: &[Operation]) -> Result<Changes<'_>, EtcdError> {
     // Collect the deletions first, because `Changes::put` compares each key with them.
     for operation in operations {
         if let Operation::Delete(request) = operation {
-            all.deletes.push(&request.range);
+            checked_bounds(&request.range).into_iter().for_each(|range| all.delete(range));
         }
     }
     for operation in operations {
@@ -185,8 +236,7 @@ fn changes(operations: &[Operation]) -> Result<Changes<'_>, EtcdError> {
                 }
                 all.put(key)?;
             }
-            all.deletes.extend(success.deletes);
-            all.deletes.extend(failure.deletes);
+            success.deletes.into_iter().chain(failure.deletes).for_each(|range| all.delete(range));
         }
     }
     for operation in operations {

@@ -148,8 +148,13 @@ fn time_to_live(
     Ok(EtcdResponse::TimeToLive(id, Some((remaining_seconds, lease.seconds)), keys))
 }
 
-/// Deletes the history before a revision.
+/// Deletes the history before a revision, which can be a negative number in two's complement.
 fn compact(space: &mut Keyspace, revision: u64) -> Result<EtcdResponse, EtcdError> {
+    if space.version() >= ClusterVersion::V6 && revision.cast_signed() <= 0 {
+        // Before the first compaction, the compacted revision of etcd is -1.
+        let is_first = revision == 0 && etcd(space).history().compacted() == 0;
+        return if is_first { Ok(EtcdResponse::Done) } else { Err(EtcdError::Compacted) };
+    }
     let etcd = space.etcd_mut().expect("it was enabled");
     if revision > etcd.revision() {
         return Err(EtcdError::FutureRevision);
@@ -233,7 +238,7 @@ impl<'a> Step<'a> {
                 if request.prev_kv {
                     room.reserve_all(space, etcd(space), &KeyRange::single(request.key.clone()), changes)?;
                 }
-                changes.puts.push(request);
+                changes.puts.insert(&request.key, request);
             }
             Step::Txn(_, steps) => steps.iter().try_for_each(|step| step.check(space, changes, room))?,
         }
@@ -287,7 +292,7 @@ fn put(space: &mut Keyspace, request: &PutRequest) -> EtcdResponse {
     let mut old = previous(space, &KeyRange::single(key.clone()), *prev_kv);
     let lease =
         if *keeps_lease { etcd(space).version(key).and_then(|version| version.lease) } else { *lease };
-    let value = Object::from(range::new_value(space, request));
+    let value = Object::String(Bytes::shared(range::new_value(space, request)));
     space.put(Key::new(key), value, Expiry::Never);
     space.record_etcd_changes(lease);
     EtcdResponse::Put(etcd(space).revision(), old.pop())

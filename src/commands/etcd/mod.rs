@@ -33,7 +33,7 @@ mod selection;
 #[cfg(test)]
 mod tests;
 
-pub use check::{check, check_duration};
+pub use check::{check, check_duration, check_for_version};
 pub use command::{command, execute_lease_request, renewals_command};
 pub use permissions::allows_watch;
 use quorate_base::codec;
@@ -116,9 +116,8 @@ fn read(store: &Store, invocation: &Invocation<'_>) -> Outcome {
 /// Whether a request may need more memory, because it puts keys. As in etcd, this is also so for a
 /// transaction that may put keys only under a condition.
 fn may_grow(invocation: &Invocation<'_>) -> bool {
-    // `accesses` returns the name `set` only for puts. With `None`, it omits the keys of leases, which do not
-    // matter here.
-    decode(invocation).is_ok_and(|request| request.accesses(None).iter().any(|(name, _)| *name == "set"))
+    // `accesses` returns the name `set` only for puts.
+    decode(invocation).is_ok_and(|request| request.accesses().ranges.iter().any(|(name, _)| *name == "set"))
 }
 
 fn encode(reply: &EtcdReply) -> Value {

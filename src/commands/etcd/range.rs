@@ -1,11 +1,11 @@
 //! Reads keys, as they are now or as they were at an earlier revision.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_base::limits::{ETCD_READ_BYTES_MAX, ETCD_RESPONSE_BYTES_MAX};
 use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion};
-use quorate_store::{Key, Keyspace};
+use quorate_store::{Bytes, Key, Keyspace};
 
 use super::requests::{EtcdError, EtcdResponse, PutRequest, RangeRequest, SortTarget};
 
@@ -15,7 +15,8 @@ pub(super) struct Room(usize);
 /// The changes that the earlier operations of a transaction will make when they are executed.
 #[derive(Default)]
 pub(super) struct Changes<'a> {
-    pub(super) puts: Vec<&'a PutRequest>,
+    /// The puts by their keys.
+    pub(super) puts: BTreeMap<&'a Bytes, &'a PutRequest>,
     /// The number of keys that will be deleted.
     pub(super) deleted: usize,
 }
@@ -105,8 +106,7 @@ impl Room {
 impl<'a> Changes<'a> {
     /// Removes the keys from `found` to which the changes give new values.
     fn without_puts<'b>(&self, found: impl Iterator<Item = Found<'b>>) -> impl Iterator<Item = Found<'b>> {
-        let put: BTreeSet<&[u8]> = self.puts.iter().map(|put| &*put.key).collect();
-        found.filter(move |found| !put.contains(found.key))
+        found.filter(|found| !self.puts.contains_key(&Bytes::from(found.key)))
     }
 
     /// The keys in a range to which the changes give new values, with these values.
@@ -114,7 +114,7 @@ impl<'a> Changes<'a> {
     where
         'a: 'b,
     {
-        let puts = self.puts.iter().filter(|put| range.contains(&put.key));
+        let puts = self.puts.range::<Bytes, _>(range.bounds()).map(|(_, put)| *put);
         puts.map(|put| Found { key: &put.key, version: KeyVersion::default(), value: new_value(space, put) })
     }
 }
@@ -169,25 +169,23 @@ pub(super) fn read(
 ) -> Result<EtcdResponse, EtcdError> {
     check_revision(etcd, request.revision)?;
     let limit = request.limit();
-    let is_past = is_past(etcd, request.revision);
-    let (mut found, count) = if is_past {
-        let found = past(space, etcd, &request.range, request.revision);
-        let count = found.len();
-        (found, count)
+    // One more key than the limit shows whether there are more. As in etcd, the limit applies before sorting
+    // if the request has a sort target but no sort order.
+    let wanted = if request.needs_all() { usize::MAX } else { limit.saturating_add(1) };
+    let wanted = if request.count_only { 0 } else { wanted };
+    let (mut found, count): (Vec<Found<'_>>, _) = if is_past(etcd, request.revision) {
+        let keys = etcd.range_at(&request.range, request.revision).take(wanted);
+        let found = keys.map(|(key, version, old)| Found {
+            key,
+            version,
+            value: old.unwrap_or_else(|| value(space, key)),
+        });
+        (found.collect(), etcd.count_at(&request.range, request.revision))
     } else {
         let keys = present(space, etcd, &request.range);
         let count = keys.len();
-        // One more key than the limit shows whether there are more. As in etcd, the limit applies before
-        // sorting if the request has a sort target but no sort order.
-        let wanted = if request.needs_all() { count } else { limit.saturating_add(1) };
-        let wanted = if request.count_only { 0 } else { wanted };
         (keys.take(wanted).collect(), count)
     };
-    if request.count_only {
-        found.clear();
-    } else if is_past && !request.needs_all() {
-        found.truncate(limit.saturating_add(1));
-    }
     found.retain(|found| request.includes(found.version));
     request.sort(&mut found, |found| (found.version, found.value));
     let has_more = found.len() > limit;
@@ -199,19 +197,6 @@ pub(super) fn read(
     let keys = found.iter().map(Found::copy).collect();
     let count = u64::try_from(count).expect("a count fits in 64 bits");
     Ok(EtcdResponse::Range { keys, has_more, count, revision: etcd.revision() })
-}
-
-/// The keys in a range at an earlier revision: the present ones, with all later changes undone.
-fn past<'a>(space: &'a Keyspace, etcd: &'a EtcdKeys, range: &KeyRange, revision: u64) -> Vec<Found<'a>> {
-    let present = etcd.range(range).map(|(key, version)| (key, (version, value(space, key))));
-    let mut keys: BTreeMap<&[u8], (KeyVersion, &[u8])> = present.collect();
-    for change in etcd.history().since(revision + 1).rev().filter(|change| range.contains(&change.key)) {
-        match &change.old {
-            Some(old) => drop(keys.insert(&change.key, (old.version, &old.value))),
-            None => drop(keys.remove(&*change.key)),
-        }
-    }
-    keys.into_iter().map(|(key, (version, value))| Found { key, version, value }).collect()
 }
 
 impl Found<'_> {

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion, LeaseId, RangeEnd};
+use quorate_store::etcd::{KeyRange, KeyValue, KeyVersion, LeaseId};
 use quorate_store::{Bytes, ClusterVersion};
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub enum EtcdRequest {
     /// Reads or changes keys.
     Keys(Operation),
-    /// Deletes the history before this revision.
+    /// Deletes the history before this revision, which can be a negative number in two's complement.
     Compact(u64),
     /// Creates a lease with this id, or with a free one, which lasts for this number of seconds.
     Grant(Option<LeaseId>, u64),
@@ -236,26 +236,29 @@ impl EtcdRequest {
         }
     }
 
-    /// The ranges of keys that the request accesses, each with the Redis command that needs the same
-    /// permission. `etcd` is needed to find the keys of leases.
-    pub(super) fn accesses(&self, etcd: Option<&EtcdKeys>) -> Vec<(&'static str, KeyRange)> {
-        let (mut accesses, mut leases) = (Vec::new(), BTreeSet::new());
+    /// The keys that the request accesses.
+    pub(super) fn accesses(&self) -> Accesses {
+        let mut accesses = Accesses::default();
         match self {
-            EtcdRequest::Keys(operation) => operation.add_accesses(&mut accesses, &mut leases),
-            // Compaction removes the history of all keys.
-            EtcdRequest::Compact(_) => {
-                accesses.push(("del", KeyRange { start: Bytes::default(), end: RangeEnd::Unbounded }));
+            EtcdRequest::Keys(operation) => {
+                operation.add_accesses(&mut accesses.ranges, &mut accesses.leases);
             }
-            EtcdRequest::Revoke(lease) => drop(leases.insert(("del", *lease))),
-            EtcdRequest::TimeToLive(lease, true) => drop(leases.insert(("get", *lease))),
+            // Compaction removes the history of all keys.
+            EtcdRequest::Compact(_) => accesses.ranges.push(("del", KeyRange::all())),
+            EtcdRequest::Revoke(lease) => drop(accesses.leases.insert(("del", *lease))),
+            EtcdRequest::TimeToLive(lease, true) => drop(accesses.leases.insert(("get", *lease))),
             _ => {}
-        }
-        for (name, lease) in leases {
-            let keys = etcd.into_iter().flat_map(|etcd| etcd.keys_of(lease));
-            accesses.extend(keys.map(|key| (name, KeyRange::single(key.clone()))));
         }
         accesses
     }
+}
+
+/// The keys that a request accesses, each with the Redis command that needs the same permission.
+#[derive(Default)]
+pub(super) struct Accesses {
+    pub(super) ranges: Vec<(&'static str, KeyRange)>,
+    /// The request accesses all keys of these leases.
+    pub(super) leases: BTreeSet<(&'static str, LeaseId)>,
 }
 
 impl Operation {

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use quorate_base::limits::ETCD_LIST_KEYS_MAX;
 use quorate_store::Keyspace;
-use quorate_store::etcd::{EtcdKeys, KeyVersion, KeysAtRevision};
+use quorate_store::etcd::{EtcdKeys, KeyRange, KeyVersion, KeysAtRevision, RangeEnd};
 
 use super::range::{
     METADATA_BYTES, {self},
@@ -43,14 +43,13 @@ impl Selection {
     pub fn new(etcd: &EtcdKeys, request: RangeRequest) -> Result<Selection, EtcdError> {
         range::check_revision(etcd, request.revision)?;
         let revision = if request.revision == 0 { etcd.revision() } else { request.revision };
-        let keys = KeysAtRevision::of_range(etcd, request.range.clone(), revision);
-        let mut unvisited = keys.positions();
-        let count = unvisited.len();
+        let keys = KeysAtRevision::of_range(etcd, needed_range(etcd, &request, revision), revision);
+        let (mut unvisited, count) = (keys.positions(), etcd.count_at(&request.range, revision));
         if request.count_only {
             unvisited.end = unvisited.start;
         } else if !request.needs_all() {
             // One more key than the limit shows whether there are more.
-            unvisited.end = unvisited.start + count.min(request.limit().saturating_add(1));
+            unvisited.end = unvisited.start + unvisited.len().min(request.limit().saturating_add(1));
         }
         Ok(Selection {
             request,
@@ -142,6 +141,17 @@ impl Selection {
     /// The memory that the selection needs in addition to the store, in bytes.
     pub fn size(&self) -> usize {
         self.keys.size() + self.selected.len() * size_of::<usize>()
+    }
+}
+
+/// The part of a request's range that contains its result. At an old revision, only the later changes of
+/// these keys must be undone.
+fn needed_range(etcd: &EtcdKeys, request: &RangeRequest, revision: u64) -> KeyRange {
+    let is_page = revision < etcd.revision() && request.limit > 0 && !request.needs_all();
+    let after_page = || etcd.range_at(&request.range, revision).nth(request.limit().saturating_add(1));
+    match is_page.then(after_page).flatten() {
+        Some((key, ..)) => KeyRange { start: request.range.start.clone(), end: RangeEnd::Before(key.into()) },
+        None => request.range.clone(),
     }
 }
 

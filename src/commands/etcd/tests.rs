@@ -2,6 +2,7 @@
 
 use quorate_base::limits::ETCD_HISTORY_CHANGES_MAX;
 use quorate_base::prng::Prng;
+use quorate_base::work;
 use quorate_store::etcd::{Change, KeyRange, KeyValue, LeaseId, LoggedRenewals, RangeEnd, Renewals};
 use quorate_store::{Bytes, ClusterTime, ClusterVersion, Keyspace, Restorer, Store};
 
@@ -291,6 +292,9 @@ fn the_size_of_a_transaction_and_of_the_keys_of_a_lease_is_limited() {
     let request = |inner| EtcdRequest::Keys(txn(vec![txn(reads(100)); inner]));
     assert_eq!(check(&request(5)), Ok(()));
     assert_eq!(check(&request(6)), Err(EtcdError::TooManyOperations), "600 reads in total");
+    assert_eq!(check_for_version(&request(28), ClusterVersion::V6), Ok(()));
+    let three_levels = EtcdRequest::Keys(txn(vec![txn(vec![txn(reads(40)); 40]); 40]));
+    assert_eq!(check_for_version(&three_levels, ClusterVersion::V6), Err(EtcdError::TooManyOperations));
     let lease = LeaseId(7);
     cluster.request(&EtcdRequest::Grant(Some(lease), 60)).expect("it is free");
     for number in 0..100 {
@@ -453,4 +457,130 @@ fn a_selection_in_steps_has_the_result_of_a_read_although_the_keys_change() {
         let expected = cluster.request(&EtcdRequest::Keys(Operation::Range(request.clone())));
         assert_eq!(Ok(select(&mut cluster, request.clone(), &mut change)), expected, "{request:?}");
     }
+}
+
+#[test]
+fn a_transaction_cannot_put_a_key_in_one_of_its_deleted_ranges() {
+    let mut prng = Prng::new(1);
+    for _ in 0..2_000 {
+        let mut key = || Bytes::from(prng.below(30).to_string());
+        let mut ranges: Vec<_> =
+            (0..4).map(|_| KeyRange { start: key(), end: RangeEnd::Before(key()) }).collect();
+        ranges.push(KeyRange::single(key()));
+        let put = PutRequest { key: key(), value: None, lease: None, keeps_lease: false, prev_kv: false };
+        let is_deleted = ranges.iter().any(|range| range.contains(&put.key));
+        let deletes =
+            ranges.into_iter().map(|range| Operation::Delete(DeleteRequest { range, prev_kv: false }));
+        let txn = Txn { success: deletes.chain([Operation::Put(put)]).collect(), ..Txn::default() };
+        let request = EtcdRequest::Keys(Operation::Txn(txn));
+        assert_eq!(check(&request), if is_deleted { Err(EtcdError::DuplicateKey) } else { Ok(()) });
+    }
+}
+
+#[test]
+fn revision_0_can_be_compacted_from_version_6_on() {
+    for (version, result) in
+        [(ClusterVersion::V5, Err(EtcdError::Compacted)), (ClusterVersion::V6, Ok(EtcdResponse::Done))]
+    {
+        let mut cluster = Cluster::default();
+        cluster.store.activate(version);
+        assert_eq!(cluster.request(&EtcdRequest::Compact(0)), result);
+        assert_eq!(cluster.request(&EtcdRequest::Compact(1)), Ok(EtcdResponse::Done));
+        assert_eq!(cluster.request(&EtcdRequest::Compact(0)), Err(EtcdError::Compacted));
+    }
+}
+
+#[test]
+fn a_put_on_a_lease_does_not_check_each_of_its_keys() {
+    let mut cluster = Cluster::default();
+    cluster.request(&EtcdRequest::Grant(Some(LEASE), 10)).expect("a lease");
+    cluster.apply(&Batch::one(&["acl|setuser", "u", "on", ">x", "+set", "~a/*", "~c/*", "~?", "%R~*"]));
+    let mut visits = Vec::new();
+    for number in 0..1_000 {
+        work::take_visits();
+        assert!(cluster.allows("u", &put(&format!("{}/{number}", ["a", "c"][number % 2]), Some(LEASE))));
+        visits.push(work::take_visits());
+    }
+    assert_eq!(visits[999], visits[9]);
+    // These keys follow directly after the prefix.
+    for (key, is_allowed) in [("b", true), ("a0", false)] {
+        cluster.put(key, "", Some(LEASE)).expect("it exists");
+        assert_eq!(cluster.allows("u", &put("a/1", Some(LEASE))), is_allowed, "{key}");
+    }
+}
+
+#[test]
+fn the_history_shares_values_with_the_store_and_counts_for_its_size() {
+    let mut cluster = Cluster::default();
+    (0..3).for_each(|digit| drop(cluster.put("a", &digit.to_string().repeat(10_000), None)));
+    let address = |found: &Option<KeyValue>| found.as_ref().map(|found| found.value.as_ptr());
+    let changes = cluster.changes();
+    assert_eq!(address(&changes[1].old), address(&changes[0].new));
+    assert_eq!(address(&changes[2].new), Some(range::value(cluster.space(), b"a").as_ptr()));
+    assert_eq!(cluster.space().etcd_size() / 10_000, 3);
+    cluster.redis(&["setrange", "a", "0", "x"]);
+    assert_eq!(cluster.changes()[2].new.as_ref().map(|new| new.value[0]), Some(b'2'));
+    cluster.put("b", "", None).expect("no lease");
+    cluster.request(&EtcdRequest::Compact(6)).expect("a known revision");
+    assert_eq!(cluster.space().etcd_size() / 10_000, 1);
+}
+
+#[test]
+fn a_read_of_an_old_revision_returns_what_a_read_returned_then() {
+    let (mut cluster, mut prng, mut earlier) = (Cluster::default(), Prng::new(1), Vec::new());
+    let read = |cluster: &mut Cluster, request: RangeRequest| match cluster
+        .request(&EtcdRequest::Keys(Operation::Range(request)))
+    {
+        Ok(EtcdResponse::Range { keys, has_more, count, .. }) => (keys, has_more, count),
+        other => panic!("{other:?}"),
+    };
+    cluster.put("a", "", None).expect("no lease");
+    for step in 0..9_000 {
+        let [key, start, end] = [(); 3].map(|()| prng.below(300).to_string());
+        let (set, delete) = (["set", &*key, &*start], ["del", &*key]);
+        cluster.redis(if prng.chance(400) { &delete } else { &set });
+        let revision = cluster.space().etcd().expect("it was enabled").revision();
+        if step % 20 == 0 {
+            let ends = [RangeEnd::Single, RangeEnd::Unbounded, RangeEnd::Before(end.into())];
+            let request = RangeRequest { limit: prng.below(9), ..range(&start, ends[step / 20 % 3].clone()) };
+            earlier.push((RangeRequest { revision, ..request.clone() }, read(&mut cluster, request)));
+        }
+        if step % 1_500 == 1_499 {
+            let compacted = earlier[earlier.len() / 5].0.revision;
+            cluster.request(&EtcdRequest::Compact(compacted)).expect("a known revision");
+            earlier.retain(|(request, _)| request.revision >= compacted);
+            for (request, expected) in &earlier {
+                assert_eq!(read(&mut cluster, request.clone()), *expected, "{request:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_page_at_an_old_revision_does_not_visit_all_keys_or_later_changes() {
+    let visits = [4, 40].map(|thousands| {
+        let mut cluster = Cluster::default();
+        cluster.store.activate(ClusterVersion::V6);
+        cluster.request(&EtcdRequest::Leases).expect("a list");
+        let mut set = |suffix: &str| {
+            for thousand in 0..thousands {
+                let keys: String =
+                    (0..1_024).map(|key| format!(" {thousand:02}/{key:04}{suffix} 1")).collect();
+                cluster.redis(&format!("mset{keys}").split(' ').collect::<Vec<_>>());
+            }
+        };
+        // All keys change afterwards, and as many are created between them.
+        ["", "", "+"].into_iter().for_each(&mut set);
+        let request =
+            RangeRequest { limit: 500, revision: 1 + thousands, ..range("01", RangeEnd::Unbounded) };
+        work::take_visits();
+        let response = cluster.request(&EtcdRequest::Keys(Operation::Range(request.clone())));
+        assert!(
+            matches!(response, Ok(EtcdResponse::Range { count, .. }) if count == (thousands - 1) * 1_024)
+        );
+        let visits = work::take_visits();
+        assert_eq!(Ok(select(&mut cluster, request, |_| {})), response);
+        [visits, work::take_visits()]
+    });
+    assert!((0..2).all(|kind| visits[1][kind] * 2 <= visits[0][kind] * 3), "{visits:?}");
 }

@@ -19,14 +19,17 @@ use super::large_lists::LargeList;
 use super::lists::List;
 use super::locks::{Acquisition, Observation, Step};
 use super::message::{Encoding, Object};
+use super::outbox::{Message, Outbox};
 use super::snapshot::Snapshot;
+use super::watch_index::Place;
 use super::watches::Watches;
 
-/// A client that has more unread changes than this is slow: it gets the next ones when it has read them.
-const WATCH_OUTPUT_BYTES: usize = 256 << 10;
-
-/// The same limit for all streams of a connection together.
+/// Watches get no further output while the streams of their connection have more, in bytes.
 const STREAMS_OUTPUT_BYTES: usize = 16 << 20;
+
+/// A client that has more unread output than this is slow: it gets the next parts of a stream when it has
+/// read them.
+pub(super) const STREAM_OUTPUT_BYTES: usize = 256 << 10;
 
 /// What a call waits for.
 #[derive(Debug)]
@@ -121,6 +124,22 @@ impl Call {
             Call::InProgress(_, Kind::Lock(Step::Grant(wanted) | Step::Create(wanted), _)) => wanted.size(),
             Call::InProgress(..) | Call::Postponed(_) => 0,
         }
+    }
+
+    /// The size of the shared events that the call holds, in bytes.
+    pub(super) fn shared_bytes(&self) -> usize {
+        if let Call::Watching(watches, _) = self { watches.outbox.shared_bytes() } else { 0 }
+    }
+
+    /// Parks the call if it has nothing to do until a change concerns its watches. Returns whether it is
+    /// parked.
+    pub(super) fn park(&self, place: Place) -> bool {
+        matches!(self, Call::Watching(watches, _) if watches.park(place))
+    }
+
+    /// Whether it writes more when its client has read the previous output.
+    pub(super) fn awaits_room(&self) -> bool {
+        matches!(self, Call::Listing(_) | Call::Watching(..))
     }
 
     /// When it fails, unless this node has caught up until then.
@@ -281,7 +300,7 @@ impl Reply<'_> {
         }
     }
 
-    /// Writes the next part of the message after [`Reply::begin_body`].
+    /// Writes the next part of the message after [`Reply::begin_body`], or of an outbox.
     pub(super) fn write_body(&mut self, part: &[u8]) {
         match &mut self.wire {
             Wire::Http1(output) => output.extend_from_slice(part),
@@ -337,13 +356,33 @@ impl Reply<'_> {
         }
     }
 
-    /// Whether the client has read enough to get the next changes.
-    pub(super) fn has_room(&self) -> bool {
+    /// How much can be written until the stream has `limit` bytes of unsent output.
+    pub(super) fn room(&self, limit: usize) -> usize {
         match &self.wire {
-            Wire::Http1(output) => output.len() < WATCH_OUTPUT_BYTES,
-            Wire::Http2(http2, stream, _) => {
-                http2.unsent(*stream) < WATCH_OUTPUT_BYTES && http2.buffered() < STREAMS_OUTPUT_BYTES
-            }
+            Wire::Http1(output) => limit.saturating_sub(output.len()),
+            Wire::Http2(http2, ..) if http2.buffered() >= STREAMS_OUTPUT_BYTES => 0,
+            Wire::Http2(http2, stream, _) => limit.saturating_sub(http2.unsent(*stream)),
         }
+    }
+
+    /// Adds messages of a stream to its outbox, in the form in which [`Reply::write_body`] can write them.
+    pub(super) fn enqueue(&mut self, messages: Vec<Message>, outbox: &mut Outbox) {
+        self.begin();
+        for (start, rest) in messages.into_iter().map(Message::encode) {
+            let (length, mut head, mut end) = (start.len() + rest.len(), Vec::new(), Vec::new());
+            match self.wire {
+                // Some clients expect exactly one message in a chunk.
+                Wire::Http1(_) => (head, end) = (format!("{length:x}\r\n").into(), b"\r\n".into()),
+                Wire::Http2(..) if self.exchange.is_grpc => grpc::write_head(length, &mut head),
+                Wire::Http2(..) => {}
+            }
+            head.extend(start);
+            [head, rest, end].into_iter().for_each(|bytes| outbox.push(bytes));
+        }
+    }
+
+    /// Writes all that is in an outbox. Must be called before its stream ends.
+    pub(super) fn write_all(&mut self, outbox: &mut Outbox) {
+        outbox.write(usize::MAX, |bytes| self.write_body(bytes));
     }
 }

@@ -12,7 +12,9 @@ use quorate_wire::http::{PartialBody, Status, last_response};
 use quorate_wire::http2::{PREFACE, StreamId};
 
 use super::calls::{Call, Exchange, Reply, Wire};
+use super::outbox::SharedEvents;
 use super::session::Session;
+use super::watch_index::WatchIndex;
 
 /// Limits for the unsent output of a connection with HTTP/2, in bytes: responses are added up to the first
 /// one. Beyond the second one, nothing more is read, because the client may cause further output.
@@ -27,6 +29,10 @@ pub(crate) struct EtcdConnections {
     pub(super) busy: BTreeSet<ConnectionId>,
     /// Connections with watches.
     pub(super) watching: BTreeSet<ConnectionId>,
+    /// Those of them that are visited after every change, because not all their calls are parked.
+    pub(super) active: BTreeSet<ConnectionId>,
+    pub(super) index: WatchIndex,
+    pub(super) events: SharedEvents,
     /// The connections and streams of the requests with HTTP/2 that the cluster executes. Each of them has an
     /// id like a connection, by which the group identifies its client.
     pub(super) calls: BTreeMap<ConnectionId, (ConnectionId, StreamId)>,
@@ -39,7 +45,7 @@ pub(crate) struct EtcdConnections {
     /// The revisions at the last `Handler::deliver_changes`.
     pub(super) delivered: Revisions,
     /// The size of the buffers of all connections, in bytes.
-    pub(super) held: usize,
+    held: usize,
 }
 
 /// The revisions that decide whether clients with watches have to be sent something.
@@ -163,6 +169,7 @@ impl EtcdConnections {
         self.held -= connection.accounted;
         self.busy.remove(&id);
         self.watching.remove(&id);
+        self.active.remove(&id);
         Some(self.end_calls(connection.state))
     }
 
@@ -250,6 +257,11 @@ impl EtcdConnections {
         self.account(id);
     }
 
+    /// The memory of all connections, in bytes.
+    pub(super) fn used(&self) -> usize {
+        self.held + self.events.size()
+    }
+
     /// Updates `held` after a change of this connection.
     pub(super) fn account(&mut self, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id) {
@@ -287,13 +299,25 @@ impl EtcdConnections {
             if !connection.buffers.unsent().is_empty() {
                 unsent.push(id);
             }
-            if connection.has_request() || connection.wants_input() || connection.has_work() {
+            let is_active = connection.park(id);
+            if connection.has_request() || connection.wants_input() || connection.calls().any(Call::has_work)
+            {
                 self.busy.insert(id);
+            }
+            for (set, is_in) in
+                [(&mut self.active, is_active), (&mut self.watching, connection.is_watching())]
+            {
+                if is_in {
+                    set.insert(id);
+                } else {
+                    set.remove(&id);
+                }
             }
             self.account(id);
         }
-        while self.held > ETCD_BUFFERS_BYTES_MAX
-            && let Some((id, _)) = self.connections.iter().max_by_key(|(_, connection)| connection.accounted)
+        while self.used() > ETCD_BUFFERS_BYTES_MAX
+            && let Some((id, _)) =
+                self.connections.iter().max_by_key(|(_, it)| it.accounted + it.shared_bytes())
         {
             let id = *id;
             self.remove(id);
@@ -311,7 +335,8 @@ impl EtcdConnections {
             } else {
                 0
             };
-            let has_output = connection.buffers.unsent().len() + buffered > bytes_max;
+            let has_output =
+                connection.buffers.unsent().len() + buffered + connection.shared_bytes() > bytes_max;
             if std::mem::replace(&mut connection.is_stalled, has_output) && has_output {
                 stalled.push(*id);
             }
@@ -377,13 +402,30 @@ impl Connection {
         matches!(self.state, ConnectionState::Open) && !self.needs_input && self.buffers.unsent().is_empty()
     }
 
-    /// Whether a call must be continued in the next turn.
-    fn has_work(&self) -> bool {
-        match &self.state {
-            ConnectionState::Calling(_, call) => call.has_work(),
-            ConnectionState::Http2(session) => session.has_work(),
-            _ => false,
+    /// Its calls, except for parked streams of HTTP/2.
+    fn calls(&self) -> impl Iterator<Item = &Call> {
+        let (single, session) = match &self.state {
+            ConnectionState::Calling(_, call) => (Some(call), None),
+            ConnectionState::Http2(session) => (None, Some(session)),
+            _ => (None, None),
+        };
+        single.into_iter().chain(session.into_iter().flat_map(|session| session.active_calls()))
+    }
+
+    /// The size of the shared events that its calls hold, in bytes.
+    fn shared_bytes(&self) -> usize {
+        self.calls().map(Call::shared_bytes).sum()
+    }
+
+    /// Parks the calls that have nothing to do until a change concerns their watches. Returns whether other
+    /// calls wait for changes.
+    fn park(&mut self, id: ConnectionId) -> bool {
+        match &mut self.state {
+            ConnectionState::Calling(_, call) if call.park((id, None)) => return false,
+            ConnectionState::Http2(session) => session.park(id),
+            _ => {}
         }
+        self.calls().any(|call| !call.is_in_progress())
     }
 
     /// Whether the next bytes of the client are the beginning of HTTP/2. `None`: there are too few to tell.
@@ -449,7 +491,8 @@ impl Connection {
     fn awaited_room(&mut self) -> bool {
         let ConnectionState::Http2(session) = &self.state else { return true };
         self.buffers.free_empty();
-        std::mem::take(&mut self.was_full) || session.http2.buffered() > 0 || session.is_listing()
+        let has_more = session.http2.buffered() > 0 || session.active_calls().any(Call::awaits_room);
+        std::mem::take(&mut self.was_full) || has_more
     }
 
     /// Whether to close the connection: the client has closed its side, and no request is left to answer.

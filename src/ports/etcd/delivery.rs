@@ -1,15 +1,19 @@
 //! Delivers changes to the clients that wait for them: with watches, locks or elections.
 
+use std::collections::BTreeSet;
+
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{Access, AuthenticatedUser};
+use quorate_group::ConnectionId;
 use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue};
 use quorate_store::{Database, Key};
 use quorate_wire::resp::errors::{NO_LEADER, REMOVED};
 
-use super::calls::{Call, Reply};
-use super::connections::{Connection, Revisions};
+use super::calls::{Call, Reply, STREAM_OUTPUT_BYTES};
+use super::connections::{Connection, ConnectionState, Revisions};
 use super::failure::{Failure, UNAVAILABLE};
 use super::message::Requests;
+use super::outbox::Message;
 use super::responses;
 use super::snapshot::{Progress, Snapshot};
 use super::watches::Watches;
@@ -20,6 +24,11 @@ use crate::handler::Handler;
 /// them, if it has changed. kubeadm configures etcd with 5 s.
 const NOTIFICATION_INTERVAL: Span = Span::milliseconds(5_000);
 
+/// The unsent output of all watch streams together, in bytes. Each stream that is not parked gets the same
+/// share, but at least [`SHARE_BYTES_MIN`].
+const WATCHES_OUTPUT_BYTES: usize = 4 << 20;
+const SHARE_BYTES_MIN: usize = 2 << 10;
+
 impl Handler<'_> {
     /// Opens a stream of changes with the watches that `body` requests. Returns the call, unless the request
     /// has failed.
@@ -29,7 +38,7 @@ impl Handler<'_> {
         user: Option<AuthenticatedUser>,
         reply: &mut Reply<'_>,
     ) -> Option<Call> {
-        let mut watches = Watches::new(reply.form());
+        let mut watches = Watches::new(reply.form(), &self.index, self.events.clone());
         self.change_watches(&mut watches, body, user.as_ref(), reply);
         (!reply.exchange.has_ended).then_some(Call::Watching(watches, user))
     }
@@ -52,11 +61,11 @@ impl Handler<'_> {
                 .try_for_each(|fields| watches.handle(fields, revision, &header, may_watch, &mut messages))
         });
         match handled {
-            Ok(()) => {
-                reply.begin();
-                messages.into_iter().for_each(|message| reply.message(message));
+            Ok(()) => reply.enqueue(messages.into_iter().map(Message::from).collect(), &mut watches.outbox),
+            Err(failure) => {
+                reply.write_all(&mut watches.outbox);
+                reply.fail(&failure);
             }
-            Err(failure) => reply.fail(&failure),
         }
     }
 
@@ -85,11 +94,12 @@ impl Handler<'_> {
         if etcd.delivered == delivered && !must_end_all && !must_notify && !may_be_late && !has_admitted {
             return;
         }
-        // Many watchers make a node busy, so that it does not spin before it sleeps.
-        self.cluster.count_activity(etcd.watching.len());
         let have_users_changed = etcd.delivered.users != users;
+        let concerned = self.unpark(etcd, must_end_all || must_notify || have_users_changed);
+        // Many watchers make a node busy, so that it does not spin before it sleeps.
+        self.cluster.count_activity(concerned.len());
         let mut next_deadline = None;
-        for id in etcd.watching.clone() {
+        for id in concerned {
             // `end_turn` may have closed the connection, because all connections together hold too much
             // memory.
             let Some(connection) = etcd.connections.get_mut(&id) else { continue };
@@ -111,7 +121,12 @@ impl Handler<'_> {
                     None
                 };
                 match failure {
-                    Some(failure) => reply.fail(&failure),
+                    Some(failure) => {
+                        if let Call::Watching(watches, _) = call {
+                            reply.write_all(&mut watches.outbox);
+                        }
+                        reply.fail(&failure);
+                    }
                     None => self.continue_call(call, reply),
                 }
                 if must_notify {
@@ -120,15 +135,32 @@ impl Handler<'_> {
                 let deadline = call.deadline().filter(|_| !reply.exchange.has_ended);
                 next_deadline = next_deadline.into_iter().chain(deadline).min();
             });
-            if !connection.is_watching() {
-                etcd.watching.remove(&id);
-            }
             etcd.end_turn([id], self.cluster.sockets());
         }
         if etcd.delivered.store != delivered.store {
             etcd.notify_at = etcd.notify_at.or(Some(now + NOTIFICATION_INTERVAL));
         }
         (etcd.delivered, self.lists.large_deadline) = (delivered, next_deadline);
+    }
+
+    /// Unparks the streams that the latest changes concern, or all streams. Returns the connections with
+    /// calls that are not parked.
+    fn unpark(&self, etcd: &mut EtcdConnections, unparks_all: bool) -> BTreeSet<ConnectionId> {
+        let places = self.etcd_keys().map(|keys| self.index.take_unparked(keys)).unwrap_or_default();
+        let all = etcd.watching.iter().take_while(|_| unparks_all).map(|id| (*id, None));
+        let mut concerned = etcd.active.clone();
+        for (id, stream) in places.into_iter().chain(all) {
+            concerned.insert(id);
+            if let Some(Connection { state: ConnectionState::Http2(session), .. }) =
+                etcd.connections.get_mut(&id)
+            {
+                match stream {
+                    Some(stream) => session.unpark(stream),
+                    None => session.unpark_all(),
+                }
+            }
+        }
+        concerned
     }
 
     /// Tells a client the latest revision, if it wants that although there are no changes for it.
@@ -139,7 +171,8 @@ impl Handler<'_> {
         {
             let mut messages = Vec::new();
             watches.notify(keys, |revision| self.header(form, revision), &mut messages);
-            messages.into_iter().for_each(|message| reply.message(message));
+            reply.enqueue(messages.into_iter().map(Message::from).collect(), &mut watches.outbox);
+            self.continue_watch(watches, reply);
         }
     }
 
@@ -168,10 +201,12 @@ impl Handler<'_> {
 
     /// Continues a call that waits for changes: writes what has changed, or the response.
     pub(super) fn continue_call(&self, call: &mut Call, reply: &mut Reply<'_>) {
+        if let Call::Watching(watches, _) = call {
+            return self.continue_watch(watches, reply);
+        }
         let (Some(keys), form) = (self.etcd_keys(), reply.form()) else { return };
         match call {
-            Call::InProgress(..) | Call::Postponed(_) => {}
-            Call::Watching(watches, _) => self.continue_watch(watches, reply),
+            Call::InProgress(..) | Call::Postponed(_) | Call::Watching(..) => {}
             Call::Acquiring(acquisition, _) => {
                 if let Some(result) = acquisition.check(keys) {
                     let header = self.header(form, keys.revision());
@@ -218,7 +253,7 @@ impl Handler<'_> {
         snapshot.follow(etcd)?;
         let space = self.cluster.store().databases().get(Database::ETCD);
         let value = |key: &[u8]| space.string(&Key::new(key)).ok().flatten().unwrap_or_default();
-        while reply.has_room() {
+        while reply.room(STREAM_OUTPUT_BYTES) > 0 {
             match snapshot.advance(reply.form(), value)? {
                 Progress::Visiting if snapshot.is_visiting() => break,
                 Progress::Visiting => {}
@@ -234,13 +269,20 @@ impl Handler<'_> {
 
     /// Sends a client the next changes of a stream.
     fn continue_watch(&self, watches: &mut Watches, reply: &mut Reply<'_>) {
-        let Some(etcd) = self.etcd_keys() else { return };
         let form = reply.form();
-        while reply.has_room() && !watches.is_complete(etcd) {
+        let share = (WATCHES_OUTPUT_BYTES / watches.active_streams().max(1))
+            .clamp(SHARE_BYTES_MIN, STREAM_OUTPUT_BYTES);
+        loop {
+            watches.outbox.write(reply.room(share), |bytes| reply.write_body(bytes));
+            let Some(etcd) = self.etcd_keys() else { return };
+            if reply.room(share) == 0 || watches.is_complete(etcd) {
+                return;
+            }
             let mut messages = Vec::new();
             let must_end = watches.continue_with(etcd, |revision| self.header(form, revision), &mut messages);
-            messages.into_iter().for_each(|message| reply.message(message));
+            reply.enqueue(messages, &mut watches.outbox);
             if must_end {
+                reply.write_all(&mut watches.outbox);
                 reply.exchange.keeps_alive = false;
                 return reply.end();
             }

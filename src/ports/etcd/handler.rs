@@ -22,9 +22,11 @@ use crate::connections::{Connection, ConnectionState, EtcdConnections};
 use crate::failure::Failure;
 use crate::lists::Lists;
 use crate::message::{Encoding, Object};
+use crate::outbox::SharedEvents;
 use crate::port::Metrics;
 use crate::routes::{Answer, api_path, is_stream};
 use crate::session::{Session, StreamCall};
+use crate::watch_index::WatchIndex;
 use crate::{grpc, status};
 
 /// Maximum length of a request in JSON, in bytes. JSON contains binary data in base64, which is a third
@@ -36,6 +38,8 @@ pub(crate) const BODY_BYTES_MAX: usize = ETCD_REQUEST_BYTES_MAX / 3 * 4 + (64 <<
 pub(crate) struct Handler<'a> {
     pub(crate) cluster: ClusterView<'a>,
     pub(crate) lists: &'a mut Lists,
+    pub(crate) index: WatchIndex,
+    pub(crate) events: SharedEvents,
     /// The latest revision in a response. This node may not have applied it yet.
     pub(crate) reported: &'a mut u64,
     pub(crate) metrics: Metrics,
@@ -74,9 +78,6 @@ impl Handler<'_> {
                 self.serve_http1(now, id, connection);
             }
             self.continue_calls(connection);
-            if connection.is_watching() {
-                etcd.watching.insert(id);
-            }
         }
         etcd.end_turn(changed, self.cluster.sockets());
     }
@@ -155,7 +156,10 @@ impl Handler<'_> {
                     session.calls.insert(stream, StreamCall::new(fields));
                     stream
                 }
-                Event::Data(stream) => stream,
+                Event::Data(stream) => {
+                    session.unpark(stream);
+                    stream
+                }
                 Event::Reset(stream) => {
                     session.reset(stream).into_iter().for_each(|call| self.abandon(now, call));
                     continue;

@@ -26,6 +26,8 @@
 //! | `responses`, `failure` | from replies to messages |
 //! | `status` | requests about the node and the members |
 //! | `watches` | streams of changes |
+//! | `watch_index` | finds the watches that a change concerns |
+//! | `outbox` | their messages, which are written while the client reads them |
 //! | `locks` | the Lock and Election services |
 //! | `snapshot`, `bolt` | copies of all keys, in the file format of etcd |
 //! | `tokens`, `users` | authentication, and requests about users |
@@ -50,6 +52,7 @@ mod list_queue;
 mod lists;
 mod locks;
 mod message;
+mod outbox;
 mod outcomes;
 mod port;
 mod requests;
@@ -60,6 +63,7 @@ mod snapshot;
 mod status;
 mod tokens;
 mod users;
+mod watch_index;
 mod watches;
 
 pub use port::{EtcdPort, Metrics};

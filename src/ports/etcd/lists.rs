@@ -12,11 +12,11 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::etcd::RangeRequest;
 use quorate_group::{ClientBatch, ConnectionId, ConnectionKind, Outcome, RequestNumber};
 use quorate_store::Value;
-use quorate_wire::http2::StreamId;
 
 use super::calls::{Call, Kind};
 use super::connections::{Connection, ConnectionState, EtcdConnections};
 use super::list_queue::ListQueue;
+use super::watch_index::Place;
 use crate::handler::Handler;
 
 /// How many lists are executed at the same time.
@@ -30,9 +30,6 @@ const SMALL_BYTES: usize = 256 << 10;
 
 /// If lists wait, clients that read nothing for this time are disconnected.
 pub(super) const STALL_MAX: Span = Span::milliseconds(10_000);
-
-/// A list that waits: its connection, and its stream with HTTP/2.
-pub(super) type Place = (ConnectionId, Option<StreamId>);
 
 const _: () = assert!(ETCD_READ_BYTES_MAX / 3 * 4 < ETCD_BUFFERS_BYTES_MAX, "every response fits");
 
@@ -130,7 +127,7 @@ impl Handler<'_> {
     /// Executes the next lists that wait.
     pub(super) fn continue_lists(&mut self, now: Now, etcd: &mut EtcdConnections) {
         while self.lists.has_room(&|number| self.cluster.is_pending(number))
-            && let Some(place) = self.lists.next(etcd.held)
+            && let Some(place) = self.lists.next(etcd.used())
         {
             self.lists.waiting.remove(&place);
             self.lists.last = place.0;
@@ -155,7 +152,7 @@ impl Handler<'_> {
         outcome: &Outcome,
     ) -> bool {
         let bytes = response_bytes(outcome);
-        if bytes <= SMALL_BYTES || etcd.held + bytes <= ETCD_BUFFERS_BYTES_MAX {
+        if bytes <= SMALL_BYTES || etcd.used() + bytes <= ETCD_BUFFERS_BYTES_MAX {
             return false;
         }
         let stream = etcd.calls.get(&client).copied();

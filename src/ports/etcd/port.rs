@@ -41,7 +41,11 @@ impl EtcdPort {
 
     fn split<'a>(&'a mut self, cluster: &'a mut ClusterView<'_>) -> (Handler<'a>, &'a mut EtcdConnections) {
         let EtcdPort { connections, lists, reported, metrics, .. } = self;
-        (Handler { cluster: cluster.reborrow(), lists, reported, metrics: *metrics }, connections)
+        let (index, events) = (connections.index.clone(), connections.events.clone());
+        (
+            Handler { cluster: cluster.reborrow(), lists, index, events, reported, metrics: *metrics },
+            connections,
+        )
     }
 }
 
@@ -89,7 +93,7 @@ impl ClientPort for EtcdPort {
     }
 
     fn has_work(&self, is_pending: &dyn Fn(RequestNumber) -> bool) -> bool {
-        self.connections.has_work() || self.lists.has_work(self.connections.held, is_pending)
+        self.connections.has_work() || self.lists.has_work(self.connections.used(), is_pending)
     }
 
     fn handle_requests(&mut self, now: Now, cluster: &mut ClusterView<'_>) {

@@ -2,7 +2,7 @@
 
 use quorate_commands::etcd::{
     Comparison, DeleteRequest, EtcdError, EtcdRequest, Operand, Operation, PutRequest, RangeRequest,
-    SortTarget, Txn, check,
+    SortTarget, Txn, check_for_version,
 };
 use quorate_store::etcd::{KeyRange, LeaseId, RangeEnd};
 use quorate_store::{Bytes, ClusterVersion};
@@ -22,6 +22,9 @@ pub(super) fn request(
         "/kv/put" => put(fields).map(Operation::Put).map(EtcdRequest::Keys),
         "/kv/deleterange" => delete(fields).map(Operation::Delete).map(EtcdRequest::Keys),
         "/kv/txn" => txn(fields, cluster).map(Operation::Txn).map(EtcdRequest::Keys),
+        "/kv/compaction" if cluster >= ClusterVersion::V6 => {
+            fields.number(("revision", 1)).map(|revision| EtcdRequest::Compact(revision.cast_unsigned()))
+        }
         "/kv/compaction" => fields.at_least_zero(("revision", 1)).map(EtcdRequest::Compact),
         "/lease/grant" => grant(fields),
         "/lease/keepalive" => existing_lease(fields).map(EtcdRequest::KeepAlive),
@@ -31,7 +34,7 @@ pub(super) fn request(
         _ => return None,
     };
     Some(request.and_then(|request| {
-        check(&request)?;
+        check_for_version(&request, cluster)?;
         Ok(request)
     }))
 }

@@ -67,10 +67,16 @@ impl Handler<'_> {
                 let body = json!({"health": is_healthy.to_string()});
                 Ok(Answer::Respond(Response::json(status, &body)))
             }
+            ("GET", "/readyz", _) if self.cluster.status().leader.is_none() => {
+                Ok(Answer::Respond(Response::text(Status::Unavailable, "etcdserver: no leader")))
+            }
+            ("GET", "/livez" | "/readyz", _) => Ok(Answer::Respond(Response::text(Status::Ok, "ok"))),
             ("GET", "/metrics", _) => {
                 Ok(Answer::Respond((self.metrics)(now, request, is_local, &self.cluster)))
             }
-            (_, "/version" | "/health" | "/metrics", _) => Ok(method_not_allowed("Allow: GET\r\n")),
+            (_, "/version" | "/health" | "/livez" | "/readyz" | "/metrics", _) => {
+                Ok(method_not_allowed("Allow: GET\r\n"))
+            }
             (method, _, Some(_)) if method != "POST" => Ok(method_not_allowed("")),
             (_, _, Some(path)) => self.answer_call(request, path, Encoding::Json, body, is_local),
             (_, _, None) => Ok(Answer::Respond(Response::text(Status::NotFound, "404 page not found"))),

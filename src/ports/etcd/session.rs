@@ -16,7 +16,12 @@ use super::routes::{api_path, is_stream};
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) http2: Http2,
+    /// The streams that are not parked.
     pub(super) calls: BTreeMap<StreamId, StreamCall>,
+    /// The streams whose watches all wait for a change. Other requests on the connection do not visit them.
+    parked: BTreeMap<StreamId, StreamCall>,
+    /// The memory that their calls hold, in bytes.
+    parked_bytes: usize,
 }
 
 /// A stream of the connection.
@@ -32,18 +37,53 @@ pub(super) struct StreamCall {
 
 impl Session {
     pub(super) fn new(output: &mut Vec<u8>) -> Session {
-        Session { http2: Http2::new(output), calls: BTreeMap::new() }
+        Session {
+            http2: Http2::new(output),
+            calls: BTreeMap::new(),
+            parked: BTreeMap::new(),
+            parked_bytes: 0,
+        }
     }
 
     /// The size of its buffers, in bytes.
     pub(super) fn size(&self) -> usize {
-        let calls = self.calls.values().filter_map(|stream| stream.call.as_ref());
-        self.http2.size() + calls.map(Call::size).sum::<usize>()
+        self.http2.size() + self.parked_bytes + self.active_calls().map(Call::size).sum::<usize>()
+    }
+
+    /// Parks the streams that have nothing to do until a change concerns them. `id`: that of the connection.
+    pub(super) fn park(&mut self, id: ConnectionId) {
+        let parks = |stream: &StreamId, it: &mut StreamCall| {
+            it.call.as_ref().is_some_and(|call| call.park((id, Some(*stream))))
+        };
+        for (stream, call) in self.calls.extract_if(.., parks) {
+            self.parked_bytes += call.call.as_ref().map_or(0, Call::size);
+            self.parked.insert(stream, call);
+        }
+    }
+
+    /// Moves a stream back to `calls`, if it is parked.
+    pub(super) fn unpark(&mut self, id: StreamId) {
+        if let Some(stream) = self.parked.remove(&id) {
+            self.parked_bytes -= stream.call.as_ref().map_or(0, Call::size);
+            self.calls.insert(id, stream);
+        }
+    }
+
+    /// Moves all streams back to `calls`.
+    pub(super) fn unpark_all(&mut self) {
+        self.calls.append(&mut self.parked);
+        self.parked_bytes = 0;
+    }
+
+    /// The calls that are not parked.
+    pub(super) fn active_calls(&self) -> impl Iterator<Item = &Call> {
+        self.calls.values().filter_map(|stream| stream.call.as_ref())
     }
 
     /// The client has cancelled a stream. Removes it and returns its call, for the caller to clean up. While
     /// the cluster executes its command, the stream stays open; this is called again after the outcome.
     pub(super) fn reset(&mut self, id: StreamId) -> Option<Call> {
+        self.unpark(id);
         let is_in_progress = |stream: &StreamCall| matches!(stream.call, Some(Call::InProgress(..)));
         if self.calls.get(&id).is_some_and(is_in_progress) {
             return None;
@@ -89,8 +129,8 @@ impl Session {
         None
     }
 
-    /// Calls `work` for every call that waits for changes: watches, locks, elections and snapshots. Then
-    /// removes the streams whose response has ended.
+    /// Calls `work` for every call that waits for changes and is not parked: watches, locks, elections and
+    /// snapshots. Then removes the streams whose response has ended.
     pub(super) fn for_each_watch(
         &mut self,
         output: &mut Vec<u8>,
@@ -109,24 +149,15 @@ impl Session {
         self.calls.retain(|_, stream| !stream.exchange.has_ended);
     }
 
-    /// Whether a call must be continued in the next turn.
-    pub(super) fn has_work(&self) -> bool {
-        self.calls.values().filter_map(|stream| stream.call.as_ref()).any(Call::has_work)
-    }
-
-    /// Whether a large list is in progress.
-    pub(super) fn is_listing(&self) -> bool {
-        self.calls.values().any(|stream| matches!(stream.call, Some(Call::Listing(_))))
-    }
-
     /// The number of watches on all streams.
     pub(super) fn watch_count(&self) -> usize {
-        self.calls.values().filter_map(|stream| stream.call.as_ref()).map(Call::watch_count).sum()
+        let streams = self.calls.values().chain(self.parked.values());
+        streams.filter_map(|stream| stream.call.as_ref()).map(Call::watch_count).sum()
     }
 
     /// Whether a call waits for changes: a watch, a lock, an election or a snapshot.
     pub(super) fn is_watching(&self) -> bool {
-        self.calls.values().filter_map(|stream| stream.call.as_ref()).any(|call| !call.is_in_progress())
+        !self.parked.is_empty() || self.active_calls().any(|call| !call.is_in_progress())
     }
 }
 
@@ -176,7 +207,7 @@ mod tests {
 
     use super::*;
     use crate::message::Encoding;
-    use crate::watches::Watches;
+    use crate::watches::tests::new_watches;
 
     const ONE: StreamId = StreamId(1);
 
@@ -196,7 +227,7 @@ mod tests {
     #[test]
     fn watches_continue_after_the_last_request_and_other_calls_end() {
         let mut session = half_closed("/etcdserverpb.Watch/Watch");
-        let watches = Watches::new(Encoding::Protobuf);
+        let watches = new_watches(Encoding::Protobuf);
         session.calls.get_mut(&ONE).expect("it is open").call = Some(Call::Watching(watches, None));
         assert_eq!(session.next_message(ONE, &mut Vec::new()), None);
         assert!(session.is_watching());

@@ -10,16 +10,16 @@ use super::failure::{FAILED_PRECONDITION, Failure, NOT_FOUND};
 use super::message::{Encoding, Fields, Object};
 use crate::handler::Handler;
 
-/// The version of etcd that this node claims to be. Clients choose the form of their requests by it: from
-/// this version on, Kubernetes trusts the answers to progress requests.
-const VERSION: &str = "3.5.24";
+/// The version of etcd that this node claims to be. kubeadm rejects versions below a minimum, which it raises
+/// with the corrections of etcd, so the last number is above all of them.
+const VERSION: &str = "3.6.99";
 
-/// The version of the cluster, which has no third number in etcd.
-const CLUSTER_VERSION: &str = "3.5.0";
+/// The version of the cluster and of its data, which have no third number in etcd.
+const CLUSTER_VERSION: &str = "3.6.0";
 
 /// The response to `/version`.
 pub(super) fn version() -> Value {
-    json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
+    json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION, "storage": CLUSTER_VERSION})
 }
 
 /// The id of a member. Like those of etcd, it is never 0.
@@ -101,23 +101,24 @@ impl Handler<'_> {
         })
     }
 
-    /// The response to `Status` of the Maintenance service (`etcdctl endpoint status`). It reports the size
-    /// of the log as that of the database.
+    /// The response to `Status` of the Maintenance service (`etcdctl endpoint status`).
     fn etcd_status(&self, form: Encoding) -> Object {
         let status = self.cluster.status();
+        let size = self.cluster.store().databases().get(Database::ETCD).etcd_size() as u64;
         let leader = status.leader.map_or(0, |leader| member_id(leader.0));
         let is_this_learner =
             self.cluster.members().iter().any(|member| member.id == self.cluster.id() && is_learner(member));
         form.object()
             .message(("header", 1), self.header(form, self.etcd_revision()))
             .text(("version", 2), VERSION)
-            .number(("dbSize", 3), self.cluster.log_bytes())
+            .number(("dbSize", 3), size)
             .number(("leader", 4), leader)
             .number(("raftIndex", 5), status.commit.0)
             .number(("raftTerm", 6), status.term.0)
             .number(("raftAppliedIndex", 7), status.applied.0)
             .texts(("errors", 8), (leader == 0).then_some("etcdserver: no leader"))
-            .number(("dbSizeInUse", 9), self.cluster.log_bytes())
+            .number(("dbSizeInUse", 9), size)
             .flag(("isLearner", 10), is_this_learner)
+            .text(("storageVersion", 11), CLUSTER_VERSION)
     }
 }

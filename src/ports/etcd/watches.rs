@@ -3,33 +3,42 @@
 //! The changes come from the history in the store of this node, so a watch needs no queue: it remembers the
 //! next revision. If its client reads slowly, the watch waits and continues later. It ends only if the
 //! history does not contain the next revision any more. So slow clients cost nothing, and no client misses a
-//! change.
+//! change. A watch that has sent everything waits in the [`WatchIndex`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::limits::ETCD_BUFFERS_BYTES_MAX;
 use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue, RangeEnd};
 
 use super::failure::Failure;
 use super::message::{Encoding, Fields, Object};
+use super::outbox::{Message, Outbox, SharedEvents};
 use super::requests::watched_range;
 use super::responses;
+use super::watch_index::{ENTRY_BYTES, Place, Subscriber, WatchIndex};
 
 /// The watches of one stream.
 #[derive(Debug)]
 pub(super) struct Watches {
     form: Encoding,
     watches: BTreeMap<i64, Watch>,
+    /// The watches that do not wait in the index: the next revision and the id of each.
+    behind: BTreeSet<(u64, i64)>,
+    subscriber: Subscriber,
+    pub(super) outbox: Outbox,
+    /// The size of all watches, in bytes.
+    bytes: usize,
     /// The id of the next watch, unless the client chooses one or has used this id already.
     next_id: i64,
-    /// Whether the client has asked up to which revision all watches are complete.
-    wants_progress: bool,
+    /// If the client has asked up to which revision all watches are complete: the latest revision that it may
+    /// know. The answer must not name an older one.
+    progress_from: Option<u64>,
 }
 
 #[derive(Debug)]
 struct Watch {
     range: KeyRange,
-    /// The first revision whose changes were not sent yet.
+    /// The first revision whose changes were not sent yet. It is not updated while the watch waits.
     next: u64,
     /// A negative `start_revision`, until it was compared with the compacted revision.
     negative_start: Option<i64>,
@@ -57,15 +66,24 @@ const FRAGMENT_BYTES: usize = 2 << 20;
 /// closed, and its client would request the same revision again and again.
 const REVISION_BYTES_MAX: usize = ETCD_BUFFERS_BYTES_MAX - (2 << 20);
 
-/// Maximum number of watches on a stream. Every change visits all of them.
-const WATCHES_MAX: usize = 10_000;
+/// Maximum number of watches on a stream. A progress request visits all of them.
+const WATCHES_MAX: usize = 100_000;
 
 const REFUSED: &str = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 
 impl Watches {
     /// No watches yet. `form`: the encoding of the stream.
-    pub(super) fn new(form: Encoding) -> Watches {
-        Watches { form, watches: BTreeMap::new(), next_id: 0, wants_progress: false }
+    pub(super) fn new(form: Encoding, index: &WatchIndex, events: SharedEvents) -> Watches {
+        Watches {
+            form,
+            watches: BTreeMap::new(),
+            behind: BTreeSet::new(),
+            subscriber: index.subscribe(),
+            outbox: Outbox::new(events),
+            bytes: 0,
+            next_id: 0,
+            progress_from: None,
+        }
     }
 
     /// Handles a request to create or cancel a watch, and appends the answer. A new watch gets the changes
@@ -100,16 +118,48 @@ impl Watches {
             }
             let id = if chosen_id == 0 { self.take_next_id() } else { chosen_id };
             messages.push(answer.signed(("watch_id", 2), id).flag(("created", 3), true));
+            self.bytes += watch.size();
+            self.behind.insert((watch.next, id));
             self.watches.insert(id, watch);
         } else if let Some(fields) = request.message(("cancel_request", 2))? {
             let id = fields.number(("watch_id", 1))?;
-            if self.watches.remove(&id).is_some() {
+            if self.remove(id) {
                 messages.push(answer.signed(("watch_id", 2), id).flag(("canceled", 4), true));
             }
         } else if request.message(("progress_request", 3))?.is_some() {
-            self.wants_progress = true;
+            self.progress_from = Some(revision);
         }
         Ok(())
+    }
+
+    /// Removes a watch. Returns whether it existed.
+    fn remove(&mut self, id: i64) -> bool {
+        let Some(watch) = self.watches.remove(&id) else { return false };
+        self.bytes -= watch.size();
+        self.behind.remove(&(watch.next, id));
+        self.subscriber.remove(id, &watch.range);
+        true
+    }
+
+    /// Adds the watches that the latest changes concern to `behind`.
+    fn wake(&mut self, etcd: &EtcdKeys) {
+        for (id, revision) in self.subscriber.take_woken(etcd) {
+            if let Some(watch) = self.watches.get_mut(&id) {
+                watch.next = watch.next.max(revision);
+                self.behind.insert((watch.next, id));
+            }
+        }
+    }
+
+    /// Parks the stream if it has nothing to do until a change concerns it. Returns whether it is parked.
+    pub(super) fn park(&self, place: Place) -> bool {
+        let is_idle = self.behind.is_empty() && self.progress_from.is_none() && self.outbox.is_empty();
+        self.subscriber.park(place, is_idle)
+    }
+
+    /// The number of streams of all connections that are not parked.
+    pub(super) fn active_streams(&self) -> usize {
+        self.subscriber.active_streams()
     }
 
     /// An id for a watch whose client has chosen none.
@@ -128,7 +178,7 @@ impl Watches {
 
     /// The size of all watches, in bytes.
     pub(super) fn size(&self) -> usize {
-        self.watches.len() * size_of::<Watch>() + self.ranges().map(KeyRange::size).sum::<usize>()
+        self.bytes + self.outbox.size()
     }
 
     /// The ranges that are watched.
@@ -145,42 +195,46 @@ impl Watches {
         &mut self,
         etcd: &EtcdKeys,
         header: impl Fn(u64) -> Object,
-        messages: &mut Vec<Object>,
+        messages: &mut Vec<Message>,
     ) -> bool {
-        let form = self.form;
+        self.wake(etcd);
+        let (form, mut bytes, mut must_end) = (self.form, 0, false);
         let answer =
             |revision, id| form.object().message(("header", 1), header(revision)).signed(("watch_id", 2), id);
-        let before = messages.len();
-        self.watches.retain(|id, watch| {
-            let Some(revision) = watch.compact_revision(etcd) else { return true };
-            messages
-                .push(answer(0, *id).flag(("canceled", 4), true).signed(("compact_revision", 5), revision));
-            false
-        });
-        if messages.len() > before && form == Encoding::Json {
-            return true;
-        }
-        let mut watches: Vec<(&i64, &mut Watch)> = self.watches.iter_mut().collect();
-        watches.sort_unstable_by_key(|(id, watch)| (watch.next, **id));
-        let mut bytes = 0;
-        for (id, watch) in watches {
-            if bytes > MESSAGE_BYTES {
-                break;
+        while bytes <= MESSAGE_BYTES
+            && let Some((_, id)) = self.behind.pop_first()
+            && let Some(watch) = self.watches.get_mut(&id)
+        {
+            if let Some(revision) = watch.compact_revision(etcd) {
+                let canceled = answer(0, id).flag(("canceled", 4), true);
+                messages.push(canceled.signed(("compact_revision", 5), revision).into());
+                self.remove(id);
+                must_end = form == Encoding::Json;
+                continue;
+            }
+            if must_end {
+                continue;
             }
             let (events, last) = watch.take_events(form, etcd, &mut bytes);
             let parts = watch.divide(events);
             let count = parts.len();
             for (index, events) in parts.into_iter().enumerate() {
-                let message = answer(last, *id).flag(("fragment", 7), index + 1 < count);
-                messages.push(message.messages(("events", 11), events.into_iter()));
+                let fields = answer(last, id).flag(("fragment", 7), index + 1 < count);
+                let events = Some(form.object().messages(("events", 11), events.into_iter()));
+                messages.push(Message { fields, events });
                 watch.notified = watch.notified.map(|_| last);
             }
+            if watch.next > etcd.revision() {
+                self.subscriber.wait(id, &watch.range);
+            } else {
+                self.behind.insert((watch.next, id));
+            }
         }
-        if self.can_report_progress(etcd) {
-            self.wants_progress = false;
-            messages.push(answer(etcd.revision(), -1));
+        if !must_end && self.can_report_progress(etcd) {
+            self.progress_from = None;
+            messages.push(answer(etcd.revision(), -1).into());
         }
-        false
+        must_end
     }
 
     /// Appends a message for each watch that wants to know the latest revision, and does not know it yet.
@@ -190,9 +244,10 @@ impl Watches {
         header: impl Fn(u64) -> Object,
         messages: &mut Vec<Object>,
     ) {
+        self.wake(etcd);
         let revision = etcd.revision();
         for (id, watch) in &mut self.watches {
-            let is_current = watch.next == revision + 1;
+            let is_current = watch.next <= revision + 1 && !self.behind.contains(&(watch.next, *id));
             if is_current && watch.notified.is_some_and(|notified| notified < revision) {
                 watch.notified = Some(revision);
                 let message = self.form.object().message(("header", 1), header(revision));
@@ -205,13 +260,21 @@ impl Watches {
     /// revision, the client already knows that one from another node, so it must wait until this node has
     /// caught up.
     fn can_report_progress(&self, etcd: &EtcdKeys) -> bool {
-        self.wants_progress && self.watches.values().all(|watch| watch.next == etcd.revision() + 1)
+        self.progress_from.is_some_and(|revision| revision <= etcd.revision())
+            && self.behind.is_empty()
+            && self.watches.values().all(|watch| watch.next <= etcd.revision() + 1)
     }
 
-    /// Whether there is nothing to send.
-    pub(super) fn is_complete(&self, etcd: &EtcdKeys) -> bool {
-        let is_complete = |watch: &Watch| watch.next > etcd.revision() && watch.negative_start.is_none();
-        self.watches.values().all(is_complete) && !self.can_report_progress(etcd)
+    /// Whether there are no further messages for now.
+    pub(super) fn is_complete(&mut self, etcd: &EtcdKeys) -> bool {
+        self.wake(etcd);
+        self.behind.is_empty() && !self.can_report_progress(etcd)
+    }
+}
+
+impl Drop for Watches {
+    fn drop(&mut self) {
+        self.watches.iter().for_each(|(id, watch)| self.subscriber.remove(*id, &watch.range));
     }
 }
 
@@ -234,6 +297,11 @@ impl Watch {
         })
     }
 
+    /// Its size, with its entry in the index, in bytes.
+    fn size(&self) -> usize {
+        size_of::<Watch>() + ENTRY_BYTES + 2 * self.range.size()
+    }
+
     /// If the watch has to end because it would miss changes: the first revision that can be watched.
     fn compact_revision(&mut self, etcd: &EtcdKeys) -> Option<i64> {
         let compacted = etcd.history().compacted();
@@ -254,7 +322,7 @@ impl Watch {
         let (mut earlier, mut revision_bytes) = (0, 0);
         // The keys as they were before the latest revision. A transaction can change a key several times.
         let mut before: BTreeMap<&[u8], Option<&KeyValue>> = BTreeMap::new();
-        for change in etcd.history().since(self.next) {
+        for change in etcd.history().since_in(&self.range, self.next) {
             if change.revision > last_revision {
                 if *bytes > MESSAGE_BYTES {
                     self.next = last_revision + 1;
@@ -262,9 +330,6 @@ impl Watch {
                 }
                 (last_revision, earlier, revision_bytes) = (change.revision, events.len(), 0);
                 before.clear();
-            }
-            if !self.range.contains(&change.key) {
-                continue;
             }
             let old = *before.entry(&change.key).or_insert(change.old.as_ref());
             let is_wanted = if change.new.is_some() { self.wants_puts } else { self.wants_deletes };
@@ -308,8 +373,12 @@ impl Watch {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use base64::Engine;
+    use base64::prelude::BASE64_STANDARD;
+    use quorate_base::work;
     use quorate_commands::etcd::{EtcdRequest, command};
     use quorate_commands::{Batch, Update, apply};
+    use quorate_group::ConnectionId;
     use quorate_store::{Bytes, ClusterTime, ClusterVersion, Database, Store};
     use serde_json::{Value, json};
 
@@ -318,6 +387,11 @@ pub(super) mod tests {
 
     fn fields(value: &Value) -> Fields<'_> {
         Fields::of_json(value).expect("an object")
+    }
+
+    /// A stream with an index of its own.
+    pub(crate) fn new_watches(form: Encoding) -> Watches {
+        Watches::new(form, &WatchIndex::default(), SharedEvents::default())
     }
 
     /// The header of all answers.
@@ -337,7 +411,8 @@ pub(super) mod tests {
     fn continue_with(watches: &mut Watches, etcd: &EtcdKeys, all: &mut Vec<Value>) -> bool {
         let mut messages = Vec::new();
         let must_end = watches.continue_with(etcd, |_| header(), &mut messages);
-        all.extend(messages.into_iter().map(Value::from));
+        let lines = messages.into_iter().map(Message::encode).map(|(start, rest)| [start, rest].concat());
+        all.extend(lines.map(|line| serde_json::from_slice::<Value>(&line).expect("JSON")["result"].take()));
         must_end
     }
 
@@ -361,7 +436,7 @@ pub(super) mod tests {
 
     /// Creates a watch with the fields in `create`. Also returns the answer.
     fn watch(store: &Store, create: &Value) -> (Watches, Vec<Value>) {
-        let mut watches = Watches::new(Encoding::Json);
+        let mut watches = new_watches(Encoding::Json);
         let etcd = store.databases().get(Database::ETCD).etcd().expect("it was enabled");
         let messages = handle(&mut watches, etcd.revision(), &json!({"create_request": create}), true);
         (watches, messages)
@@ -392,7 +467,7 @@ pub(super) mod tests {
     fn the_watches_of_a_stream_share_the_limit_and_make_equal_progress() {
         let store = store(9);
         let etcd = store.databases().get(Database::ETCD).etcd().expect("it was enabled");
-        let (mut watches, mut all) = (Watches::new(Encoding::Json), Vec::new());
+        let (mut watches, mut all) = (new_watches(Encoding::Json), Vec::new());
         let request = json!({"create_request": {"key": "YQ==", "start_revision": 2, "prev_kv": true}});
         for _ in 0..20 {
             handle(&mut watches, etcd.revision(), &request, true);
@@ -480,7 +555,7 @@ pub(super) mod tests {
 
     #[test]
     fn clients_can_choose_the_ids_of_watches() {
-        let (mut watches, mut messages) = (Watches::new(Encoding::Json), Vec::new());
+        let (mut watches, mut messages) = (new_watches(Encoding::Json), Vec::new());
         let wanted = [("1", "1"), ("0", ""), ("0", "2"), ("7", "7"), ("7", "-1"), ("-5", "-5")];
         for (chosen, id) in wanted {
             let request = json!({"create_request": {"key": "YQ==", "watch_id": chosen}});
@@ -497,7 +572,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_client_without_permission_gets_no_watch() {
-        let mut watches = Watches::new(Encoding::Json);
+        let mut watches = new_watches(Encoding::Json);
         let messages = handle(&mut watches, 1, &json!({"create_request": {"key": "YQ=="}}), false);
         assert_eq!((&messages[0]["canceled"], watches.ranges().count()), (&json!(true), 0));
     }
@@ -518,7 +593,70 @@ pub(super) mod tests {
         // This client knows a later revision than the node.
         let (mut early, _) = watch(&store, &json!({"key": "YQ==", "start_revision": etcd.revision() + 2}));
         handle(&mut early, etcd.revision(), &json!({"progress_request": {}}), true);
-        assert!(early.is_complete(etcd));
+        let mut messages = Vec::new();
+        continue_with(&mut early, etcd, &mut messages);
+        assert!(messages.is_empty() && early.is_complete(etcd));
+    }
+
+    #[test]
+    fn progress_names_no_older_revision_than_the_client_knows() {
+        let mut store = store(1);
+        let (mut watches, mut messages) = watch(&store, &json!({"key": "Yg=="}));
+        // The leader has executed a put that this node has not applied yet.
+        handle(&mut watches, 3, &json!({"progress_request": {}}), true);
+        continue_with(&mut watches, keys(&store), &mut messages);
+        assert!(messages.len() == 1 && !watches.park(PLACE));
+        request(&mut store, "/kv/put", &json!({"key": "YQ=="}));
+        continue_with(&mut watches, keys(&store), &mut messages);
+        assert!(messages[1]["watch_id"] == "-1" && watches.park(PLACE));
+    }
+
+    const PLACE: Place = (ConnectionId(1), None);
+
+    fn keys(store: &Store) -> &EtcdKeys {
+        store.databases().get(Database::ETCD).etcd().expect("it was enabled")
+    }
+
+    #[test]
+    fn a_change_does_not_visit_the_watches_for_other_keys() {
+        let encode = |text: String| BASE64_STANDARD.encode(text);
+        let visits = [1_000, 10_000].map(|count| {
+            let (mut store, index, mut messages) = (store(1), WatchIndex::default(), Vec::new());
+            let [mut busy, mut idle] =
+                [(); 2].map(|()| Watches::new(Encoding::Json, &index, SharedEvents::default()));
+            for number in 0..count {
+                let [key, end] = ['/', '0'].map(|last| encode(format!("k{number}{last}")));
+                let create = json!({"key": key, "range_end": if number % 2 == 0 { &*end } else { "" }});
+                let watches = if number % 4 < 2 { &mut busy } else { &mut idle };
+                handle(watches, 2, &json!({"create_request": create}), true);
+            }
+            for (watches, id) in [(&mut busy, 1), (&mut idle, 2)] {
+                continue_with(watches, keys(&store), &mut messages);
+                assert!(watches.park((ConnectionId(id), None)));
+            }
+            work::take_visits();
+            for key in ["k", "k4/a", "k5/", "k5/a", "l"] {
+                request(&mut store, "/kv/put", &json!({"key": encode(key.to_owned())}));
+            }
+            assert_eq!(index.take_unparked(keys(&store)), [PLACE]);
+            continue_with(&mut busy, keys(&store), &mut messages);
+            assert_eq!(revisions(&messages), ["4", "5"]);
+            work::take_visits()
+        });
+        assert!(visits[0] == visits[1] && visits[0] < 20, "{visits:?}");
+    }
+
+    #[test]
+    fn a_waiting_watch_ends_only_if_a_compaction_has_removed_unknown_changes() {
+        for is_looked_up in [true, false] {
+            let mut store = store(1);
+            let (mut watches, mut messages) = watch(&store, &json!({"key": "Yg=="}));
+            continue_with(&mut watches, keys(&store), &mut messages);
+            (0..2).for_each(|_| request(&mut store, "/kv/put", &json!({"key": "YQ=="})));
+            assert!(!is_looked_up || watches.is_complete(keys(&store)));
+            request(&mut store, "/kv/compaction", &json!({"revision": 4}));
+            assert_eq!(continue_with(&mut watches, keys(&store), &mut messages), !is_looked_up);
+        }
     }
 
     #[test]
@@ -526,7 +664,7 @@ pub(super) mod tests {
         let mut store = store(5);
         request(&mut store, "/kv/compaction", &json!({"revision": 4}));
         let etcd = store.databases().get(Database::ETCD).etcd().expect("it was enabled");
-        let mut watches = Watches::new(Encoding::Protobuf);
+        let mut watches = new_watches(Encoding::Protobuf);
         // Two requests for key `a`: from revision 3 and from revision 4 on.
         for start in [3, 4] {
             let create = [0x0a, 5, 0x0a, 1, b'a', 0x18, start];
@@ -537,7 +675,7 @@ pub(super) mod tests {
         let mut messages = Vec::new();
         assert!(!watches.continue_with(etcd, |_| Encoding::Protobuf.object(), &mut messages));
         // An empty header, then `canceled` and `compact_revision`.
-        assert_eq!(messages[0], Object::Protobuf(vec![0x0a, 0, 0x20, 1, 0x28, 4]));
+        assert_eq!(messages[0], Object::Protobuf(vec![0x0a, 0, 0x20, 1, 0x28, 4]).into());
         assert_eq!((messages.len(), watches.watches.len()), (2, 1));
     }
 

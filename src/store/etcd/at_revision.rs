@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::history::Change;
+use super::change::Change;
 use super::{EtcdKeys, KeyRange, KeyValue, KeyVersion};
 use crate::bytes::Bytes;
 use crate::object::OrderedMap;
@@ -29,7 +29,7 @@ pub struct KeysAtRevision {
     shared: VecDeque<(u64, usize)>,
     /// The size of the other ones, in bytes.
     unshared_bytes: usize,
-    /// The number of changes of all keys after the revision.
+    /// The number of changes after which `keys` shares less memory with the store.
     change_count: usize,
     /// The revision up to which `changed` is complete.
     noted: u64,
@@ -53,19 +53,29 @@ impl KeysAtRevision {
             shared: VecDeque::new(),
             unshared_bytes: 0,
             change_count: 0,
-            noted: revision,
+            noted: etcd.revision,
             copied_bytes: None,
         };
-        // Undo the later changes, the latest first.
-        for change in etcd.history.since(revision + 1).rev().filter(|change| new.range.contains(&change.key))
-        {
-            match &change.old {
-                Some(old) => new.keys.insert(&change.key, &old.version.encode()),
-                None => new.keys.remove(&change.key),
-            }
+        if revision < etcd.revision {
+            new.undo_later_changes(etcd);
         }
-        new.note_changes(etcd);
         new
+    }
+
+    /// Gives the keys in the range the metadata that they had at the revision, and keeps their old values.
+    fn undo_later_changes(&mut self, etcd: &EtcdKeys) {
+        for change in etcd.history.first_changes(&self.range, self.revision).filter_map(|(_, change)| change)
+        {
+            self.change_count += 1;
+            let Some(old) = &change.old else {
+                self.keys.remove(&change.key);
+                continue;
+            };
+            self.keys.insert(&change.key, &old.version.encode());
+            self.shared.push_back((change.revision, change.size()));
+            self.changed.insert(change.key.clone(), Arc::clone(change));
+        }
+        self.shared.make_contiguous().sort_unstable();
     }
 
     /// The revision.

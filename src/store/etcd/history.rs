@@ -9,34 +9,22 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_base::limits::{ETCD_HISTORY_BYTES_MAX, ETCD_HISTORY_CHANGES_MAX, ETCD_RECENT_HISTORY_BYTES_MAX};
-use quorate_base::portable::counted_size;
-use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::KeyValue;
-use crate::bytes::Bytes;
+use super::change::Change;
+use super::change_index::ChangeIndex;
+use super::{KeyRange, RangeEnd};
 use crate::types::ClusterTime;
-
-/// What a command has done to a key. A transaction can change a key several times; each time is a change.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Change {
-    /// The revision of the command.
-    pub revision: u64,
-    /// The key.
-    pub key: Bytes,
-    /// The key afterwards. `None`: it was deleted.
-    pub new: Option<KeyValue>,
-    /// The key before. `None`: it was created.
-    pub old: Option<KeyValue>,
-}
 
 /// The latest changes, in the order of their revisions.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// Shared with a snapshot in progress.
     changes: VecDeque<Arc<Change>>,
+    index: ChangeIndex,
     /// The size of all changes, in bytes.
     bytes: usize,
+    /// The size of the keys and values that they have replaced, in bytes.
+    old_bytes: usize,
     /// The sum of the digests of all changes.
     digest: u64,
     /// Some times, each with the revision at that time. Empty before cluster version 5.
@@ -45,9 +33,6 @@ pub struct History {
     /// deleted yet.
     compacted: u64,
 }
-
-/// The size of a change without its allocations.
-const CHANGE_BYTES: usize = counted_size::<Change>(288);
 
 /// Changes are recent for this time, in milliseconds.
 const RECENT_MILLISECONDS: u64 = 15 * 60 * 1_000;
@@ -68,11 +53,40 @@ impl History {
         self.changes.range(first..).map(|change| &**change)
     }
 
+    /// The changes of the keys in a range from a revision on, in order.
+    pub fn since_in<'a>(&'a self, range: &KeyRange, revision: u64) -> impl Iterator<Item = &'a Change> {
+        let all = if range.end == RangeEnd::Single { self.index.of_key(&range.start) } else { &self.changes };
+        let first = all.partition_point(|change| change.revision < revision);
+        all.range(first..).map(|change| &**change).filter(|change| range.contains(&change.key))
+    }
+
+    /// The keys in a range that have changes, in order, each with its first change after a revision.
+    pub(super) fn first_changes<'a>(
+        &'a self,
+        range: &KeyRange,
+        revision: u64,
+    ) -> impl Iterator<Item = (&'a [u8], Option<&'a Arc<Change>>)> + use<'a> {
+        self.index.first_changes(range, revision)
+    }
+
+    /// By how much the number of keys in a range has grown after a revision.
+    pub(super) fn growth(&self, range: &KeyRange, revision: u64) -> isize {
+        let first = self.changes.partition_point(|change| change.revision <= revision);
+        self.index.growth(range, &self.changes, first)
+    }
+
+    /// The size of the keys and values that the changes have replaced, in bytes.
+    pub(super) fn old_bytes(&self) -> usize {
+        self.old_bytes
+    }
+
     /// Adds the latest change.
     pub(super) fn push(&mut self, change: Change) {
         self.bytes += change.size();
+        self.old_bytes += change.old_bytes();
         self.digest = self.digest.wrapping_add(change.digest());
         self.changes.push_back(Arc::new(change));
+        self.index.add_last(&self.changes);
     }
 
     /// Deletes the changes before this revision. A watch that has not sent them yet is canceled. The changes
@@ -80,7 +94,9 @@ impl History {
     pub(super) fn compact(&mut self, revision: u64) {
         self.compacted = self.compacted.max(revision);
         while let Some(change) = self.changes.pop_front_if(|change| change.revision < revision) {
+            self.index.remove_first(&change);
             self.bytes -= change.size();
+            self.old_bytes -= change.old_bytes();
             self.digest = self.digest.wrapping_sub(change.digest());
         }
     }
@@ -143,24 +159,10 @@ impl History {
     }
 }
 
-impl Change {
-    /// Approximate size in memory, in bytes.
-    pub fn size(&self) -> usize {
-        let key_values = self.new.iter().chain(&self.old);
-        let content_bytes = key_values.map(|key_value| key_value.key.len() + key_value.value.len());
-        CHANGE_BYTES + self.key.len() + content_bytes.sum::<usize>()
-    }
-
-    /// What this change contributes to the digest of the history, which is a sum.
-    fn digest(&self) -> u64 {
-        let new_value = self.new.as_ref().map_or(0, |new| xxh3_64_with_seed(&new.value, new.version.version));
-        xxh3_64_with_seed(&self.key, self.revision.rotate_left(32) ^ new_value)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bytes::Bytes;
 
     /// Adds a change of this size, one second after the previous one, and returns the number of changes.
     fn push(history: &mut History, revision: u64, bytes: usize, has_times: bool) -> usize {

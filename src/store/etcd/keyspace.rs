@@ -9,10 +9,10 @@ use super::{EtcdKeys, LeaseId};
 use crate::entry::Entry;
 use crate::extension::{Extension, ExtensionSnapshot};
 use crate::table::Table;
-use crate::{ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Store};
+use crate::{Bytes, ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Store};
 
 /// The value of an entry as the etcd API sees it, which only has strings.
-fn string(entry: Option<&Entry>) -> Option<&[u8]> {
+fn string(entry: Option<&Entry>) -> Option<&Bytes> {
     if let Object::String(bytes) = entry?.value() { Some(bytes) } else { None }
 }
 
@@ -112,6 +112,11 @@ impl Keyspace {
         let keys = self.etcd_mut().map(|etcd| etcd.take_lease(id)).unwrap_or_default();
         keys.iter().for_each(|key| drop(self.take(key)));
         self.record_etcd_changes(None);
+    }
+
+    /// The size of the keys and of the old values in their history, in bytes.
+    pub fn etcd_size(&self) -> usize {
+        self.memory() + self.etcd().map_or(0, |etcd| etcd.history.old_bytes())
     }
 
     /// The hash for the hash requests of the etcd maintenance API. It covers all entries, and is equal on all

@@ -20,11 +20,16 @@
 //! `EtcdKeys::record` compares the reported keys with their new values. So what a command does to a key
 //! is one change, even if it deletes the key and creates it again, like EXPIRE.
 //!
+//! The history shares the values of etcd clients with the store ([`Bytes::shared`]). Copies would double the
+//! memory, and after a compaction leave gaps between the values, which the system cannot use.
+//!
 //! # Known limitations
 //!
 //! * While a command deletes many keys, their old values take memory until it is complete.
 
 mod at_revision;
+mod change;
+mod change_index;
 mod history;
 mod keyspace;
 mod leases;
@@ -32,13 +37,14 @@ mod renewals;
 mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 pub use at_revision::KeysAtRevision;
-pub use history::Change;
+pub use change::Change;
 use history::History;
 pub(crate) use keyspace::load;
 pub use leases::{Lease, LeaseId, Leases};
+use quorate_base::work;
 pub use renewals::{LoggedRenewals, Renewals};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -121,8 +127,19 @@ impl KeyRange {
         start..end
     }
 
+    /// Its first key and its end, for the function `range` of ordered collections.
+    pub fn bounds(&self) -> (Bound<&Bytes>, Bound<&Bytes>) {
+        let end = match &self.end {
+            RangeEnd::Single => Bound::Included(&self.start),
+            RangeEnd::Before(end) => Bound::Excluded(end.max(&self.start)),
+            RangeEnd::Unbounded => Bound::Unbounded,
+        };
+        (Bound::Included(&self.start), end)
+    }
+
     /// Whether it includes a key.
     pub fn contains(&self, key: &[u8]) -> bool {
+        work::count_visit();
         match &self.end {
             RangeEnd::Single => *self.start == *key,
             RangeEnd::Before(end) => *self.start <= *key && *key < **end,
@@ -191,6 +208,40 @@ impl EtcdKeys {
         self.keys.range(range.positions(&self.keys)).map(|(key, version)| (key, KeyVersion::decode(version)))
     }
 
+    /// The keys in a range as they were at a revision, each with its old value if it has changed since. The
+    /// history must contain all later changes.
+    pub fn range_at(
+        &self,
+        range: &KeyRange,
+        revision: u64,
+    ) -> impl Iterator<Item = (&[u8], KeyVersion, Option<&[u8]>)> {
+        let present = self.range(range).map(|(key, version)| (key, Some((key, version, None))));
+        let changed = self.history.first_changes(range, revision).map(|(key, change)| {
+            let old = change.map(|change| change.old.as_ref());
+            (key, old.map(|old| old.map(|old| (key, old.version, Some(&*old.value)))))
+        });
+        let (mut present, mut changed) = (present.peekable(), changed.peekable());
+        let merged = std::iter::from_fn(move || {
+            work::count_visit();
+            let next_key = present.peek().map(|(key, _)| *key);
+            let Some((key, old)) = changed.next_if(|(key, _)| next_key.is_none_or(|next| *key <= next))
+            else {
+                return present.next().map(|(_, found)| found);
+            };
+            let found = present.next_if(|(next, _)| *next == key).and_then(|(_, found)| found);
+            Some(old.unwrap_or(found))
+        });
+        merged.flatten()
+    }
+
+    /// The number of keys that [`EtcdKeys::range_at`] returns.
+    pub fn count_at(&self, range: &KeyRange, revision: u64) -> usize {
+        if range.end == RangeEnd::Single {
+            return self.range_at(range, revision).count();
+        }
+        self.range(range).len().saturating_add_signed(-self.history.growth(range, revision))
+    }
+
     /// The latest changes.
     pub fn history(&self) -> &History {
         &self.history
@@ -228,8 +279,12 @@ impl EtcdKeys {
 
     /// The keys of a lease, in order.
     pub fn keys_of(&self, lease: LeaseId) -> impl Iterator<Item = &Bytes> {
-        let first = (lease, Bytes::default());
-        self.leased.range(first..).take_while(move |(other, _)| *other == lease).map(|(_, key)| key)
+        self.keys_of_from(lease, Bytes::default())
+    }
+
+    /// The keys of a lease that are not lower than `first`, in order.
+    pub fn keys_of_from(&self, lease: LeaseId, first: Bytes) -> impl Iterator<Item = &Bytes> {
+        self.leased.range((lease, first)..).take_while(move |(other, _)| *other == lease).map(|(_, key)| key)
     }
 
     /// Removes a lease. Returns its keys, which must be deleted.
@@ -241,12 +296,12 @@ impl EtcdKeys {
     /// Remembers the old value of a key until [`EtcdKeys::record`] is called. Must be called with every
     /// change of the key; only the first call counts. `old` is the string before the change, if there was
     /// one.
-    pub(super) fn note(&mut self, key: &[u8], old: Option<&[u8]>) {
+    pub(super) fn note(&mut self, key: &[u8], old: Option<&Bytes>) {
         // `None` if the key did not exist.
         let version = self.version(key);
         self.noted.entry(Bytes::from(key)).or_insert_with_key(|key| {
             let version = version?;
-            Some(KeyValue { key: key.clone(), value: old.unwrap_or_default().into(), version })
+            Some(KeyValue { key: key.clone(), value: old.cloned().unwrap_or_default(), version })
         });
     }
 
@@ -259,7 +314,7 @@ impl EtcdKeys {
     /// Adds the changes of all keys that were passed to [`EtcdKeys::note`] to the history, in the order of
     /// the keys. `value` returns the present string of a key. If these keys still exist, they belong to
     /// `lease` from now on.
-    pub(super) fn record<'a>(&mut self, lease: Option<LeaseId>, value: impl Fn(&[u8]) -> Option<&'a [u8]>) {
+    pub(super) fn record<'a>(&mut self, lease: Option<LeaseId>, value: impl Fn(&[u8]) -> Option<&'a Bytes>) {
         for (key, old) in std::mem::take(&mut self.noted) {
             let new = value(&key);
             if old.is_none() && new.is_none() {
@@ -282,7 +337,7 @@ impl EtcdKeys {
                 if let Some(lease) = lease {
                     self.leased.insert((lease, key.clone()));
                 }
-                KeyValue { key: key.clone(), value: value.into(), version }
+                KeyValue { key: key.clone(), value: value.clone(), version }
             });
             if new.is_none() {
                 self.keys.remove(&key);

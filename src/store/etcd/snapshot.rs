@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::history::Change;
+use super::change::Change;
 use super::leases::{Lease, LeaseId};
 use super::{EtcdKeys, KeyVersion};
 use crate::bytes::Bytes;

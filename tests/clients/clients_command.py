@@ -12,9 +12,9 @@ from developer import build
 from developer.command_options import (EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError,
                                        at_least)
 
-from . import (etcd_administration, etcd_failover, etcdctl, examples, failover, haproxy, install,
-               kube_apiserver, kubernetes, one_address, raw_protocol, redis_benchmark, redis_tools,
-               scripts, sentinel)
+from . import (control_plane, etcd_administration, etcd_failover, etcdctl, examples, failover,
+               haproxy, install, kube_apiserver, kubernetes, one_address, raw_protocol,
+               redis_benchmark, redis_tools, scripts, sentinel)
 from .certificates import make_certificates
 from .endpoint import PASSWORD, USER, Endpoint, endpoints, etcd_endpoints, tls_endpoints
 from .install import NotAvailable
@@ -39,6 +39,9 @@ the same program with etcd.
 
 `kube-apiserver` stands for the real program, which starts with 200 MB of Secrets, and with 30,000
 ConfigMaps. It is installed with micromamba.
+
+`control-plane` stands for two kube-apiservers, kube-controller-manager and kube-scheduler, with 300
+pods and 30,000 ConfigMaps, while nodes fail and restart. They are installed with micromamba.
 """
 
 
@@ -94,6 +97,7 @@ INSTALLERS: Dict[str, Callable[[], object]] = {
     "etcd3-js": install.etcd3_js,
     "etcd-client": install.etcd_client,
     "kube-apiserver": install.kube_apiserver,
+    "control-plane": install.kube_apiserver,
 }
 
 # Checks that use all nodes at once, so they are not run for each address.
@@ -107,7 +111,7 @@ APPLICATIONS = "applications"
 # Each of these has its own cluster, whose nodes fail or change.
 WITH_FAILURES = {"haproxy": haproxy.run, "etcd-administration": etcd_administration.run,
                  "etcd-failover": etcd_failover.run, "kubernetes": kubernetes.run,
-                 "kube-apiserver": kube_apiserver.run}
+                 "kube-apiserver": kube_apiserver.run, "control-plane": control_plane.run}
 
 
 def parser() -> Parser:

@@ -83,13 +83,14 @@ class TlsNodes(QuorateNodes):
 class Apiserver:
     """A kube-apiserver process. Use it in a `with` statement, which waits until it is ready."""
 
-    def __init__(self, program: str, nodes: TlsNodes, folder: str):
-        self._port = choose_ports(1)
+    def __init__(self, program: str, nodes: TlsNodes, folder: str, *options: str):
+        self.port = choose_ports(1)
         self._folder = folder
         tokens, key = os.path.join(folder, "tokens"), os.path.join(folder, "accounts.key")
         with open(tokens, "w", encoding="utf-8") as file:
             file.write(f"{TOKEN},admin,1,system:masters\n")
-        subprocess.run(["openssl", "genrsa", "-out", key], check=True, capture_output=True)
+        if not os.path.exists(key):
+            subprocess.run(["openssl", "genrsa", "-out", key], check=True, capture_output=True)
         servers = ",".join(f"https://{HOST}:{port}" for port in nodes.tls_ports.values())
         self._command = [
             program, f"--etcd-servers={servers}", f"--etcd-cafile={nodes.certificates}/ca.crt",
@@ -97,17 +98,18 @@ class Apiserver:
             f"--etcd-keyfile={nodes.certificates}/client.key",
             f"--tls-cert-file={nodes.certificates}/node1.crt",
             f"--tls-private-key-file={nodes.certificates}/node1.key",
-            f"--bind-address={HOST}", f"--advertise-address={HOST}", f"--secure-port={self._port}",
+            f"--bind-address={HOST}", f"--advertise-address={HOST}", f"--secure-port={self.port}",
             "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/16",
             f"--token-auth-file={tokens}", "--service-account-issuer=https://localhost",
-            f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}"]
+            f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}",
+            *options]
         self._tls = ssl.create_default_context(cafile=f"{nodes.certificates}/ca.crt")
         self._process: ServerProcess | None = None
 
     def __enter__(self) -> "Apiserver":
         try:
             with interruption.deferred():
-                self._process = ServerProcess(self._command, self._folder, NAME)
+                self._process = ServerProcess(self._command, self._folder, f"{NAME}-{self.port}")
             self.await_success("/readyz")
         except BaseException:
             self.__exit__()
@@ -119,7 +121,7 @@ class Apiserver:
             self._process.end()
 
     def connect(self) -> http.client.HTTPSConnection:
-        return http.client.HTTPSConnection(HOST, self._port, timeout=TIMEOUT, context=self._tls)
+        return http.client.HTTPSConnection(HOST, self.port, timeout=TIMEOUT, context=self._tls)
 
     def send(self, method: str, path: str, body: str | None = None,
              connection: http.client.HTTPSConnection | None = None) -> http.client.HTTPResponse:

@@ -1,4 +1,4 @@
-//! `quorate export`: writes all keys to an RDB file that Redis loads.
+//! `quorate export`: writes all keys to an RDB file that Redis or Valkey loads.
 //!
 //! The keys come from a snapshot, like those of a backup, so the file contains the data at one point in time.
 //! Each block of the snapshot is converted when it arrives.
@@ -31,25 +31,42 @@ other error";
 
 /// The command line.
 pub fn command() -> Command {
-    let redis =
-        "the version of Redis that loads the file: 7.0 or 7.4. Hashes with fields that expire need 7.4";
+    let redis = "the version of Redis that loads the file. Hashes with fields that expire need 7.4";
+    let valkey = "the version of Valkey that loads the file. Hashes with fields that expire need 9.0";
     let backup = "export this file of 'quorate backup' instead of a running cluster";
-    arguments::command("export", "write all keys to an RDB file that Redis loads")
+    arguments::command("export", "write all keys to an RDB file that Redis or Valkey loads")
         .before_help(DESCRIPTION)
         .arg(operand("file", "FILE", "the RDB file").required(true))
         .arg(option("redis", "VERSION", redis).value_parser(format_version).default_value("7.0"))
+        .arg(option("valkey", "VERSION", valkey).value_parser(valkey_format_version).conflicts_with("redis"))
         .arg(option("backup", "FILE", backup).conflicts_with("connect"))
         .arg(node_option())
         .args(AccessOptions::arguments())
         .after_help(NOTES)
 }
 
+/// The first two numbers of a version such as `8`, `7.4` or `9.1.0`.
+fn parse_version(text: &str) -> Option<(u16, u16)> {
+    let numbers: Vec<u16> =
+        text.trim().split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
+    Some((*numbers.first()?, numbers.get(1).copied().unwrap_or(0)))
+}
+
 /// The version of the format for a version of Redis.
 fn format_version(redis: &str) -> Result<u16, &'static str> {
-    match redis.trim() {
-        "7.0" => Ok(10),
-        "7.4" => Ok(12),
-        _ => Err("--redis must be 7.0 or 7.4"),
+    match parse_version(redis) {
+        Some((7, ..4)) => Ok(10),
+        Some((7.., _)) => Ok(12),
+        _ => Err("--redis must be 7.0 or 7.4, or a later version"),
+    }
+}
+
+/// The version of the format for a version of Valkey.
+fn valkey_format_version(valkey: &str) -> Result<u16, &'static str> {
+    match parse_version(valkey) {
+        Some((7..9, _)) => Ok(10),
+        Some((9.., _)) => Ok(80),
+        _ => Err("--valkey must be 7.2 or a later version"),
     }
 }
 
@@ -58,7 +75,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let (file, version): (String, u16) = (required(matches, "file"), required(matches, "redis"));
+    let file: String = required(matches, "file");
+    let version: u16 = value(matches, "valkey").unwrap_or_else(|| required(matches, "redis"));
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("export", "an RDB file cannot be shown on a terminal"));
     }
@@ -117,7 +135,7 @@ fn convert(
             if writer.key(database, name, expires_at, |give| visit(keys, entry.value(), give)) {
                 report.copied += 1;
             } else {
-                report.skip("some fields expire, which needs --redis 7.4", 1, Some(name));
+                report.skip("some fields expire, which needs --redis 7.4 or --valkey 9.0", 1, Some(name));
             }
         });
         read.map_err(|_| Failure::damaged("the data is not valid; is this program as new as the nodes?"))?;

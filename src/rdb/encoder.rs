@@ -4,13 +4,16 @@ use quorate_store::stream::StreamId;
 
 use super::encoding::{write_length, write_string};
 use super::stream::{Entry, Group, StreamInfo, UNKNOWN, id_bytes};
-use super::value::Part;
+use super::value::{Dialect, Part};
 
 /// The type of a stream of Redis 7.0.
 const STREAM: u8 = 19;
 
 /// The type of a hash with fields that expire. Redis 7.0 cannot read it, but Redis 7.4 can.
 const EXPIRING_HASH: u8 = 24;
+
+/// The same in Valkey 9, which cannot read that of Redis.
+const VALKEY_EXPIRING_HASH: u8 = 22;
 
 /// Maximum number of entries in a listpack of a stream.
 const LISTPACK_ENTRIES_MAX: usize = 100;
@@ -64,8 +67,20 @@ impl Outline {
 ///
 /// Returns the lowest version of the format that has this type.
 pub fn write_value(visit: impl Fn(&mut dyn FnMut(&Part<'_>)), output: &mut Vec<u8>) -> u16 {
+    write_value_for(Dialect::Redis, visit, output)
+}
+
+/// Like [`write_value`], in the dialect of Redis or Valkey.
+pub(super) fn write_value_for(
+    dialect: Dialect,
+    visit: impl Fn(&mut dyn FnMut(&Part<'_>)),
+    output: &mut Vec<u8>,
+) -> u16 {
     let mut outline = Outline::default();
     visit(&mut |part| outline.add(part));
+    if dialect == Dialect::Valkey && outline.lowest_expiry.take().is_some() {
+        outline.value_type = VALKEY_EXPIRING_HASH;
+    }
     output.push(outline.value_type);
     if let Some(lowest) = outline.lowest_expiry {
         output.extend(lowest.to_le_bytes());
@@ -86,6 +101,9 @@ pub fn write_value(visit: impl Fn(&mut dyn FnMut(&Part<'_>)), output: &mut Vec<u
             }
             write_string(field, output);
             write_string(value, output);
+            if outline.value_type == VALKEY_EXPIRING_HASH {
+                output.extend(expires_at.map_or(-1, u64::cast_signed).to_le_bytes());
+            }
         }
         Part::Entry(entry) => {
             if listpack.is_full() {
@@ -103,7 +121,11 @@ pub fn write_value(visit: impl Fn(&mut dyn FnMut(&Part<'_>)), output: &mut Vec<u
         }
         Part::Group(group) => write_group(group, output),
     });
-    if outline.value_type == EXPIRING_HASH { 12 } else { 10 }
+    match outline.value_type {
+        EXPIRING_HASH => 12,
+        VALKEY_EXPIRING_HASH => 80,
+        _ => 10,
+    }
 }
 
 /// Writes what follows the listpacks of a stream. `entries` is the number of its entries, and `first` is the

@@ -1,13 +1,17 @@
-//! Writes RDB files that Redis 7.0 reads.
+//! Writes RDB files that Redis or Valkey reads.
 
 use super::OPCODE_FUNCTION;
-use super::encoder::write_value;
+use super::encoder::write_value_for;
 use super::encoding::{Checksum, write_length, write_string};
-use super::value::Part;
+use super::value::{Dialect, Part};
+
+/// The first version of the format that only Valkey has.
+const FIRST_OF_VALKEY: u16 = 80;
 
 /// The content of a file that was not stored yet.
 pub struct FileWriter {
     version: u16,
+    dialect: Dialect,
     /// The database of the last key.
     database: Option<u8>,
     pending: Vec<u8>,
@@ -15,15 +19,25 @@ pub struct FileWriter {
 }
 
 impl FileWriter {
-    /// Begins a file of this version of the format.
+    /// Begins a file of this version of the format. The versions from 80 to 999 are those of Valkey.
     ///
     /// # Panics
     ///
     /// If the version has more than four digits.
     pub fn new(version: u16) -> FileWriter {
         assert!(version < 10_000, "the header has room for four digits");
-        let pending = format!("REDIS{version:04}").into_bytes();
-        FileWriter { version, database: None, pending, checksum: Checksum::default() }
+        let (dialect, header) = if (FIRST_OF_VALKEY..1_000).contains(&version) {
+            (Dialect::Valkey, format!("VALKEY{version:03}"))
+        } else {
+            (Dialect::Redis, format!("REDIS{version:04}"))
+        };
+        FileWriter {
+            version,
+            dialect,
+            database: None,
+            pending: header.into_bytes(),
+            checksum: Checksum::default(),
+        }
     }
 
     /// Adds a library of functions.
@@ -32,8 +46,9 @@ impl FileWriter {
         write_string(code, &mut self.pending);
     }
 
-    /// Adds a key. `visit` passes on the parts of the value (see [`write_value`]), and `expires_at` is a Unix
-    /// time in milliseconds. Returns `false` if this version of the format cannot contain the value.
+    /// Adds a key. `visit` passes on the parts of the value (see [`write_value`](crate::write_value)), and
+    /// `expires_at` is a Unix time in milliseconds. Returns `false` if this version of the format cannot
+    /// contain the value.
     pub fn key(
         &mut self,
         database: u8,
@@ -42,7 +57,7 @@ impl FileWriter {
         visit: impl Fn(&mut dyn FnMut(&Part<'_>)),
     ) -> bool {
         let mut value = Vec::new();
-        if write_value(visit, &mut value) > self.version {
+        if write_value_for(self.dialect, visit, &mut value) > self.version {
             return false;
         }
         if self.database != Some(database) {

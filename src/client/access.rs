@@ -58,7 +58,10 @@ impl AccessOptions {
 
     /// The definitions of the options for the server from which `quorate import` copies.
     pub fn source_arguments() -> [Arg; 5] {
-        arguments(SOURCE_NAMES, "Access to the --from server")
+        let mut arguments = arguments(SOURCE_NAMES, "Access to the --from server");
+        let help = "for tls: addresses: certificates of the trusted CAs, or that of the server itself";
+        arguments[2] = std::mem::take(&mut arguments[2]).help(help);
+        arguments
     }
 
     /// The values of [`AccessOptions::arguments`].
@@ -91,7 +94,12 @@ impl AccessOptions {
     /// Like [`AccessOptions::read`], but for the server from which `quorate import` copies. Uses the password
     /// in `QUORATE_PASSWORD` only if a user is set, because it is usually the password of the target cluster.
     pub fn read_for_source(&self, address: &Address) -> Result<Access, Failure> {
+        if matches!(address, Address::Tls(_)) && self.tls.ca.as_os_str().is_empty() {
+            let text = "the certificate of its CA, or its own one if that is self-signed";
+            return Err(Failure::usage(format!("--from-tls-ca is not set, but {address} needs it: {text}")));
+        }
         let mut access = self.read([address])?;
+        access.tls = self.tls.connector_with_pinning().map_err(Failure::io)?;
         if self.user.is_none() && self.password_file.is_none() {
             access.login = None;
         }

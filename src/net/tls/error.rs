@@ -50,6 +50,9 @@ pub(super) fn defect(error: &CertificateError) -> String {
             "has version 1 of X.509, but version 3 is needed: create it with extensions like subjectAltName"
                 .to_owned()
         }
+        CertificateError::Other(error) if error.to_string() == "CaUsedAsEndEntity" => {
+            "is self-signed, or that of a CA; an import accepts it if it is in --from-tls-ca".to_owned()
+        }
         other => format!("is invalid: {other}"),
     }
 }

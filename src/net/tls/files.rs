@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
@@ -16,6 +16,7 @@ use rustls::{CertificateError, ClientConfig, Error, InconsistentKeys, RootCertSt
 use super::error::defect;
 use super::node_verifier::NodeVerifier;
 use super::pem_file::{read_certificates, read_key};
+use super::pinned_verifier::PinnedVerifier;
 use super::{TlsAcceptor, TlsConnector};
 
 /// Whether clients need a certificate.
@@ -156,6 +157,22 @@ impl TlsFiles {
             let (chain, key) = self.identity()?;
             config.with_client_auth_cert(chain, key).map_err(|error| self.mismatch(&error))?
         };
+        Ok(TlsConnector(Some(Arc::new(config))))
+    }
+
+    /// Like [`TlsFiles::connector`], but a server may also have one of the certificates in `ca` itself,
+    /// whoever has signed it, and whichever names it has.
+    ///
+    /// # Errors
+    ///
+    /// Which file is wrong, and why.
+    pub fn connector_with_pinning(&self) -> Result<TlsConnector, String> {
+        let TlsConnector(Some(config)) = self.connector()? else { return Ok(TlsConnector::default()) };
+        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()?), provider()).build();
+        let usual = usual.map_err(|error| format!("{} (tls-ca): {error}", self.ca.display()))?;
+        let verifier = PinnedVerifier { usual, trusted: read_certificates(&self.ca, "tls-ca")? };
+        let mut config = Arc::unwrap_or_clone(config);
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
         Ok(TlsConnector(Some(Arc::new(config))))
     }
 

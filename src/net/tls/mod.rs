@@ -11,6 +11,7 @@ mod error;
 mod files;
 mod node_verifier;
 mod pem_file;
+mod pinned_verifier;
 mod stream;
 
 #[cfg(test)]

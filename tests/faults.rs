@@ -62,6 +62,7 @@ mod faults {
     mod random_imports;
     mod random_values;
     mod recovery;
+    mod redis_cluster;
     mod redis_files;
     mod scripts;
     mod signals;

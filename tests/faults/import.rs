@@ -1,6 +1,7 @@
 //! Copies of other servers into a cluster.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixListener;
@@ -8,8 +9,9 @@ use std::thread;
 
 use super::backup::{program, succeed};
 use super::client::{Client, Reply};
+use super::follow::free_port;
 use super::nodes::{Nodes, wait_until};
-use super::redis::Redis;
+use super::redis::{Redis, Release};
 
 #[test]
 fn everything_that_a_cluster_supports_is_imported_and_the_rest_is_reported() {
@@ -157,6 +159,17 @@ fn fields_that_expire_keep_their_expiry_times() {
 const OWN_FIELDS: [&str; 6] =
     ["radix-tree-keys", "radix-tree-nodes", "seen-time", "active-time", "entries-read", "lag"];
 
+/// What only the latest Redis reports.
+const NEW_FIELDS: [&str; 7] = [
+    "idmp-duration",
+    "idmp-maxsize",
+    "pids-tracked",
+    "iids-tracked",
+    "iids-added",
+    "iids-duplicates",
+    "nacked-count",
+];
+
 /// Removes fields with these names and their values from a reply.
 fn remove_fields(reply: &mut Reply, names: &[&str]) {
     let Reply::Array(elements) = reply else { return };
@@ -216,7 +229,7 @@ pub(super) fn content(client: &mut Client) -> Content {
                     *text = (number + 0.0).to_string().into();
                 }
             }
-            ("stream", value) => remove_fields(value, &OWN_FIELDS),
+            ("stream", value) => remove_fields(value, &[&OWN_FIELDS[..], &NEW_FIELDS].concat()),
             _ => {}
         }
         let Reply::Integer(expires_at) = client.run(&["PEXPIRETIME", &key]) else { panic!("a time") };
@@ -377,4 +390,57 @@ fn redis_loads_an_exported_file() {
     source.run(&["SELECT", "9"]);
     let times = Reply::Array(vec![Reply::Integer(-1), Reply::Integer(4_102_444_800_000)]);
     assert_eq!(source.run(&["HPEXPIRETIME", "expiring", "FIELDS", "2", "a", "b"]), times);
+}
+
+#[test]
+fn redis_8_and_valkey_9_load_an_export_with_fields_that_expire() {
+    let nodes = Nodes::new("export-fields", 1).started();
+    let mut source = nodes.client(1);
+    fill(&mut source);
+    source.run(&["HSET", "expiring", "a", "1", "b", "2"]);
+    source.run(&["HPEXPIREAT", "expiring", "4102444800000", "FIELDS", "1", "b"]);
+    let expected = content(&mut source);
+    for (release, option) in [(Release::Redis8, "--redis=8.8"), (Release::Valkey9, "--valkey=9.1")] {
+        succeed(&nodes, &["export", "dump.rdb", option, "--connect", "unix:c1"]);
+        let Some(redis) = Redis::start_release(release, &nodes.folder, &[]) else { continue };
+        let mut client = redis.loaded_client();
+        assert_same(&content(&mut client), &expected);
+        let times = Reply::Array(vec![Reply::Integer(-1), Reply::Integer(4_102_444_800_000)]);
+        assert_eq!(client.run(&["HPEXPIRETIME", "expiring", "FIELDS", "2", "a", "b"]), times);
+    }
+}
+
+/// Like those of `openssl req -x509`, the certificate says that it belongs to a CA, and has no host names.
+#[test]
+fn a_source_with_a_self_signed_certificate_is_trusted_only_with_that_certificate() {
+    let nodes = Nodes::new("import-self-signed", 1).started();
+    for (name, year) in [("own", 4000), ("other", 4000), ("expired", 2000)] {
+        let (key, mut parameters) =
+            (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+        parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
+        fs::write(nodes.folder.join(format!("{name}.crt")), parameters.self_signed(&key).unwrap().pem())
+            .unwrap();
+        fs::write(nodes.folder.join(format!("{name}.key")), key.serialize_pem()).unwrap();
+    }
+    for (release, name, trusted, message) in [
+        (Release::Redis7, "own", "own.crt", "copied: 1 key"),
+        (Release::Redis8, "own", "own.crt", "copied: 1 key"),
+        (Release::Valkey9, "own", "own.crt", "copied: 1 key"),
+        (Release::Redis7, "own", "other.crt", "is self-signed"),
+        (Release::Redis7, "expired", "expired.crt", "has expired"),
+    ] {
+        let (port, certificate, key) = (free_port(), format!("{name}.crt"), format!("{name}.key"));
+        let files = ["--tls-cert-file", &certificate, "--tls-key-file", &key, "--tls-auth-clients", "no"];
+        let options = [&files[..], &["--bind", "127.0.0.1", "--tls-port", &port]].concat();
+        let Some(redis) = Redis::start_release(release, &nodes.folder, &options) else { continue };
+        redis.client().run(&["SET", "key", "1"]);
+        let from = format!("tls:127.0.0.1:{port}");
+        let (code, text) =
+            program(&nodes, &["import", "--from", &from, "--from-tls-ca", trusted, "--connect", "unix:c1"]);
+        assert!(
+            text.contains(message) && (code == Some(0)) == text.contains("copied: 1"),
+            "{code:?}: {text}"
+        );
+    }
 }

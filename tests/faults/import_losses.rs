@@ -310,9 +310,16 @@ fn a_server_without_search_indexes_need_not_permit_to_list_them() {
 fn arrays_in_a_file_are_reported_and_the_other_keys_are_copied() {
     let nodes = Nodes::new("import-arrays", 1).started();
     let Some(redis) = Redis::start_release(Release::Redis8, &nodes.folder, &[]) else { return };
-    execute(&mut redis.client(), &["ARINSERT array 1 2.5 a abcdefghijklmnop", "SET key 1", "SAVE"]);
-    let (code, text) = program(&nodes, &["import", "dump.rdb", "--connect", "unix:c1"]);
-    assert!(code == Some(1) && text.contains("\"array\": keys of type array"), "{code:?}: {text}");
+    let (mut source, names) = (redis.client(), (0..150).map(|number| format!("array{number}")));
+    names
+        .clone()
+        .for_each(|name| execute(&mut source, &[&format!("ARINSERT {name} 1 2.5 a abcdefghijklmnop")]));
+    execute(&mut source, &["SET key 1", "SAVE"]);
+    for from in ["dump.rdb", "--from=unix:redis"] {
+        let (code, text) = program(&nodes, &["import", from, "--connect", "unix:c1"]);
+        assert!(code == Some(1) && text.contains(": keys of type array"), "{code:?}: {text}");
+        names.clone().for_each(|name| assert_eq!(text.matches(&format!("{name:?}")).count(), 1, "{text}"));
+    }
     assert_eq!(elements(&nodes.client(1).run(&["KEYS", "*"])), [Reply::bulk("key")]);
 }
 

@@ -139,26 +139,6 @@ fn another_server_cannot_switch() {
 }
 
 #[test]
-fn one_master_of_a_redis_cluster_cannot_switch() {
-    let nodes = Nodes::new("switch-shard", 1).started();
-    // The other master is down. Both have ports on this machine that are not in use.
-    let [own, other] = [(); 2].map(|()| [free_port(), free_port()]);
-    let line = |id: &str, [port, bus]: &[String; 2], flags: &str, slots: &str| {
-        format!("{} 127.0.0.1:{port}@{bus} {flags} - 0 0 {id} connected {slots}\n", id.repeat(40))
-    };
-    let members = line("1", &own, "myself,master", "0-9999") + &line("2", &other, "master", "10000-16383");
-    fs::write(nodes.folder.join("nodes.conf"), members).expect("a new file");
-    let options =
-        ["--cluster-enabled", "yes", "--bind", "127.0.0.1", "--port", &own[0], "--cluster-port", &own[1]];
-    let Some(redis) = Redis::start(&nodes, &[&SOURCE_OPTIONS[..], &options].concat()) else { return };
-    execute(&mut redis.client(), &["PING"]);
-    let _follower = Follower::start(&nodes, "unix:redis");
-    await_follower(&nodes, "; following");
-    assert_refused(&nodes, "unix:redis", 1, &["the other masters"]);
-    await_follower(&nodes, "--switch will fail");
-}
-
-#[test]
 fn a_second_follower_does_not_delete_the_keys_of_the_first() {
     let Some(mut moving) = Move::start(Release::Redis7, &[], &["SET first 1"]) else { return };
     let other = start_other(&moving.nodes, "other", &[]);

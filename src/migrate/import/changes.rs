@@ -5,7 +5,8 @@ use quorate_store::Database;
 
 use super::expiry::Expiries;
 use super::progress::PROGRESS_KEY;
-use super::report::Origin;
+use super::redis_cluster::{needs_new_copy, replace_functions};
+use super::report::{Origin, short_name};
 use super::requests::{Words, words};
 use super::syntax::{is_one_of, number};
 use super::translate::{Translator, applies_to_all_databases, may_differ};
@@ -80,17 +81,30 @@ pub(super) struct Changes {
     pub(super) is_asked: bool,
     /// The database that is selected afterwards.
     pub(super) database: u64,
+    /// The name of a command after which all masters of a Redis Cluster must be copied again.
+    pub(super) needs_new_copy: Option<String>,
 }
 
 impl Changes {
     /// Converts the complete commands at the start of `input` to commands for the cluster. Leaves out a
     /// transaction whose `EXEC` has not arrived. `database` is the one that is selected at the start, and
-    /// `now` the Unix time in milliseconds.
-    pub(super) fn read(input: &[u8], database: u64, now: u64) -> Result<Changes, ReadError> {
+    /// `now` the Unix time in milliseconds. `is_one_of_many`: whether other masters have a part of the keys.
+    pub(super) fn read(
+        input: &[u8],
+        database: u64,
+        now: u64,
+        is_one_of_many: bool,
+    ) -> Result<Changes, ReadError> {
         let translator = Translator { expiries: Expiries::Delayed, now };
         let mut reader = Reader::new(input);
-        let mut changes =
-            Changes { commands: Vec::new(), bytes: 0, changed_bytes: None, is_asked: false, database };
+        let mut changes = Changes {
+            commands: Vec::new(),
+            bytes: 0,
+            changed_bytes: None,
+            is_asked: false,
+            database,
+            needs_new_copy: None,
+        };
         // The commands since the end of the last transaction, and whether another one has begun.
         let (mut queued, mut is_in_transaction) = (Vec::new(), false);
         while changes.commands.len() < COMMANDS_MAX {
@@ -111,7 +125,13 @@ impl Changes {
                 continue;
             }
             changes.bytes = usize::try_from(reader.position()).expect("it is in memory");
-            for command in queued.drain(..) {
+            for mut command in queued.drain(..) {
+                if is_one_of_many {
+                    replace_functions(&mut command);
+                    if needs_new_copy(&command) {
+                        changes.needs_new_copy = Some(short_name(&command[0]).to_uppercase());
+                    }
+                }
                 if is_one_of(&command[0], &["select"]) {
                     let selected = command.get(1).and_then(|word| number(word));
                     changes.database = selected.ok_or_else(|| reader.error("SELECT without a database"))?;
@@ -176,21 +196,22 @@ mod tests {
             encoded(&["SELECT 3", "SET a 1", "PING", "MULTI", "SET b 2", "SELECT 4", "SET c 3", "EXEC"]);
         let complete = encoded(&["SELECT 3", "SET a 1", "PING"]).len();
         for cut in [complete, complete + 5, input.len() - 1] {
-            let changes = Changes::read(&input[..cut], 0, 0).expect("valid commands");
+            let changes = Changes::read(&input[..cut], 0, 0, false).expect("valid commands");
             assert_eq!((changes.bytes, changes.database), (complete, 3));
             assert_eq!(changes.changed_bytes, Some(encoded(&["SELECT 3", "SET a 1"]).len()));
             assert_eq!(texts(&changes), ["SELECT 3", "SET a 1"]);
         }
-        let changes = Changes::read(&input, 0, 0).expect("valid commands");
+        let changes = Changes::read(&input, 0, 0, false).expect("valid commands");
         assert_eq!((changes.bytes, changes.database), (input.len(), 4));
         assert_eq!(texts(&changes)[2..], ["SET b 2", "SELECT 4", "SET c 3"]);
-        assert_eq!(Changes::read(&input[..4], 0, 0).expect("an incomplete command").bytes, 0);
-        assert!(Changes::read(b"garbage\r\n", 0, 0).is_err());
+        assert_eq!(Changes::read(&input[..4], 0, 0, false).expect("an incomplete command").bytes, 0);
+        assert!(Changes::read(b"garbage\r\n", 0, 0, false).is_err());
     }
 
     #[test]
     fn only_changes_of_a_missing_database_are_lost() {
-        let changes = Changes::read(&encoded(&["SET a 1", "PING", "FUNCTION FLUSH", "FLUSHALL"]), 16, 0);
+        let changes =
+            Changes::read(&encoded(&["SET a 1", "PING", "FUNCTION FLUSH", "FLUSHALL"]), 16, 0, false);
         let expected = ["database 16 does not exist in the cluster", "FUNCTION FLUSH", "FLUSHALL"];
         assert_eq!(texts(&changes.expect("valid commands")), expected);
     }

@@ -58,22 +58,31 @@ impl From<Failure> for Stop {
 
 /// A comparison, which adds the differences to a report.
 pub(super) struct Comparison<'a> {
-    pub(super) source: &'a mut Server,
+    /// The masters of the source. Only a Redis Cluster has several.
+    pub(super) sources: &'a mut [Server],
+    /// The master that is being read.
+    pub(super) at: usize,
     pub(super) target: &'a mut Target,
     pub(super) report: &'a mut Report,
     /// Whether all keys are compared, not only a sample.
     pub(super) is_complete: bool,
-    /// Extends the pause of the source. It is called after each group of keys.
+    /// Extends the pause of a master. It is called after each group of keys.
     pub(super) extend_pause: fn(&mut Server) -> Result<(), Failure>,
 }
 
-/// The number of keys in each database of the cluster, and in each other one that the source has. `info` is
-/// the reply of the source to INFO.
-fn key_counts(info: &str) -> BTreeMap<u64, u64> {
-    let fields = info.lines().filter_map(|line| line.split_once(':'));
-    let counts = fields.filter_map(|(name, text)| parse_database(name, text));
-    let counts = counts.filter_map(|(database, keys)| Some((database.parse().ok()?, keys)));
-    Database::all().map(|database| (database.number().into(), 0)).chain(counts).collect()
+/// The number of keys in each database of the cluster, and in each other one that the source has. `infos` are
+/// the replies of its masters to INFO.
+fn key_counts(infos: &[&str]) -> BTreeMap<u64, u64> {
+    let mut counts: BTreeMap<u64, u64> =
+        Database::all().map(|database| (database.number().into(), 0)).collect();
+    let fields = infos.iter().flat_map(|info| info.lines()).filter_map(|line| line.split_once(':'));
+    for (database, keys) in fields.filter_map(|(name, text)| parse_database(name, text)) {
+        if let Ok(number) = database.parse() {
+            let count = counts.entry(number).or_default();
+            *count = count.saturating_add(keys);
+        }
+    }
+    counts
 }
 
 /// The reply to PEXPIRETIME as a time.
@@ -87,10 +96,10 @@ fn for_each(command: &[&[u8]], keys: &[Vec<u8>]) -> Vec<Words> {
 }
 
 impl Comparison<'_> {
-    /// Compares only the numbers of keys in `info`, for a source that executes no commands during its pause.
+    /// Compares only the numbers of keys in `infos`, for a source that executes no commands during its pause.
     /// Returns a text that says so.
-    pub(super) fn count(&mut self, info: &str) -> Result<String, Failure> {
-        for (number, keys) in key_counts(info) {
+    pub(super) fn count(&mut self, infos: &[&str]) -> Result<String, Failure> {
+        for (number, keys) in key_counts(infos) {
             if let Some(database) = self.database(number, keys) {
                 self.compare_count(database, keys)?;
             }
@@ -98,10 +107,10 @@ impl Comparison<'_> {
         Ok("compared the numbers of keys".to_owned())
     }
 
-    /// Compares keys and functions. `info` is the reply of the source to INFO. Returns a text that says how
-    /// much was compared. If the source refuses a read, the report says so.
-    pub(super) fn run(&mut self, info: &str) -> Result<String, Failure> {
-        match self.compare(info) {
+    /// Compares keys and functions. `infos` are the replies of the masters to INFO. Returns a text that says
+    /// how much was compared. If the source refuses a read, the report says so.
+    pub(super) fn run(&mut self, infos: &[&str]) -> Result<String, Failure> {
+        match self.compare(infos) {
             Ok(compared) => Ok(compared),
             Err(Stop::Failed(failure)) => Err(failure),
             Err(Stop::Refused(error)) => {
@@ -116,9 +125,31 @@ impl Comparison<'_> {
         }
     }
 
+    /// The master that is being read.
+    fn source(&mut self) -> &mut Server {
+        &mut self.sources[self.at]
+    }
+
+    fn extend_pauses(&mut self) -> Result<(), Failure> {
+        self.sources.iter_mut().try_for_each(self.extend_pause)
+    }
+
+    /// Calls `read` for each master, and returns the results.
+    fn for_each_master<T>(
+        &mut self,
+        mut read: impl FnMut(&mut Self) -> Result<T, Stop>,
+    ) -> Result<Vec<T>, Stop> {
+        let masters = 0..self.sources.len();
+        let read_master = |at| {
+            self.at = at;
+            read(self)
+        };
+        masters.map(read_master).collect()
+    }
+
     /// Sends requests to the source, none of which may fail.
     fn read_all(&mut self, requests: &[Words]) -> Result<Vec<Reply>, Stop> {
-        let replies = self.source.run(requests)?;
+        let replies = self.source().run(requests)?;
         match replies.iter().find_map(Reply::error) {
             Some(error) => Err(Stop::Refused(error.to_vec())),
             None => Ok(replies),
@@ -129,9 +160,9 @@ impl Comparison<'_> {
         Ok(self.read_all(&[words(request)])?.remove(0))
     }
 
-    fn compare(&mut self, info: &str) -> Result<String, Stop> {
+    fn compare(&mut self, infos: &[&str]) -> Result<String, Stop> {
         let (mut compared, mut total) = (0, 0);
-        for (number, keys) in key_counts(info) {
+        for (number, keys) in key_counts(infos) {
             let Some(database) = self.database(number, keys) else { continue };
             // The source can have fewer databases.
             if keys == 0 && self.count_keys(database)? == 0 {
@@ -139,11 +170,14 @@ impl Comparison<'_> {
             }
             // Database 0 is the first one, and needs no permission for SELECT.
             let is_selected = number == 0
-                || match self.read(&[b"SELECT", number.to_string().as_bytes()]) {
+                || match self.for_each_master(|it| it.read(&[b"SELECT", number.to_string().as_bytes()])) {
                     Err(Stop::Refused(_)) if keys == 0 => false,
                     selected => selected.map(|_| true)?,
                 };
-            let sample = if keys == 0 { None } else { self.compare_values(database)? };
+            let samples =
+                if keys == 0 { Vec::new() } else { self.for_each_master(|it| it.compare_values(database))? };
+            let is_sample = samples.iter().any(|(_, is_complete)| !is_complete);
+            let sample = is_sample.then(|| samples.iter().map(|(count, _)| count).sum::<u64>());
             // The numbers also count keys that have expired, so they only decide if the names cannot.
             if keys == 0 || sample.is_some() {
                 self.compare_count(database, keys)?;
@@ -153,9 +187,9 @@ impl Comparison<'_> {
             }
             (compared, total) = (compared + sample.unwrap_or(keys).min(keys), total + keys);
         }
-        self.compare_functions(info)?;
+        self.compare_functions(infos)?;
         // `--follow` reports indexes, except in builds up to 06f8c339.
-        if let Some(count @ 1..) = self.source.count_search_indexes()? {
+        if let Some(count @ 1..) = self.source().count_search_indexes()? {
             self.report.omit(&format!("search indexes: the source has {count}"));
         }
         Ok(format!("compared {compared} of {}", number_of_keys(total)))
@@ -189,17 +223,18 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Compares the keys of the source with their copies. Returns the size of the sample, or `None` if all
-    /// keys were compared.
-    fn compare_values(&mut self, database: u8) -> Result<Option<u64>, Stop> {
+    /// Compares the keys of a master with their copies. Returns their number, and whether these were all.
+    fn compare_values(&mut self, database: u8) -> Result<(u64, bool), Stop> {
+        let masters = self.sources.len() as u64;
         let (mut cursor, mut count, mut total_bytes) = (Some(b"0".to_vec()), 0, 0);
         while let Some(position) = cursor {
-            if !self.is_complete && (count >= SAMPLE_KEYS || total_bytes >= SAMPLE_BYTES) {
-                return Ok(Some(count));
+            if !self.is_complete && (count >= SAMPLE_KEYS / masters || total_bytes >= SAMPLE_BYTES / masters)
+            {
+                return Ok((count, false));
             }
             let scanned = self.read(&[b"SCAN", &position, b"COUNT", GROUP_LENGTH])?;
-            let (next, keys) = scan_page(scanned).map_err(|reply| self.source.unexpected(&reply))?;
-            let sizes = self.source.run(&for_each(&[b"MEMORY", b"USAGE"], &keys))?;
+            let (next, keys) = scan_page(scanned).map_err(|reply| self.source().unexpected(&reply))?;
+            let sizes = self.source().run(&for_each(&[b"MEMORY", b"USAGE"], &keys))?;
             (cursor, count) = (next, count + keys.len() as u64);
             let (mut group, mut group_bytes) = (Vec::new(), 0);
             for (key, size) in keys.into_iter().zip(sizes) {
@@ -219,12 +254,12 @@ impl Comparison<'_> {
             self.compare_group(database, &group)?;
             show_progress(&format!("comparing database {database}: {}", number_of_keys(count)));
         }
-        Ok(None)
+        Ok((count, true))
     }
 
     /// The expiry times of keys of the source. `now` is its Unix time in milliseconds.
     fn expiry_times(&mut self, keys: &[Vec<u8>], now: u64) -> Result<Vec<Option<u64>>, Stop> {
-        let times = self.source.run(&for_each(&[b"PEXPIRETIME"], keys))?;
+        let times = self.source().run(&for_each(&[b"PEXPIRETIME"], keys))?;
         if !times.iter().any(Reply::is_error) {
             return Ok(times.iter().map(to_time).collect());
         }
@@ -235,11 +270,11 @@ impl Comparison<'_> {
 
     /// Compares the values and expiry times of keys.
     fn compare_group(&mut self, database: u8, keys: &[Vec<u8>]) -> Result<(), Stop> {
-        (self.extend_pause)(self.source)?;
-        let before = self.source.time()?;
+        self.extend_pauses()?;
+        let before = self.source().time()?;
         let times = self.expiry_times(keys, before)?;
         let payloads = self.read_all(&for_each(&[b"DUMP"], keys))?;
-        let now = self.source.time()?;
+        let now = self.source().time()?;
         let copied_times = self.target.run_all(database, &for_each(&[b"PEXPIRETIME"], keys))?;
         let copies = self.target.run_all(database, &for_each(&[b"DUMP"], keys))?;
         for (at, key) in keys.iter().enumerate() {
@@ -258,7 +293,7 @@ impl Comparison<'_> {
                 (_, Reply::Error(error)) => {
                     Some(format!("they cannot be compared: {}", String::from_utf8_lossy(error)))
                 }
-                (other, _) => return Err(self.source.unexpected(other).into()),
+                (other, _) => return Err(self.source().unexpected(other).into()),
             };
             difference.into_iter().for_each(|reason| self.report.skip(&reason, 1, Some(key)));
         }
@@ -267,7 +302,7 @@ impl Comparison<'_> {
 
     /// Compares the type, the length and the expiry time of a large value.
     fn compare_length(&mut self, database: u8, key: &[u8]) -> Result<(), Stop> {
-        let now = self.source.time()?;
+        let now = self.source().time()?;
         let time = self.expiry_times(&[key.to_vec()], now)?[0];
         let kind = self.read(&[b"TYPE", key])?.text().unwrap_or_default();
         let command = LENGTH_COMMANDS.iter().find(|(name, _)| *name == kind).map(|(_, command)| *command);
@@ -279,7 +314,7 @@ impl Comparison<'_> {
             }
             None => false,
         };
-        if !is_equal && !has_expired(time, self.source.time()?) {
+        if !is_equal && !has_expired(time, self.source().time()?) {
             self.report.skip(OTHER_VALUE, 1, Some(key));
         }
         Ok(())
@@ -296,35 +331,50 @@ impl Comparison<'_> {
             let (next, mut keys) = scan_page(scanned).map_err(|reply| self.target.unexpected(&reply))?;
             (cursor, count) = (next, count + keys.len() as u64);
             keys.retain(|key| database != 0 || key != PROGRESS_KEY);
-            let mut found = self.read_all(&for_each(&[b"EXISTS"], &keys))?.into_iter();
-            keys.retain(|_| found.next() != Some(Reply::Integer(1)));
+            self.for_each_master(|it| it.remove_existing(&mut keys))?;
             let times = self.target.run_all_or_fail(database, &for_each(&[b"PEXPIRETIME"], &keys))?;
-            let now = self.source.time()?;
+            let now = self.source().time()?;
             for (key, _) in keys.iter().zip(times).filter(|(_, time)| !has_expired(to_time(time), now)) {
                 self.report.skip("only the cluster has this key", 1, Some(key));
             }
-            (self.extend_pause)(self.source)?;
+            self.extend_pauses()?;
         }
         Ok(true)
     }
 
-    /// Compares the code of the libraries, or only their number if the source does not show it. `info` is
-    /// its reply to INFO.
-    fn compare_functions(&mut self, info: &str) -> Result<(), Failure> {
+    /// Removes those of `keys` that a master has.
+    fn remove_existing(&mut self, keys: &mut Words) -> Result<(), Stop> {
+        let replies = self.source().run(&for_each(&[b"EXISTS"], keys))?;
+        // In a Redis Cluster, the other masters redirect.
+        if let Some(error) = replies.iter().filter_map(Reply::error).find(|it| !it.starts_with(b"MOVED ")) {
+            return Err(Stop::Refused(error.to_vec()));
+        }
+        let mut replies = replies.into_iter();
+        keys.retain(|_| replies.next() != Some(Reply::Integer(1)));
+        Ok(())
+    }
+
+    /// Compares the code of the libraries, or only their number if the source does not show it. `infos` are
+    /// the replies of its masters to INFO.
+    fn compare_functions(&mut self, infos: &[&str]) -> Result<(), Failure> {
         let listed = self.target.run(0, &[&b"FUNCTION"[..], b"LIST", b"WITHCODE"])?;
         let copies = library_codes(&listed).ok_or_else(|| self.target.unexpected(&listed))?;
-        let listed = self.source.request(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
-        if listed.is_error() {
-            // Redis has functions from version 7 on.
-            let (expected, found) = (field(info, "number_of_libraries").unwrap_or("0"), copies.len());
-            if expected != found.to_string() {
-                let text =
-                    format!("functions: {expected} libraries in the source, and {found} in the cluster");
-                self.report.omit(&text);
+        let mut libraries = Vec::new();
+        for source in &mut *self.sources {
+            let listed = source.request(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
+            if listed.is_error() {
+                // Redis has functions from version 7 on.
+                let counts = infos.iter().filter_map(|info| field(info, "number_of_libraries")?.parse().ok());
+                let (expected, found) = (counts.max().unwrap_or(0), copies.len());
+                if expected != found {
+                    let text =
+                        format!("functions: {expected} libraries in the source, and {found} in the cluster");
+                    self.report.omit(&text);
+                }
+                return Ok(());
             }
-            return Ok(());
+            libraries.extend(library_codes(&listed).ok_or_else(|| source.unexpected(&listed))?);
         }
-        let libraries = library_codes(&listed).ok_or_else(|| self.source.unexpected(&listed))?;
         for (one, other, side) in [(&libraries, &copies, "source"), (&copies, &libraries, "cluster")] {
             for code in one.iter().filter(|code| !other.contains(code)) {
                 // The first line contains the name.

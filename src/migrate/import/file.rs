@@ -231,8 +231,9 @@ pub(super) fn copy_records<R: BufRead>(
     while let Some(record) = reader.next_record().map_err(failure)? {
         match record {
             Record::Key { database, name: Some(name), expires_at } => {
-                sink.begin_key(database, name, expires_at);
+                sink.begin_key(database, name.clone(), expires_at);
                 let skipped = reader.value(&mut |part| sink.add(part)).map_err(failure)?;
+                skipped.iter().for_each(|reason| sink.report().print_if_full(reason, &name));
                 sink.end_key(skipped)?;
             }
             Record::Key { name: None, .. } => {

@@ -7,13 +7,15 @@
 //!
 //! The key also lists what could not be copied, so `switch` knows it, and a restart does not forget it.
 //! `switch` ends following by changing the key.
+//!
+//! Of a Redis Cluster, all masters are followed, and their changes take turns. If one of them must be copied
+//! again, all are: the cluster does not know which of its keys came from which master.
 
 use std::fs::File;
 use std::io::{
     ErrorKind, Write, {self},
 };
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -29,10 +31,12 @@ use super::file::Input;
 use super::loader::{KeySink, Loader};
 use super::progress::{Details, PROGRESS_KEY, Position, Progress, Stage};
 use super::receiver::{may_receive_later, receive, receive_later};
+use super::redis_cluster::{RESHARDING, Topology};
 use super::replication::{Link, Offset, Request, Start};
 use super::report::{Origin, printable};
 use super::requests::{ATTEMPTS_MAX, RETRY_INTERVAL, Words, words};
-use super::spool::{Spool, temporary_file};
+use super::shard::{Next, Shard};
+use super::spool::temporary_file;
 use super::syntax::field;
 use super::target::{TAKEN_OVER, Target, may_repeat};
 use super::translate::always_succeeds;
@@ -40,6 +44,12 @@ use super::{Report, file, topology};
 
 /// How long to wait before the next attempt to connect to the source.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often the progress is checked while there are no changes.
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long to wait for changes if other masters can have some meanwhile.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How often a process tries to take over the progress from another one.
 const FIRST_ATTEMPTS_MAX: u32 = 3;
@@ -66,6 +76,10 @@ struct Follower {
     from: Address,
     access: Access,
     target: Target,
+    /// The masters of the source at the last connection.
+    topology: Topology,
+    /// Whether the changes since the stored progress are of no use, so that all masters must be copied again.
+    needs_new_copy: bool,
     /// The revision of the key with the progress.
     revision: i64,
     /// Whether this process has written that key.
@@ -86,6 +100,8 @@ pub(super) fn follow(from: Address, access: Access, mut target: Target) -> Resul
     let details =
         Details { process: arbitrary_seed(), source: topology::identify(&from), ..Details::default() };
     let mut follower = Follower {
+        topology: Topology::single(from.clone()),
+        needs_new_copy: false,
         from,
         access,
         target,
@@ -152,41 +168,114 @@ impl Follower {
     /// Connects, and applies changes until the connection is lost. Returns the reason.
     fn follow_once(&mut self) -> Result<String, End> {
         let progress = self.read_progress()?;
-        let position = match &progress {
-            Some(Progress { stage: Stage::Following(position), .. }) => Some(position.clone()),
-            _ => None,
-        };
-        let offset = position.as_ref().map(|position| &position.offset);
-        let source = if self.uses_one_connection { None } else { inspect(self.from.clone(), &self.access) };
-        let source = source.filter(|(_, info)| may_receive_later(info, offset)).map(|(source, _)| source);
-        let request = if source.is_some() { Request::Snapshot } else { Request::Changes(offset) };
-        let (link, start) = match Link::open(&self.from, &self.access, request) {
-            Ok(opened) => opened,
-            Err(error) => return self.connection_failure(&error).map_err(End::Failed),
-        };
-        self.was_connected = true;
-        let (position, spool) = match (start, position) {
-            (Start::Continue(id), Some(mut position)) => {
-                position.offset.id = id.unwrap_or(position.offset.id);
-                self.execute(&[], &Stage::Following(position.clone()))?;
-                let spool = receive(link, position.offset.bytes).map_err(|error| cannot_spool(&error))?;
-                (position, spool)
+        let mut inspected = None;
+        if let Some(reason) = self.find_masters(&mut inspected)? {
+            return Ok(reason);
+        }
+        let known = match &progress {
+            Some(Progress { stage: Stage::Following(positions), details })
+                if details.division == self.topology.division() && !self.needs_new_copy =>
+            {
+                &positions[..]
             }
-            (Start::Continue(_), None) => {
-                return Err(Failure::io(format!("{} has sent no snapshot", self.from)).into());
-            }
-            (Start::Snapshot(offset), _) => {
-                self.check_source(progress.as_ref(), &offset)?;
-                let source = source.filter(|_| link.has_only_snapshot);
-                match self.copy_snapshot(link, offset, source)? {
-                    Ok(copied) => copied,
-                    Err(error) => return Ok(error.to_string()),
+            _ => &[],
+        };
+        // `copied` is `None` as long as all masters continue with their changes.
+        let (mut shards, mut copied) = (Vec::new(), None::<Report>);
+        for (at, master) in self.topology.masters.clone().into_iter().enumerate() {
+            let position = known.get(at).filter(|_| copied.is_none());
+            let (link, start, source) = match self.open(&master.address, position, inspected.take()) {
+                Ok(opened) => opened,
+                Err(error) => return self.connection_failure(&master.address, &error).map_err(End::Failed),
+            };
+            match (start, position.cloned()) {
+                (Start::Continue(id), Some(mut position)) => {
+                    position.offset.id = id.unwrap_or(position.offset.id);
+                    let spool = receive(link, position.offset.bytes).map_err(|error| cannot_spool(&error))?;
+                    shards.push(Shard::new(master.address, position, spool));
+                }
+                (Start::Continue(_), None) => {
+                    return Err(Failure::io(format!("{} has sent no snapshot", master.address)).into());
+                }
+                (Start::Snapshot(_), Some(_)) if at > 0 => {
+                    self.needs_new_copy = true;
+                    return Ok(format!("{} no longer has the changes since its snapshot", master.address));
+                }
+                (Start::Snapshot(offset), _) => {
+                    if at == 0 {
+                        self.check_source(progress.as_ref(), &offset)?;
+                    }
+                    match self.copy_snapshot((at, master.address), link, offset, source)? {
+                        Ok((shard, report)) => {
+                            shards.push(shard);
+                            copied.get_or_insert_default().merge(report);
+                        }
+                        Err(error) => return Ok(error.to_string()),
+                    }
                 }
             }
+        }
+        self.begin_following(&mut shards, copied)?;
+        self.apply_changes(&mut shards)
+    }
+
+    /// Updates the masters of the source. Returns the reason if they cannot be followed now. If the source is
+    /// a single server, stores the result of [`inspect`] in `inspected`.
+    fn find_masters(&mut self, inspected: &mut Option<(Server, String)>) -> Result<Option<String>, Failure> {
+        let found = if self.topology.is_sharded() {
+            self.topology.refresh(&self.access)
+        } else {
+            *inspected = inspect(self.topology.masters[0].address.clone(), &self.access);
+            let Some((source, info)) = inspected else { return Ok(None) };
+            Topology::of(source, info)
         };
-        let end = self.apply_changes(&spool, position);
-        spool.abandon();
-        end
+        let is_settled = found.and_then(|found| {
+            self.topology = found;
+            if !self.topology.is_sharded() {
+                return Ok(true);
+            }
+            *inspected = None;
+            self.topology.is_settled(&mut self.topology.connect(&self.access)?)
+        });
+        match is_settled {
+            Ok(is_settled) => Ok((!is_settled).then(|| RESHARDING.to_owned())),
+            Err(failure) if self.was_connected => Ok(Some(failure.message)),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Connects to a master as a replica that has reached `position`. If the connection has only a snapshot,
+    /// also returns one for ordinary commands. `inspected`: the result of [`inspect`], if it is known.
+    fn open(
+        &mut self,
+        address: &Address,
+        position: Option<&Position>,
+        inspected: Option<(Server, String)>,
+    ) -> io::Result<(Link, Start, Option<Server>)> {
+        let offset = position.map(|position| &position.offset);
+        let source = inspected
+            .or_else(|| self.topology.is_sharded().then(|| inspect(address.clone(), &self.access))?);
+        let source = source.filter(|(_, info)| !self.uses_one_connection && may_receive_later(info, offset));
+        let request = if source.is_some() { Request::Snapshot } else { Request::Changes(offset) };
+        let (link, start) = Link::open(address, &self.access, request)?;
+        self.was_connected = true;
+        let source = source.filter(|_| link.has_only_snapshot).map(|(source, _)| source);
+        Ok((link, start, source))
+    }
+
+    /// Stores the positions from which the masters are followed. `copied`: what their snapshots contained, if
+    /// they have sent some.
+    fn begin_following(&mut self, shards: &mut [Shard], copied: Option<Report>) -> Result<(), End> {
+        self.details.last_changes.resize(shards.len(), 0);
+        copied.iter().for_each(|report| self.details.losses.merge(report.losses(usize::MAX)));
+        self.execute(&[], &following(shards))?;
+        if let Some(report) = copied {
+            shards.iter_mut().for_each(|shard| shard.acknowledge(0, true));
+            let masters =
+                if shards.len() > 1 { format!("the {} masters of ", shards.len()) } else { String::new() };
+            eprintln!("{report}; following {masters}{}", self.from);
+        }
+        Ok(())
     }
 
     /// A snapshot replaces everything in the cluster. Checks that the cluster is no copy of another server.
@@ -210,21 +299,9 @@ impl Follower {
         Err(Failure::usage_of("import", text))
     }
 
-    /// Says early what `switch` will report about a Redis Cluster. The changes do not wait for this.
-    fn warn_about_other_masters(&self) {
-        let (from, access) = (self.from.clone(), self.access.clone());
-        thread::spawn(move || {
-            if let Some((mut source, info)) = inspect(from, &access)
-                && let Ok(Some(missing)) = topology::other_masters(&mut source, &info)
-            {
-                eprintln!("--switch will fail, because the cluster does not get {missing}");
-            }
-        });
-    }
-
     /// Decides whether to connect again after this error. `Ok` contains the reason to print before the next
     /// attempt; `Err` ends the import.
-    fn connection_failure(&self, error: &io::Error) -> Result<String, Failure> {
+    fn connection_failure(&self, address: &Address, error: &io::Error) -> Result<String, Failure> {
         let text = error.to_string();
         let is_reply = error.kind() == ErrorKind::Other;
         let is_temporary =
@@ -237,7 +314,7 @@ impl Follower {
         } else {
             ""
         };
-        Err(Failure::io(format!("cannot follow {}: {text}{hint}", self.from)))
+        Err(Failure::io(format!("cannot follow {address}: {text}{hint}")))
     }
 
     /// How far the cluster has got. `None` if it is empty.
@@ -257,7 +334,8 @@ impl Follower {
             }
             Some(Progress { details, .. }) if is_first => {
                 self.details.losses = details.losses.clone();
-                self.details.last_change = details.last_change;
+                self.details.last_changes.clone_from(&details.last_changes);
+                self.details.division = details.division;
                 self.details.may_differ = details.may_differ || details.is_unconfirmed;
                 if !details.losses.is_complete() {
                     eprintln!("the copy is incomplete:{}", details.losses.describe_losses());
@@ -282,10 +360,11 @@ impl Follower {
 
     /// Deletes everything, before the snapshot with this offset is loaded.
     fn begin_loading(&mut self, offset: &Offset) -> Result<(), End> {
-        self.details.losses = Report::default();
+        (self.details.losses, self.details.division) = (Report::default(), self.topology.division());
         let commands = [words(&[b"FLUSHALL"]), words(&[b"FUNCTION", b"FLUSH"])].map(Change::new);
         self.execute(&commands.each_ref(), &Stage::Loading(offset.id.clone()))?;
-        (self.details.may_differ, self.details.last_change) = (false, offset.bytes);
+        (self.details.may_differ, self.details.last_changes, self.needs_new_copy) =
+            (false, Vec::new(), false);
         Ok(())
     }
 
@@ -302,22 +381,25 @@ impl Follower {
         Ok(snapshot)
     }
 
-    /// Copies the snapshot with this offset, while the later changes are received: from `link`, or on another
-    /// connection to `source` if the link has only the snapshot. The inner error is the reason why a
-    /// connection was lost.
+    /// Copies the snapshot of the master with this number and address, while the later changes are received:
+    /// from `link`, or on another connection to `source` if the link has only the snapshot. The inner error
+    /// is the reason why a connection was lost.
     fn copy_snapshot(
         &mut self,
+        (at, address): (usize, Address),
         mut link: Link,
         mut offset: Offset,
         source: Option<Server>,
-    ) -> Result<io::Result<(Position, Arc<Spool>)>, End> {
+    ) -> Result<io::Result<(Shard, Report)>, End> {
         let (access, is_loaded) = (self.access.clone(), AtomicBool::new(false));
         let mut spool = None;
         let (loaded, later) = thread::scope(|scope| {
             let later =
                 source.map(|source| scope.spawn(|| receive_later(source, &access, &offset, &is_loaded)));
             let load = || -> Result<io::Result<_>, End> {
-                self.begin_loading(&offset)?;
+                if at == 0 {
+                    self.begin_loading(&offset)?;
+                }
                 let snapshot = match self.receive_snapshot(&mut link) {
                     Ok(snapshot) => snapshot,
                     Err(error) => return Ok(Err(error)),
@@ -348,13 +430,8 @@ impl Follower {
             Err(error) => return Ok(Err(error)),
         };
         offset.id = id.unwrap_or(offset.id);
-        let position = Position { offset, database, done: 0 };
-        self.details.losses.merge(report.losses(usize::MAX));
-        self.execute(&[], &Stage::Following(position.clone()))?;
-        spool.set_applied(position.offset.bytes, true);
-        self.warn_about_other_masters();
-        eprintln!("{report}; following {}", self.from);
-        Ok(Ok((position, spool)))
+        self.details.last_changes.push(offset.bytes);
+        Ok(Ok((Shard::new(address, Position { offset, database, done: 0 }, spool), report)))
     }
 
     /// Loads a snapshot. Returns what was copied, and the database that the source has selected.
@@ -372,69 +449,80 @@ impl Follower {
         Ok((report, summary.database))
     }
 
-    /// Applies changes until the connection is lost. Returns the reason.
-    fn apply_changes(&mut self, spool: &Spool, mut position: Position) -> Result<String, End> {
-        let mut pending = Vec::new();
-        loop {
-            let now = Clock::start().present().wall.0;
-            let Changes { commands, bytes, changed_bytes, is_asked, database } =
-                Changes::read(&pending, position.database, now).map_err(|error| {
-                    Failure::damaged(format!("{} has sent invalid data: {error}", self.from))
-                })?;
-            if bytes == 0 {
-                // The next command or transaction is incomplete. Do not try again after each piece of a
-                // long one.
-                let enough = 2 * pending.len();
-                loop {
-                    match spool.read() {
-                        Ok(bytes) if bytes.is_empty() => self.check_while_idle(&position)?,
-                        Ok(bytes) => pending.extend(bytes),
-                        Err(reason) => return self.check_while_idle(&position).map(|()| reason),
+    /// Applies changes until a connection is lost. Returns the reason.
+    fn apply_changes(&mut self, shards: &mut [Shard]) -> Result<String, End> {
+        let (have_masters_changed, is_sharded) = (self.topology.watch(&self.access), shards.len() > 1);
+        let mut idle_time = Duration::ZERO;
+        while !have_masters_changed.load(Ordering::Relaxed) {
+            let mut is_idle = true;
+            for at in 0..shards.len() {
+                match shards[at].next(if is_sharded { Duration::ZERO } else { IDLE_INTERVAL }, is_sharded)? {
+                    Next::Changes(Changes { needs_new_copy: Some(command), .. }) => {
+                        self.needs_new_copy = true;
+                        return Ok(format!(
+                            "after {command} on {}, all keys are copied again",
+                            shards[at].address
+                        ));
                     }
-                    if pending.len() >= enough || spool.unread() == 0 {
-                        break;
+                    Next::Changes(changes) => {
+                        self.apply(shards, at, &changes)?;
+                        is_idle = false;
                     }
+                    Next::Nothing => {}
+                    Next::End(reason) => return self.check_while_idle(shards).map(|()| reason),
                 }
-                continue;
             }
-            let after = |bytes: usize| position.offset.bytes + bytes as u64;
-            self.details.last_change = changed_bytes.map_or(self.details.last_change, after);
-            let offset = Offset { bytes: after(bytes), ..position.offset.clone() };
-            let done = position.done.saturating_sub(commands.len());
-            position = self.apply(&commands, &position, Position { offset, database, done })?;
-            pending.drain(..bytes);
-            spool.set_applied(position.offset.bytes, is_asked);
-            let behind = spool.unread() + pending.len() as u64;
-            show_progress(&format!("following {}: {behind} bytes behind", self.from));
+            if is_idle && is_sharded {
+                thread::sleep(POLL_INTERVAL);
+                idle_time += POLL_INTERVAL;
+            }
+            if is_idle && (!is_sharded || idle_time >= IDLE_INTERVAL) {
+                idle_time = Duration::ZERO;
+                self.check_while_idle(shards)?;
+            }
         }
+        self.check_while_idle(shards).map(|()| "the masters or their hash slots have changed".to_owned())
     }
 
     /// Stores the results of the last transaction, if that is necessary. Fails if another process has changed
     /// the progress.
-    fn check_while_idle(&mut self, position: &Position) -> Result<(), End> {
+    fn check_while_idle(&mut self, shards: &[Shard]) -> Result<(), End> {
         if !self.are_details_stored {
-            return self.execute(&[], &Stage::Following(position.clone()));
+            return self.execute(&[], &following(shards));
         }
         if Progress::read(&mut self.target)?.0 == self.revision { Ok(()) } else { Err(End::Replaced) }
     }
 
-    /// Executes changes of the source, and stores the position after them. A transaction of the source can be
-    /// larger than the cluster permits, so it may be divided.
-    fn apply(&mut self, commands: &[Change], before: &Position, after: Position) -> Result<Position, End> {
+    /// Executes changes of the master with the number `at`, and stores the position after them. A transaction
+    /// of the source can be larger than the cluster permits, so it may be divided.
+    fn apply(&mut self, shards: &mut [Shard], at: usize, changes: &Changes) -> Result<(), End> {
+        let (commands, before) = (&changes.commands, shards[at].position.clone());
+        let after = |bytes: usize| before.offset.bytes + bytes as u64;
+        changes.changed_bytes.into_iter().for_each(|bytes| self.details.last_changes[at] = after(bytes));
         let mut done = before.done.min(commands.len());
         let last_select = |commands: &[Change]| commands.iter().rfind(|change| change.is_select()).cloned();
         let mut selected = last_select(&commands[..done]).or_else(|| Change::select(before.database));
         loop {
             let end = done + transaction_length(&commands[done..]);
             let part: Vec<&Change> = selected.iter().chain(&commands[done..end]).collect();
-            if end == commands.len() {
-                self.execute(&part, &Stage::Following(after.clone()))?;
-                return Ok(after);
+            let position = &mut shards[at].position;
+            if end < commands.len() {
+                position.done = end;
+            } else {
+                (position.offset.bytes, position.database) = (after(changes.bytes), changes.database);
+                position.done = before.done.saturating_sub(commands.len());
             }
-            self.execute(&part, &Stage::Following(Position { done: end, ..before.clone() }))?;
+            self.execute(&part, &following(shards))?;
+            if end == commands.len() {
+                break;
+            }
             selected = last_select(&commands[done..end]).or(selected);
             done = end;
         }
+        shards[at].acknowledge(changes.bytes, changes.is_asked);
+        let behind: u64 = shards.iter().map(Shard::behind).sum();
+        show_progress(&format!("following {}: {behind} bytes behind", self.from));
+        Ok(())
     }
 
     /// Executes commands in a transaction that also sets the progress. Commands that the cluster refuses are
@@ -520,7 +608,10 @@ impl Follower {
     /// Reports the commands that have failed.
     fn note_errors(&mut self, commands: &[(&Origin, &Words)], replies: &[Reply]) {
         for ((origin, _), reply) in commands.iter().zip(replies) {
-            if let Some(error) = reply.error() {
+            // Clients delete a library of functions on each master.
+            let is_repeated =
+                |error: &&[u8]| self.topology.is_sharded() && *error == b"ERR Library not found";
+            if let Some(error) = reply.error().filter(|error| !is_repeated(error)) {
                 self.note_loss(origin, &String::from_utf8_lossy(error));
             }
         }
@@ -530,6 +621,11 @@ impl Follower {
         show_progress("");
         eprintln!("{}", self.details.losses.skip_command(origin, reason));
     }
+}
+
+/// The stage in which the cluster has the changes up to the positions of these masters.
+fn following(shards: &[Shard]) -> Stage {
+    Stage::Following(shards.iter().map(|shard| shard.position.clone()).collect())
 }
 
 fn cannot_spool(error: &io::Error) -> Failure {

@@ -25,18 +25,32 @@ pub(super) struct Position {
     pub(super) done: usize,
 }
 
+impl Position {
+    fn encode(&self) -> String {
+        format!("{} {} {} {}", self.offset.id, self.offset.bytes, self.database, self.done)
+    }
+
+    fn decode(text: &str) -> Option<Position> {
+        let [id, bytes, database, done] = text.split(' ').collect::<Vec<_>>()[..] else { return None };
+        let offset = Offset { id: id.to_owned(), bytes: bytes.parse().ok()? };
+        Some(Position { offset, database: database.parse().ok()?, done: done.parse().ok()? })
+    }
+}
+
 /// The stages of a move.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
-    /// The cluster has a part of a snapshot. Contains the replication id of the source.
+    /// The cluster has a part of a snapshot. Contains the replication id of the first master.
     Loading(String),
-    Following(Position),
+    /// The position in the changes of each master. Only a Redis Cluster has several.
+    Following(Vec<Position>),
     /// The cluster no longer follows. The key is deleted when all expiry times are restored.
     Switched,
 }
 
 /// What `--switch` and a restarted `--follow` must know.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Details {
     /// Identifies the process that has written the value.
     pub(super) process: u64,
@@ -44,8 +58,10 @@ pub(super) struct Details {
     pub(super) source: String,
     /// What was not copied since the snapshot began.
     pub(super) losses: Report,
-    /// The offset after the last command that has changed data. Pings follow.
-    pub(super) last_change: u64,
+    /// How the source divides its keys among its masters; see `Topology::division`.
+    pub(super) division: u64,
+    /// For each master, the offset after the last command that has changed data. Pings follow.
+    pub(super) last_changes: Vec<u64>,
     /// Whether a command of the transaction that has written this value may have failed. The next
     /// transaction adds such a failure to `losses`.
     pub(super) is_unconfirmed: bool,
@@ -64,8 +80,8 @@ impl Progress {
     pub(super) fn encode(&self) -> String {
         let stage = match &self.stage {
             Stage::Loading(id) => format!("loading {id}"),
-            Stage::Following(Position { offset, database, done }) => {
-                format!("{} {} {database} {done}", offset.id, offset.bytes)
+            Stage::Following(positions) => {
+                positions.iter().map(Position::encode).collect::<Vec<_>>().join(",")
             }
             Stage::Switched => "switched".to_owned(),
         };
@@ -80,23 +96,16 @@ impl Progress {
         let stage = match stage.split(' ').collect::<Vec<_>>()[..] {
             ["loading", id] => Stage::Loading(id.to_owned()),
             ["switched"] => Stage::Switched,
-            [id, bytes, database, done] => {
-                let offset = Offset { id: id.to_owned(), bytes: bytes.parse().ok()? };
-                Stage::Following(Position {
-                    offset,
-                    database: database.parse().ok()?,
-                    done: done.parse().ok()?,
-                })
-            }
-            _ => return None,
+            _ => Stage::Following(stage.split(',').map(Position::decode).collect::<Option<_>>()?),
         };
         Some(Progress { stage, details })
     }
 
-    /// The replication id of the source. `None` after the switch.
+    /// The replication id of the first master. `None` after the switch.
     pub(super) fn history(&self) -> Option<&str> {
         match &self.stage {
-            Stage::Loading(id) | Stage::Following(Position { offset: Offset { id, .. }, .. }) => Some(id),
+            Stage::Loading(id) => Some(id),
+            Stage::Following(positions) => positions.first().map(|position| &*position.offset.id),
             Stage::Switched => None,
         }
     }
@@ -144,14 +153,17 @@ mod tests {
     #[test]
     fn the_progress_is_restored() {
         let position = Position { offset: Offset { id: "abc".to_owned(), bytes: 7 }, database: 2, done: 3 };
-        let mut details = Details { source: "tcp:a:1\n".to_owned(), last_change: 5, ..Details::default() };
+        let mut details =
+            Details { source: "tcp:a:1\n".to_owned(), last_changes: vec![5], ..Details::default() };
         details.losses.skip("a reason", 1, Some(b"key"));
-        for stage in [Stage::Loading("abc".to_owned()), Stage::Following(position.clone()), Stage::Switched] {
+        for stage in
+            [Stage::Loading("abc".to_owned()), Stage::Following(vec![position.clone(); 2]), Stage::Switched]
+        {
             let progress = Progress { stage, details: details.clone() };
             assert_eq!(Progress::decode(&progress.encode()), Some(progress));
         }
         let earlier = Progress::decode("abc 7 2 3").expect("the form of earlier builds");
-        assert_eq!((earlier.stage, earlier.details.may_differ), (Stage::Following(position), true));
+        assert_eq!((earlier.stage, earlier.details.may_differ), (Stage::Following(vec![position]), true));
         assert_eq!(Progress::decode("something else"), None);
     }
 }

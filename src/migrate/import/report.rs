@@ -150,6 +150,15 @@ impl Report {
         self.skip_all(reason, count, key.map(short_name).into_iter().collect());
     }
 
+    /// Prints a key that will be skipped, if the report has no room for its name. So the user learns all keys
+    /// of the types that the cluster lacks.
+    pub(super) fn print_if_full(&self, reason: &str, key: &[u8]) {
+        if self.skipped.get(reason).is_some_and(|(_, names)| names.len() >= NAMES_MAX) {
+            show_progress("");
+            eprintln!("not copied: {}", printable(&format!("{:?}: {reason}", String::from_utf8_lossy(key))));
+        }
+    }
+
     /// Adds `count` keys that were not copied for this reason. `names` are examples of them. The numbers of
     /// reasons and of names are limited, so that the report stays short.
     fn skip_all(&mut self, reason: &str, count: u64, names: Vec<String>) {

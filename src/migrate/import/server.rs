@@ -20,6 +20,7 @@ use quorate_runtime::Clock;
 
 use super::connection::Server;
 use super::loader::{KeySink, Loader};
+use super::redis_cluster::{RESHARDING, Topology};
 use super::report::{Imported, Report};
 use super::requests::{
     ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, NO_SUCH_KEY, RETRY_INTERVAL, STATISTICS, Words, extended,
@@ -27,7 +28,6 @@ use super::requests::{
 };
 use super::syntax::field;
 use super::target::Target;
-use super::topology::other_masters;
 
 /// Number of keys that are copied together.
 const GROUP_LENGTH: usize = 100;
@@ -102,8 +102,9 @@ pub(super) fn import_server(
     to_access: &Access,
     keeps_existing: bool,
 ) -> Result<Imported, Failure> {
-    let source = from_access.read_for_source(&from).and_then(|access| Server::connect(from, &access));
-    let mut source = source.map_err(|failure| {
+    let access = from_access.read_for_source(&from);
+    let source = access.and_then(|access| Ok((Server::connect(from, &access)?, access)));
+    let (source, from_access) = source.map_err(|failure| {
         extended(failure, ". The options for this server begin with --from-, as in --from-tls-ca")
     })?;
     let mut target = Server::connect(to.clone(), to_access)?;
@@ -113,26 +114,66 @@ pub(super) fn import_server(
     let clock = ClusterClock::start(&mut target)?;
     let mut report = Report::default();
     let statistics = target.request(STATISTICS)?;
-    let copied = copy_all(&mut source, &mut target, to_access, clock, &mut report);
+    let copied = copy_masters((source, &from_access), (&mut target, to_access), clock, &mut report);
     let later = copied.and_then(|()| target.request(STATISTICS));
     let result = later.map(|later| report.add_evictions(&statistics, &later));
     Ok((report, result))
 }
 
-/// Copies all databases. Skips a database if the cluster does not have one with the same number.
+/// Copies a server, or all masters of its Redis Cluster.
+fn copy_masters(
+    (mut source, from_access): (Server, &Access),
+    (target, to_access): (&mut Server, &Access),
+    clock: ClusterClock,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let read_info = |source: &mut Server| {
+        let info = source.request(&[b"INFO"])?;
+        info.text().filter(|_| !info.is_error()).ok_or_else(|| source.unexpected(&info))
+    };
+    let info = read_info(&mut source)?;
+    let topology = Topology::of(&mut source, &info).unwrap_or_else(|Failure { message, .. }| {
+        report.omit(&format!("the keys of other masters: {message}"));
+        Topology::single(source.address.clone())
+    });
+    if !topology.is_sharded() {
+        return copy_all((&mut source, &info), target, to_access, clock, report);
+    }
+    let (mut masters, mut infos) = (Vec::new(), Vec::new());
+    for master in &topology.masters {
+        match Server::connect(master.address.clone(), from_access) {
+            Ok(master) => masters.push(master),
+            Err(Failure { message, .. }) => report.omit(&format!("the keys of a master: {message}")),
+        }
+    }
+    // Behind NAT, only the address in --from can be reached.
+    if masters.is_empty() {
+        return copy_all((&mut source, &info), target, to_access, clock, report);
+    }
+    masters.iter_mut().try_for_each(|master| read_info(master).map(|info| infos.push(info)))?;
+    let was_settled = topology.is_settled(&mut masters)?;
+    for (master, info) in masters.iter_mut().zip(&infos) {
+        copy_all((master, info), target, to_access, clock, report)?;
+    }
+    if !was_settled || !topology.is_settled(&mut masters)? {
+        report.omit(&format!("possibly some keys, because {RESHARDING}. Repeat the import afterwards"));
+    }
+    Ok(())
+}
+
+/// Copies all databases of a server. Skips a database if the cluster does not have one with the same number.
+/// `info` is the reply of the server to INFO.
 fn copy_all(
-    source: &mut Server,
+    (source, info): (&mut Server, &str),
     target: &mut Server,
     access: &Access,
     clock: ClusterClock,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let info = source.request(&[b"INFO"])?;
-    let info = info.text().ok_or_else(|| source.unexpected(&info))?;
-    report_broken_link(&info, report);
+    report_broken_link(info, report);
     let fields = info.lines().filter_map(|line| line.split_once(':'));
     let databases: Vec<_> = fields.filter_map(|(name, text)| parse_database(name, text)).collect();
-    report.total = databases.iter().map(|(_, keys)| keys).sum();
+    report.total = databases.iter().fold(report.total, |total, (_, keys)| total.saturating_add(*keys));
     for (database, keys) in databases {
         let select = [b"SELECT", database.as_bytes()];
         let number = database.parse().map_err(|_| source.unexpected(&Reply::Nil))?;
@@ -155,10 +196,6 @@ fn copy_all(
     copy_functions(source, target, report)?;
     let info = source.request(&[b"INFO"])?.text().unwrap_or_default();
     report_broken_link(&info, report);
-    if let Some(others) = other_masters(source, &info)? {
-        show_progress("");
-        eprintln!("import from each master: this import does not copy {others}");
-    }
     source.report_search_indexes(report)
 }
 
@@ -271,7 +308,11 @@ fn copy_group(
                 found.push((key, kind, expires_at));
             }
             None if name == "stream" => streams.push((key.clone(), expires_at)),
-            None => report.skip(&format!("keys of type {name} are not supported"), 1, Some(key)),
+            None => {
+                let reason = format!("keys of type {name} are not supported");
+                report.print_if_full(&reason, key);
+                report.skip(&reason, 1, Some(key));
+            }
         }
     }
     let (mut writes, values) = (Vec::new(), source.run(&reads)?);

@@ -19,9 +19,6 @@ const FILE_BYTES: u64 = 64 << 20;
 /// Maximum number of bytes that are read at once.
 const READ_BYTES_MAX: u64 = 1 << 20;
 
-/// How long a read waits for changes.
-const IDLE_TIME: Duration = Duration::from_millis(200);
-
 /// Creates a file without a name, which disappears with this process. Only its owner can read it meanwhile,
 /// because it contains keys.
 pub(super) fn temporary_file() -> io::Result<File> {
@@ -84,14 +81,14 @@ impl Spool {
         self.changed.notify_all();
     }
 
-    /// The next changes. Waits until there are some, but not longer than [`IDLE_TIME`].
+    /// The next changes. Waits until there are some, but not longer than `patience`.
     ///
     /// # Errors
     ///
     /// The reason if no more will follow.
-    pub(super) fn read(&self) -> Result<Vec<u8>, String> {
+    pub(super) fn read(&self, patience: Duration) -> Result<Vec<u8>, String> {
         let is_idle = |state: &mut SpoolState| state.read == state.written && state.end.is_none();
-        let waited = self.changed.wait_timeout_while(self.state(), IDLE_TIME, is_idle);
+        let waited = self.changed.wait_timeout_while(self.state(), patience, is_idle);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         let count = (state.written - state.read).min(READ_BYTES_MAX);
         if let Some(end) = state.end.clone().filter(|_| count == 0) {
@@ -138,11 +135,11 @@ mod tests {
         let spool = Spool::create(7).expect("a temporary file");
         assert_eq!((spool.applied(), spool.write(b"one").expect("a file")), ((7, false), true));
         spool.write(b"two").expect("a file");
-        assert_eq!((spool.unread(), spool.read()), (6, Ok(b"onetwo".to_vec())));
+        assert_eq!((spool.unread(), spool.read(Duration::ZERO)), (6, Ok(b"onetwo".to_vec())));
         spool.write(b"three").expect("a file");
         spool.end("closed".to_owned());
-        assert_eq!(spool.read(), Ok(b"three".to_vec()));
-        assert_eq!(spool.read(), Err("closed".to_owned()));
+        assert_eq!(spool.read(Duration::ZERO), Ok(b"three".to_vec()));
+        assert_eq!(spool.read(Duration::ZERO), Err("closed".to_owned()));
         spool.set_applied(9, true);
         assert_eq!([spool.applied(), spool.applied()], [(9, true), (9, false)]);
         spool.abandon();

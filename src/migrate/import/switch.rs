@@ -3,7 +3,7 @@
 //! The server stops all writes, the cluster gets the last changes, and both are compared. If this fails, the
 //! server continues; if this process is killed, it does so after a minute. When the cluster has everything,
 //! the server must not accept writes again, because they would be lost. So the pause is then extended, until
-//! the server is stopped.
+//! the server is stopped. In a Redis Cluster, all masters take these steps together.
 
 use std::process::ExitCode;
 use std::thread;
@@ -16,6 +16,7 @@ use quorate_runtime::Clock;
 use super::comparison::Comparison;
 use super::connection::Server;
 use super::progress::{Details, PROGRESS_KEY, Progress, Stage};
+use super::redis_cluster::{RESHARDING, Topology};
 use super::replication::Offset;
 use super::requests::{RETRY_INTERVAL, extended, words};
 use super::syntax::field;
@@ -87,7 +88,11 @@ pub(super) fn switch(
         // A switch that was interrupted continues with its last step.
         progress @ Progress { stage: Stage::Switched, .. } => progress,
         _ => {
-            let mut switch = Switch { source: Server::connect(from, access)?, target: &mut target, options };
+            let mut source = Server::connect(from.clone(), access)?;
+            let info = info(&mut source)?;
+            let topology = Topology::of(&mut source, &info)?;
+            let sources = if topology.is_sharded() { topology.connect(access)? } else { vec![source] };
+            let mut switch = Switch { from, topology, sources, target: &mut target, options };
             let Some(switched) = switch.stop_following()? else { return Ok(ExitCode::from(EXIT_FAILED)) };
             switched
         }
@@ -105,6 +110,12 @@ pub(super) fn switch(
     Ok(if losses.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 
+/// The reply of a server to INFO.
+fn info(source: &mut Server) -> Result<String, Failure> {
+    let info = source.request(&[b"INFO"])?;
+    info.text().filter(|_| !info.is_error()).ok_or_else(|| source.unexpected(&info))
+}
+
 fn seconds(clock: &Clock) -> u64 {
     clock.now().0 / 1_000_000
 }
@@ -118,7 +129,10 @@ fn read_progress(target: &mut Target) -> Result<(i64, Progress), Failure> {
 
 /// The steps up to the moment from which the cluster no longer follows.
 struct Switch<'a> {
-    source: Server,
+    from: Address,
+    topology: Topology,
+    /// The connections to its masters.
+    sources: Vec<Server>,
     target: &'a mut Target,
     options: SwitchOptions,
 }
@@ -126,23 +140,26 @@ struct Switch<'a> {
 impl Switch<'_> {
     /// Returns the new progress. `None` if something is missing, so that nothing has changed.
     fn stop_following(&mut self) -> Result<Option<Progress>, Failure> {
-        topology::check_sentinel(&mut self.source)?;
-        let info = self.await_snapshot()?;
-        let mut losses = Report::default();
-        topology::other_masters(&mut self.source, &info)?.iter().for_each(|text| losses.omit(text));
-        if can_compare_values(&info) {
+        topology::check_sentinel(&mut self.sources[0])?;
+        self.check_is_settled()?;
+        if self.await_snapshot()?.iter().all(|info| can_compare_values(info)) {
             let may_differ = read_progress(self.target)?.1.details.may_differ;
             let eviction = Eviction::read(self.target)?;
             self.choose_comparison(may_differ, eviction);
         }
-        let pause = pause(&mut self.source)?;
-        let verified = self.verify(&pause, &mut losses);
+        let (mut pauses, mut losses) = (Vec::new(), Report::default());
+        let paused = self.sources.iter_mut().try_for_each(|source| pause(source).map(|it| pauses.push(it)));
+        if pauses.is_empty() {
+            return paused.map(|()| None);
+        }
+        let only_writes = pauses.iter().all(|pause| pause.only_writes);
+        let verified = paused.and_then(|()| self.verify(&pauses, &mut losses));
         show_progress("");
-        let address = self.source.address.clone();
+        let address = self.name();
         if verified.is_err() || !losses.is_complete() && !self.options.is_forced {
-            let resume = [&b"CLIENT"[..], b"UNPAUSE"];
-            let has_resumed =
-                pause.only_writes && self.source.request(&resume).is_ok_and(|reply| !reply.is_error());
+            let resume =
+                |source: &mut Server| source.request(&[b"CLIENT", b"UNPAUSE"]).is_ok_and(|it| !it.is_error());
+            let has_resumed = only_writes && self.on_all(resume);
             let when = if has_resumed { "" } else { " within a minute" };
             let outcome = format!("Nothing has changed, and {address} accepts writes again{when}");
             verified.map_err(|failure| extended(failure, &format!(". {outcome}")))?;
@@ -151,7 +168,8 @@ impl Switch<'_> {
             eprintln!("{outcome}. To switch anyway, add --force");
             return Ok(None);
         }
-        let is_stopped = pause.only_writes && pause_writes(&mut self.source, LAST_PAUSE_MILLISECONDS).is_ok();
+        let is_stopped =
+            only_writes && self.on_all(|source| pause_writes(source, LAST_PAUSE_MILLISECONDS).is_ok());
         let switched = Progress { stage: Stage::Switched, details: Details { losses, ..Details::default() } };
         self.store(&switched).map_err(|failure| extended(failure, ". Repeat --switch"))?;
         let has = match &switched.details.losses {
@@ -165,30 +183,58 @@ impl Switch<'_> {
         } else {
             eprintln!("stop {address} within a minute: then it accepts writes again");
         }
+        if self.topology.is_sharded() {
+            eprintln!("stop its replicas before its masters: after a failover, they would accept writes");
+        }
         Ok(Some(switched))
     }
 
-    /// Waits until the cluster has a snapshot of the source, which must be a primary. Returns the reply of
-    /// the source to INFO.
-    fn await_snapshot(&mut self) -> Result<String, Failure> {
+    /// The name of the source in messages.
+    fn name(&self) -> String {
+        let start = if self.topology.is_sharded() { "the Redis Cluster of " } else { "" };
+        format!("{start}{}", self.from)
+    }
+
+    /// Calls `work` for each master, also after a failure. Returns whether it has succeeded for all.
+    fn on_all(&mut self, work: impl FnMut(&mut Server) -> bool) -> bool {
+        self.sources.iter_mut().map(work).filter(|has_succeeded| !has_succeeded).count() == 0
+    }
+
+    /// Checks that the masters still have the same hash slots, and move no keys.
+    fn check_is_settled(&mut self) -> Result<(), Failure> {
+        let is_settled = self.topology.is_settled(&mut self.sources)?;
+        if is_settled { Ok(()) } else { Err(Failure::io(format!("{RESHARDING}; try again later"))) }
+    }
+
+    /// Waits until the cluster has a snapshot of each source, which must be a primary. Returns their replies
+    /// to INFO.
+    fn await_snapshot(&mut self) -> Result<Vec<String>, Failure> {
         let clock = Clock::start();
         loop {
-            let info = self.source.request(&[b"INFO"])?;
-            let info = info.text().ok_or_else(|| self.source.unexpected(&info))?;
-            topology::check_is_primary(&self.source.address, &info)?;
-            let id = offset_of(&info).ok_or_else(|| self.source.unexpected(&Reply::Nil))?.id;
+            let (mut infos, mut ids) = (Vec::new(), Vec::new());
+            for source in &mut self.sources {
+                let info = info(source)?;
+                topology::check_is_primary(&source.address, &info)?;
+                ids.push(offset_of(&info).ok_or_else(|| source.unexpected(&Reply::Nil))?.id);
+                infos.push(info);
+            }
             let progress = read_progress(self.target)?.1;
             // After a restart of the source, its id changes, and its offset can begin again.
-            if progress.history() != Some(&id) && seconds(&clock) >= FOLLOW_SECONDS_MAX {
-                let (address, followed) = (&self.source.address, &progress.details.source);
+            let is_copy = progress.details.division == self.topology.division()
+                && match &progress.stage {
+                    Stage::Following(positions) => positions.iter().map(|it| &it.offset.id).eq(&ids),
+                    _ => progress.history() == Some(&ids[0]),
+                };
+            if !is_copy && seconds(&clock) >= FOLLOW_SECONDS_MAX {
+                let (address, followed) = (self.name(), &progress.details.source);
                 let text = format!(
                     "the cluster does not have the data of {address}: it has copied another server, or \
                      this one before a restart ({followed}). Start --follow, and wait for 'following'"
                 );
                 return Err(Failure::usage_of("import", text));
             }
-            if progress.history() == Some(&id) && matches!(progress.stage, Stage::Following(_)) {
-                return Ok(info);
+            if is_copy && matches!(progress.stage, Stage::Following(_)) {
+                return Ok(infos);
             }
             if seconds(&clock) >= CATCH_UP_SECONDS_MAX {
                 return Err(Failure::io("the cluster has not loaded the snapshot yet; try again later"));
@@ -215,30 +261,40 @@ impl Switch<'_> {
     }
 
     /// Waits for the last changes, and adds everything that is missing or differs to `losses`.
-    fn verify(&mut self, first: &Pause, losses: &mut Report) -> Result<(), Failure> {
-        topology::check_is_primary(&self.source.address, &first.info)?;
-        let mut details = self.catch_up(&first.offset)?;
+    fn verify(&mut self, first: &[Pause], losses: &mut Report) -> Result<(), Failure> {
+        for (source, pause) in self.sources.iter().zip(first) {
+            topology::check_is_primary(&source.address, &pause.info)?;
+        }
+        let only_writes = first.iter().all(|pause| pause.only_writes);
+        let mut details = self.catch_up(first)?;
         let eviction = Eviction::read(self.target)?;
-        if first.only_writes {
+        if only_writes {
             // The last changes can add a reason.
             self.choose_comparison(details.may_differ || details.is_unconfirmed, eviction);
         } else if eviction == Eviction::Happened {
             losses.omit("the cluster has evicted keys, because of maxmemory");
         }
         let mut comparison = Comparison {
-            source: &mut self.source,
+            sources: &mut self.sources,
+            at: 0,
             target: self.target,
             report: losses,
             is_complete: self.options.compares_all,
             extend_pause: |source| pause_writes(source, PAUSE_MILLISECONDS),
         };
-        let compared =
-            if first.only_writes { comparison.run(&first.info) } else { comparison.count(&first.info) }?;
-        if first.only_writes {
-            let second = pause(&mut self.source)?;
-            details = self.catch_up(&second.offset)?;
-            if second.offset.id != first.offset.id || details.last_change > first.offset.bytes {
-                return Err(Failure::io("the server has accepted writes during its pause; try again"));
+        let infos: Vec<&str> = first.iter().map(|pause| &*pause.info).collect();
+        let compared = if only_writes { comparison.run(&infos) } else { comparison.count(&infos) }?;
+        if only_writes {
+            self.check_is_settled()?;
+            let second: Vec<Pause> = self.sources.iter_mut().map(pause).collect::<Result<_, _>>()?;
+            details = self.catch_up(&second)?;
+            for (at, (first, second)) in first.iter().zip(&second).enumerate() {
+                topology::check_is_primary(&self.sources[at].address, &second.info)?;
+                if second.offset.id != first.offset.id
+                    || details.last_changes.get(at) > Some(&first.offset.bytes)
+                {
+                    return Err(Failure::io("the server has accepted writes during its pause; try again"));
+                }
             }
         }
         losses.merge(details.losses);
@@ -247,16 +303,19 @@ impl Switch<'_> {
         Ok(())
     }
 
-    /// Waits until the cluster has all changes up to this offset.
-    fn catch_up(&mut self, offset: &Offset) -> Result<Details, Failure> {
+    /// Waits until the cluster has all changes up to these pauses.
+    fn catch_up(&mut self, pauses: &[Pause]) -> Result<Details, Failure> {
         let (clock, mut caught_up) = (Clock::start(), None);
         loop {
             let Progress { stage, details } = read_progress(self.target)?.1;
-            let reached = match stage {
-                Stage::Following(position) if position.offset.id == offset.id => Some(position.offset.bytes),
-                _ => None,
-            };
-            if reached >= Some(offset.bytes) {
+            let positions = if let Stage::Following(positions) = &stage { &positions[..] } else { &[] };
+            // `None`: the cluster does not follow this history.
+            let behind = pauses.iter().enumerate().map(|(at, Pause { offset, .. })| {
+                let position = positions.get(at).filter(|position| position.offset.id == offset.id)?;
+                Some(offset.bytes.saturating_sub(position.offset.bytes))
+            });
+            let behind: Option<u64> = behind.sum();
+            if behind == Some(0) {
                 let since = caught_up.get_or_insert_with(Clock::start);
                 if !details.is_unconfirmed || seconds(since) >= FOLLOW_SECONDS_MAX {
                     return Ok(details);
@@ -266,7 +325,7 @@ impl Switch<'_> {
                             try again later";
                 return Err(Failure::io(text));
             }
-            show_progress(&format!("{} bytes behind", offset.bytes.saturating_sub(reached.unwrap_or(0))));
+            behind.into_iter().for_each(|bytes| show_progress(&format!("{bytes} bytes behind")));
             thread::sleep(RETRY_INTERVAL);
         }
     }

@@ -20,28 +20,6 @@ pub(super) fn identify(address: &Address) -> String {
     format!("{address} (from {})", machine.trim())
 }
 
-/// If the server has only a part of the keys of a Redis Cluster: a text that says so. `info` is its reply to
-/// INFO.
-pub(super) fn other_masters(source: &mut Server, info: &str) -> Result<Option<String>, Failure> {
-    if field(info, "cluster_enabled") != Some("1") {
-        return Ok(None);
-    }
-    let nodes = source.request(&[b"CLUSTER", b"NODES"])?.text();
-    let has_all_slots = nodes.is_some_and(|nodes| has_all_slots(&nodes));
-    let text =
-        format!("the keys of the other masters of the Redis Cluster to which {} belongs", source.address);
-    Ok((!has_all_slots).then_some(text))
-}
-
-/// Whether no other master than the server itself, or the one that it replicates, has hash slots. `nodes` is
-/// the reply to CLUSTER NODES.
-fn has_all_slots(nodes: &str) -> bool {
-    // The columns are the id, the address, flags, the master, four columns about the state, and the slots.
-    let nodes: Vec<Vec<&str>> = nodes.lines().map(|line| line.split_whitespace().collect()).collect();
-    let own = nodes.iter().find(|node| node.len() > 3 && node[2].contains("myself"));
-    own.is_some_and(|own| nodes.iter().all(|node| node.len() <= 8 || node[0] == own[0] || node[0] == own[3]))
-}
-
 /// Checks that no client can write anywhere when this server stops its writes. `info` is its reply to INFO.
 pub(super) fn check_is_primary(address: &Address, info: &str) -> Result<(), Failure> {
     if field(info, "role") == Some("master") {
@@ -65,17 +43,4 @@ pub(super) fn check_sentinel(source: &mut Server) -> Result<(), Failure> {
         return Err(Failure::usage_of("import", text));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_single_master_of_a_redis_cluster_has_all_slots() {
-        let master = "a :1@2 myself,master - 0 0 1 connected 0-16383\nb :3@4 slave a 0 0 1 connected\n";
-        let replica = "a :1@2 master - 0 0 1 connected 0-16383\nb :3@4 myself,slave a 0 0 1 connected\n";
-        let shard = "a :1@2 myself,master - 0 0 1 connected 0-9\nb :3@4 master - 0 0 2 connected 10-16383\n";
-        assert_eq!([master, replica, shard, ""].map(has_all_slots), [true, true, false, false]);
-    }
 }

@@ -57,13 +57,15 @@ pub struct Arguments<'a> {
     pub(super) reply_bytes_max: usize,
     /// Whether a script executes the command.
     pub(super) is_in_script: bool,
+    /// Whether only this node executes the command. Only then may its reply depend on the node.
+    pub(super) is_local: bool,
     words: &'a [&'a [u8]],
 }
 
 impl<'a> Arguments<'a> {
     /// The arguments of the command with this name. The caller has checked their number.
     pub fn new(command: &'static str, words: &'a [&'a [u8]]) -> Arguments<'a> {
-        Arguments { command, reply_bytes_max: REPLY_BYTES_MAX, is_in_script: false, words }
+        Arguments { command, reply_bytes_max: REPLY_BYTES_MAX, is_in_script: false, is_local: false, words }
     }
 
     /// The key at `index`.

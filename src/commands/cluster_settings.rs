@@ -94,7 +94,7 @@ mod tests {
             ("maxmemory", "-1", None),
             ("maxmemory", "20000000000gb", None),
             ("maxmemory-policy", "AllKeys-LRU", Some("allkeys-lru")),
-            ("maxmemory-policy", "allkeys-lfu", None),
+            ("maxmemory-policy", "allkeys-fifo", None),
             ("notify-keyspace-events", "EKA", Some("AKE")),
             ("notify-keyspace-events", "", Some("")),
             ("notify-keyspace-events", "Km", None),

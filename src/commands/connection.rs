@@ -16,7 +16,7 @@ use super::subcommands::{container, help};
 const INVALID_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 
 /// The version of Redis that is reported to clients. Client libraries use it to enable features: the cache of
-/// redis-py needs at least 7.4.
+/// redis-py needs at least 7.4. Version 8 would also promise JSON and search.
 pub(super) const REDIS_VERSION: &str = "7.4.0";
 
 /// The longest name of a connection, in bytes.
@@ -78,6 +78,11 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Controls whether the keys of the next command are tracked."
         syntax "<YES | NO>"
         => Run::Local(tracking::caching);
+    "client|capa" -3 [NOSCRIPT LOADING STALE VERSION_6] [CONNECTION] Keys::None,
+        "connection" "8.0.0" "O(1)"
+        "Accepted for compatibility with Valkey; has no effect, because no node redirects its clients."
+        syntax "capability [capability ...]"
+        => Run::Local(|call| call.reply.ok());
     "client|getname" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "2.6.9" "O(1)"
         "Returns the name of the connection."
@@ -106,7 +111,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "client|list" -2 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "2.4.0" "O(N) with N connections"
         "Returns information about all connections."
-        syntax "[TYPE type | ID id [id ...]]"
+        syntax "[ID id [id ...]] [filter value ...]"
         => Run::Special(Special::ClientList);
     "client|no-evict" 3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "7.0.0" "O(1)"

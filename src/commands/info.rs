@@ -98,19 +98,26 @@ fn clients(node: &NodeInfo, _: ProcessInfo) -> String {
     )
 }
 
+/// About the resident memory of a node without keys and clients, in bytes.
+const EMPTY_PROCESS_BYTES: u64 = 16 << 20;
+
 /// `used_memory` is what `maxmemory` limits: the memory of the keys. The other numbers are about the process.
 fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
-    let ProcessInfo { resident, peak, .. } = process;
+    let ProcessInfo { resident, peak, system_memory, .. } = process;
     format!(
         "used_memory:{}\r\nused_memory_human:{}\r\nused_memory_rss:{resident}\r\n\
          used_memory_peak:{peak}\r\nused_memory_peak_human:{}\r\nmaxmemory:{}\r\nmaxmemory_human:{}\r\n\
-         maxmemory_policy:{}\r\n",
+         maxmemory_policy:{}\r\ntotal_system_memory:{system_memory}\r\nmem_fragmentation_ratio:{:.2}\r\n\
+         number_of_cached_scripts:{}\r\n",
         node.keyspace.memory,
         human(node.keyspace.memory as u64),
         human(peak),
         node.keyspace.memory_limit.bytes,
         human(node.keyspace.memory_limit.bytes),
         node.keyspace.memory_limit.policy.name(),
+        // The process needs some memory without any key, so little data must not look like fragmentation.
+        resident as f64 / (node.keyspace.memory as u64 + EMPTY_PROCESS_BYTES).min(resident).max(1) as f64,
+        node.keyspace.scripts,
     )
 }
 
@@ -146,7 +153,7 @@ fn stats(node: &NodeInfo) -> String {
          total_net_input_bytes:{}\r\ntotal_net_output_bytes:{}\r\nrejected_connections:{}\r\n\
          expired_keys:{}\r\nevicted_keys:{}\r\nkeyspace_hits:{}\r\nkeyspace_misses:{}\r\n\
          total_error_replies:{}\r\npubsub_channels:{}\r\npubsub_patterns:{}\r\npubsubshard_channels:{}\r\n\
-         tracking_total_keys:{tracked_keys}\r\n",
+         tracking_total_keys:{tracked_keys}\r\nexpired_subkeys:{}\r\n",
         statistics.connections,
         statistics.total_commands,
         statistics.commands_per_second(node.now),
@@ -161,12 +168,13 @@ fn stats(node: &NodeInfo) -> String {
         channels(Kind::Channel),
         channels(Kind::Pattern),
         channels(Kind::ShardChannel),
+        node.keyspace.expired_fields,
     )
 }
 
 /// The leader is the master, and the other nodes are its replicas. The offsets are indexes of log entries.
 fn replication(node: &NodeInfo) -> String {
-    let offset = node.status.commit.0;
+    let (offset, id) = (node.status.commit.0, node.cluster_id.0);
     if node.is_leader() {
         let connected = || node.links.iter().filter(|link| link.is_connected);
         let mut text = format!("role:master\r\nconnected_slaves:{}\r\n", connected().count());
@@ -179,14 +187,14 @@ fn replication(node: &NodeInfo) -> String {
             let _ =
                 write!(text, "slave{number}:ip={host},port={port},state=online,offset={matched},lag=0\r\n");
         }
-        return text + &format!("master_repl_offset:{offset}\r\n");
+        return text + &format!("master_replid:{id:040x}\r\nmaster_repl_offset:{offset}\r\n");
     }
     let (host, port) = node.leader().map_or((String::new(), 0), Member::host_and_port);
     let link = if node.leader().is_some() { "up" } else { "down" };
     format!(
         "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{link}\r\n\
          master_sync_in_progress:0\r\nslave_repl_offset:{offset}\r\nslave_read_only:0\r\n\
-         connected_slaves:0\r\nmaster_repl_offset:{offset}\r\n"
+         connected_slaves:0\r\nmaster_replid:{id:040x}\r\nmaster_repl_offset:{offset}\r\n"
     )
 }
 
@@ -231,11 +239,14 @@ fn latency_stats(node: &NodeInfo) -> String {
     node.statistics.borrow().commands().map(|(command, latencies)| line(command.name, latencies)).collect()
 }
 
-/// The databases that have keys. The average remaining lifetime of the keys (`avg_ttl`) is not measured.
+/// The databases that have keys.
 fn keyspace(node: &NodeInfo) -> String {
     let databases = node.keyspace.databases.iter().enumerate().filter(|(_, (keys, _))| *keys > 0);
     databases
-        .map(|(number, (keys, expiring))| format!("db{number}:keys={keys},expires={expiring},avg_ttl=0\r\n"))
+        .map(|(number, (keys, expiring))| {
+            let time_to_live = node.keyspace.times_to_live.get(number).unwrap_or(&0);
+            format!("db{number}:keys={keys},expires={expiring},avg_ttl={time_to_live}\r\n")
+        })
         .collect()
 }
 

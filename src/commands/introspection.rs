@@ -5,20 +5,22 @@
 //!
 //! Differences from Redis 7.0: commands are in the order of the table, while Redis lists them in no
 //! particular order. COMMAND GETKEYS accepts a request of one word, as newer versions of Redis do.
-//!
-//! Missing: the command tips in COMMAND INFO, and the descriptions of arguments in COMMAND DOCS.
 
 use quorate_wire::resp::ReplyWriter;
 use quorate_wire::resp::number::matches_ignoring_case;
 
+use super::acl::permissions::used_as;
 use super::arguments::{Words, to_pattern};
 use super::context::Call;
 use super::error::CommandError;
+use super::keyspace::geo;
 use super::spec::{
     CATEGORY_NAMES, Categories, Command, FLAG_NAMES, Flags, KeyUse, Keys, Run, commands, usage,
 };
 use super::subcommands::help;
+use super::syntax;
 use super::table::{COMMANDS as TABLE, find_any_arity, find_name};
+use super::tips::tips_of;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "command" -1 [LOADING STALE CONTAINER] [CONNECTION] Keys::None,
@@ -104,8 +106,25 @@ fn info(call: &mut Call<'_, '_>) {
     }
 }
 
+/// The range of a key specification for a single key.
+const ONE_KEY: [(&str, i64); 3] = [("lastkey", 0), ("keystep", 1), ("limit", 0)];
+
+/// For GEORADIUS and GEORADIUSBYMEMBER: the first position at which the option `STORE` can be.
+fn store_option_start(command: &Command) -> Option<usize> {
+    match command.name {
+        "georadius" => Some(6),
+        "georadiusbymember" => Some(5),
+        _ => None,
+    }
+}
+
 /// Writes the element of a command in the reply to COMMAND and COMMAND INFO.
 fn write_info(command: &Command, reply: &mut ReplyWriter<'_>) {
+    // GEORADIUS is executed as a read unless it has a destination. Clients must know that it can write.
+    let store_option = store_option_start(command);
+    let flags =
+        store_option.map_or(command.flags, |_| Flags::WRITE.union(Flags::DENYOOM).union(Flags::MOVABLEKEYS));
+    let command = &Command { flags, ..*command };
     // The name of a subcommand has two words, so the positions of its arguments are one higher.
     let shift = |at: i64| if at > 0 { at + i64::from(command.is_subcommand()) } else { at };
     let (first, last, step) = command.keys.range();
@@ -120,9 +139,20 @@ fn write_info(command: &Command, reply: &mut ReplyWriter<'_>) {
     let categories = || CATEGORY_NAMES.iter().filter(|(category, _)| command.categories().has(*category));
     reply.set(categories().count());
     categories().for_each(|(_, name)| reply.simple(&format!("@{name}")));
-    // The command tips, of which there are none.
-    reply.set(0);
-    write_key_specs(command.keys, shift(1), reply);
+    let tips = tips_of(command.name);
+    reply.set(tips.len());
+    tips.iter().for_each(|tip| reply.bulk(tip.as_bytes()));
+    if let Some(start) = store_option {
+        reply.set(3);
+        write_key_spec_head(usage::RO_ACCESS, 1, reply);
+        write_search("range", &ONE_KEY, reply);
+        for option in ["STORE", "STOREDIST"] {
+            write_keyword_spec_head(usage::OW_UPDATE, option, start, reply);
+            write_search("range", &ONE_KEY, reply);
+        }
+    } else {
+        write_key_specs(command.keys, shift(1), reply);
+    }
     reply.set(command.subcommands(&TABLE).count());
     command.subcommands(&TABLE).for_each(|subcommand| write_info(subcommand, reply));
 }
@@ -161,26 +191,13 @@ fn write_key_specs(keys: Keys, first: i64, reply: &mut ReplyWriter<'_>) {
         }
         Keys::Streams(usage, from) => {
             reply.set(1);
-            reply.map(3);
-            reply.bulk(b"flags");
-            write_usage(usage, reply);
-            reply.bulk(b"begin_search");
-            reply.map(2);
-            reply.bulk(b"type");
-            reply.bulk(b"keyword");
-            reply.bulk(b"spec");
-            reply.map(2);
-            reply.bulk(b"keyword");
-            reply.bulk(b"STREAMS");
-            reply.bulk(b"startfrom");
-            reply.integer(i64::try_from(from).expect("a request has few options"));
-            reply.bulk(b"find_keys");
+            write_keyword_spec_head(usage, "STREAMS", from, reply);
             write_search("range", &[("lastkey", -1), ("keystep", 1), ("limit", 2)], reply);
         }
         Keys::DestinationAndNumbered(destination, sources) => {
             reply.set(2);
             write_key_spec_head(destination, 1, reply);
-            write_search("range", &[("lastkey", 0), ("keystep", 1), ("limit", 0)], reply);
+            write_search("range", &ONE_KEY, reply);
             write_numbered_keys(sources, 2, 1, reply);
         }
     }
@@ -213,6 +230,24 @@ fn write_key_spec_head(usage: KeyUse, index: i64, reply: &mut ReplyWriter<'_>) {
     write_usage(usage, reply);
     reply.bulk(b"begin_search");
     write_search("index", &[("index", index)], reply);
+    reply.bulk(b"find_keys");
+}
+
+/// Like [`write_key_spec_head`], for keys after a word that is at position `from` or later.
+fn write_keyword_spec_head(usage: KeyUse, keyword: &str, from: usize, reply: &mut ReplyWriter<'_>) {
+    reply.map(3);
+    reply.bulk(b"flags");
+    write_usage(usage, reply);
+    reply.bulk(b"begin_search");
+    reply.map(2);
+    reply.bulk(b"type");
+    reply.bulk(b"keyword");
+    reply.bulk(b"spec");
+    reply.map(2);
+    reply.bulk(b"keyword");
+    reply.bulk(keyword.as_bytes());
+    reply.bulk(b"startfrom");
+    reply.integer(i64::try_from(from).expect("a request has few options"));
     reply.bulk(b"find_keys");
 }
 
@@ -264,10 +299,15 @@ fn write_docs(command: &Command, reply: &mut ReplyWriter<'_>) {
     ];
     let subcommands = command.subcommands(&TABLE).count();
     reply.bulk(command.name.as_bytes());
-    reply.map(texts.len() + usize::from(subcommands > 0));
+    let arguments = if subcommands == 0 { syntax::parse(command.syntax) } else { Vec::new() };
+    reply.map(texts.len() + usize::from(subcommands > 0) + usize::from(!arguments.is_empty()));
     for (name, text) in texts {
         reply.bulk(name.as_bytes());
         reply.bulk(text.as_bytes());
+    }
+    if !arguments.is_empty() {
+        reply.bulk(b"arguments");
+        syntax::write(&arguments, reply);
     }
     if subcommands > 0 {
         reply.bulk(b"subcommands");
@@ -340,11 +380,14 @@ fn keys(call: &mut Call<'_, '_>, with_usage: bool) {
     if !command.accepts(words.len()) {
         return call.reply.error("ERR Invalid number of arguments specified for command");
     }
-    let Some(keys) = command.find_keys(&words) else {
+    let Some(mut keys) = command.find_keys(&words) else {
         return call.reply.error("ERR Invalid arguments specified for command");
     };
+    let storing = geo::storing(command, command.arguments(&words));
+    keys.extend(storing.map(|arguments| (arguments[0], usage::OW_UPDATE)));
     call.reply.array(keys.len());
     for (key, usage) in keys {
+        let usage = used_as(command, usage, command.arguments(&words));
         if with_usage {
             call.reply.array(2);
         }

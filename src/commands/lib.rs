@@ -15,6 +15,7 @@
 //! |---|---|
 //! | `spec`, `arguments`, `invocation`, `error` | the type of a row; what its function gets and returns |
 //! | `context`, `subcommands` | the state of the node and of the connection; HELP |
+//! | `syntax`, `tips` | parts of the replies to COMMAND |
 //! | `keyspace` | commands that read and change keys |
 //! | [`etcd`] | requests of the etcd API |
 //! | `connection`, `clients`, `pubsub` | commands about connections, and messages between them |
@@ -55,7 +56,9 @@ mod server;
 mod settings;
 mod spec;
 mod subcommands;
+mod syntax;
 mod table;
+mod tips;
 
 #[cfg(test)]
 mod tests;
@@ -76,7 +79,7 @@ pub use context::{
     KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeInfo, NodeProcess, Pause,
     PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SharedModes, SharedStatistics,
     SharedSubscriptions, SharedTracking, SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind,
-    Subscriptions, Tracking,
+    Subscriptions, SyncOptions, Tracking,
 };
 pub use error::CommandError;
 pub use execute::{

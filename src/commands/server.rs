@@ -7,7 +7,7 @@ use quorate_wire::resp::number::parse_i64;
 use super::arguments::{Arguments, to_integer, to_option};
 use super::connection::REDIS_VERSION;
 use super::context::{Call, Member};
-use super::error::CommandError;
+use super::error::{CommandError, quote};
 use super::keyspace::collections::to_count;
 use super::spec::{Command, Keys, Outcome, Run, Special, commands};
 use super::subcommands::{container, help};
@@ -109,9 +109,18 @@ pub(super) const COMMANDS: &[Command] = commands! {
         => Run::CountReplicas;
     "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI ALLOW_BUSY] [] Keys::None,
         "server" "1.0.0" "O(1)"
-        "Stops the server."
+        "Stops this node as SIGTERM does. The options have no effect: every confirmed write is on the disk."
         syntax "[NOSAVE | SAVE] [NOW] [FORCE]"
-        => Run::Local(shutdown);
+        => Run::Special(Special::Shutdown);
+    "replconf" -1 [ADMIN NOSCRIPT LOADING STALE ALLOW_BUSY VERSION_6] [] Keys::None,
+        "server" "3.0.0" "O(1)"
+        "Sets the options of SYNC."
+        syntax "[option value ...]"
+        => Run::Local(set_sync_options);
+    "sync" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
+        "server" "1.0.0" "O(N) with N keys"
+        "Returns all keys and functions as an RDB file, for redis-cli --rdb, and closes the connection."
+        => Run::Special(Special::Sync);
     "flushdb" -1 [WRITE] [KEYSPACE DANGEROUS] Keys::None,
         "server" "1.0.0" "O(N) with N keys in the database"
         "Deletes all keys of the database."
@@ -250,8 +259,19 @@ pub fn parse_wait(arguments: &[&[u8]]) -> Result<(i64, Option<Span>), CommandErr
     Ok((wanted, Some(Span::milliseconds(1).times(timeout)).filter(|timeout| *timeout > Span(0))))
 }
 
-fn shutdown(call: &mut Call<'_, '_>) {
-    call.reply.error("ERR SHUTDOWN is not supported: send SIGTERM to the process to stop this node");
+/// `REPLCONF [option value ...]`
+fn set_sync_options(call: &mut Call<'_, '_>) {
+    let (pairs, []) = call.words[1..].as_chunks() else { return call.reply.error("ERR syntax error") };
+    let options = &mut call.client.sync_options;
+    for [option, value] in pairs {
+        match (&*to_option(option), &*to_option(value)) {
+            ("capa", capability) => options.accepts_end_mark |= capability == "eof",
+            ("rdb-only", flag @ ("0" | "1")) => options.is_file_only = flag == "1",
+            ("rdb-filter-only", "functions") => options.omits_keys = true,
+            _ => return call.reply.error(&format!("ERR Unrecognized REPLCONF option: {}", quote(option))),
+        }
+    }
+    call.reply.ok();
 }
 
 /// `ROLE`: in the terms of Redis, the leader is a master and all other nodes are replicas. The replication

@@ -149,6 +149,8 @@ pub enum Special {
     RaftTransfer,
     Reset,
     Select,
+    Shutdown,
+    Sync,
     Unwatch,
     Wait,
     Watch,

@@ -123,6 +123,9 @@ impl ClusterView<'_> {
             },
             keyspace: KeyspaceInfo {
                 databases: databases.stored().collect(),
+                times_to_live: databases.average_times_to_live().collect(),
+                expired_fields: databases.expired_fields(),
+                scripts: self.group.replica.store().scripts().usage().0,
                 memory: databases.memory(),
                 memory_limit: self.group.replica.memory_limit(),
                 key_counts: clients.statistics.borrow().key_counts(databases),

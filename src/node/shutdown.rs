@@ -18,6 +18,11 @@ pub(super) struct Shutdown {
 }
 
 impl Node {
+    /// Whether a client has sent SHUTDOWN since the last call.
+    pub fn take_shutdown_request(&self) -> bool {
+        self.shared.clients.modes.wants_shutdown.take()
+    }
+
     /// Begins to shut down: transfers the leadership and completes the requests in progress.
     pub fn shut_down(&mut self, now: Now) {
         if self.shutdown.is_none() {

@@ -13,7 +13,7 @@ use quorate_base::limits::UNCOMMITTED_BYTES_MAX;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Batch, Growth};
 use quorate_raft::{Index, ProposalOutcome};
-use quorate_store::{ClusterVersion, EvictionPolicy, MemoryLimit};
+use quorate_store::{ClusterVersion, MemoryLimit};
 
 use super::write_window::WriteWindow;
 use super::{Replica, ReplyTo, Request, Response};
@@ -170,18 +170,17 @@ impl Replica {
             && self.store.databases().can_evict(self.memory_limit().policy)
     }
 
-    /// Whether the leader has to know when keys are accessed. Only the policy `allkeys-lru` needs that.
+    /// Whether the leader has to know when keys are accessed. Only the policies LRU and LFU need that.
     /// Followers then forward their reads to the leader, so that it sees all accesses.
     pub fn needs_access_times(&self) -> bool {
-        let MemoryLimit { bytes, policy } = self.memory_limit();
-        bytes > 0 && policy == EvictionPolicy::AllKeysLru
+        self.memory_limit().usage().is_some()
     }
 
     /// Proposes an entry that evicts keys, if the memory limit is exceeded. Also determines whether the store
     /// records when keys are accessed.
     pub(super) fn propose_eviction(&mut self, now: Now) {
-        let needs_access_times = self.needs_access_times();
-        self.store.databases_mut().track_accesses(needs_access_times);
+        let usage = self.memory_limit().usage();
+        self.store.databases_mut().track_usage(usage);
         if !self.must_evict() {
             return;
         }

@@ -182,6 +182,9 @@ impl EventLoop {
                 self.handle(now, event);
             }
             self.turn(now)?;
+            if self.node.take_shutdown_request() {
+                self.shut_down(now);
+            }
             if self.state.has_log_reports && !self.node.is_resuming() {
                 self.await_commit()?;
             }
@@ -385,16 +388,18 @@ impl EventLoop {
                 }
                 Report::Certificates(tls) => self.listeners.tls = Some(*tls),
                 Report::Halt => self.state.is_halted = true,
-                Report::Terminate => {
-                    self.host.notify(ServiceState::Stopping);
-                    self.node.shut_down(now);
-                    self.state.ready_listeners.clear();
-                    if let Err(error) = self.listeners.close_for_clients(self.poll.registry(), FIRST_LISTENER)
-                    {
-                        warn!("cannot accept connections any more: {error}");
-                    }
-                }
+                Report::Terminate => self.shut_down(now),
             }
+        }
+    }
+
+    /// Begins to shut down, after a signal or the command SHUTDOWN.
+    fn shut_down(&mut self, now: Now) {
+        self.host.notify(ServiceState::Stopping);
+        self.node.shut_down(now);
+        self.state.ready_listeners.clear();
+        if let Err(error) = self.listeners.close_for_clients(self.poll.registry(), FIRST_LISTENER) {
+            warn!("cannot accept connections any more: {error}");
         }
     }
 

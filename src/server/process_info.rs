@@ -48,6 +48,7 @@ pub(super) fn read() -> ProcessInfo {
         id: std::process::id(),
         resident: kilobytes(&status, "VmRSS:").unwrap_or(0) * 1024,
         peak: kilobytes(&status, "VmHWM:").unwrap_or(0) * 1024,
+        system_memory: kilobytes(&text("/proc/meminfo"), "MemTotal:").unwrap_or(0) * 1024,
         certificate_expires_at: CERTIFICATE_EXPIRES_AT.load(Ordering::Relaxed),
         uptime,
         started_at: *STARTED_AT.get_or_init(|| now.saturating_sub(uptime)),

@@ -358,7 +358,7 @@ impl Settings {
     fn limit_memory(&mut self, options: &RunOptions) {
         let mut prng = Prng::new(options.seed ^ MEMORY_SEED);
         let (has_limit, bytes) = (prng.chance(200), prng.pick(&[600, 1_500, 4_000]));
-        let policy = prng.pick(&EvictionPolicy::ALL);
+        let policy = prng.pick(&EvictionPolicy::ALL[..4]);
         if options.bug.is_none() && has_limit {
             self.memory_limit = MemoryLimit { bytes, policy };
         }

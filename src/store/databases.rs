@@ -15,6 +15,7 @@
 use quorate_base::limits::EXPIRED_FIELDS_PER_COMMAND_MAX;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::access_times::Usage;
 use super::changes::Change;
 use super::deleted::DeletedKeys;
 use super::entry::{Entry, Revision};
@@ -338,7 +339,22 @@ impl Databases {
 
     /// Starts or stops recording when keys were last accessed.
     pub fn track_accesses(&mut self, is_needed: bool) {
-        self.spaces.iter_mut().for_each(|space| space.track_accesses(is_needed));
+        self.track_usage(is_needed.then_some(Usage::Recency));
+    }
+
+    /// Sets what is recorded about the accesses to keys.
+    pub fn track_usage(&mut self, usage: Option<Usage>) {
+        self.spaces.iter_mut().for_each(|space| space.track_usage(usage));
+    }
+
+    /// For each database in [`Databases::stored`]: the average time until its keys expire, in milliseconds.
+    pub fn average_times_to_live(&self) -> impl Iterator<Item = u64> {
+        self.spaces.iter().map(Keyspace::average_time_to_live)
+    }
+
+    /// The number of fields of hashes that this node has deleted because they had expired.
+    pub fn expired_fields(&self) -> u64 {
+        self.spaces.iter().map(Keyspace::expired_fields).sum()
     }
 
     /// The number of entries, including expired ones that were not deleted yet.

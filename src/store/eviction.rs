@@ -2,9 +2,9 @@
 //!
 //! Only the leader does this. It writes the names of the keys to the log, so all nodes evict the same ones.
 //!
-//! For `allkeys-lru`, it compares a few keys, as Redis does, and evicts the one that was not accessed for the
-//! longest time. Keys are in the order of their hashes, so neighbours are a random sample, and are close to
-//! each other in memory.
+//! For LRU, LFU and LRM, it compares a few keys, as Redis does, and evicts the least valuable one. Keys are
+//! in the order of their hashes, so neighbours are a random sample, and are close to each other in memory. If
+//! too few of them have an expiry time for a `volatile` policy, the index of expiry times provides more.
 //!
 //! Keys of the etcd API are never evicted, because they can be locks.
 
@@ -16,10 +16,11 @@ use quorate_base::prng::Prng;
 
 use super::databases::Databases;
 use super::key::Key;
+use super::keyspace::Keyspace;
 use super::settings::EvictionPolicy;
 use super::types::Database;
 
-/// The number of keys that are compared for `allkeys-lru`, like `maxmemory-samples` in Redis.
+/// The number of keys that are compared, like `maxmemory-samples` in Redis.
 const SAMPLES: usize = 10;
 
 /// Keys to evict, in the order of their databases.
@@ -30,10 +31,7 @@ impl Databases {
     pub fn can_evict(&self, policy: EvictionPolicy) -> bool {
         match policy {
             EvictionPolicy::NoEviction => false,
-            EvictionPolicy::AllKeysLru | EvictionPolicy::AllKeysRandom => self.evictable_entries() > 0,
-            EvictionPolicy::VolatileTtl => {
-                self.evictable().any(|database| self.get(database).expirations().next().is_some())
-            }
+            _ => self.candidates(policy) > 0,
         }
     }
 
@@ -47,9 +45,15 @@ impl Databases {
         Database::all().filter(|database| !self.is_extended(*database))
     }
 
-    /// The number of keys that may be evicted.
-    fn evictable_entries(&self) -> usize {
-        self.evictable().map(|database| self.get(database).entries()).sum()
+    /// The number of keys of a database that a policy may evict.
+    fn candidates_in(&self, database: Database, policy: EvictionPolicy) -> usize {
+        let (all, expiring) = self.get(database).stored();
+        if policy.is_volatile() { expiring } else { all }
+    }
+
+    /// The number of keys that a policy may evict.
+    fn candidates(&self, policy: EvictionPolicy) -> usize {
+        self.evictable().map(|database| self.candidates_in(database, policy)).sum()
     }
 
     /// Chooses keys that use at least this memory, in bytes. If that needs too many keys for one log entry,
@@ -59,8 +63,10 @@ impl Databases {
         match policy {
             EvictionPolicy::NoEviction => {}
             EvictionPolicy::VolatileTtl => self.choose_expiring(&mut selection),
-            EvictionPolicy::AllKeysLru => self.choose_random(&mut selection, SAMPLES),
-            EvictionPolicy::AllKeysRandom => self.choose_random(&mut selection, 1),
+            EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom => {
+                self.choose_random(&mut selection, policy, 1);
+            }
+            _ => self.choose_random(&mut selection, policy, SAMPLES),
         }
         selection.victims
     }
@@ -83,42 +89,59 @@ impl Databases {
         }
     }
 
-    /// Repeatedly compares this number of random keys, and chooses the one that was not accessed for the
-    /// longest time.
-    fn choose_random(&self, selection: &mut Selection, samples: usize) {
-        let (mut prng, entries) = (self.get(Database::default()).random(), self.evictable_entries());
+    /// Repeatedly compares this number of random keys, and chooses the least valuable one.
+    fn choose_random(&self, selection: &mut Selection, policy: EvictionPolicy, samples: usize) {
+        let (mut prng, entries) = (self.get(Database::default()).random(), self.candidates(policy));
         // Some attempts fail, because all keys that they visit are already chosen.
         for _ in 0..2 * EVICTED_PER_COMMAND_MAX {
             if selection.is_complete() || selection.victims.len() == entries {
                 return;
             }
-            let database = self.random_database(&mut prng);
+            let database = self.random_database(policy, &mut prng);
             let space = self.get(database);
             let random_hash = u32::try_from(prng.next_u64() >> 32).expect("half of 64 bits");
             let first = Key::first_of(random_hash);
             // After the last key, continues with the first one.
             let neighbours = space.walk(Bound::Included(&first)).chain(space.walk(Bound::Unbounded));
             // Visits more keys than it compares, because some may already be chosen.
-            let neighbours = neighbours.take(4 * SAMPLES).map(|(key, _)| key);
+            let neighbours = neighbours.take(4 * SAMPLES);
+            let neighbours =
+                neighbours.filter(|(_, entry)| !policy.is_volatile() || entry.expires_at().is_some());
+            let expiring =
+                policy.is_volatile().then(|| space.expiring_from_random(&mut prng).take(4 * SAMPLES));
+            let neighbours = neighbours.map(|(key, _)| key).chain(expiring.into_iter().flatten());
             let is_new = |key: &&Key| !selection.victims.contains(&(database, Key::clone(key)));
             let sample = neighbours.filter(is_new).take(samples);
-            if let Some(key) = sample.max_by_key(|key| space.idle(key)).cloned() {
+            if let Some(key) = sample.max_by_key(|key| dispensability(space, key, policy)).cloned() {
                 selection.add(self, database, &key);
             }
         }
     }
 
     /// The database of a random key. So databases with more keys are chosen more often.
-    fn random_database(&self, prng: &mut Prng) -> Database {
-        let mut key_number = prng.place(self.evictable_entries());
+    fn random_database(&self, policy: EvictionPolicy, prng: &mut Prng) -> Database {
+        let mut key_number = prng.place(self.candidates(policy));
         for database in self.evictable() {
-            let entries = self.get(database).entries();
+            let entries = self.candidates_in(database, policy);
             if key_number < entries {
                 return database;
             }
             key_number -= entries;
         }
         unreachable!("the number is below that of all keys")
+    }
+}
+
+/// The higher this number is, the sooner a policy evicts the key.
+fn dispensability(space: &Keyspace, key: &Key, policy: EvictionPolicy) -> u64 {
+    match policy {
+        EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => {
+            (u8::MAX - space.frequency(key).unwrap_or(0)).into()
+        }
+        EvictionPolicy::AllKeysLrm | EvictionPolicy::VolatileLrm => {
+            u64::MAX - space.peek(key).map_or(0, |entry| entry.revision().0)
+        }
+        _ => space.idle(key).into(),
     }
 }
 
@@ -150,7 +173,7 @@ impl Selection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ClusterTime, Expiry, Keyspace};
+    use crate::{ClusterTime, Expiry, MemoryLimit};
 
     const VALUE_BYTES: usize = 1_000;
 
@@ -188,8 +211,8 @@ mod tests {
             }
             let left = match policy {
                 EvictionPolicy::NoEviction => 600,
-                EvictionPolicy::VolatileTtl => 300,
-                EvictionPolicy::AllKeysLru | EvictionPolicy::AllKeysRandom => 0,
+                _ if policy.is_volatile() => 300,
+                _ => 0,
             };
             assert_eq!(databases.entries(), left, "{policy:?}");
             assert_eq!(databases.memory() == 0, left == 0, "{policy:?}");
@@ -228,7 +251,7 @@ mod tests {
     /// Reads one fifth of all keys, and then chooses keys to evict. Returns which fraction of these was read.
     fn evicted_recently_accessed(policy: EvictionPolicy) -> f64 {
         let mut databases = filled(5_000);
-        databases.track_accesses(true);
+        databases.track_usage(MemoryLimit { bytes: 1, policy }.usage());
         databases.advance(ClusterTime(100_000));
         let is_read = |key: &Key| key.hash().is_multiple_of(5);
         let read = |space: &Keyspace| {
@@ -243,8 +266,21 @@ mod tests {
 
     #[test]
     fn keys_that_were_accessed_recently_are_evicted_last() {
-        let (lru, random) = (EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysRandom);
-        assert!(evicted_recently_accessed(lru) < 0.01, "{}", evicted_recently_accessed(lru));
-        assert!(evicted_recently_accessed(random) > 0.1, "{}", evicted_recently_accessed(random));
+        for policy in &EvictionPolicy::ALL[1..] {
+            let (fraction, counts_reads) = (evicted_recently_accessed(*policy), policy.name().ends_with('u'));
+            assert!(if counts_reads { fraction < 0.01 } else { fraction > 0.1 }, "{policy:?}: {fraction}");
+        }
+    }
+
+    #[test]
+    fn keys_that_were_changed_recently_are_evicted_last() {
+        for policy in [EvictionPolicy::AllKeysLrm, EvictionPolicy::VolatileLrm] {
+            // The keys were written in the order of their numbers.
+            let victims = filled(2_000).choose_victims(policy, 100 * VALUE_BYTES);
+            let number =
+                |key: &Key| String::from_utf8_lossy(key.as_bytes()).parse::<usize>().expect("a number");
+            let average = victims.iter().map(|(_, key)| number(key)).sum::<usize>() / victims.len();
+            assert!(average < 400, "{policy:?}: {average}");
+        }
     }
 }

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_base::prng::Prng;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::access_times::AccessTimes;
+use super::access_times::{AccessTimes, Usage};
 use super::bytes::Bytes;
 use super::changes::{Change, Changes, Effect};
 use super::deleted::DeletedKeys;
@@ -40,6 +40,8 @@ pub struct Keyspace {
     pub(super) entries: Table,
     /// The keys that expire, by expiry time.
     expirations: BTreeSet<(ClusterTime, Key)>,
+    /// The sum of the times in `expirations`.
+    expiry_sum: u128,
     /// The hashes with fields that expire, by the expiry time of the next field.
     field_expirations: BTreeSet<(ClusterTime, Key)>,
     clock: ClusterTime,
@@ -61,11 +63,13 @@ pub struct Keyspace {
     lookups: [Count; 2],
     /// The number of keys that were deleted because they had expired.
     expired: u64,
+    /// The same for fields of hashes.
+    expired_fields: u64,
     /// The memory that all entries use, in bytes.
     memory: usize,
     /// The memory of deleted entries that is not free yet.
     garbage: Garbage,
-    /// When keys were last accessed. Only recorded for the eviction policy `allkeys-lru`.
+    /// When or how often keys were accessed. Only recorded for eviction policies that need it.
     access_times: Option<Box<AccessTimes>>,
     /// The state of a snapshot in progress.
     snapshot: Option<Box<KeySnapshot>>,
@@ -244,30 +248,65 @@ impl Keyspace {
         self.entries.get(key).map_or(0, |entry| entry.memory(key))
     }
 
+    /// The keys that expire, beginning at a random time. After the last key, continues with the first one.
+    pub(super) fn expiring_from_random(&self, prng: &mut Prng) -> impl Iterator<Item = &Key> + use<'_> {
+        let [first, last] =
+            [self.expirations.first(), self.expirations.last()].map(|it| it.map_or(0, |(time, _)| time.0));
+        let start = (ClusterTime(first + prng.below((last - first).max(1))), Key::first_of(0));
+        self.expirations.range(&start..).chain(self.expirations.range(..&start)).map(|(_, key)| key)
+    }
+
+    /// The average time until the keys with an expiry time expire, in milliseconds.
+    pub(super) fn average_time_to_live(&self) -> u64 {
+        let average = self.expiry_sum.checked_div(self.expirations.len() as u128).unwrap_or(0);
+        u64::try_from(average).unwrap_or(u64::MAX).saturating_sub(self.now.0)
+    }
+
+    /// The number of fields of hashes that were deleted because they had expired.
+    pub(super) fn expired_fields(&self) -> u64 {
+        self.expired_fields
+    }
+
     /// The keys that expire, beginning with the next one.
     pub(super) fn expirations(&self) -> impl Iterator<Item = &(ClusterTime, Key)> {
         self.expirations.iter()
     }
 
-    /// Starts or stops recording when keys were last accessed.
-    pub(super) fn track_accesses(&mut self, is_needed: bool) {
-        if is_needed != self.access_times.is_some() {
-            self.access_times = is_needed.then(|| Box::new(AccessTimes::new(self.entries.len())));
+    /// Sets what is recorded about the accesses to keys.
+    pub(super) fn track_usage(&mut self, usage: Option<Usage>) {
+        if usage != self.access_times.as_ref().map(|times| times.usage) {
+            self.access_times = usage.map(|usage| Box::new(AccessTimes::new(self.entries.len(), usage)));
         }
     }
 
-    /// How long a key was not accessed, in units of 64 ms. 0 if accesses are not tracked.
+    fn accesses(&self, usage: Usage) -> Option<&AccessTimes> {
+        self.access_times.as_deref().filter(|times| times.usage == usage)
+    }
+
+    /// How long a key was not accessed, in units of 64 ms. 0 if that is not recorded.
     pub fn idle(&self, key: &Key) -> u32 {
-        self.access_times.as_ref().map_or(0, |times| times.idle(key.hash(), self.clock))
+        self.accesses(Usage::Recency).map_or(0, |times| times.idle(key.hash(), self.clock))
     }
 
-    /// The entry of a key; `None` if the key has expired. Counts as an access for the eviction policy
-    /// `allkeys-lru`.
+    /// How often a key is accessed, as OBJECT FREQ returns it. `None` if that is not recorded. It differs
+    /// between nodes.
+    pub fn frequency(&self, key: &Key) -> Option<u8> {
+        self.accesses(Usage::Frequency).map(|times| times.frequency(key.hash(), self.clock))
+    }
+
+    /// Like [`Keyspace::get`], but does not count as an access.
+    pub fn peek(&self, key: &Key) -> Option<&Entry> {
+        self.entries.get(key).filter(|entry| !entry.is_expired(self.clock))
+    }
+
+    /// The entry of a key; `None` if the key has expired. Counts as an access for the eviction policies.
     pub fn get(&self, key: &Key) -> Option<&Entry> {
-        if let Some(times) = &self.access_times {
-            times.record(key.hash(), self.clock);
+        let found = self.peek(key);
+        if let Some(times) = &self.access_times
+            && found.is_some()
+        {
+            times.record(key.hash(), self.clock, self.lookups[1].get());
         }
-        let found = self.entries.get(key).filter(|entry| !entry.is_expired(self.clock));
         self.lookups[usize::from(found.is_some())].add(1);
         found
     }
@@ -387,7 +426,9 @@ impl Keyspace {
             if self.contains(&key) {
                 let (clock, fields_max) = (self.clock, count_max - removed);
                 let remove = |hash: &mut ExpiringHash| hash.remove_expired(clock, fields_max);
-                removed += self.change(&key, remove).expect("only hashes have fields that expire");
+                let count = self.change(&key, remove).expect("only hashes have fields that expire");
+                self.expired_fields += count as u64;
+                removed += count;
             } else {
                 // The whole hash has expired. It counts like one field.
                 self.take(&key);
@@ -412,12 +453,13 @@ impl Keyspace {
         self.garbage.free(1);
         let (revision, clock) = (self.revision, self.clock);
         if let Some(times) = &mut self.access_times {
-            times.record(key.hash(), clock);
+            times.record(key.hash(), clock, self.revision.0);
             times.grow(self.entries.len());
         }
         let Keyspace {
             entries,
             expirations,
+            expiry_sum,
             field_expirations,
             digest,
             memory,
@@ -436,6 +478,7 @@ impl Keyspace {
             // If the old value has expired, the key counts as new and does not keep the old expiry time.
             let expires_at = expiry.expires_at(old_expiry.filter(|expires_at| *expires_at > clock));
             update_expirations(expirations, key, old_expiry, expires_at);
+            *expiry_sum = *expiry_sum + summand(expires_at) - summand(old_expiry);
             let entry = Entry::new(key, value, expires_at, revision);
             let old_field_expiry = found.as_ref().and_then(|entry| entry.next_field_expiry());
             update_expirations(field_expirations, key, old_field_expiry, entry.next_field_expiry());
@@ -566,7 +609,7 @@ impl Keyspace {
             return Err(WrongType);
         }
         if let Some(times) = &self.access_times {
-            times.record(key.hash(), clock);
+            times.record(key.hash(), clock, self.revision.0);
         }
         before_change(&mut self.extension, &key, Some(entry));
         self.old_entries.save(&key, Some(entry));
@@ -617,6 +660,7 @@ impl Keyspace {
             snapshot.save(&key, &entry);
         }
         update_expirations(&mut self.expirations, &key, entry.expires_at(), None);
+        self.expiry_sum -= summand(entry.expires_at());
         update_expirations(&mut self.field_expirations, &key, entry.next_field_expiry(), None);
         self.garbage.add_elements(entry.value().garbage());
         // A deletion is a change, too.
@@ -670,6 +714,7 @@ impl Keyspace {
     fn discard_entries(&mut self) {
         self.garbage.add_table(mem::take(&mut self.entries));
         self.garbage.add_expirations(mem::take(&mut self.expirations));
+        self.expiry_sum = 0;
         self.garbage.add_expirations(mem::take(&mut self.field_expirations));
     }
 
@@ -697,6 +742,7 @@ impl Keyspace {
     pub(super) fn take_over(&mut self, replaced: &mut Keyspace) {
         replaced.cancel_snapshot();
         self.expired += replaced.expired;
+        self.expired_fields += replaced.expired_fields;
         replaced.discard_entries();
         self.garbage.append(mem::take(&mut replaced.garbage));
     }
@@ -788,6 +834,7 @@ impl Keyspace {
             return None;
         }
         update_expirations(&mut self.expirations, &key, None, entry.expires_at());
+        self.expiry_sum += summand(entry.expires_at());
         update_expirations(&mut self.field_expirations, &key, None, entry.next_field_expiry());
         self.digest = self.digest.wrapping_add(entry.digest(&key));
         self.memory += entry.memory(&key);
@@ -842,6 +889,11 @@ impl Expiry {
             Expiry::At(expires_at) => Some(expires_at),
         }
     }
+}
+
+/// What the expiry time of a key adds to the sum of all.
+fn summand(expires_at: Option<ClusterTime>) -> u128 {
+    expires_at.map_or(0, |time| time.0.into())
 }
 
 /// Must be called before a key changes.
@@ -920,6 +972,7 @@ mod tests {
                 space.entries.iter().map(|(key, entry)| entry.memory(key)).sum::<usize>()
             );
             assert_eq!(space.expirations, expirations(&space));
+            assert_eq!(space.expiry_sum, space.expirations.iter().map(|(time, _)| u128::from(time.0)).sum());
             assert_eq!(space.len(), space.entries.iter().filter(|(key, _)| space.contains(key)).count());
         }
     }

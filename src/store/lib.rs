@@ -38,6 +38,7 @@ mod key;
 mod keyspace;
 mod messages;
 mod object;
+mod script_calls;
 pub mod scripts;
 mod session;
 mod settings;
@@ -50,6 +51,7 @@ mod users;
 mod value;
 pub mod version;
 
+pub use access_times::Usage;
 pub use blocked::{BlockedClient, BlockedClients, BlockedId, BlockingEvent, TooManyBlocked};
 pub use bytes::Bytes;
 pub use changes::{Change, Effect, OutdatedKey};

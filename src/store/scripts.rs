@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::bytes::Bytes;
+pub use super::script_calls::{ScriptCall, ScriptCalls};
 
 /// The SHA-1 hash of a script's text, by which clients call it.
 pub type ScriptHash = [u8; 20];
@@ -291,6 +292,8 @@ pub struct Interpreter {
     steps: AtomicU64,
     /// The value of `steps` when the present transaction began. Its scripts have a common limit.
     transaction: AtomicU64,
+    /// The commands of scripts, for MONITOR.
+    pub calls: ScriptCalls,
 }
 
 /// An interpreter with compiled scripts.

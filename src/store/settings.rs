@@ -10,7 +10,9 @@ use quorate_base::codec::DecodeError;
 use quorate_base::units::{ShortSuffix, parse_size};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::access_times::Usage;
 use super::event_classes::EventClasses;
+use super::version::ClusterVersion;
 
 /// The settings that were changed with CONFIG SET. All others have the value in the configuration of each
 /// node.
@@ -42,6 +44,18 @@ pub enum EvictionPolicy {
     AllKeysRandom,
     /// The keys that expire next. Keys without an expiry time are never evicted.
     VolatileTtl,
+    /// The keys that are accessed least often, approximately.
+    AllKeysLfu,
+    /// The keys that were not changed for the longest time, approximately.
+    AllKeysLrm,
+    /// Like `AllKeysLru`, among the keys with an expiry time.
+    VolatileLru,
+    /// Like `AllKeysLfu`, among the keys with an expiry time.
+    VolatileLfu,
+    /// Like `AllKeysLrm`, among the keys with an expiry time.
+    VolatileLrm,
+    /// Random keys with an expiry time.
+    VolatileRandom,
 }
 
 /// A setting of the cluster.
@@ -109,14 +123,46 @@ impl Setting {
     }
 }
 
+impl MemoryLimit {
+    /// What the leader must record about accesses. Frequencies are also recorded without a limit, for OBJECT
+    /// FREQ.
+    pub fn usage(self) -> Option<Usage> {
+        match self.policy {
+            EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru if self.bytes > 0 => {
+                Some(Usage::Recency)
+            }
+            EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => Some(Usage::Frequency),
+            _ => None,
+        }
+    }
+}
+
 impl EvictionPolicy {
     /// All policies.
-    pub const ALL: [EvictionPolicy; 4] = [
+    pub const ALL: [EvictionPolicy; 10] = [
         EvictionPolicy::NoEviction,
         EvictionPolicy::AllKeysLru,
         EvictionPolicy::AllKeysRandom,
         EvictionPolicy::VolatileTtl,
+        EvictionPolicy::AllKeysLfu,
+        EvictionPolicy::AllKeysLrm,
+        EvictionPolicy::VolatileLru,
+        EvictionPolicy::VolatileLfu,
+        EvictionPolicy::VolatileLrm,
+        EvictionPolicy::VolatileRandom,
     ];
+
+    /// The cluster version that a log entry with this policy needs.
+    pub fn version(self) -> ClusterVersion {
+        use EvictionPolicy::{AllKeysLru, AllKeysRandom, NoEviction, VolatileTtl};
+        let is_old = matches!(self, NoEviction | AllKeysLru | AllKeysRandom | VolatileTtl);
+        if is_old { ClusterVersion::V4 } else { ClusterVersion::V6 }
+    }
+
+    /// Whether only keys with an expiry time are evicted.
+    pub(super) fn is_volatile(self) -> bool {
+        self.name().starts_with("volatile")
+    }
 
     /// Its name in Redis.
     pub fn name(self) -> &'static str {
@@ -125,6 +171,12 @@ impl EvictionPolicy {
             EvictionPolicy::AllKeysLru => "allkeys-lru",
             EvictionPolicy::AllKeysRandom => "allkeys-random",
             EvictionPolicy::VolatileTtl => "volatile-ttl",
+            EvictionPolicy::AllKeysLfu => "allkeys-lfu",
+            EvictionPolicy::AllKeysLrm => "allkeys-lrm",
+            EvictionPolicy::VolatileLru => "volatile-lru",
+            EvictionPolicy::VolatileLfu => "volatile-lfu",
+            EvictionPolicy::VolatileLrm => "volatile-lrm",
+            EvictionPolicy::VolatileRandom => "volatile-random",
         }
     }
 

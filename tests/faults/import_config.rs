@@ -102,7 +102,7 @@ fn settings_are_converted_or_listed() {
         &[
             "client = [\"tcp:127.0.0.1:7000\"]",
             "maxmemory = 2147483648\n",
-            "maxmemory-policy = \"allkeys-lru\"  # allkeys-lfu is not supported",
+            "maxmemory-policy = \"allkeys-lfu\"\n",
             "#   quorate cli config set notify-keyspace-events Ex\n",
             &format!("#   quorate cli ACL SETUSER alice on {SECRET}"),
             "'~a:*' +get\n#   quorate cli ACL SETUSER default on '#",
@@ -119,7 +119,7 @@ fn settings_are_converted_or_listed() {
 #[test]
 fn values_are_read_as_redis_reads_them() {
     for (configuration, part) in [
-        ("maxmemory-policy VOLATILE-LRU", "maxmemory-policy = \"volatile-ttl\""),
+        ("maxmemory-policy VOLATILE-LRU", "maxmemory-policy = \"volatile-lru\""),
         ("protected-mode NO", "protected-mode = false"),
         ("protected-mode no\nrequirepass secret", "protected-mode = true"),
         ("tls-port 1\ntls-auth-clients Optional", "tls-client-certificates = \"optional\""),

@@ -142,15 +142,13 @@ fn a_revoked_permission_is_gone_on_every_node() {
         assert_eq!(administrator.run(&["ACL", "SETUSER", "alice", "+set", "+get"]), Reply::ok());
     }
     assert_eq!(administrator.run(&["ACL", "DELUSER", "alice"]), Reply::Integer(1));
-    for client in &mut clients {
-        assert!(client.run(&["GET", "a"]).is_error("NOAUTH"));
-    }
     // The same name and password, and another user.
     assert_eq!(administrator.run(&set), Reply::ok());
     for client in &mut clients {
-        assert!(client.run(&["GET", "a"]).is_error("NOAUTH"));
-        assert_eq!(client.run(&["AUTH", "alice", OTHER_PASSWORD]), Reply::ok());
-        assert_eq!(client.run(&["GET", "a"]), Reply::bulk("1"));
+        // Each node closes the connections of the deleted user when it has executed the command.
+        while let Ok(reply) = client.send(b"GET a\r\n").and_then(|()| client.read_reply()) {
+            assert!(reply.is_error("NOAUTH"), "{reply:?}");
+        }
     }
 }
 

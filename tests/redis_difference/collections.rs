@@ -72,6 +72,7 @@ const COMMANDS: &[&str] = &[
     "new: hpersist K FIELDS 2 M M",
     "new: hexpiretime K FIELDS 3 M M M",
     "valkey: hsetex K C FIELDS 1 M V",
+    "valkey: geosearch G BYPOLYGON 4 -1 -4 16 2 14 39 X 37 ?ASC",
     "valkey: zscan K 0 NOSCORES",
     "redis: hsetex K ?FNX ?FXX ?KEEPTTL FIELDS N M V ?M_V ?EXAT_A",
     "redis: hgetex K ?PERSIST FIELDS N M ?M ?EXAT_A",

@@ -6,7 +6,7 @@ use std::process::Command as Process;
 use quorate::store::Value;
 
 use super::servers::{Server, with_each_server};
-use super::{Connection, Redis};
+use super::{Connection, Redis, words};
 
 /// Scripts. Each line begins with the number of its connection. A line without text waits for another reply.
 /// After each script, all keys are deleted.
@@ -33,6 +33,8 @@ const SCRIPTS: &[&[&str]] = &[
     &["1 CONFIG SET slowlog-max-len 10 slowlog-max-len 20", "1 CONFIG SET slowlog-max-len 1 2"],
     &["1 CLIENT KILL USER nobody", "1 CLIENT KILL TYPE x", "1 CLIENT LIST TYPE x"],
     &["1 HELLO 2 x", "1 HELLO 2 AUTH x", "1 HELLO 2 SETNAME"],
+    // The connections of a deleted user are closed.
+    &["1 ACL SETUSER bob on nopass +@all", "2 AUTH bob x", "2 ACL DELUSER bob", "2 ", "1 ACL USERS"],
     // The first password. Connections that are open keep their permissions.
     &[
         "1 SET k 1",
@@ -81,13 +83,7 @@ fn connections_behave_as_in_redis() {
 
 fn compare_with(server: Server) {
     let redis = Redis::start(server, "connections");
-    let mut node = Redis::start_with("node", |folder| {
-        let mut process = Process::new(env!("CARGO_BIN_EXE_quorate"));
-        process.current_dir(folder).args(["serve", "--data", "data", "--bootstrap"]);
-        process.args(["--client", "unix:s", "--peer", "unix:p"]);
-        process
-    });
-    while node.ask(&[b"SET".to_vec(), b"k".to_vec(), b"1".to_vec()]) != Value::Okay {}
+    let node = start_node("node");
     run(&node, &[]);
     for script in SCRIPTS {
         let (theirs, ours) = (run(&redis, script), run(&node, script));
@@ -95,4 +91,70 @@ fn compare_with(server: Server) {
             assert!(server.agrees(&theirs, &ours), "{theirs:?} and our {ours:?}, {line:?} in {script:?}");
         }
     }
+}
+
+/// Starts a cluster of one node, and waits until it has the latest cluster version.
+fn start_node(test: &str) -> Redis {
+    let mut node = Redis::start_with(test, |folder| {
+        let mut process = Process::new(env!("CARGO_BIN_EXE_quorate"));
+        process.current_dir(folder).args(["serve", "--data", "data", "--bootstrap"]);
+        process.args(["--client", "unix:s", "--peer", "unix:p"]);
+        process
+    });
+    while node.ask(&words(&["HSETEX", "h", "EX", "1000", "FIELDS", "1", "f", "v"])) != Value::Integer(1) {}
+    node
+}
+
+#[test]
+fn redis_cli_copies_all_keys_to_a_file_that_redis_loads() {
+    with_each_server(|server| {
+        if server != Server::Redis88 {
+            return;
+        }
+        let mut node = start_node("sync");
+        let fill =
+            "for i = 1, 3000 do redis.call('set', i, string.rep('x', 999)) redis.call('rpush', 'l', i) end";
+        assert_eq!(node.ask(&words(&["EVAL", fill, "0"])), Value::Nil);
+        let library = "#!lua name=a\nredis.register_function('f', function() return 7 end)";
+        node.ask(&words(&["FUNCTION", "LOAD", library]));
+        let mut copy = Process::new(server.program().with_file_name("redis-cli"));
+        let copied = copy.current_dir(&node.folder).args(["-s", "s", "--rdb", "dump.rdb"]).output().unwrap();
+        assert!(copied.status.success(), "{copied:?}");
+        let mut redis = Redis::start_with("synced", |folder| {
+            std::fs::copy(node.folder.join("dump.rdb"), folder.join("dump.rdb")).unwrap();
+            let mut process = Process::new(server.program());
+            process.current_dir(folder).args(["--port", "0", "--unixsocket", "s"]);
+            process
+        });
+        while matches!(redis.ask(&words(&["DBSIZE"])), Value::Error(_)) {}
+        for request in ["DBSIZE", "GET 3000", "LRANGE l 0 -1", "HPEXPIRETIME h FIELDS 1 f", "FCALL f 0"] {
+            let request = words(&request.split(' ').collect::<Vec<_>>());
+            assert_eq!(redis.ask(&request), node.ask(&request));
+        }
+    });
+}
+
+#[test]
+fn a_node_gets_a_password_counts_accesses_shows_scripts_and_shuts_down() {
+    let mut node = start_node("administration");
+    let mut monitor = node.connect();
+    monitor.send_text("MONITOR\r\n");
+    assert_eq!(monitor.answer(), Value::Okay);
+    let mut ask = |request: &str| node.ask(&words(&request.split(' ').collect::<Vec<_>>()));
+    assert_eq!(ask("WAITAOF 1 0 0"), Value::Array(vec![Value::Integer(1), Value::Integer(0)]));
+    assert_eq!(ask("CONFIG SET maxmemory-policy allkeys-lfu"), Value::Okay);
+    while matches!(ask("OBJECT FREQ h"), Value::Error(_)) {}
+    ask("HLEN h");
+    assert_eq!(ask("OBJECT FREQ h"), Value::Integer(5));
+    assert_eq!(ask("CONFIG SET requirepass secret"), Value::Okay);
+    node.ask(&words(&["EVAL", "redis.call('set', 'k', 1)", "0"]));
+    let mut lines = std::iter::repeat_with(|| monitor.answer());
+    assert!(
+        lines.any(|line| matches!(line, Value::Text(text) if text.ends_with(r#"[0 lua] "set" "k" "1""#)))
+    );
+    let mut other = node.connect();
+    other.send_text("SHUTDOWN\r\nAUTH secret\r\nSHUTDOWN\r\n");
+    assert_eq!(other.answer(), Value::Error("NOAUTH Authentication required.".into()));
+    assert_eq!(other.answer(), Value::Okay);
+    assert!(node.child.wait().unwrap().success());
 }

@@ -88,7 +88,7 @@ fn settings_without_an_effect_are_set_and_returned_as_in_redis() {
     // Valkey has other defaults.
     with_each_server(|server| {
         if server != Server::Valkey91 {
-            compare_with(server)
+            compare_with(server);
         }
     });
 }

@@ -16,7 +16,7 @@ use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::{bitfields, sort};
 use crate::pubsub;
-use crate::spec::{CATEGORY_NAMES, Command, Flags, KeyUse};
+use crate::spec::{CATEGORY_NAMES, Command, Flags, KeyUse, usage};
 use crate::table::find_name;
 
 /// Why a command is not executed.
@@ -281,7 +281,7 @@ fn concerns(subject: &str, command: &Command) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
 }
 
-/// Which access to a key a command needs. For SET and BITFIELD, this depends on the other arguments.
+/// Which access to a key a command needs.
 #[derive(Clone, Copy)]
 pub(crate) struct Needs {
     pub(crate) read: bool,
@@ -292,19 +292,25 @@ impl Needs {
     /// `usage` contains the flags of the key specification, such as `access`. If they name no access to the
     /// value, as for EXISTS, any rule whose pattern matches the key is enough.
     fn of(command: &Command, usage: KeyUse, arguments: &[&[u8]]) -> Needs {
-        match command.name {
-            "set" => Needs { read: reads_value(arguments), write: true },
-            "bitfield" => Needs { read: true, write: bitfields::writes_value(arguments) },
-            _ => Needs {
-                read: usage.contains(&"access"),
-                write: ["insert", "update", "delete"].iter().any(|flag| usage.contains(flag)),
-            },
-        }
+        let usage = used_as(command, usage, arguments);
+        let write = ["insert", "update", "delete"].iter().any(|flag| usage.contains(flag));
+        Needs { read: usage.contains(&"access"), write }
     }
 
     /// Whether a rule about keys permits this access.
     pub(crate) fn are_met_by(self, keys: &KeyPattern) -> bool {
         (keys.is_readable || !self.read) && (keys.is_writable || !self.write)
+    }
+}
+
+/// How a request uses a key for which the row of its command has `usage`. For SET and BITFIELD, this depends
+/// on the other arguments.
+pub(crate) fn used_as(command: &Command, usage: KeyUse, arguments: &[&[u8]]) -> KeyUse {
+    match command.name {
+        "set" if !reads_value(arguments) => usage::OW_UPDATE,
+        "bitfield" if !bitfields::writes_value(arguments) => usage::RO_ACCESS,
+        "set" | "bitfield" => usage::RW_ACCESS_UPDATE,
+        _ => usage,
     }
 }
 

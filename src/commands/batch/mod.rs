@@ -44,7 +44,7 @@ pub use internal::{
 use quorate_base::limits::{
     COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, VALUE_BYTES_MAX_V3,
 };
-use quorate_store::{ClusterVersion, Database, Origin, UserId};
+use quorate_store::{ClusterVersion, Database, EvictionPolicy, Origin, UserId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use update::{Attempt, Update};
@@ -561,6 +561,13 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
         true => ClusterVersion::V4,
         false => command.version(),
     };
+    if let Run::WriteStore(_) = command.run
+        && command.name == "_config"
+    {
+        let policies =
+            arguments.iter().filter_map(|word| EvictionPolicy::named(std::str::from_utf8(word).ok()?));
+        return policies.map(EvictionPolicy::version).fold(version, ClusterVersion::max);
+    }
     // The first condition only avoids comparing names.
     if let Run::WriteUsers(_) = command.run
         && command.name == "acl|setuser"

@@ -51,10 +51,23 @@ pub struct ClientState {
     pub has_read_info: bool,
     /// Whether the client has sent MONITOR.
     pub is_monitor: bool,
+    /// What the client has requested with REPLCONF.
+    pub sync_options: SyncOptions,
     /// Whether the client gets replies.
     pub reply_mode: ReplyMode,
     /// The name and the version of the client library.
     pub library: (Box<str>, Box<str>),
+}
+
+/// The options of REPLCONF, which apply to SYNC.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct SyncOptions {
+    /// Whether the client wants only a file, and no changes after it (`rdb-only`).
+    pub is_file_only: bool,
+    /// Whether the client can receive a file whose size is not known in advance (`capa eof`).
+    pub accepts_end_mark: bool,
+    /// Whether the file contains only functions (`rdb-filter-only functions`).
+    pub omits_keys: bool,
 }
 
 /// The user as which a client has authenticated; see [`UserId`].
@@ -91,6 +104,7 @@ impl ClientState {
             has_read_databases: false,
             has_read_info: false,
             is_monitor: false,
+            sync_options: SyncOptions::default(),
             reply_mode: ReplyMode::default(),
             library: Default::default(),
         }
@@ -112,7 +126,7 @@ impl ClientState {
         self.user.as_ref().map_or(DEFAULT_USER, |user| &user.name)
     }
 
-    /// The first fields of the client's line in CLIENT LIST.
+    /// The fields of CLIENT LIST that identify the client, for ACL LOG.
     pub fn describe(&self) -> String {
         let (name, user) = (String::from_utf8_lossy(&self.name), self.user_name());
         let ClientState { id, address, local_address, protocol, database, library, .. } = self;

@@ -18,7 +18,7 @@ pub(super) mod statistics;
 pub(super) mod subscriptions;
 pub(super) mod tracking;
 
-pub use call::{AuthenticatedUser, Call, ClientState};
+pub use call::{AuthenticatedUser, Call, ClientState, SyncOptions};
 pub use denials::DenialLog;
 pub use modes::{Modes, Pause, ReplyMode, SharedModes};
 pub use node_info::{

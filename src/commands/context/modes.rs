@@ -45,6 +45,8 @@ pub struct Modes {
     pub internals: RefCell<BTreeMap<&'static str, i64>>,
     /// Whether a client has asked for a snapshot of this node.
     pub wants_snapshot: Cell<bool>,
+    /// Whether a client has sent SHUTDOWN.
+    pub wants_shutdown: Cell<bool>,
 }
 
 /// The modes of a node, shared by the code that sets and reads them.

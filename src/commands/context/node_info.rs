@@ -98,6 +98,12 @@ pub struct ClockInfo {
 pub struct KeyspaceInfo {
     /// For each database up to the last one in use: the number of keys, and how many of them expire.
     pub databases: SmallVec<[(usize, usize); 1]>,
+    /// For the same databases: the average time until their keys expire, in milliseconds.
+    pub times_to_live: SmallVec<[u64; 1]>,
+    /// How many fields of hashes have expired since the start.
+    pub expired_fields: u64,
+    /// The number of stored scripts.
+    pub scripts: usize,
     /// The memory that all keys use, in bytes.
     pub memory: usize,
     /// The limit for `memory`.
@@ -217,6 +223,8 @@ pub struct ProcessInfo {
     pub resident: u64,
     /// The highest resident memory so far, in bytes.
     pub peak: u64,
+    /// The memory of the machine, in bytes.
+    pub system_memory: u64,
     /// Seconds since the start.
     pub uptime: u64,
     /// The time of the start, in seconds since 1970. Always the same.

@@ -9,15 +9,18 @@ use crate::arguments::Arguments;
 use crate::invocation::Invocation;
 use crate::spec::{Flags, Keys, Outcome};
 
-/// Executes a command that reads, and counts its keys.
+/// Executes a command that reads, and counts its keys. `is_local`: it is not part of a log entry.
 pub(super) fn read(
     store: &Store,
     invocation: &Invocation<'_>,
     run: fn(&Keyspace, &Arguments<'_>) -> Outcome,
+    is_local: bool,
 ) -> Outcome {
     let space = store.databases().get(invocation.database);
     let (hits_before, misses_before) = space.lookups();
-    let outcome = run(space, &invocation.arguments());
+    let mut arguments = invocation.arguments();
+    arguments.is_local = is_local;
+    let outcome = run(space, &arguments);
     if invocation.command.flags.has(Flags::INTERNAL) {
         return outcome;
     }

@@ -174,7 +174,7 @@ fn reply_limit(room: usize) -> usize {
 /// If the command may change the store: such a command needs a log entry.
 pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
     let outcome = check(store, invocation).and_then(|()| match invocation.command.run {
-        Run::Read(run) => lookups::read(store, invocation, run),
+        Run::Read(run) => lookups::read(store, invocation, run, !invocation.is_in_script),
         Run::ReadGuarded(run) => run(store, invocation),
         Run::ReadUsers(run) => run(store.users(), &invocation.arguments()),
         Run::ReadStore(run) => run(store, &invocation.arguments()),
@@ -269,7 +269,7 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
 fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     let database = invocation.database;
     match invocation.command.run {
-        Run::Read(run) => lookups::read(store, invocation, run),
+        Run::Read(run) => lookups::read(store, invocation, run, false),
         Run::Write(run) => {
             store.databases_mut().change(database, |space| run(space, &invocation.arguments()))
         }

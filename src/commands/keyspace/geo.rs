@@ -7,14 +7,20 @@
 use std::ops::{Bound, Range};
 
 use quorate_base::portable::to_usize;
-use quorate_store::{Keyspace, Score, SortedSet, Value};
+use quorate_store::{ClusterVersion, Keyspace, Score, SortedSet, Value};
 
 use super::collections::reply;
-use super::geohash::{Position, Shape};
+use super::geohash::{Polygon, Position, Shape};
 use super::sets::replace;
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+
+/// The largest number of vertices of a polygon.
+const VERTICES_MAX: usize = 10_000;
+
+/// Comparing a position with this many edges of a polygon takes as long as calculating its distance.
+const EDGES_PER_DISTANCE: usize = 200;
 
 /// The internal command for GEORADIUS and GEORADIUSBYMEMBER that store their result.
 pub(crate) const GEORADIUS_STORE: &[u8] = b"_georadiusstore";
@@ -42,7 +48,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Read(|store, args| of_members(store, args, coordinates, &Value::NilArray));
     "geosearch" -7 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "6.2.0" "O(N) with N members near the area"
-        "Returns the members in a circle or a box."
+        "Returns the members in a circle, a box or a polygon."
         syntax "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius unit | BYBOX \
                 width height unit> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"
         => Run::Read(search);
@@ -90,6 +96,8 @@ struct Query<'a> {
     /// `None`: neither option was given.
     is_around_member: Option<bool>,
     shape: Option<Shape>,
+    /// With Valkey's `BYPOLYGON`, only the members of `shape` that are in this polygon are found.
+    polygon: Option<Polygon>,
     /// The length of the unit for distances, in meters.
     unit: f64,
     /// The order by distance. `Some(true)`: from the nearest to the farthest member (ASC). `None`: the
@@ -153,6 +161,23 @@ fn to_box(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Shape, f64), Comm
     }
     let unit = to_unit(unit)?;
     Ok((Shape::Box { width: width * unit, height: height * unit }, unit))
+}
+
+/// Parses the arguments of BYPOLYGON. Also returns the words after them.
+fn to_polygon<'w, 'a>(
+    count: &[u8],
+    words: &'w [&'a [u8]],
+) -> Result<(Polygon, &'w [&'a [u8]]), CommandError> {
+    let count = to_integer(count).map_err(|_| CommandError::new("invalid number of vertices"))?;
+    let count = to_usize(count).filter(|count| (3..=words.len() / 2).contains(count));
+    let count =
+        count.ok_or_else(|| CommandError::new("GEOSEARCH BYPOLYGON must have at least 3 vertices"))?;
+    if count > VERTICES_MAX {
+        return Err(CommandError::new(&format!("a polygon can have at most {VERTICES_MAX} vertices")));
+    }
+    let (vertices, rest) = words.split_at(2 * count);
+    let vertices = vertices.chunks(2).map(|vertex| to_position(vertex[0], vertex[1]));
+    Ok((Polygon(vertices.collect::<Result<_, _>>()?), rest))
 }
 
 fn position_of(set: &SortedSet, member: &[u8]) -> Option<Position> {
@@ -293,10 +318,21 @@ impl<'a> Query<'a> {
         &mut self,
         command: &str,
         set: Option<&SortedSet>,
+        version: ClusterVersion,
         rest: &'w [&'a [u8]],
     ) -> Result<&'w [&'a [u8]], CommandError> {
         let (option, arguments) = rest.split_first().ok_or_else(CommandError::syntax)?;
         match (&*to_option(option), arguments) {
+            _ if self.polygon.is_some() => self.parse_option(command, rest),
+            ("bypolygon", [count, rest @ ..])
+                if version >= ClusterVersion::V6 && self.center.is_none() && self.shape.is_none() =>
+            {
+                let (polygon, rest) = to_polygon(count, rest)?;
+                let center = polygon.center();
+                (self.center, self.shape, self.unit) = (Some(center), Some(polygon.circle(center)), 1.0);
+                self.polygon = Some(polygon);
+                Ok(rest)
+            }
             ("frommember", [member, rest @ ..]) if self.is_around_member != Some(false) => {
                 self.is_around_member = Some(true);
                 let center = set.map(|set| position_of(set, member).ok_or_else(no_member)).transpose()?;
@@ -345,6 +381,8 @@ impl<'a> Query<'a> {
         let inside = near.filter_map(|(member, score)| {
             Some((member, score, shape.distance(center, decode_score(score))?))
         });
+        let inside = inside
+            .filter(|(_, score, _)| self.polygon.as_ref().is_none_or(|it| it.contains(decode_score(*score))));
         let count = self.count.unwrap_or(usize::MAX);
         let mut found: Vec<Found<'s>> = inside.take(if self.is_any { count } else { usize::MAX }).collect();
         // With COUNT, the nearest members are returned, unless ANY is given.
@@ -399,7 +437,7 @@ fn parse<'s, 'a>(
     let (mut rest, is_geosearch) = (args.from(first), !args.command.starts_with("georadius"));
     while !rest.is_empty() {
         rest = if is_geosearch {
-            query.parse_search_option(args.command, set, rest)?
+            query.parse_search_option(args.command, set, store.version(), rest)?
         } else {
             query.parse_option(args.command, rest)?
         };
@@ -428,7 +466,8 @@ fn parse<'s, 'a>(
 /// takes.
 pub(super) fn members_near(store: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
     let (query, set) = parse(store, args)?;
-    Ok(set.map_or(0, |set| query.near(set).iter().map(Range::len).sum()))
+    let factor = 1 + query.polygon.as_ref().map_or(0, |polygon| polygon.0.len() / EDGES_PER_DISTANCE);
+    Ok(set.map_or(0, |set| query.near(set).iter().map(Range::len).sum::<usize>().saturating_mul(factor)))
 }
 
 /// Executes a search.

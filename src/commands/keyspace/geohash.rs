@@ -195,6 +195,50 @@ impl Shape {
     }
 }
 
+/// An area with straight edges on a map of longitudes and latitudes.
+pub(super) struct Polygon(pub(super) Vec<Position>);
+
+impl Polygon {
+    /// The center from which distances are measured: the direction of the sum of the vertices in space, as in
+    /// Valkey.
+    pub(super) fn center(&self) -> Position {
+        let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
+        for vertex in &self.0 {
+            let (longitude, latitude) = (vertex.longitude.to_radians(), vertex.latitude.to_radians());
+            x += cosine(latitude) * cosine(longitude);
+            y += cosine(latitude) * sine(longitude);
+            z += sine(latitude);
+        }
+        // The angle, from -90 to 90 degrees, of a point at this height and this horizontal distance.
+        let angle = |height: f64, distance: f64| {
+            let length = (height * height + distance * distance).sqrt().max(f64::MIN_POSITIVE);
+            arcsine((height.abs() / length).min(1.0)).to_degrees().copysign(height)
+        };
+        let longitude = if x >= 0.0 { angle(y, x) } else { LONGITUDE_MAX.copysign(y) - angle(y, x) };
+        Position { longitude, latitude: angle(z, (x * x + y * y).sqrt()) }
+    }
+
+    /// A circle around `center` that contains the polygon. No position in it is farther away than the way
+    /// along a meridian and the equator.
+    pub(super) fn circle(&self, center: Position) -> Shape {
+        let degrees =
+            |it: &Position| (it.longitude - center.longitude).abs() + (it.latitude - center.latitude).abs();
+        let degrees = self.0.iter().map(degrees).fold(0.0, f64::max);
+        Shape::Circle { radius: degrees.to_radians() * EARTH_RADIUS + 1.0 }
+    }
+
+    /// Whether a position is inside: an odd number of edges is east of it.
+    pub(super) fn contains(&self, position: Position) -> bool {
+        let edges = self.0.iter().zip(self.0.iter().cycle().skip(1));
+        let crossed = edges.filter(|(from, to)| {
+            let part = (position.latitude - from.latitude) / (to.latitude - from.latitude);
+            (from.latitude > position.latitude) != (to.latitude > position.latitude)
+                && position.longitude < from.longitude + part * (to.longitude - from.longitude)
+        });
+        crossed.count() % 2 == 1
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_base::prng::Prng;

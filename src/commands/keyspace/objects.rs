@@ -1,9 +1,9 @@
 //! OBJECT and MEMORY: how the value of a key is stored, and how much memory is used.
 //!
-//! OBJECT ENCODING returns what Redis 7.0 would use for the same value with its default settings, because
+//! OBJECT ENCODING returns what Redis would use for the same value with its default settings, because
 //! tools expect one of those names.
 
-use quorate_store::{Entry, Keyspace, Object, Value};
+use quorate_store::{ClusterVersion, Entry, Hash, Keyspace, Object, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::arguments::{Arguments, to_integer, to_option};
@@ -22,12 +22,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "2.2.3" "O(1)"
         "Returns the name of the encoding that Redis uses for such a value."
         syntax "key"
-        => Run::Read(|store, args| of_entry(store, args, |entry| Ok(Value::bytes(encoding(entry.value())))));
+        => Run::Read(|store, args| {
+            of_entry(store, args, |entry| Ok(Value::bytes(encoding(entry.value(), store.version()))))
+        });
     "object|freq" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "4.0.0" "O(1)"
-        "Returns an error: access frequencies are not tracked."
+        "Returns how often a key is accessed, if the eviction policy is LFU."
         syntax "key"
-        => Run::Read(|store, args| of_entry(store, args, |_| Err(CommandError::new(NO_FREQUENCY))));
+        => Run::Read(frequency);
     "object|help" 2 [LOADING STALE] [KEYSPACE] Keys::None,
         "generic" "6.2.0" "O(1)"
         "Lists the subcommands."
@@ -83,12 +85,25 @@ fn of_entry(store: &Keyspace, args: &Arguments<'_>, reply: impl FnOnce(&Entry) -
     store.get(&args.key(0)?).map_or(Ok(Value::Nil), reply)
 }
 
+/// `OBJECT FREQ key`. Each node has its own counters, so a log entry cannot read them.
+fn frequency(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
+    let key = args.key(0)?;
+    if store.peek(&key).is_none() {
+        return Ok(Value::Nil);
+    }
+    let frequency = store.frequency(&key).filter(|_| args.is_local);
+    frequency.map(|frequency| Value::Integer(frequency.into())).ok_or_else(|| CommandError::new(NO_FREQUENCY))
+}
+
+/// The largest list for which Redis uses a listpack, in bytes.
+const LIST_LISTPACK_BYTES_MAX: usize = 8 << 10;
+
 /// The largest number of fields of a hash for which Redis uses a listpack, its compact encoding of small
 /// collections.
 const HASH_LISTPACK_LENGTH_MAX: usize = 512;
 
-/// The largest number of members of a sorted set for which Redis uses a listpack.
-const SORTED_SET_LISTPACK_LENGTH_MAX: usize = 128;
+/// The largest number of members of a set or sorted set for which Redis uses a listpack.
+const SET_LISTPACK_LENGTH_MAX: usize = 128;
 
 /// The largest field, value or member in a listpack, in bytes.
 const LISTPACK_BYTES_MAX: usize = 64;
@@ -99,27 +114,38 @@ const INTSET_LENGTH_MAX: usize = 512;
 /// The longest string that Redis stores in one allocation with its object header (`embstr`), in bytes.
 const EMBEDDED_BYTES_MAX: usize = 44;
 
-/// The name of the encoding that Redis would use for a value.
-fn encoding(value: &Object) -> &'static [u8] {
+/// The name of the encoding that Redis would use for a value. Before cluster version 6, that of Redis 7.0.
+fn encoding(value: &Object, version: ClusterVersion) -> &'static [u8] {
+    let is_new = version >= ClusterVersion::V6;
     let fits = |bytes: &[u8]| bytes.len() <= LISTPACK_BYTES_MAX;
+    let is_small_hash = |hash: &Hash| {
+        hash.len() <= HASH_LISTPACK_LENGTH_MAX && hash.iter().all(|(field, value)| fits(field) && fits(value))
+    };
     match value {
         Object::String(bytes) if parse_i64(bytes).is_some() => b"int",
         Object::String(bytes) if bytes.len() <= EMBEDDED_BYTES_MAX => b"embstr",
         Object::String(_) => b"raw",
-        Object::List(_) => b"quicklist",
-        Object::Hash(hash) => {
-            let is_small = hash.len() <= HASH_LISTPACK_LENGTH_MAX
-                && hash.iter().all(|(field, value)| fits(field) && fits(value));
-            if is_small { b"listpack" } else { b"hashtable" }
+        Object::List(list) => {
+            // Each element needs at least two more bytes.
+            let bytes = || list.range(0..list.len()).map(|element| element.len() + 2).sum::<usize>();
+            let is_small = list.len() <= LIST_LISTPACK_BYTES_MAX / 2 && bytes() <= LIST_LISTPACK_BYTES_MAX;
+            if is_new && is_small { b"listpack" } else { b"quicklist" }
         }
-        Object::ExpiringHash(_) => b"hashtable",
+        Object::Hash(hash) if is_small_hash(hash) => b"listpack",
+        Object::ExpiringHash(hash) if is_new && is_small_hash(hash.fields()) => b"listpackex",
+        Object::Hash(_) | Object::ExpiringHash(_) => b"hashtable",
         Object::Set(set) => {
-            let is_small =
-                set.len() <= INTSET_LENGTH_MAX && set.iter().all(|(member, _)| parse_i64(member).is_some());
-            if is_small { b"intset" } else { b"hashtable" }
+            let members = || set.iter().map(|(member, _)| member);
+            if set.len() <= INTSET_LENGTH_MAX && members().all(|member| parse_i64(member).is_some()) {
+                b"intset"
+            } else if is_new && set.len() <= SET_LISTPACK_LENGTH_MAX && members().all(fits) {
+                b"listpack"
+            } else {
+                b"hashtable"
+            }
         }
         Object::SortedSet(set) => {
-            let is_small = set.len() <= SORTED_SET_LISTPACK_LENGTH_MAX
+            let is_small = set.len() <= SET_LISTPACK_LENGTH_MAX
                 && set.range(0..set.len()).all(|(member, _)| fits(member));
             if is_small { b"listpack" } else { b"skiplist" }
         }

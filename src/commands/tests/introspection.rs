@@ -157,10 +157,11 @@ fn lists_are_filtered() {
 fn command_docs_omits_unknown_commands() {
     assert_eq!(reply_to(Protocol::Resp3, "COMMAND DOCS nope"), "%0 ");
     let text = reply_to(Protocol::Resp3, "COMMAND DOCS nope GET slowlog|len");
-    assert!(text.starts_with("%2 $3 get %4 $7 summary $"), "{text}");
-    assert!(text.contains("$5 since $5 1.0.0 $5 group $6 string $10 complexity $4 O(1) $11 slowlog|len %4"));
+    assert!(text.starts_with("%2 $3 get %5 $7 summary $"), "{text}");
+    assert!(text.contains("$5 since $5 1.0.0 $5 group $6 string $10 complexity $4 O(1) $9 arguments *1 "));
+    assert!(text.contains("$3 key $11 slowlog|len %4"), "{text}");
     let text = resp2_reply("COMMAND DOCS slowlog");
-    assert!(text.contains("$11 subcommands *8 $11 slowlog|get *8 "), "{text}");
+    assert!(text.contains("$11 subcommands *8 $11 slowlog|get *10 "), "{text}");
 }
 
 #[test]

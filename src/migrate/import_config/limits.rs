@@ -8,20 +8,6 @@ use quorate_store::{EventClasses, EvictionPolicy};
 use super::output::Output;
 use super::source::Source;
 
-/// The eviction policies of Redis and Valkey.
-const POLICIES: &[&str] = &[
-    "noeviction",
-    "allkeys-lru",
-    "allkeys-lfu",
-    "allkeys-lrm",
-    "allkeys-random",
-    "volatile-lru",
-    "volatile-lfu",
-    "volatile-lrm",
-    "volatile-random",
-    "volatile-ttl",
-];
-
 const SIZE: &str = "a size such as 100mb";
 
 fn size(text: &str) -> Option<u64> {
@@ -32,17 +18,10 @@ pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<(), Fa
     if let Some(bytes) = source.take("maxmemory", SIZE, size)? {
         output.set("maxmemory", bytes, "");
     }
-    if let Some(policy) = source.take_choice("maxmemory-policy", POLICIES)? {
-        // Keys without an expiry time must not be evicted if Redis keeps them.
-        let similar = if policy.starts_with("volatile") { "volatile-ttl" } else { "allkeys-lru" };
-        match EvictionPolicy::named(policy) {
-            Some(policy) => output.set("maxmemory-policy", policy.name(), ""),
-            None => output.set(
-                "maxmemory-policy",
-                similar,
-                &format!("{policy} is not supported; this one is similar"),
-            ),
-        }
+    if let Some(policy) =
+        source.take_choice("maxmemory-policy", &EvictionPolicy::ALL.map(EvictionPolicy::name))?
+    {
+        output.set("maxmemory-policy", policy, "");
     }
     if let Some(clients) = source.take("maxclients", "a number", |text| text.parse::<usize>().ok())? {
         let comment = if clients > CLIENT_CONNECTIONS_MAX { "the highest possible value" } else { "" };

@@ -15,12 +15,13 @@ use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{
     ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand, Statistics, Words,
 };
-use quorate_group::{Buffers, ClientBatch, Received, RequestNumber};
+use quorate_group::{Buffers, ClientBatch, End, Outcome, Received, RequestNumber};
 use quorate_store::Value;
 use quorate_wire::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step};
 
 use super::client_memory::Share;
 use super::push_queue::{COMBINED_BYTES_MAX, Frame, PushQueue};
+use super::rdb_transfer::{Next, RdbTransfer};
 use super::replica_wait::ReplicaWait;
 use super::session::{Handled, Session};
 
@@ -61,6 +62,10 @@ pub(super) struct Client {
     pub(super) replica_wait: Option<Box<ReplicaWait>>,
     /// Whether the client waits for an element (BLPOP), or WAIT pauses before it asks the leader again.
     pub(super) is_blocked: bool,
+    /// Whether the batch in progress is a command that may block.
+    pub(super) may_block: bool,
+    /// How its wait ends if it blocks, because CLIENT UNBLOCK has come before that was known.
+    pub(super) early_end: Option<End>,
     pub(super) session: Session,
     parser: RequestParser,
     pub(super) connected_at: Instant,
@@ -122,6 +127,8 @@ impl Client {
             in_progress: None,
             replica_wait: None,
             is_blocked: false,
+            may_block: false,
+            early_end: None,
             session: Session::new(number, address),
             parser: RequestParser::new(),
             connected_at: now,
@@ -322,6 +329,7 @@ impl Client {
     pub(super) fn begin(&mut self, now: Instant, batch: &mut ClientBatch) {
         self.began.get_or_insert((now, batch.is_write()));
         self.replica_wait = self.session.next_wait.take();
+        (self.may_block, self.early_end) = (batch.blocks_until.is_some(), None);
         let has_permit = self.permit == Permit::Assigned;
         batch.request.reply_bytes_max = if has_permit { READ_REPLY_BYTES } else { self.share.memory_bytes };
         self.reserved = batch.bytes() + if batch.is_write() { 0 } else { batch.request.reply_bytes_max };
@@ -356,6 +364,27 @@ impl Client {
         self.session.next_wait = Some(Box::new(wait));
     }
 
+    /// Handles the outcome of a request of SYNC. Returns the pause before the next one, if there is a pause.
+    pub(super) fn continue_transfer(
+        &mut self,
+        transfer: Box<RdbTransfer>,
+        outcome: &Outcome,
+    ) -> Option<Span> {
+        self.end();
+        (self.began, self.first_command) = (None, FirstCommand::Unknown);
+        match transfer.handle(outcome, self.buffers.output()) {
+            Next::Request(transfer, pause) => {
+                self.remaining = Some(Box::new(transfer.batch()));
+                self.session.transfer = Some(transfer);
+                self.is_blocked = pause > Span(0);
+                return self.is_blocked.then_some(pause);
+            }
+            Next::Error(error) => self.write(|reply| reply.error(&error)),
+            Next::Close => self.session.close(),
+        }
+        None
+    }
+
     /// When the last command of the client was handled.
     pub(super) fn last_active(&self) -> Instant {
         self.last_active
@@ -364,7 +393,10 @@ impl Client {
     /// Whether the setting `timeout` applies to this client. It does not while the client waits for a reply
     /// or for messages.
     pub(super) fn may_be_idle(&self) -> bool {
-        let waits = self.state().is_subscriber() || self.state().is_monitor || self.is_blocked;
+        let waits = self.state().is_subscriber()
+            || self.state().is_monitor
+            || self.is_blocked
+            || self.session.transfer.is_some();
         self.in_progress.is_none() && !waits
     }
 
@@ -603,14 +635,24 @@ impl Client {
         self.session.state()
     }
 
-    /// The line of this client in CLIENT LIST.
-    pub(super) fn describe(&self, now: Instant) -> String {
+    /// The line of this client in CLIENT LIST, with the fields of Redis in their order. `fd` is the id, and
+    /// the fields about buffers that do not exist here are 0. `redirect` is that of CLIENT TRACKING.
+    pub(super) fn describe(&self, now: Instant, redirect: Option<Option<u64>>) -> String {
         let seconds = |since: Instant| (now - since).0 / 1_000_000;
+        let ClientState { id, address, local_address, library: (library, version), .. } = self.state();
         let [channels, patterns, shards] = self.state().subscriptions;
+        let (name, user) = (String::from_utf8_lossy(&self.state().name), self.state().user_name());
+        let (database, protocol) = (self.state().database.number(), self.state().protocol.version());
+        let (queued, watched) = self.session.transaction_size();
+        let queued = queued.map_or("-1".into(), |count| count.to_string());
+        let redirect = redirect.map_or("-1".into(), |id| id.unwrap_or(0).to_string());
+        let events = if self.has_output() { "rw" } else { "r" };
         format!(
-            "{} age={} idle={} flags={} sub={channels} psub={patterns} ssub={shards} qbuf={} omem={} \
-             tot-mem={} cmd={}\n",
-            self.state().describe(),
+            "id={id} addr={address} laddr={local_address} fd={id} name={name} age={} idle={} flags={} \
+             db={database} sub={channels} psub={patterns} ssub={shards} multi={queued} watch={watched} \
+             qbuf={} qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={} tot-mem={} \
+             events={events} cmd={} user={user} redir={redirect} resp={protocol} lib-name={library} \
+             lib-ver={version}\n",
             seconds(self.connected_at),
             seconds(self.last_active),
             match self.session.is_in_transaction() {

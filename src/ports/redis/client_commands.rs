@@ -1,6 +1,7 @@
 //! CLIENT INFO, LIST, KILL, TRACKING and UNBLOCK: commands about the client connections of this node.
 
 use std::borrow::Cow;
+use std::mem::discriminant;
 
 use quorate_base::time::{Instant, Span};
 use quorate_commands::Special;
@@ -28,19 +29,34 @@ pub(super) enum ClientsRequest {
     Unblock(u64, End),
 }
 
-/// Selects the connections that match all fields that are set.
+/// Selects the connections that meet all its conditions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Filter {
-    ids: Vec<u64>,
-    address: Option<String>,
-    /// The address of this node to which the client has connected.
-    local_address: Option<String>,
-    user: Option<String>,
-    /// The minimum time since the connection was opened.
-    age: Option<Span>,
-    kind: Option<ClientKind>,
+    /// Each condition, and whether it must be true. Valkey negates a filter with the prefix `NOT-`.
+    conditions: Vec<(Condition, bool)>,
     /// Whether the connection that has sent the command is excluded.
     skips_caller: bool,
+}
+
+/// A property of a connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Condition {
+    Ids(Vec<u64>),
+    Kind(ClientKind),
+    Address(String),
+    /// The address of this node to which the client has connected.
+    LocalAddress(String),
+    /// The address without the port.
+    Host(String),
+    User(String),
+    Name(String),
+    LibraryName(String),
+    LibraryVersion(String),
+    Database(u64),
+    /// The minimum time since the connection was opened.
+    Age(Span),
+    /// The minimum time since its last command.
+    Idle(Span),
 }
 
 /// The type of a client in CLIENT LIST and CLIENT KILL.
@@ -68,14 +84,14 @@ impl ClientsRequest {
         match (special, &words[..]) {
             (Special::ClientInfo, _) => Ok(ClientsRequest::Info),
             (Special::ClientTracking, _) => Ok(ClientsRequest::Track(request.to_owned())),
-            (Special::ClientList, _) => Filter::of_list(&words).map(ClientsRequest::List),
+            (Special::ClientList, _) => Filter::parse(&words, users, false).map(ClientsRequest::List),
             (Special::ClientUnblock, _) => parse_unblock(&words),
             // The old form of CLIENT KILL has only an address.
             (_, [address]) => {
-                let address = Some(address.clone());
-                Ok(ClientsRequest::KillAddress(Filter { address, ..Filter::default() }))
+                let conditions = vec![(Condition::Address(address.clone()), true)];
+                Ok(ClientsRequest::KillAddress(Filter { conditions, skips_caller: false }))
             }
-            _ => Filter::of_kill(&words, users).map(ClientsRequest::Kill),
+            _ => Filter::parse(&words, users, true).map(ClientsRequest::Kill),
         }
     }
 }
@@ -101,78 +117,94 @@ fn parse_unblock(words: &[String]) -> Result<ClientsRequest, Cow<'static, str>> 
 }
 
 impl Filter {
-    /// Parses the arguments of CLIENT LIST: `[TYPE type | ID id ...]`.
-    fn of_list(words: &[String]) -> Result<Filter, Cow<'static, str>> {
-        let mut filter = Filter::default();
-        match words {
-            [] => {}
-            [option, kind] if option.eq_ignore_ascii_case("type") => filter.set_type(kind)?,
-            [option, ids @ ..] if option.eq_ignore_ascii_case("id") && !ids.is_empty() => {
-                let ids = ids.iter().map(|id| id.parse().ok());
-                filter.ids = ids.collect::<Option<_>>().ok_or("ERR Invalid client ID")?;
-            }
-            _ => return Err(SYNTAX.into()),
-        }
-        Ok(filter)
-    }
-
-    /// Parses the arguments of CLIENT KILL: pairs of an option and its value, such as `ID id` and `SKIPME
-    /// yes`.
-    fn of_kill(words: &[String], users: &Users) -> Result<Filter, Cow<'static, str>> {
-        let mut filter = Filter { skips_caller: true, ..Filter::default() };
-        let (pairs, []) = words.as_chunks::<2>() else { return Err(SYNTAX.into()) };
-        for [option, value] in pairs {
-            let number = || parse_i64(value.as_bytes()).and_then(|number| u64::try_from(number).ok());
-            match &*option.to_ascii_lowercase() {
+    /// Parses the arguments of CLIENT LIST or CLIENT KILL: options with their values, such as `ID id` and
+    /// `SKIPME yes`.
+    fn parse(mut words: &[String], users: &Users, is_kill: bool) -> Result<Filter, Cow<'static, str>> {
+        let mut filter = Filter { conditions: Vec::new(), skips_caller: is_kill };
+        while let [option, value, rest @ ..] = words {
+            words = rest;
+            let option = option.to_ascii_lowercase();
+            let name = option.strip_prefix("not-").unwrap_or(&option);
+            let to_number = |word: &String| parse_i64(word.as_bytes()).and_then(|it| u64::try_from(it).ok());
+            let number =
+                || to_number(value).ok_or_else(|| format!("ERR {name} is not an integer or out of range"));
+            let condition = match name {
                 "id" => {
-                    let id = number().filter(|id| *id > 0);
-                    filter.ids = vec![id.ok_or("ERR client-id should be greater than 0")?];
+                    let invalid = if is_kill {
+                        "ERR client-id should be greater than 0"
+                    } else {
+                        "ERR Invalid client ID"
+                    };
+                    let mut ids = vec![to_number(value).filter(|id| *id > 0 || !is_kill).ok_or(invalid)?];
+                    ids.extend(words.iter().map_while(to_number));
+                    words = &words[ids.len() - 1..];
+                    Condition::Ids(ids)
                 }
-                "type" => filter.set_type(value)?,
-                "addr" => filter.address = Some(value.clone()),
-                "laddr" => filter.local_address = Some(value.clone()),
+                "type" => Condition::Kind(match &*value.to_ascii_lowercase() {
+                    "normal" => ClientKind::Normal,
+                    "pubsub" => ClientKind::Subscriber,
+                    "master" | "replica" | "slave" => ClientKind::Replica,
+                    _ => return Err(format!("ERR Unknown client type '{value}'").into()),
+                }),
+                "addr" => Condition::Address(value.clone()),
+                "laddr" => Condition::LocalAddress(value.clone()),
+                "ip" => Condition::Host(value.clone()),
                 "user" if users.get(value).is_none() => {
                     return Err(format!("ERR No such user '{value}'").into());
                 }
-                "user" => filter.user = Some(value.clone()),
-                "maxage" => {
-                    let seconds = number().ok_or("ERR maxage is not an integer or out of range")?;
-                    filter.age = Some(Span::milliseconds(1_000).times(seconds));
+                "user" => Condition::User(value.clone()),
+                "name" => Condition::Name(value.clone()),
+                "lib-name" => Condition::LibraryName(value.clone()),
+                "lib-ver" => Condition::LibraryVersion(value.clone()),
+                "db" => Condition::Database(number()?),
+                "maxage" if parse_i64(value.as_bytes()).is_some_and(|seconds| seconds < 0) => {
+                    return Err("ERR maxage should be greater than 0".into());
                 }
-                "skipme" => {
+                "maxage" => Condition::Age(Span::milliseconds(1_000).times(number()?)),
+                "idle" => Condition::Idle(Span::milliseconds(1_000).times(number()?)),
+                "skipme" if name == option => {
                     filter.skips_caller = match &*value.to_ascii_lowercase() {
                         "yes" => true,
                         "no" => false,
                         _ => return Err(SYNTAX.into()),
                     };
+                    continue;
                 }
                 _ => return Err(SYNTAX.into()),
-            }
+            };
+            // As in Redis, a repeated option replaces the earlier one.
+            let is_wanted = name == option;
+            filter.conditions.retain(|(old, was_wanted)| {
+                (discriminant(old), *was_wanted) != (discriminant(&condition), is_wanted)
+            });
+            filter.conditions.push((condition, is_wanted));
         }
-        Ok(filter)
-    }
-
-    /// Selects the clients of the type with this name.
-    fn set_type(&mut self, name: &str) -> Result<(), Cow<'static, str>> {
-        self.kind = Some(match &*name.to_ascii_lowercase() {
-            "normal" => ClientKind::Normal,
-            "pubsub" => ClientKind::Subscriber,
-            "master" | "replica" | "slave" => ClientKind::Replica,
-            _ => return Err(format!("ERR Unknown client type '{name}'").into()),
-        });
-        Ok(())
+        if words.is_empty() { Ok(filter) } else { Err(SYNTAX.into()) }
     }
 
     /// Whether the filter selects a client. `caller` is the connection that has sent the command.
     pub(super) fn matches(&self, now: Instant, client: &Client, caller: u64) -> bool {
         let state = client.state();
-        let kind = if client.state().is_subscriber() { ClientKind::Subscriber } else { ClientKind::Normal };
-        self.kind.is_none_or(|wanted| wanted == kind)
-            && (self.ids.is_empty() || self.ids.contains(&state.id))
-            && self.address.as_ref().is_none_or(|address| **address == *state.address)
-            && self.local_address.as_ref().is_none_or(|address| **address == *state.local_address)
-            && self.user.as_ref().is_none_or(|user| user == state.user_name())
-            && self.age.is_none_or(|age| client.connected_at + age <= now)
+        let is_true = |condition: &Condition| match condition {
+            Condition::Ids(ids) => ids.contains(&state.id),
+            Condition::Kind(kind) => {
+                *kind == if state.is_subscriber() { ClientKind::Subscriber } else { ClientKind::Normal }
+            }
+            Condition::Address(address) => **address == *state.address,
+            Condition::LocalAddress(address) => **address == *state.local_address,
+            Condition::Host(wanted) => state
+                .address
+                .rsplit_once(':')
+                .is_some_and(|(host, _)| host.trim_matches(['[', ']']) == wanted),
+            Condition::User(user) => user == state.user_name(),
+            Condition::Name(name) => name.as_bytes() == state.name,
+            Condition::LibraryName(name) => **name == *state.library.0,
+            Condition::LibraryVersion(version) => **version == *state.library.1,
+            Condition::Database(number) => *number == u64::from(state.database.number()),
+            Condition::Age(age) => client.connected_at + *age <= now,
+            Condition::Idle(time) => client.last_active() + *time <= now,
+        };
+        self.conditions.iter().all(|(condition, is_wanted)| is_true(condition) == *is_wanted)
             && !(self.skips_caller && state.id == caller)
     }
 }

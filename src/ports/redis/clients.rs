@@ -7,7 +7,8 @@ use std::rc::Rc;
 use quorate_base::id_map::IdMap;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{
-    Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, Tracking,
+    AuthenticatedUser, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions,
+    SharedTracking, Tracking,
 };
 use quorate_group::{
     Action, ClientBatch, ConnectionId, DISCARD_TIMEOUT, End, Notice, Outcome, Read, Received, RequestNumber,
@@ -291,7 +292,10 @@ impl Clients {
         found.sort_unstable();
         let is_kill = matches!(request, ClientsRequest::Kill(_) | ClientsRequest::KillAddress(_));
         let listed = if is_kill { &[] } else { &found[..] };
-        let lines: String = listed.iter().map(|id| self.connections[id].describe(now)).collect();
+        let describe = |id: &ConnectionId| {
+            self.connections[id].describe(now, self.tracking.borrow().redirect(id.0 as u64))
+        };
+        let lines: String = listed.iter().map(describe).collect();
         let Some(client) = self.connections.get_mut(&caller) else { return };
         client.write(|reply| match request {
             ClientsRequest::KillAddress(_) if found.is_empty() => reply.error("ERR No such client"),
@@ -326,9 +330,12 @@ impl Clients {
 
     /// Answers CLIENT UNBLOCK. The blocked client gets its reply once it has been removed from the queue.
     fn unblock(&mut self, caller: ConnectionId, client: u64, end: End) {
-        let target = usize::try_from(client).ok().and_then(|id| self.connections.get(&ConnectionId(id)));
-        let blocked = target.filter(|client| client.is_blocked).and_then(|client| client.in_progress);
-        self.unblocked.extend(blocked.map(|number| (number, end)));
+        let target = usize::try_from(client).ok().and_then(|id| self.connections.get_mut(&ConnectionId(id)));
+        let blocked = target.filter(|client| client.may_block).and_then(|client| {
+            client.early_end = Some(end);
+            client.in_progress.map(|number| (number, client.is_blocked))
+        });
+        self.unblocked.extend(blocked.filter(|(_, is_queued)| *is_queued).map(|(number, _)| (number, end)));
         let paused = self.paused.iter().find(|(_, connection)| connection.0 as u64 == client).copied();
         // A WAIT that pauses sends its next request to the leader at once, and ends with the answer.
         let is_paused = paused.is_some_and(|(until, connection)| {
@@ -392,6 +399,11 @@ impl Clients {
     /// are any.
     pub(super) fn reply(&mut self, now: Now, connection: ConnectionId, mut outcome: Outcome) {
         let Some(client) = self.connections.get_mut(&connection) else { return };
+        if let Some(transfer) = client.session.transfer.take() {
+            let pause = client.continue_transfer(transfer, &outcome);
+            self.paused.extend(pause.map(|pause| (now.monotonic + pause, connection)));
+            return enqueue(&mut self.busy, connection, client);
+        }
         // If this is the leader's answer for a WAIT, too few nodes may have the writes yet. Then the client
         // gets no reply, and the leader is asked again after a pause.
         if let Some(wait) = client.replica_wait.take() {
@@ -431,7 +443,10 @@ impl Clients {
             Outcome::Done(values) => client.reply(values),
             Outcome::Partial(values, remaining) => client.reply_in_part(values, remaining),
             Outcome::Failed(error) => client.fail(&error),
-            Outcome::Blocked => client.block(),
+            Outcome::Blocked => {
+                client.block();
+                self.unblocked.extend(client.in_progress.zip(client.early_end));
+            }
         }
         enqueue(&mut self.busy, connection, client);
     }
@@ -444,6 +459,26 @@ impl Clients {
         {
             let open = self.connections.values_mut().filter(|client| client.connected_at <= time);
             open.for_each(|client| client.session.keep_default_user(users));
+        }
+    }
+
+    /// The users have changed. Closes the connections of deleted users, after the replies in progress.
+    pub(super) fn close_for_deleted_users(&mut self, users: &Users) {
+        // A user can also be missing because this node has not applied the entry yet that creates it.
+        let is_deleted = |user: &AuthenticatedUser| {
+            user.created <= users.revision()
+                && users.get(&user.name).is_none_or(|it| it.created > user.created)
+        };
+        let mut deleted: Vec<_> = self
+            .connections
+            .iter_mut()
+            .filter(|(_, client)| client.state().user.as_ref().is_some_and(is_deleted))
+            .collect();
+        deleted.sort_unstable_by_key(|(connection, _)| **connection);
+        for (connection, client) in deleted {
+            client.session.close();
+            self.killed.extend(client.is_blocked.then_some(*connection));
+            enqueue(&mut self.busy, *connection, client);
         }
     }
 

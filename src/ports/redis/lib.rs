@@ -16,6 +16,7 @@ mod membership_commands;
 mod monitors;
 mod port;
 mod push_queue;
+mod rdb_transfer;
 mod replica_wait;
 mod session;
 #[cfg(test)]

@@ -1,11 +1,14 @@
-//! MONITOR: sends the commands that this node receives from its clients to those that have asked for them.
+//! MONITOR: sends the commands that this node receives from its clients, and those of the scripts that it
+//! executes, to the clients that have asked for them.
 //!
 //! Like messages for subscribers, the lines wait in a queue with a limit, and a client that does not read
 //! them is disconnected.
 
+use quorate_base::time::Now;
 use quorate_commands::{Access, AuthenticatedUser};
 use quorate_group::{ClusterView, ConnectionId, SubscriberLoss};
-use quorate_store::Users;
+use quorate_store::{Database, Users};
+use quorate_wire::resp::quote;
 
 use super::clients::Clients;
 use super::push_queue::Frame;
@@ -14,8 +17,14 @@ use crate::port::RedisPort;
 
 impl RedisPort {
     /// Passes the lines about the commands of this turn to the clients that have sent MONITOR.
-    pub(super) fn deliver_monitored(&mut self, cluster: &mut ClusterView<'_>) {
-        let lines = std::mem::take(&mut *self.clients.modes.lines.borrow_mut());
+    pub(super) fn deliver_monitored(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        let mut lines = std::mem::take(&mut *self.clients.modes.lines.borrow_mut());
+        let room =
+            if self.clients.modes.monitors.borrow().is_empty() { 0 } else { self.clients.modes.bytes_max };
+        for (database, words) in cluster.store().interpreter().calls.take(room) {
+            let microseconds = cluster.wall_clocks(now).time().0 * 1_000;
+            write_line(microseconds, database, "lua", words.iter().map(Vec::as_slice), &mut lines);
+        }
         if lines.is_empty() {
             return;
         }
@@ -31,6 +40,23 @@ impl RedisPort {
             self.clients.push(monitor, &frame);
         }
     }
+}
+
+/// Appends the line for a command. `source` is the address of its client, or `lua`.
+pub(super) fn write_line<'a>(
+    microseconds: u64,
+    database: Database,
+    source: &str,
+    words: impl Iterator<Item = &'a [u8]>,
+    lines: &mut Vec<u8>,
+) {
+    let (seconds, micros) = (microseconds / 1_000_000, microseconds % 1_000_000);
+    lines.extend_from_slice(format!("+{seconds}.{micros:06} [{} {source}]", database.number()).as_bytes());
+    for word in words {
+        lines.push(b' ');
+        quote(word, lines);
+    }
+    lines.extend_from_slice(b"\r\n");
 }
 
 impl Clients {

@@ -146,7 +146,7 @@ impl RedisPort {
             let has_cache = info.tracking.borrow().contains(client.0 as u64);
             cluster.submit_for_session(now, client, batch, has_cache)
         });
-        self.deliver_monitored(cluster);
+        self.deliver_monitored(now, cluster);
         if self.clients.modes.wants_snapshot.take() {
             cluster.request_snapshot(now);
         }
@@ -244,7 +244,8 @@ impl ClientPort for RedisPort {
         self.deliver_encoded(now);
     }
 
-    fn deliver_changes(&mut self, _: Now, changes: &Changes, cluster: &mut ClusterView<'_>) {
+    fn deliver_changes(&mut self, now: Now, changes: &Changes, cluster: &mut ClusterView<'_>) {
+        self.deliver_monitored(now, cluster);
         self.deliver_invalidations(changes, cluster);
         self.deliver_messages(changes, cluster);
         cluster.count_clients(self.counts());

@@ -22,6 +22,7 @@ use quorate_wire::resp::{ReplyWriter, Request};
 use crate::client_commands::ClientsRequest;
 use crate::encoding::write_value;
 use crate::login::Login;
+use crate::rdb_transfer::RdbTransfer;
 use crate::replica_wait::ReplicaWait;
 use crate::session::errors::Errors;
 use crate::session::replies::{QueuedReply, write_selected};
@@ -41,6 +42,8 @@ pub(super) struct Session {
     pub(super) clients_request: Option<Box<ClientsRequest>>,
     /// The state of a WAIT whose next question to the leader is not submitted yet.
     pub(super) next_wait: Option<Box<ReplicaWait>>,
+    /// The SYNC in progress.
+    pub(super) transfer: Option<Box<RdbTransfer>>,
     /// Replies that cannot be written yet, because an earlier reply needs a value from the store.
     queue: Vec<QueuedReply>,
     /// The size of the encoded replies in `queue`, in bytes.
@@ -82,6 +85,7 @@ impl Session {
             errors: Errors::default(),
             clients_request: None,
             next_wait: None,
+            transfer: None,
             queue: Vec::new(),
             queued_bytes: 0,
             transaction: None,
@@ -98,6 +102,11 @@ impl Session {
     /// Whether the client has begun a transaction.
     pub(super) fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
+    }
+
+    /// The number of commands since MULTI, and that of the watched keys.
+    pub(super) fn transaction_size(&self) -> (Option<usize>, usize) {
+        (self.transaction.as_ref().map(|transaction| transaction.commands.len()), self.watched.len())
     }
 
     /// The last command.
@@ -215,6 +224,7 @@ impl Session {
             }
             Run::Subscription(run) => return self.subscribe(run, words, node, output),
             Run::Special(special) => return self.handle_special(special, request, batch, node, output),
+            Run::Local(_) if sets_password(command, words) => self.set_password(words[3], batch, output),
             // CONFIG SET of a setting of the whole cluster becomes a command that changes the store.
             Run::Local(_) if commands::is_for_cluster(command, words) => {
                 self.change_settings(request, words, node, batch, output);
@@ -444,6 +454,9 @@ impl Session {
                 self.close();
                 self.reply_ok(output);
             }
+            Special::Shutdown | Special::Sync if !batch.is_empty() => return Handled::Deferred,
+            Special::Shutdown => self.shut_down(request, node, output),
+            Special::Sync => self.begin_transfer(node, batch, output),
             Special::Select => self.select(request, output),
             Special::Reset => {
                 node.subscriptions.borrow_mut().remove_client(self.state.id);
@@ -469,6 +482,35 @@ impl Session {
             },
         }
         Handled::Done
+    }
+
+    /// `SYNC`
+    fn begin_transfer(&mut self, node: &NodeInfo, batch: &mut ClientBatch, output: &mut Vec<u8>) {
+        match RdbTransfer::new(self.state.sync_options, node) {
+            Ok(transfer) => *batch = self.transfer.insert(Box::new(transfer)).batch(),
+            Err(error) => self.reject(&error, output),
+        }
+    }
+
+    /// `SHUTDOWN [option ...]`. As in Redis, there is no reply if it succeeds.
+    fn shut_down(&mut self, request: Request<'_>, node: &NodeInfo, output: &mut Vec<u8>) {
+        let options: Vec<Vec<u8>> = request.iter().skip(1).map(<[u8]>::to_ascii_lowercase).collect();
+        if options == [b"abort"] {
+            self.reject(&CommandError::new("No shutdown in progress."), output);
+        } else if options.iter().all(|option| matches!(&**option, b"nosave" | b"save" | b"now" | b"force")) {
+            node.modes.wants_shutdown.set(true);
+            self.close();
+        } else {
+            self.reject(&CommandError::syntax(), output);
+        }
+    }
+
+    /// `CONFIG SET requirepass password`, which is executed as ACL SETUSER.
+    fn set_password(&mut self, password: &[u8], batch: &mut ClientBatch, output: &mut Vec<u8>) {
+        let command = commands::find_name(b"acl|setuser").expect("it is in the table");
+        let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
+        self.last_command = Some(command);
+        self.add(command, &[DEFAULT_USER.as_bytes(), b"resetpass", &rule], batch, output);
     }
 
     /// Handles WAIT and WAITAOF. Replies at once if the majority that has stored each write is enough.
@@ -595,4 +637,10 @@ impl Session {
         }
         Handled::Done
     }
+}
+
+/// Whether a command is `CONFIG SET requirepass password`.
+fn sets_password(command: &Command, words: &[&[u8]]) -> bool {
+    command.name == "config|set"
+        && matches!(words, [_, _, name, _] if name.eq_ignore_ascii_case(b"requirepass"))
 }

@@ -290,9 +290,18 @@ fn keys_of_a_slot_are_counted_and_named() {
 }
 
 #[test]
+fn shutdown_has_no_reply_unless_it_fails() {
+    let mut client = TestClient::new(Some(2));
+    client.check(&[("SHUTDOWN ABORT", "-ERR No shutdown in progress."), ("SHUTDOWN x", "-ERR syntax error")]);
+    assert!(!client.node.modes.wants_shutdown.get());
+    client.check(&[("SHUTDOWN NOSAVE", "")]);
+    assert!(client.node.modes.wants_shutdown.get() && client.session.is_closing());
+}
+
+#[test]
 fn unsupported_commands_get_an_error_that_says_so() {
     let mut client = TestClient::new(Some(2));
-    for line in ["LATENCY GRAPH x", "SHUTDOWN", "SHUTDOWN NOSAVE", "CONFIG REWRITE"] {
+    for line in ["LATENCY GRAPH x", "SYNC", "CONFIG REWRITE"] {
         let answer = client.ask(line);
         assert!(answer.starts_with("-ERR ") && answer.contains("not supported"), "{line}: {answer}");
     }

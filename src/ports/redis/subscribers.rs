@@ -30,6 +30,7 @@ impl RedisPort {
         let users = cluster.store().users();
         if users.revision() != self.clients.checked_users {
             self.clients.keep_default_user(users);
+            self.clients.close_for_deleted_users(users);
             let mut forbidden = self.clients.forbidden_subscribers(users);
             forbidden.extend(self.clients.forbidden_monitors(users));
             // A client can be a subscriber and have sent MONITOR.

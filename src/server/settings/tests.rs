@@ -265,10 +265,7 @@ fn invalid_values_are_rejected() {
         ("--data d --snapshot-bytes 99999999999999g", "snapshot-bytes is"),
         ("--data d --snapshot-bytes m", "snapshot-bytes is \"m\""),
         ("--data d --value-bytes-max 65537k", "must be 64k to 64m bytes"),
-        (
-            "--data d --maxmemory-policy lru",
-            "must be noeviction, allkeys-lru, allkeys-random or volatile-ttl",
-        ),
+        ("--data d --maxmemory-policy lru", "volatile-lrm or volatile-random"),
         ("--data d --tls-client-certificates yes", "must be none, optional or required"),
         ("--data d --client tls:127.0.0.1:7", "tls-cert is not set, but required for tls:127.0.0.1:7"),
         ("--data d --client tls:127.0.0.1:7 --tls-cert c", "tls-key is not set"),

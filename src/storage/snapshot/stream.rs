@@ -4,6 +4,7 @@
 //! Each block is checked before it is returned. The caller must not use the blocks before it has reached the
 //! end, because the file could be incomplete.
 
+use std::collections::VecDeque;
 use std::error::Error;
 use std::fmt;
 use std::io::{
@@ -128,6 +129,22 @@ impl<R: Read> SnapshotStream<R> {
 
     fn damaged(&self, what: &'static str) -> StreamError {
         StreamError::Damaged { offset: self.offset, what }
+    }
+}
+
+/// A snapshot that arrives in chunks.
+impl SnapshotStream<VecDeque<u8>> {
+    /// Appends the next chunk.
+    pub fn push(&mut self, chunk: &[u8]) {
+        self.input.extend(chunk);
+    }
+
+    /// Whether the next block, or the footer, has arrived completely.
+    pub fn has_next_block(&self) -> bool {
+        let head: Vec<u8> = self.input.iter().copied().take(BLOCK_HEAD_BYTES).collect();
+        let Ok(head) = head.try_into() else { return false };
+        let length = length_of_block(&head).min(SNAPSHOT_BLOCK_BYTES_MAX);
+        self.input.len() >= if is_footer(&head) { FOOTER_BYTES } else { BLOCK_HEAD_BYTES + length }
     }
 }
 

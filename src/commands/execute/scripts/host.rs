@@ -189,6 +189,9 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
     fn execute(&mut self, words: &[&[u8]], steps: usize) -> Outcome {
         self.work = 0;
         let command = find(self.access.store(), words)?;
+        if !command.flags.has(Flags::ADMIN) && !command.flags.has(Flags::NOSCRIPT) {
+            self.access.store().interpreter().calls.record(self.database, words);
+        }
         let arguments = command.arguments(words);
         let storing = geo::storing(command, arguments);
         let (command, arguments) = match &storing {

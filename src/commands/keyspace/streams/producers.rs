@@ -84,7 +84,7 @@ pub(super) fn record(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         Some(_) => "IID already exists for this producer with a different stream ID",
         None => {
             store.change(&args.key(0)?, |stream: &mut Stream| {
-                stream.remember_message(producer, message, id, now)
+                stream.remember_message(producer, message, id, now);
             })?;
             return Ok(Value::Okay);
         }

@@ -360,8 +360,11 @@ fn deliver_new(
 ) -> Result<Option<Value>, CommandError> {
     let (key, now, version) = (Key::new(key), wall_time(store), store.version());
     if reader.min_idle.is_some() {
-        store
-            .change(&key, |stream: &mut Stream| stream.change_group(reader.group, |it| it.order_by_time()))?;
+        store.change(&key, |stream: &mut Stream| {
+            stream.change_group(reader.group, |group| {
+                group.order_by_time();
+            })
+        })?;
     }
     let stream = store.collection::<Stream>(&key)?.expect("the key was checked");
     let group = stream.groups().get(reader.group).expect("the group was checked");

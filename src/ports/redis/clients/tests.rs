@@ -375,7 +375,7 @@ fn connections_are_listed_and_closed() {
     clients.get_mut(ConnectionId(3)).expect("it is connected").session.set_local_address("10.0.0.1:7");
     assert!(ask(&mut clients, "CLIENT INFO").contains("id=1 addr= "));
     let list = ask(&mut clients, "CLIENT LIST");
-    assert!(list.contains("\nid=2 addr=10.0.0.2:1 ") && list.contains(" cmd=client|list\n"), "{list}");
+    assert!(list.contains("\nid=2 addr=10.0.0.2:1 ") && list.contains(" cmd=client|list user="), "{list}");
     assert_eq!(ask(&mut clients, "CLIENT LIST TYPE pubsub"), "$0\r\n\r\n");
     assert_eq!(ask(&mut clients, "CLIENT LIST ID 3 7").matches("id=").count(), 1);
     for (line, reply, killed) in [
@@ -384,6 +384,8 @@ fn connections_are_listed_and_closed() {
         ("CLIENT KILL ID 0", "-ERR client-id should be greater than 0", &[]),
         ("CLIENT KILL ID", "-ERR No such client", &[]),
         ("CLIENT KILL ADDR 10.0.0.2:1 ID 3", ":0", &[]),
+        ("CLIENT KILL NOT-ID 2 USER default DB 0", ":1", &[3]),
+        ("CLIENT KILL IP 10.0.0.2", ":1", &[2]),
         ("CLIENT KILL LADDR 10.0.0.3:1", ":0", &[]),
         ("CLIENT KILL LADDR 10.0.0.1:7", ":1", &[3]),
         ("CLIENT KILL 10.0.0.2:1", "+OK", &[2]),
@@ -405,8 +407,8 @@ fn connections_are_listed_and_closed() {
     }
     ask(&mut clients, "RESET");
     let list = ask(&mut clients, "CLIENT LIST");
-    assert!(list.contains("\nid=3 addr=10.0.0.3:1 laddr=10.0.0.1:7 name= "), "{list}");
-    assert!(list.contains(" lib-name=redis-py lib-ver=5.0.1 age="), "{list}");
+    assert!(list.contains("\nid=3 addr=10.0.0.3:1 laddr=10.0.0.1:7 fd=3 name= "), "{list}");
+    assert!(list.contains(" lib-name=redis-py lib-ver=5.0.1\n"), "{list}");
     assert_eq!(ask(&mut clients, "CLIENT KILL ID 1 SKIPME no"), ":1\r\n");
     assert!(clients.get_mut(CLIENT).is_none(), "it is closed after the reply");
 }

@@ -4,9 +4,10 @@ use quorate_base::time::Instant;
 use quorate_commands as commands;
 use quorate_commands::{ClientState, Command, Flags, NodeInfo, Pause, ReplyMode, Run, Words};
 use quorate_group::ClientBatch;
-use quorate_wire::resp::{Request, quote};
+use quorate_wire::resp::Request;
 
 use super::{Handled, Session};
+use crate::monitors::write_line;
 
 impl Session {
     /// Handles a command with [`Session::handle`]. During a pause, the command is deferred. Its reply is
@@ -102,7 +103,12 @@ fn always_replies(command: &Command, words: &[&[u8]]) -> bool {
 /// Whether a command has to wait for the end of a pause. `writes_at_end` says whether the command is an EXEC
 /// whose transaction may change something.
 fn delays(pause: Pause, now: Instant, command: &Command, words: &[&[u8]], writes_at_end: bool) -> bool {
-    let is_write = |command: &Command| command.is_write() && !matches!(command.run, Run::WriteUsers(_));
+    // As in Redis, users and stored scripts do not count as data.
+    let is_write = |command: &Command| {
+        command.is_write()
+            && !matches!(command.run, Run::WriteUsers(_))
+            && !command.name.starts_with("script|")
+    };
     let is_once = || command.name == "once" && commands::find(&words[2..]).is_ok_and(is_write);
     now < pause.until && (!pause.is_for_writes || is_write(command) || writes_at_end || is_once())
 }
@@ -123,17 +129,12 @@ fn show(words: &[&[u8]], client: &ClientState, node: &NodeInfo) {
         "hello" => words.iter().position(|word| word.eq_ignore_ascii_case(b"auth")).map(|at| at + 1),
         _ => None,
     };
-    let (seconds, micros) = (node.clock.microseconds / 1_000_000, node.clock.microseconds % 1_000_000);
     let address = match client.address.strip_suffix(":0") {
         Some(path) => format!("unix:{path}"),
         None => client.address.to_string(),
     };
-    let head = format!("+{seconds}.{micros:06} [{} {address}]", client.database.number());
-    lines.extend_from_slice(head.as_bytes());
-    for (index, word) in words.iter().enumerate() {
-        lines.push(b' ');
-        let is_secret = first_secret.is_some_and(|first| index >= first);
-        quote(if is_secret { b"(redacted)" } else { word }, &mut lines);
-    }
-    lines.extend_from_slice(b"\r\n");
+    let shown = words.iter().enumerate().map(|(index, word)| {
+        if first_secret.is_some_and(|first| index >= first) { &b"(redacted)"[..] } else { word }
+    });
+    write_line(node.clock.microseconds, client.database, &address, shown, &mut lines);
 }

@@ -40,7 +40,7 @@ pub(super) struct Transaction {
     /// The database of the next command.
     pub(super) database: Database,
     /// All commands in order.
-    commands: Vec<TransactionCommand>,
+    pub(super) commands: Vec<TransactionCommand>,
     /// The number of words in all commands.
     words: usize,
     /// The size of the commands, and of the replies that this node adds.
@@ -53,7 +53,7 @@ pub(super) struct Transaction {
 
 /// A command between MULTI and EXEC.
 #[derive(Debug)]
-enum TransactionCommand {
+pub(super) enum TransactionCommand {
     /// A command that the store executes. It is in the batch of the transaction.
     Store,
     /// A command that this node answers by itself, such as PING.

@@ -1,0 +1,167 @@
+//! SYNC: sends all keys and functions as an RDB file, for `redis-cli --rdb`.
+//!
+//! The node makes the requests of a backup on behalf of the client (see `quorate_group::backup`), and
+//! converts each block of the snapshot. It reads the next chunk only when the client has received most of the
+//! output.
+//!
+//! # Known limitations
+//!
+//! * A collection is converted at once, on the thread of the node.
+
+use std::collections::VecDeque;
+use std::fmt;
+
+use quorate_base::hexadecimal;
+use quorate_base::time::Span;
+use quorate_commands::{CommandError, NodeInfo, SyncOptions, visit};
+use quorate_group::{BackupRequest, ClientBatch, Outcome};
+use quorate_raft::{Index, Position, Term};
+use quorate_rdb::FileWriter;
+use quorate_storage::snapshot::SnapshotStream;
+use quorate_store::{KeyReader, Value};
+
+/// The version of the format of Redis 7.4, which can contain all values.
+const FORMAT_VERSION: u16 = 12;
+
+/// The pause before the node checks again whether the snapshot is complete.
+const SNAPSHOT_PAUSE: Span = Span::milliseconds(20);
+
+const DAMAGED: &str = "ERR the snapshot of this node cannot be read";
+
+/// The state of a SYNC.
+pub(super) struct RdbTransfer {
+    /// The request in progress. `None`: the leader is asked which log entry the file must include.
+    request: Option<BackupRequest>,
+    /// The snapshot, from its first chunk on.
+    snapshot: Option<SnapshotStream<VecDeque<u8>>>,
+    /// Whether the first block was read, which contains the members of the cluster.
+    has_skipped_members: bool,
+    reader: KeyReader,
+    writer: FileWriter,
+    omits_keys: bool,
+    /// The random text before and after the file.
+    end_mark: String,
+}
+
+/// What follows a step of a transfer.
+pub(super) enum Next {
+    /// The next request is submitted after this pause.
+    Request(Box<RdbTransfer>, Span),
+    /// Nothing was sent, and the client gets this error.
+    Error(String),
+    /// The connection is closed. If the file is incomplete, the client notices that its end mark is missing.
+    Close,
+}
+
+impl RdbTransfer {
+    /// Begins a transfer.
+    ///
+    /// # Errors
+    ///
+    /// If the client is a replica, which would wait for changes after the file.
+    pub(super) fn new(options: SyncOptions, node: &NodeInfo) -> Result<RdbTransfer, CommandError> {
+        if !options.is_file_only || !options.accepts_end_mark {
+            let text = "replicas are not supported; SYNC needs REPLCONF rdb-only 1 capa eof, \
+                        as redis-cli --rdb sends it";
+            return Err(CommandError::new(text));
+        }
+        let mut random = [0; 20];
+        (node.process.random)(&mut random);
+        Ok(RdbTransfer {
+            request: None,
+            snapshot: None,
+            has_skipped_members: false,
+            reader: KeyReader::default(),
+            writer: FileWriter::new(FORMAT_VERSION),
+            omits_keys: options.omits_keys,
+            end_mark: hexadecimal::encode(&random),
+        })
+    }
+
+    /// The next request.
+    pub(super) fn batch(&self) -> ClientBatch {
+        let batch = match self.request {
+            None => ClientBatch::new(quorate_commands::replica_count(None)),
+            backup => ClientBatch { backup, ..ClientBatch::default() },
+        };
+        ClientBatch { is_complete: true, ..batch }
+    }
+
+    /// Handles the outcome of the request, and appends the next part of the file to `output`.
+    pub(super) fn handle(mut self: Box<Self>, outcome: &Outcome, output: &mut Vec<u8>) -> Next {
+        let value = match outcome {
+            Outcome::Done(values) => values.first(),
+            Outcome::Failed(error) => return self.fail(error),
+            Outcome::Partial(..) | Outcome::Blocked => None,
+        };
+        let numbers = value.and_then(Value::elements).unwrap_or_default();
+        self.request = Some(match (self.request, value, numbers) {
+            (_, Some(Value::Error(error)), _) => return self.fail(error),
+            (None, _, [Value::Integer(index), _]) => BackupRequest::Find(Index(index.unsigned_abs())),
+            (Some(BackupRequest::Find(_)), Some(Value::Nil), _) => {
+                return Next::Request(self, SNAPSHOT_PAUSE);
+            }
+            (Some(BackupRequest::Find(_)), _, [Value::Integer(index), Value::Integer(term), _]) => {
+                let (index, term) = (Index(index.unsigned_abs()), Term(term.unsigned_abs()));
+                BackupRequest::Read(Position { index, term }, 0)
+            }
+            (Some(BackupRequest::Read(last, offset)), Some(Value::Bytes(chunk)), _) if !chunk.is_empty() => {
+                match self.convert(chunk, output) {
+                    Some(true) => BackupRequest::Read(last, offset + chunk.len() as u64),
+                    Some(false) => {
+                        output.extend(self.writer.finish());
+                        output.extend(self.end_mark.as_bytes());
+                        return Next::Close;
+                    }
+                    None => return self.fail(DAMAGED),
+                }
+            }
+            _ => return self.fail(DAMAGED),
+        });
+        Next::Request(self, Span(0))
+    }
+
+    fn fail(&self, error: &str) -> Next {
+        if self.snapshot.is_none() { Next::Error(error.to_owned()) } else { Next::Close }
+    }
+
+    /// Converts the blocks that are complete with this chunk. Returns whether more follow; `None` if the
+    /// snapshot is damaged.
+    fn convert(&mut self, chunk: &[u8], output: &mut Vec<u8>) -> Option<bool> {
+        if let Some(snapshot) = &mut self.snapshot {
+            snapshot.push(chunk);
+        } else {
+            self.snapshot = Some(SnapshotStream::open(chunk.to_vec().into()).ok()?);
+            output.extend(format!("$EOF:{}\r\n", self.end_mark).as_bytes());
+        }
+        let (snapshot, writer, mut block) = (self.snapshot.as_mut()?, &mut self.writer, Vec::new());
+        while snapshot.has_next_block() {
+            if !snapshot.next_block(&mut block).ok()? {
+                return Some(false);
+            }
+            if !std::mem::replace(&mut self.has_skipped_members, true) {
+                continue;
+            }
+            let mut is_complete = true;
+            let read = self.reader.read(&block, |database, keys, key, entry| {
+                let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
+                is_complete &= self.omits_keys
+                    || writer.key(database.number(), key.as_bytes(), expires_at, |give| {
+                        visit(keys, entry.value(), give);
+                    });
+            });
+            read.ok().filter(|()| is_complete)?;
+            for library in self.reader.take_scripts().iter().flat_map(|it| it.libraries().values()) {
+                writer.function(&library.code);
+            }
+        }
+        output.extend(writer.take());
+        Some(true)
+    }
+}
+
+impl fmt::Debug for RdbTransfer {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("RdbTransfer").field("request", &self.request).finish_non_exhaustive()
+    }
+}

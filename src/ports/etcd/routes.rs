@@ -67,7 +67,7 @@ impl Handler<'_> {
                 let body = json!({"health": is_healthy.to_string()});
                 Ok(Answer::Respond(Response::json(status, &body)))
             }
-            ("GET", "/readyz", _) if self.cluster.status().leader.is_none() => {
+            ("GET", "/readyz", _) if !self.cluster.reaches_leader() => {
                 Ok(Answer::Respond(Response::text(Status::Unavailable, "etcdserver: no leader")))
             }
             ("GET", "/livez" | "/readyz", _) => Ok(Answer::Respond(Response::text(Status::Ok, "ok"))),

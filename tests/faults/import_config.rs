@@ -157,7 +157,7 @@ fn what_may_be_more_open_is_an_error() {
             &["line 2: unknown: requirepass=...", "protected-mode = true"],
         ),
         ("user a on +@all -PSYNC -failover", 0, &["-PSYNC -raft.backup -failover -raft.transfer\n"]),
-        ("rename-command SYNC secret", 1, &["default -raft.backup\n"]),
+        ("rename-command SYNC secret", 1, &["default -raft.backup -sync\n"]),
         ("bind ::*", 1, &["client = [\"tcp:[::1]:6379\"]"]),
         ("bind \"\"", 1, &["no address for clients"]),
         ("bind 127.0.0.1:1,0.0.0.0", 1, &["client = []"]),

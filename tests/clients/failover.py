@@ -72,7 +72,8 @@ def _run_program(command: list[str], nodes: Follower, failures: int,
         # Its own session, so that all of its processes can be killed.
         program = subprocess.Popen(
             command + [str(nodes.address()), folder], stdin=subprocess.PIPE, stdout=output,
-            stderr=errors, start_new_session=True)
+            stderr=errors, start_new_session=True,
+            env=dict(os.environ, BREAKS_CONNECTIONS="1" if nodes.breaks_connections else ""))
 
     def text(path: str) -> str:
         with open(path, encoding="utf-8", errors="replace") as file:

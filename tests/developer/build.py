@@ -70,7 +70,7 @@ def build_quickly_if_needed() -> int:
     """Builds `quorate` alone, with less optimization, if it is outdated."""
     if not is_outdated([QUICK_BINARY]):
         return 0
-    print("building quorate with little optimization. The first time, this takes 2 to 3 minutes "
+    print("building quorate with little optimization. The first time, this takes about 2 minutes "
           "on two cores.\n'./run.py build' creates the optimized program.", file=sys.stderr)
     options = ["--profile", "quick", "--package", "quorate", "--no-default-features"]
     return _run_cargo(options, [QUICK_BINARY])

@@ -14,6 +14,9 @@ import work
 from rq import Queue
 from rq.results import Result
 
+# With a URL, redis-py repeats no command after a closed connection, and the worker exits.
+URL = work.URL + ("?retry_on_timeout=true" if os.environ.get("BREAKS_CONNECTIONS") else "")
+
 
 def job(folder: str, number: int) -> int:
     work.run_job(folder, number)
@@ -38,7 +41,7 @@ def main() -> None:
     folder = sys.argv[-1]
     here = os.path.dirname(os.path.abspath(__file__))
     # A client may wait for a result until the end.
-    connection = redis.Redis.from_url(work.URL, socket_timeout=2 * work.END_TIMEOUT)
+    connection = redis.Redis.from_url(URL, socket_timeout=2 * work.END_TIMEOUT)
     queue = Queue("jobs", connection=connection)
     results: dict[int, Future[Result | None]] = {}
     readers = ThreadPoolExecutor(work.WAITING_MAX)
@@ -47,7 +50,7 @@ def main() -> None:
         added = queue.enqueue_in(timedelta(seconds=delay), "rq_jobs.job", folder, number) \
             if delay else queue.enqueue("rq_jobs.job", folder, number)
         results[number] = readers.submit(added.latest_result, timeout=int(work.END_TIMEOUT))
-    with readers, work.Worker([sys.executable, "-B", "-m", "rq.cli", "worker", "--url", work.URL,
+    with readers, work.Worker([sys.executable, "-B", "-m", "rq.cli", "worker", "--url", URL,
                                "--with-scheduler", "--path", here, "jobs"], cwd=folder):
         work.run_jobs(folder, add)
         errors = {number: str(result.exception()) for number, result in results.items()

@@ -206,14 +206,17 @@ mod tests {
         let addresses =
             |it: &Topology| it.masters.iter().map(|it| it.address.to_string()).collect::<Vec<_>>();
         let text = "b ::1:3@4 master - 0 0 2 connected 10-16383\nc 10.0.0.3:5@6 slave a 0 0 1 connected\n\
-                    a 10.0.0.1:1@2,one myself,master - 0 0 1 connected 0 1-9\n\
+                    a 10.0.0.1:1@2,localhost myself,master - 0 0 1 connected 0 1-9\n\
                     d :0@0 master,noaddr - 0 0 0 down\n";
-        let first = parse(text, "tcp:seed:1");
+        let first = parse(text, "tcp:10.0.0.9:1");
         assert_eq!(addresses(&first), ["tcp:10.0.0.1:1", "tcp:[::1]:3"]);
-        assert_eq!(addresses(&parse(text, "tls:seed:1"))[0], "tls:one:1");
-        assert_eq!(parse(&text.replace("10.0.0.1", "10.0.0.3"), "tcp:seed:1").division(), first.division());
+        assert_eq!(addresses(&parse(text, "tls:10.0.0.9:1"))[0], "tls:localhost:1");
+        assert_eq!(
+            parse(&text.replace("10.0.0.1", "10.0.0.3"), "tcp:10.0.0.9:1").division(),
+            first.division()
+        );
         let moved =
-            parse(&text.replace("10-16383", "11-16383").replace("1-9", "1-10 [11-<-b]"), "tcp:seed:1");
+            parse(&text.replace("10-16383", "11-16383").replace("1-9", "1-10 [11-<-b]"), "tcp:10.0.0.9:1");
         assert!(moved.is_resharding && !first.is_resharding && moved.division() != first.division());
         assert_eq!(parse("a :1@2 myself,master - 0 0 1 connected 0-16383\n", "unix:/a").division(), 0);
     }

@@ -79,7 +79,7 @@ const checks = {
     assert.deepEqual(found, numbers);
   },
   async "status"(client) {
-    assert.match((await client.maintenance.status()).version, /^3\.5/);
+    assert.match((await client.maintenance.status()).version, /^3\.6/);
     assert.equal((await client.cluster.memberList({})).members.length, 3);
   },
 };

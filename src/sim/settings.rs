@@ -271,6 +271,10 @@ impl Settings {
         if let Some(faults) = &options.faults {
             settings.limit_to(faults);
         }
+        if settings.expects_stable_leader() {
+            // Unlike a real log thread, the simulated one stands still during a long script.
+            settings.config.write_timeout = ELECTION_TIMEOUT.times(20);
+        }
         settings.choose_hidden_failures(options);
         settings.prefer_snapshots();
         if settings.clients.has_large_values {

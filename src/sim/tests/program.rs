@@ -1,6 +1,8 @@
 //! The exit codes of `quorate-sim`. Because of this test, `cargo test` also builds that program, which later
 //! steps of `./run.py test` use.
 
+#![allow(clippy::disallowed_types, reason = "this test starts a process")]
+
 use std::process::Command;
 
 fn exit_code(words: &[&str]) -> Option<i32> {

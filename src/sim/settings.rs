@@ -271,10 +271,7 @@ impl Settings {
         if let Some(faults) = &options.faults {
             settings.limit_to(faults);
         }
-        if settings.expects_stable_leader() {
-            // Unlike a real log thread, the simulated one stands still during a long script.
-            settings.config.write_timeout = ELECTION_TIMEOUT.times(20);
-        }
+        settings.tolerate_long_scripts();
         settings.choose_hidden_failures(options);
         settings.prefer_snapshots();
         if settings.clients.has_large_values {
@@ -596,6 +593,14 @@ impl Settings {
         (self.disk.sync, self.turn_delay) = (self.disk.sync.min(Span(5_000)), self.turn_delay.min(Span(500)));
         (self.config.heartbeat, self.heal_weight) = (ELECTION_TIMEOUT.divided(10), 1);
         self.config.reply_timeout_min = self.config.reply_timeout_min.min(self.config.heartbeat);
+    }
+
+    /// Unlike a real log thread, the simulated one stands still during a long script. That must not count as
+    /// a stalled disk if the leader must not change.
+    fn tolerate_long_scripts(&mut self) {
+        if self.expects_stable_leader() {
+            self.config.write_timeout = ELECTION_TIMEOUT.times(20);
+        }
     }
 
     /// Whether no fault of this run justifies an election (L10).

@@ -115,9 +115,9 @@ fn add_released(groups: &Groups, group: &Group, consumers: &mut Vec<quorate_rdb:
         return;
     }
     if consumers.first().is_none_or(|consumer| !consumer.name.is_empty()) {
-        let nobody =
+        let unnamed =
             quorate_rdb::Consumer { name: Vec::new(), seen_at: 0, active_at: None, pending: Vec::new() };
-        consumers.insert(0, nobody);
+        consumers.insert(0, unnamed);
     }
     let all = groups.pending(group, StreamId::MIN, StreamId::MAX);
     let unnamed = all.filter(|(_, pending)| groups.owner(group, pending).is_empty()).map(|(id, pending)| {

@@ -161,7 +161,7 @@ impl TlsFiles {
     }
 
     /// Like [`TlsFiles::connector`], but a server may also have one of the certificates in `ca` itself,
-    /// whoever has signed it, and whichever names it has.
+    /// regardless of its issuer and its host names.
     ///
     /// # Errors
     ///

@@ -41,7 +41,7 @@ const OWNED: u8 = 5;
 const BY_TIME: u8 = 6;
 
 /// The number of the consumer of a pending entry that XNACK has released.
-const NOBODY: u32 = u32::MAX;
+const NO_CONSUMER: u32 = u32::MAX;
 
 pub(super) type RecordKey = SmallVec<[u8; 64]>;
 
@@ -103,7 +103,7 @@ pub struct Pending {
 impl Pending {
     /// Whether XNACK has released the entry. It then has no consumer, and its time of delivery is 0.
     pub fn is_released(&self) -> bool {
-        self.consumer == NOBODY
+        self.consumer == NO_CONSUMER
     }
 }
 
@@ -190,7 +190,7 @@ impl Groups {
 
     /// The number of pending entries that XNACK has released.
     pub fn released_count(&self, group: &Group) -> usize {
-        self.positions(&owned(group.number, NOBODY)).len()
+        self.positions(&owned(group.number, NO_CONSUMER)).len()
     }
 
     /// Whether an entry is pending in a group.
@@ -359,7 +359,8 @@ impl Groups {
         let records = numbers.len() + lengths.iter().sum::<usize>();
         let mut sum = numbers.map(|it| digest(it.key, it.value)).fold(0, u64::wrapping_add);
         for element in consumers {
-            let consumer = Consumer::decode(element.value).filter(|consumer| consumer.number != NOBODY)?;
+            let consumer =
+                Consumer::decode(element.value).filter(|consumer| consumer.number != NO_CONSUMER)?;
             let name = key(NAME, &[&number, &consumer.number.to_be_bytes()]);
             (self.tree.find(&name).1?.value == &element.key[5..]).then_some(())?;
             sum = sum.wrapping_add(digest(element.key, element.value));
@@ -528,7 +529,7 @@ impl GroupEditor<'_> {
 
     /// Makes an entry pending without a consumer, so that any consumer can claim it at once.
     pub fn release(&mut self, id: StreamId, deliveries: u64) {
-        self.set_pending(id, Pending { consumer: NOBODY, delivered_at: WallClock(0), deliveries });
+        self.set_pending(id, Pending { consumer: NO_CONSUMER, delivered_at: WallClock(0), deliveries });
     }
 
     fn set_pending(&mut self, id: StreamId, pending: Pending) {

@@ -116,12 +116,22 @@ pub const FUNCTIONS_BYTES_MAX: usize = 16 << 20;
 /// compiled.
 pub const SCRIPT_BYTES_MAX: usize = 2 << 20;
 
-/// Maximum number of steps of a script: instructions, and the work of library functions and commands.
-pub const SCRIPT_STEPS_MAX: usize = 20_000_000;
+/// Default for the maximum number of steps of a script: instructions, and the work of library functions and
+/// commands. The setting `script-steps-max` of the cluster changes it.
+pub const SCRIPT_STEPS_MAX: usize = 200_000_000;
+
+/// The valid values of `script-steps-max`. They fit into 32 bits.
+pub const SCRIPT_STEPS_SETTING: std::ops::RangeInclusive<usize> = 10_000..=2_000_000_000;
+
+/// Maximum number of steps of a script while the version of the cluster is below 6.
+pub const SCRIPT_STEPS_MAX_V5: usize = 20_000_000;
+
+/// Maximum number of steps of a library outside of its functions.
+pub const LIBRARY_STEPS_MAX: usize = SCRIPT_STEPS_MAX_V5;
 
 /// When the scripts in a log entry have had this many steps, its other commands are proposed again. When
 /// those of a turn have, the node applies the other entries in its next turns.
-pub const SCRIPT_STEPS_PER_ENTRY: u64 = SCRIPT_STEPS_MAX as u64 / 4;
+pub const SCRIPT_STEPS_PER_ENTRY: u64 = 5_000_000;
 
 /// A command with more steps, of about ten nanoseconds each, is large: another thread executes it.
 pub const LARGE_COMMAND_STEPS: usize = 500_000;

@@ -6,6 +6,7 @@ use std::cell::Cell;
 thread_local! {
     static REPLY_BYTES_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
     static WORK_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
+    static SCRIPT_STEPS_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
 }
 
 /// Sets the limits on this thread: for the replies to a log entry, in bytes, and for [`for_work`]. `None`
@@ -35,4 +36,14 @@ pub fn for_values(usual: usize) -> usize {
 /// the lower limit of a simulation.
 pub fn for_work(usual: usize) -> usize {
     usual.min(WORK_MAX.get())
+}
+
+/// Sets the limit for the steps of a script on this thread. `None` stands for the usual one.
+pub fn set_script_steps(steps_max: Option<usize>) {
+    SCRIPT_STEPS_MAX.set(steps_max.unwrap_or(usize::MAX));
+}
+
+/// The limit for the steps of a script: `usual`, or the lower limit of a simulation.
+pub fn for_script_steps(usual: usize) -> usize {
+    usual.min(SCRIPT_STEPS_MAX.get())
 }

@@ -138,6 +138,7 @@ impl ClusterView<'_> {
             denials: Arc::clone(&clients.denials),
             version: self.group.replica.store().version(),
             events: self.group.replica.store().events(),
+            script_steps_max: self.group.replica.store().script_steps_max(),
         }
     }
 }

@@ -86,8 +86,11 @@ pub fn run(options: &RunOptions) -> RunResult {
     let mut world = World::new(options, trace);
     let mut recovery_time = Span(0);
     lower_limits::set(world.settings.reply_bytes_max, world.settings.work_max);
+    // The same limit in all cluster versions, so that one script comes close to it in each.
+    lower_limits::set_script_steps(Some(quorate_base::limits::SCRIPT_STEPS_MAX_V5));
     let violation = run_phases(&mut world, options, &mut recovery_time).err();
     lower_limits::set(None, None);
+    lower_limits::set_script_steps(None);
     let summary = RunStatistics {
         runs: 1,
         events: world.events,

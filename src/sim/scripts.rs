@@ -7,7 +7,7 @@
 use std::sync::LazyLock;
 
 use quorate_base::hexadecimal;
-use quorate_base::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX};
+use quorate_base::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX_V5};
 use quorate_base::prng::Prng;
 use quorate_commands::{Batch, Invocation, Update};
 use quorate_store::scripts::ScriptHash;
@@ -173,7 +173,7 @@ fn with_almost_all_steps(text: &str) -> String {
     // How many steps it needs without the calls, for each of them, and for each key that a call may visit.
     let fixed = steps(0, 1);
     let (of_call, of_visited) = (steps(1, 1) - fixed, (steps(0, 101) - fixed) / 100);
-    let left = SCRIPT_STEPS_MAX - fixed;
+    let left = SCRIPT_STEPS_MAX_V5 - fixed;
     with_scans(left / of_call, 1 + left % of_call / of_visited)
 }
 

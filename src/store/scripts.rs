@@ -360,7 +360,7 @@ impl Interpreter {
         self.steps.store(self.steps() + steps as u64, Ordering::Relaxed);
     }
 
-    /// Begins a transaction, whose scripts together may have `SCRIPT_STEPS_MAX` steps.
+    /// Begins a transaction, whose scripts together may have as many steps as one script.
     pub fn begin_transaction(&self) {
         // Zero means that there is no transaction.
         self.count_steps(1);
@@ -372,13 +372,17 @@ impl Interpreter {
         self.transaction.store(NO_TRANSACTION, Ordering::Relaxed);
     }
 
-    /// How many steps the next script may have.
-    pub fn steps_left(&self) -> usize {
-        let used = match self.transaction.load(Ordering::Relaxed) {
+    /// The steps of the scripts in the present transaction; 0 outside of a transaction.
+    pub(super) fn steps_of_transaction(&self) -> usize {
+        match self.transaction.load(Ordering::Relaxed) {
             NO_TRANSACTION => 0,
             start => usize::try_from(self.steps() - start).unwrap_or(usize::MAX),
-        };
-        SCRIPT_STEPS_MAX.saturating_sub(used)
+        }
+    }
+
+    /// Like [`Store::script_steps_left`](super::Store::script_steps_left), with the default limit.
+    pub fn steps_left(&self) -> usize {
+        SCRIPT_STEPS_MAX.saturating_sub(self.steps_of_transaction())
     }
 }
 

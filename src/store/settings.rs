@@ -1,12 +1,13 @@
 //! Settings that hold for the whole cluster. CONFIG SET changes them through the log, so every node has the
 //! same ones, also after a restart.
 //!
-//! The names are those of Redis. A snapshot contains every setting that was changed as a line with the name
+//! Most names are those of Redis. A snapshot contains every setting that was changed as a line with the name
 //! and the value. To add a setting, add a field and a row to [`SETTINGS`].
 
 use std::fmt::Write;
 
 use quorate_base::codec::DecodeError;
+use quorate_base::limits::{SCRIPT_STEPS_MAX, SCRIPT_STEPS_SETTING};
 use quorate_base::units::{ShortSuffix, parse_size};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -21,6 +22,7 @@ pub struct Settings {
     maxmemory: Option<u64>,
     maxmemory_policy: Option<EvictionPolicy>,
     notify_keyspace_events: Option<EventClasses>,
+    script_steps_max: Option<usize>,
 }
 
 /// How much memory the keys may use, and what happens when they need more.
@@ -68,7 +70,7 @@ pub struct Setting {
     set: fn(&mut Settings, &str) -> Result<(), String>,
 }
 
-static SETTINGS: [Setting; 3] = [
+static SETTINGS: [Setting; 4] = [
     Setting {
         name: "maxmemory",
         get: |settings| settings.maxmemory.map(|bytes| bytes.to_string()),
@@ -103,9 +105,23 @@ static SETTINGS: [Setting; 3] = [
             Ok(())
         },
     },
+    Setting {
+        name: Setting::SCRIPT_STEPS_MAX,
+        get: |settings| settings.script_steps_max.map(|steps| steps.to_string()),
+        set: |settings, value| {
+            let steps = value.parse().ok().filter(|steps| SCRIPT_STEPS_SETTING.contains(steps));
+            let (min, max) = SCRIPT_STEPS_SETTING.into_inner();
+            let steps = steps.ok_or_else(|| format!("argument must be between {min} and {max} inclusive"))?;
+            settings.script_steps_max = Some(steps);
+            Ok(())
+        },
+    },
 ];
 
 impl Setting {
+    /// The name of the limit for the steps of a script. It needs cluster version 6.
+    pub const SCRIPT_STEPS_MAX: &str = "script-steps-max";
+
     /// The setting with this name, in upper or lower case.
     pub fn find(name: &[u8]) -> Option<&'static Setting> {
         SETTINGS.iter().find(|setting| name.eq_ignore_ascii_case(setting.name.as_bytes()))
@@ -209,6 +225,11 @@ impl Settings {
     /// The keyspace notifications that are published.
     pub fn events(&self) -> EventClasses {
         self.notify_keyspace_events.unwrap_or_default()
+    }
+
+    /// The limit for the steps of a script, from cluster version 6 on.
+    pub(super) fn script_steps_max(&self) -> usize {
+        self.script_steps_max.unwrap_or(SCRIPT_STEPS_MAX)
     }
 
     /// The settings for a snapshot; empty if none was changed.

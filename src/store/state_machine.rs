@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use quorate_base::limits::SCRIPT_STEPS_MAX_V5;
+use quorate_base::lower_limits;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::blocked::BlockedClients;
@@ -148,6 +150,19 @@ impl Store {
     /// The keyspace notifications that are published.
     pub fn events(&self) -> EventClasses {
         self.databases.settings().events()
+    }
+
+    /// The limit for the steps of a script, or of all scripts of a transaction.
+    pub fn script_steps_max(&self) -> usize {
+        lower_limits::for_script_steps(match self.version >= ClusterVersion::V6 {
+            true => self.databases.settings().script_steps_max(),
+            false => SCRIPT_STEPS_MAX_V5,
+        })
+    }
+
+    /// How many steps the next script may have.
+    pub fn script_steps_left(&self) -> usize {
+        self.script_steps_max().saturating_sub(self.interpreter().steps_of_transaction())
     }
 
     /// Changes the settings of the cluster.

@@ -14,6 +14,7 @@ const TIMEOUT: u32 = 300;
 fn cluster(name: &str, size: u16) -> Nodes {
     let nodes = Nodes::new(name, size).with_election_timeout(TIMEOUT).started();
     wait_until("scripts are active", || (1..=size).all(|id| nodes.info(id, "cluster_version") != "3"));
+    assert_eq!(nodes.client(1).run(&["CONFIG", "SET", "script-steps-max", "20000000"]), Reply::ok());
     nodes
 }
 

@@ -10,7 +10,6 @@ use quorate::sim::{RANDOM_FUNCTION, random_library, random_script};
 use quorate::store::{
     ClientId, ClusterTime, ClusterVersion, RequestId, Restorer, Store, SupportedVersions, Token, Value,
 };
-use quorate::util::limits::SCRIPT_STEPS_MAX;
 use quorate::util::prng::Prng;
 
 use super::verdict::Verdict;
@@ -104,7 +103,7 @@ fn restore(store: &mut Store) -> Store {
 /// Leaves `STEPS` for the next script, as if a transaction had used the others.
 fn limit_steps(store: &Store) {
     store.interpreter().begin_transaction();
-    store.interpreter().count_steps(SCRIPT_STEPS_MAX - STEPS);
+    store.interpreter().count_steps(store.script_steps_max() - STEPS);
 }
 
 fn read(store: &Store, words: &[&[u8]]) {
@@ -118,7 +117,7 @@ fn apply(store: &mut Store, number: u64, words: &[&[u8]]) -> (Vec<Value>, usize,
     let once = RequestId { client: ClientId(1), token: Token(number.to_string().into()) };
     let entry = Update::encode(ClusterTime(number), Some(&once), &Batch::one(words));
     let replies = commands::apply(store, &Update::decode(&entry).expect("it was just encoded"));
-    (replies, store.interpreter().steps_left(), store.digest())
+    (replies, store.script_steps_left(), store.digest())
 }
 
 /// Random scripts and libraries.

@@ -44,7 +44,7 @@ pub use internal::{
 use quorate_base::limits::{
     COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, VALUE_BYTES_MAX_V3,
 };
-use quorate_store::{ClusterVersion, Database, EvictionPolicy, Origin, UserId};
+use quorate_store::{ClusterVersion, Database, EvictionPolicy, Origin, Setting, UserId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use update::{Attempt, Update};
@@ -573,6 +573,12 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
         && command.name == "acl|setuser"
     {
         return version.max(acl::version_of_rules(arguments));
+    }
+    if let Run::WriteStore(_) = command.run
+        && command.name == "_config"
+        && arguments.contains(&Setting::SCRIPT_STEPS_MAX.as_bytes())
+    {
+        return version.max(ClusterVersion::V6);
     }
     version
 }

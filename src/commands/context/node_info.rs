@@ -65,6 +65,8 @@ pub struct NodeInfo {
     pub version: ClusterVersion,
     /// The keyspace notifications that are published.
     pub events: EventClasses,
+    /// The limit for the steps of a script.
+    pub script_steps_max: usize,
 }
 
 /// The client connections.
@@ -177,6 +179,7 @@ impl Default for NodeInfo {
             denials: Arc::default(),
             version: ClusterVersion::default(),
             events: EventClasses::default(),
+            script_steps_max: quorate_base::limits::SCRIPT_STEPS_MAX,
         }
     }
 }

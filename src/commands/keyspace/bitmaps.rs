@@ -6,6 +6,7 @@ use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::portable::to_usize;
 use quorate_store::{ClusterVersion, Expiry, Keyspace, Value};
 
+use super::searches;
 use super::strings::{bytes_of, nearest_positions, positions};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
@@ -124,6 +125,7 @@ fn to_search_range(args: &Arguments<'_>) -> Result<(i64, Option<i64>, bool), Com
 
 /// The number of bits that are set.
 fn count_ones(bytes: &[u8]) -> usize {
+    searches::count_bitmap(bytes.len());
     let (words, rest) = bytes.as_chunks();
     let in_words = words.iter().map(|word| u64::from_ne_bytes(*word).count_ones() as usize);
     in_words.chain(rest.iter().map(|byte| byte.count_ones() as usize)).sum()
@@ -153,10 +155,14 @@ fn bitpos(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         if at.is_multiple_of(8) && value[at / 8] == skipped_byte {
             at += 8;
         } else if value[at / 8] >> (7 - at % 8) & 1 == bit {
-            return Ok(Value::count(at));
+            break;
         } else {
             at += 1;
         }
+    }
+    searches::count_bitmap((at - bits.start) / 8);
+    if at < bits.end {
+        return Ok(Value::count(at));
     }
     // As in Redis, the value counts as followed by zeros if the request has no end. So the first clear bit of
     // `\xFF` is at 8.

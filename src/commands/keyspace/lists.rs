@@ -4,6 +4,7 @@ use quorate_base::portable::to_usize;
 use quorate_store::{Key, Keyspace, List, Removed, Value};
 
 use super::collections::{check_size, numbered_keys, positions, reply, reply_within, to_count};
+use super::searches;
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -293,30 +294,15 @@ fn to_rank(word: &[u8]) -> Result<i64, CommandError> {
     Ok(rank)
 }
 
-/// The positions at which a list has this value: the first `count`, and possibly some more. Compares at most
-/// `length` elements. With `from_end`, the search starts at the last element, and returns the positions in
-/// descending order.
+/// Like [`List::positions_of`], and counts the work for a script.
 fn positions_of(list: &List, value: &[u8], length: usize, from_end: bool, count: usize) -> Vec<usize> {
-    /// Number of elements that are compared at once. A list can only be read forwards, so a search from the
-    /// end reads the last block first, and reverses the positions found in each block.
-    const BLOCK: usize = 128;
-    let mut found = Vec::new();
-    for start in (0..length).step_by(BLOCK) {
-        let end = length.min(start + BLOCK);
-        let block = if from_end { list.len() - end..list.len() - start } else { start..end };
-        let found_before = found.len();
-        for (position, element) in block.clone().zip(list.range(block)) {
-            if element == value {
-                found.push(position);
-            }
-        }
-        if from_end {
-            found[found_before..].reverse();
-        }
-        if found.len() >= count {
-            break;
-        }
-    }
+    let found = list.positions_of(value, length, from_end, count);
+    let compared = match found.last().filter(|_| found.len() == count) {
+        Some(last) if from_end => list.len() - last,
+        Some(last) => last + 1,
+        None => length,
+    };
+    searches::count_values(compared, list.average_bytes(), value.len(), found.len());
     found
 }
 
@@ -368,7 +354,7 @@ fn insert(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     };
     let (key, value) = (args.key(0)?, args.value(3)?);
     let Some(list) = store.collection::<List>(&key)? else { return Ok(Value::Integer(0)) };
-    let Some(at) = list.range(0..list.len()).position(|other| other == args[2]) else {
+    let Some(at) = positions_of(list, args[2], list.len(), false, 1).pop() else {
         return Ok(Value::Integer(-1));
     };
     let length = store.change(&key, |list: &mut List| {
@@ -385,12 +371,14 @@ fn remove(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some(list) = store.collection::<List>(&key)? else { return Ok(Value::Integer(0)) };
     let wanted =
         if count == 0 { usize::MAX } else { usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) };
-    let equal =
-        list.range(0..list.len()).enumerate().filter(|(_, value)| *value == args[2]).map(|(at, _)| at);
-    let found: Vec<usize> = if count < 0 { equal.collect() } else { equal.take(wanted).collect() };
-    // If `count` is negative, all equal elements were found, but only the last ones are removed.
-    let found = &found[found.len().saturating_sub(wanted)..];
-    store.change(&key, |list: &mut List| list.remove_all(found))?;
+    let mut found = positions_of(list, args[2], list.len(), count < 0, wanted);
+    if count < 0 {
+        found.reverse();
+    }
+    if found.len() > 1 {
+        searches::count_removals(found.len(), list.len(), list.average_bytes());
+    }
+    store.change(&key, |list: &mut List| list.remove_all(&found))?;
     Ok(Value::count(found.len()))
 }
 

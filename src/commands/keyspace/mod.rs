@@ -34,6 +34,7 @@ pub(super) mod options;
 pub(super) mod payloads;
 pub(super) mod scan;
 pub(super) mod score_ranges;
+pub(crate) mod searches;
 mod set_operations;
 pub(super) mod sets;
 pub(super) mod sort;

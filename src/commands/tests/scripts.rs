@@ -9,7 +9,14 @@ impl Shell {
     pub(super) fn with_scripts() -> Shell {
         let mut shell = Shell::new();
         shell.store.activate(quorate_store::SupportedVersions::default().latest);
+        // With the default, endless loops would take long.
+        assert_eq!(shell.log_setting("20000000"), "OK");
         shell
+    }
+
+    /// Sets the limit for the steps of a script.
+    pub(super) fn log_setting(&mut self, steps_max: &str) -> String {
+        format_reply(&self.apply(&Batch::one(&["_config", "script-steps-max", steps_max])))
     }
 
     /// Executes a command whose words may contain spaces, through the log.

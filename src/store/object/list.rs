@@ -18,6 +18,9 @@ pub struct List {
     digest: u64,
 }
 
+/// Removing one value takes about as long as hashing this number of values.
+const VALUES_PER_REMOVAL: usize = 256;
+
 /// Any odd number has an inverse modulo 2^64.
 const BASE: u64 = 0x9E37_79B9_7F4A_7C15;
 
@@ -38,7 +41,7 @@ const fn inverse() -> u64 {
 const _: () = assert!(BASE.wrapping_mul(INVERSE) == 1);
 
 /// The factor in the digest for the value at a position.
-fn power(position: usize) -> u64 {
+pub(super) fn power(position: usize) -> u64 {
     power_of(BASE, position)
 }
 
@@ -47,7 +50,7 @@ fn power_of(base: u64, exponent: usize) -> u64 {
 }
 
 /// The digest of a list with these values.
-fn digest<'a>(values: impl Iterator<Item = &'a [u8]>) -> u64 {
+pub(super) fn digest<'a>(values: impl Iterator<Item = &'a [u8]>) -> u64 {
     let mut factor = 1u64;
     values.fold(0, |sum: u64, value| {
         let part = xxh3_64(value).wrapping_mul(factor);
@@ -73,10 +76,29 @@ impl List {
         self.tree.range(positions).map(|element| element.value)
     }
 
-    /// Inserts a value before the value at this position, or at the end. Fast at both ends of the list;
-    /// elsewhere it takes time proportional to the position.
+    /// The first `count` positions at which the list has this value. Compares at most `length` values. With
+    /// `from_end`, the search starts at the last value, and returns the positions in descending order.
+    pub fn positions_of(&self, value: &[u8], length: usize, from_end: bool, count: usize) -> Vec<usize> {
+        self.tree.positions_of(value, length, from_end, count)
+    }
+
+    /// The average size of a value in memory, in bytes.
+    pub fn average_bytes(&self) -> usize {
+        self.tree.bytes() / self.len().max(1)
+    }
+
+    /// The digest of a list with the first `count` values.
+    fn digest_of_first(&self, count: usize) -> u64 {
+        match count {
+            0 => 0,
+            _ if count == self.len() => self.digest,
+            _ => self.tree.digest_of_first(count),
+        }
+    }
+
+    /// Inserts a value before the value at this position, or at the end.
     pub fn insert(&mut self, at: usize, value: &[u8]) {
-        let before = if at == self.len() { self.digest } else { digest(self.range(0..at)) };
+        let before = self.digest_of_first(at);
         let after = self.digest.wrapping_sub(before);
         let new = xxh3_64(value).wrapping_mul(power(at));
         self.digest = before.wrapping_add(new).wrapping_add(after.wrapping_mul(BASE));
@@ -91,7 +113,7 @@ impl List {
         self.tree.replace(place, Element { key: &[], value });
     }
 
-    /// Removes the value at a position, which must exist. As fast as [`List::insert`].
+    /// Removes the value at a position, which must exist.
     pub fn remove(&mut self, at: usize) {
         let Ok(()) = self.take(at, |_| Ok::<(), Infallible>(()));
     }
@@ -102,7 +124,7 @@ impl List {
         let (place, Element { value, .. }) = self.tree.locate(at);
         let result = check(value)?;
         let others = self.digest.wrapping_sub(xxh3_64(value).wrapping_mul(power(at)));
-        let before = if at + 1 == self.len() { others } else { digest(self.range(0..at)) };
+        let before = if at + 1 == self.len() { others } else { self.digest_of_first(at) };
         self.digest = before.wrapping_add(others.wrapping_sub(before).wrapping_mul(INVERSE));
         self.tree.remove(place);
         Ok(result)
@@ -113,6 +135,9 @@ impl List {
         match positions {
             [] => {}
             [one] => self.remove(*one),
+            few if few.len() <= self.len() / VALUES_PER_REMOVAL => {
+                few.iter().rev().for_each(|at| self.remove(*at));
+            }
             many => {
                 // No subtree is cut off, so all memory is free at once.
                 drop(self.tree.remove_ranges(many.iter().map(|at| *at..at + 1)));
@@ -172,6 +197,65 @@ mod tests {
     use quorate_base::prng::Prng;
 
     use super::*;
+
+    /// A list of numbers, with several levels of branches.
+    fn numbers(length: usize) -> List {
+        let mut list = List::default();
+        (0..length).for_each(|at| list.insert(at, at.to_string().as_bytes()));
+        list
+    }
+
+    #[test]
+    fn remembered_digests_follow_all_changes() {
+        let (mut list, mut prng) = (numbers(9_000), Prng::new(2));
+        for step in 0..1_500 {
+            let at = prng.place(list.len() - 700);
+            // A copy shares the nodes, with their digests.
+            let copy = (step % 3 == 0).then(|| list.clone());
+            match prng.below(50) {
+                0 => drop(list.keep(prng.place(40)..list.len() - prng.place(40))),
+                1 => list.remove_all(&(at..at + 60).collect::<Vec<_>>()),
+                2 => list.remove_all(&[at, at + 1, at + 600]),
+                3..10 => list.replace(at, b"other"),
+                10..25 => list.remove(at),
+                _ => list.insert(at, &vec![b'x'; prng.place(400)]),
+            }
+            for list in copy.iter().chain([&list]).filter(|_| step % 25 == 0) {
+                assert_eq!(list.digest(), digest(list.range(0..list.len())), "step {step}");
+                assert_eq!(list.digest_of_first(at), digest(list.range(0..at)), "step {step}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_removal_in_the_middle_hashes_few_leaves() {
+        let mut list = numbers(100_000);
+        list.remove(99_000);
+        quorate_base::work::take_steps();
+        (0..100).for_each(|number| list.remove(50_000 + 400 * number));
+        assert!(quorate_base::work::take_steps() < 400);
+    }
+
+    #[test]
+    fn a_search_finds_the_same_as_comparing_each_value() {
+        let (mut list, mut prng) = (List::default(), Prng::new(3));
+        let values = [&b""[..], b"\0", b"a", b"ab", b"bb", b"ac", &[7; 254], &[7; 255], &[7; 2_000]];
+        for _ in 0..3_000 {
+            let kinds = if prng.chance(900) { 6 } else { values.len() };
+            list.insert(list.len(), values[prng.place(kinds)]);
+        }
+        for _ in 0..300 {
+            let (value, from_end) = (values[prng.place(values.len())], prng.chance(500));
+            let (length, count) = (prng.place(4_000), prng.place(300));
+            let mut all: Vec<(usize, &[u8])> = list.range(0..list.len()).enumerate().collect();
+            if from_end {
+                all.reverse();
+            }
+            let equal = all.iter().take(length).filter(|(_, other)| *other == value);
+            let expected: Vec<usize> = equal.map(|(at, _)| *at).take(count).collect();
+            assert_eq!(list.positions_of(value, length, from_end, count), expected);
+        }
+    }
 
     #[test]
     fn the_digest_depends_only_on_the_values() {

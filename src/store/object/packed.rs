@@ -189,6 +189,31 @@ impl<'a> Elements<'a> {
         (kept, removed)
     }
 
+    /// Calls `found` with the position of each element that has this value. Returns the number of all
+    /// elements. Much faster than comparing those of [`Elements::next`].
+    pub(super) fn find_values(mut self, value: &[u8], mut found: impl FnMut(usize)) -> usize {
+        let (mut at, last) = (0, value.last().copied().unwrap_or(0));
+        let short_length = u8::try_from(value.len()).ok().filter(|length| *length < LONG);
+        while !self.0.is_empty() {
+            // Neighbours often have the length of the value, and differ in their last byte. The position of
+            // the next one then does not depend on a byte that the processor has to load first.
+            if let Some(length) = short_length {
+                while let Some((element, rest)) = self.0.split_at_checked(2 + value.len())
+                    && element[..2] == [0, length]
+                    && element[1 + value.len()] != last
+                {
+                    (self.0, at) = (rest, at + 1);
+                }
+            }
+            let Some(element) = self.next() else { break };
+            if element.value.first() == value.first() && element.value == value {
+                found(at);
+            }
+            at += 1;
+        }
+        at
+    }
+
     /// Skips the next element, if there is one. Faster than [`Elements::next`].
     fn skip_one(&mut self) {
         match self.0 {

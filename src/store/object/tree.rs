@@ -19,7 +19,9 @@ use std::sync::Arc;
 use quorate_base::work;
 
 use super::packed::{Element, Elements, Packed};
+use digests::CachedDigest;
 
+mod digests;
 mod removal;
 
 pub use removal::Removed;
@@ -64,6 +66,8 @@ struct Child {
     /// The number of elements.
     len: usize,
     node: Node,
+    /// Must be reset when the elements change.
+    digest: CachedDigest,
 }
 
 /// The size of a tree without its nodes. The tree of a small object is part of its entry.
@@ -217,6 +221,30 @@ impl Tree {
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         let (leaf, before) = self.leaf_at(at);
         (Cow::Borrowed(leaf.as_bytes()), before + leaf.elements().count())
+    }
+
+    /// The positions of the elements with this value, from the first on or from the last on. Only those among
+    /// the first or last `length` elements are compared. Stops after `count` positions.
+    pub(super) fn positions_of(
+        &self,
+        value: &[u8],
+        length: usize,
+        from_end: bool,
+        count: usize,
+    ) -> Vec<usize> {
+        let (mut found, mut compared, length) = (Vec::new(), 0, length.min(self.len));
+        while compared < length && found.len() < count {
+            let (leaf, before) = self.leaf_at(if from_end { self.len - 1 - compared } else { compared });
+            let found_before = found.len();
+            compared += leaf.elements().find_values(value, |at| found.push(before + at));
+            if from_end {
+                // A leaf can only be read forwards.
+                found[found_before..].reverse();
+            }
+        }
+        found.retain(|at| if from_end { *at >= self.len - length } else { *at < length });
+        found.truncate(count);
+        found
     }
 
     /// The leaf that contains position `at`, and the number of elements before the leaf.
@@ -401,6 +429,7 @@ fn edit_branch(branch: &mut Branch, len: usize, place: Place, edit: Edit<'_>) ->
     let neighbour = place.at.saturating_sub(usize::from(matches!(edit, Edit::Insert(_))));
     let (index, before) = child_at(children, len, neighbour);
     let child = &mut children[index];
+    child.digest = CachedDigest::default();
     *bytes -= child.node.bytes();
     let new_siblings = child.node.edit(child.len, Place { at: place.at - before, ..place }, edit);
     *bytes += child.node.bytes() + new_siblings.iter().map(|child| child.node.bytes()).sum::<usize>();
@@ -448,7 +477,7 @@ impl Child {
             Node::Leaf(packed) => packed.elements().count(),
             Node::Branch(children) => children.iter().map(|child| child.len).sum(),
         };
-        Child { prefix: node.prefix(), len, node }
+        Child { prefix: node.prefix(), len, node, digest: CachedDigest::default() }
     }
 
     fn of_leaf(packed: Packed) -> Child {
@@ -472,7 +501,7 @@ impl Child {
             }
             _ => unreachable!("all leaves have the same depth"),
         }?;
-        Some(Child { prefix: self.prefix, len, node })
+        Some(Child { prefix: self.prefix, len, node, digest: CachedDigest::default() })
     }
 
     fn of_branch(children: Vec<Child>) -> Child {

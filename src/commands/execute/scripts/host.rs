@@ -21,6 +21,7 @@ use crate::keyspace::geo::{
     GEORADIUS_STORE, {self},
 };
 use crate::keyspace::streams::waits_in_version_5;
+use crate::keyspace::searches;
 use crate::scripts::shebang::ALLOW_OOM;
 use crate::server::Wait;
 use crate::spec::{Command, Flags, Outcome};
@@ -239,23 +240,35 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             }
             self.may_grow |= !command.flags.has(Flags::DENYOOM);
         }
-        self.work = work::of_command(self.access.store(), &invocation);
+        self.run(&invocation, steps)
+    }
+
+    /// Executes a command that the script may call, and records its work.
+    fn run(&mut self, invocation: &Invocation<'_>, steps: usize) -> Outcome {
+        self.work = work::of_command(self.access.store(), invocation);
         if self.work > steps {
             // The caller counts the work, and so stops the script.
             return Ok(Value::Nil);
         }
-        match &mut self.access {
+        // Forget the searches of earlier commands.
+        searches::take_steps();
+        let outcome = match &mut self.access {
             Access::Write(store) => {
                 let before = store.databases().memory();
-                let outcome = execute::execute(store, &invocation);
-                self.work += work::of_growth(store.databases().memory().saturating_sub(before));
+                let outcome = execute::execute(store, invocation);
+                let steps = work::of_memory_change(store.version(), before, store.databases().memory());
+                self.work = self.work.saturating_add(steps);
                 outcome
             }
-            Access::Read(store) => match execute::read(store, &invocation) {
+            Access::Read(store) => match execute::read(store, invocation) {
                 Value::Error(text) => Err(CommandError(text)),
                 value => Ok(value),
             },
+        };
+        if self.access.store().version() >= ClusterVersion::V6 {
+            self.work = self.work.saturating_add(searches::take_steps());
         }
+        outcome
     }
 
     /// `os.clock()`: the seconds since its first call. `steps`: how many steps the script has left.
@@ -299,7 +312,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             }
         };
         let reply = outcome.unwrap_or_else(Value::from);
-        machine.charge(self.work.saturating_add(work::of_reply(reply.size())))?;
+        machine.charge(self.work.saturating_add(work::of_reply(self.access.store().version(), &reply)))?;
         to_script(machine, &reply, self.is_resp3)
     }
 

@@ -4,15 +4,15 @@
 //! of a library have their initial values in each call. In Redis they keep their values until the server
 //! restarts, and can differ between replicas.
 
-use quorate_base::limits::SCRIPT_BYTES_MAX;
+use quorate_base::limits::{LIBRARY_STEPS_MAX, SCRIPT_BYTES_MAX};
 use quorate_base::text::without_byte_order_mark;
-use quorate_lua::{Failure, Limits, Machine, Script, Thrown};
+use quorate_lua::{Failure, Machine, Script, Thrown};
 use quorate_rdb::{OPCODE_FUNCTION, encoding};
 use quorate_store::scripts::{CompiledScripts, KnownScript, Library, LibraryFunction, ScriptHash};
 use quorate_store::{Store, Value};
 
 use super::host::{Access, ScriptHost};
-use super::machine::{Call, FunctionCall, LIMITS};
+use super::machine::{Call, FunctionCall};
 use super::registry::Registry;
 use super::{check_text, hash_of, machine};
 use crate::arguments::{Arguments, to_option};
@@ -138,7 +138,7 @@ pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let steps_before = store.interpreter().steps();
     let result = (|| {
         while !reader.is_empty() {
-            if store.interpreter().steps() - steps_before > LIMITS.steps as u64 {
+            if store.interpreter().steps() - steps_before > LIBRARY_STEPS_MAX as u64 {
                 return Err(too_slow());
             }
             let is_function = reader.byte().is_ok_and(|opcode| opcode == OPCODE_FUNCTION);
@@ -176,8 +176,9 @@ fn registered_functions(
     let mut host = ScriptHost::new(&mut access, &invocation, true, None);
     host.registry = Some(Registry::default());
     let is_version_5 = machine.is_version_5();
-    let steps = if is_version_5 { LIMITS.steps } else { store.interpreter().steps_left() };
-    machine.begin(Limits { steps, ..LIMITS }, LOADING_SEED);
+    let steps =
+        if is_version_5 { LIBRARY_STEPS_MAX } else { store.script_steps_left().min(LIBRARY_STEPS_MAX) };
+    machine.begin(machine::limits(steps), LOADING_SEED);
     machine::set_arguments(machine, [quorate_lua::Value::Nil; 2]);
     let outcome = machine.run(&mut host, library);
     let refusal = |text: &str| CommandError::new(&format!("Error registering functions: {text}"));

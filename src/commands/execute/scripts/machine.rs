@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use quorate_base::hexadecimal;
-use quorate_base::limits::{SCRIPT_ERROR_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPT_STEPS_MAX};
+use quorate_base::limits::{SCRIPT_ERROR_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX};
 use quorate_lua as lua;
 use quorate_lua::{Failure, LimitError, Limits, Machine, Name, Thrown};
 use quorate_store::scripts::{CompiledScripts, KnownScript, ScriptHash};
-use quorate_store::{ClusterVersion, Database, Store, Value};
+use quorate_store::{ClusterVersion, Database, Setting, Store, Value};
 
 use super::host::{Access, HostFunction, ScriptHost};
 use super::{check_text, reply, values};
@@ -22,8 +22,10 @@ use crate::scripts::shebang::{
 /// removed from the interpreter, and compiled again when they are needed.
 const OUTDATED_BYTES_MAX: usize = 4 << 20;
 
-/// What a script may use.
-pub(super) const LIMITS: Limits = Limits { steps: SCRIPT_STEPS_MAX, memory_bytes: SCRIPT_MEMORY_BYTES_MAX };
+/// What a script with this number of steps may use.
+pub(super) fn limits(steps: usize) -> Limits {
+    Limits { steps, memory_bytes: SCRIPT_MEMORY_BYTES_MAX }
+}
 
 /// What is executed.
 pub(super) enum Source<'a> {
@@ -174,7 +176,7 @@ fn run_with(
     check_flags(flags, invocation, call)?;
     let is_readonly = call.is_readonly || flags.is_some_and(|flags| flags & NO_WRITES != 0);
     let seed = access.store().databases().get(Database::default()).random().next_u64();
-    let limits = Limits { steps: access.store().interpreter().steps_left(), ..LIMITS };
+    let limits = limits(access.store().script_steps_left());
     machine.begin(limits, seed);
     // A read runs on one node only, so it must leave nothing in the interpreter.
     let saved = if let Access::Read(_) = access { machine.heap.save_writable() } else { None };
@@ -194,7 +196,7 @@ fn run_with(
     known.has_written |= host.attempted_write;
     let (outcome, reply_steps) = match result {
         Ok(value) => reply::of_result(machine, value, invocation.reply_bytes_max),
-        Err(failure) => (Err(explain(machine, failure, &call.source)), 0),
+        Err(failure) => (Err(explain(access.store(), machine, failure, &call.source)), 0),
     };
     // The reply cannot stop this script, but leaves fewer steps for the later ones of a transaction.
     access.store().interpreter().count_steps(limits.steps - machine.steps() + reply_steps);
@@ -221,7 +223,7 @@ fn check_flags(flags: Option<u8>, invocation: &Invocation<'_>, call: &Call<'_>) 
 }
 
 /// The reply to a script that has failed.
-fn explain(machine: &Machine, failure: Failure, source: &Source<'_>) -> ScriptError {
+fn explain(store: &Store, machine: &Machine, failure: Failure, source: &Source<'_>) -> ScriptError {
     let (shown, place) = match source {
         Source::Script { hash, .. } => (hexadecimal::encode(hash), "@user_script"),
         Source::Function(function) => (function.name.to_string(), "@user_function"),
@@ -229,12 +231,19 @@ fn explain(machine: &Machine, failure: Failure, source: &Source<'_>) -> ScriptEr
     let Thrown { value, line } = match failure {
         Failure::Thrown(thrown) => thrown,
         Failure::Limit(limit) => {
-            let limit = match limit {
-                LimitError::Steps => "it needs too many steps",
-                LimitError::Memory => "it needs too much memory",
+            let (reason, limit) = match limit {
+                LimitError::Steps => {
+                    let (steps, setting) = (store.script_steps_max(), Setting::SCRIPT_STEPS_MAX);
+                    ("it needs too many steps", format!(" (more than {steps}, setting {setting})"))
+                }
+                LimitError::Memory => {
+                    ("it needs too much memory", format!(" (more than {SCRIPT_MEMORY_BYTES_MAX} bytes)"))
+                }
             };
-            let text =
-                format!("ERR nothing was done: the script was stopped, because {limit}. script: {shown}.");
+            let limit = if machine.is_version_5() { "" } else { &limit };
+            let text = format!(
+                "ERR nothing was done: the script was stopped, because {reason}{limit}. script: {shown}."
+            );
             return ScriptError { error: CommandError(text.into()), undoes: true };
         }
     };

@@ -3,9 +3,12 @@
 //!
 //! All nodes must count the same, so the result follows from the command and from the keys, not from a clock
 //! or the processor (see [`portable`](quorate_base::portable)).
+//!
+//! Most work is estimated before a command, so that a script can be stopped in time. From cluster version 6
+//! on, [`searches`](crate::keyspace::searches) and deletions count afterwards, by what they have done.
 
-use quorate_base::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX};
-use quorate_store::{Entry, Key, Object, Store};
+use quorate_base::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX_V5};
+use quorate_store::{ClusterVersion, Entry, Key, Object, Store, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::invocation::Invocation;
@@ -30,6 +33,16 @@ const HYPERLOGLOG: usize = 5_000;
 /// One step is enough to copy this many bytes.
 const BYTES: usize = 32;
 
+/// One step is enough to store this many bytes beyond [`SHORT_BYTES`]. That limits the memory that a script
+/// in an endless loop takes before it is stopped.
+const STORED_BYTES: usize = 4;
+
+/// The steps of a command include storing or returning a value of this size.
+const SHORT_BYTES: usize = 256;
+
+/// One step is enough to free this many bytes.
+const FREED_BYTES: usize = 256;
+
 /// The steps of a command before it is executed.
 pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
     let (arguments, keys) = (invocation.arguments(), store.databases().get(invocation.database));
@@ -39,9 +52,15 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
         let keys_of_command = invocation.command.keys_among(&arguments).unwrap_or_default();
         let entries = keys_of_command.iter().filter_map(|(key, _)| keys.get(&Key::new(key)));
         // A command can name a key many times. With this bound, the products below fit into 32 bits.
-        entries.map(size).fold(0, usize::saturating_add).min(SCRIPT_STEPS_MAX)
+        entries.map(size).fold(0, usize::saturating_add).min(SCRIPT_STEPS_MAX_V5)
     };
+    let own = COMMAND + ARGUMENT * arguments.len() + argument_bytes / BYTES;
+    let is_version_5 = store.version() < ClusterVersion::V6;
     let visited = match invocation.command.name {
+        "bitcount" | "bitpos" | "lpos" | "lrem" | "linsert" if !is_version_5 => return own,
+        "del" | "unlink" | "zremrangebyrank" | "zremrangebyscore" | "zremrangebylex" if !is_version_5 => 0,
+        "ltrim" if !is_version_5 => 0,
+        "publish" | "spublish" if !is_version_5 => of_storing(argument_bytes),
         "keys" => ELEMENT * keys.stored().0,
         "scan" | "hscan" | "sscan" | "zscan" => ELEMENT * scanned(&arguments),
         "bitcount" | "bitop" | "bitpos" | "lpos" | "lrem" | "linsert" => ELEMENT * content(),
@@ -60,18 +79,37 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
     // Reads of streams count by the size of their replies, which is more exact.
     let has_estimate = invocation.command.flags.has(Flags::LARGE) && invocation.command.group != "stream";
     let estimate = if has_estimate { work::steps(keys, invocation.command, &arguments) } else { 0 };
-    (COMMAND + ARGUMENT * arguments.len() + argument_bytes / BYTES).saturating_add(visited.max(estimate))
+    own.saturating_add(visited.max(estimate))
 }
 
-/// The steps of a command after which the keys use this many more bytes. A short command can add many, such
-/// as SETRANGE or COPY.
-pub(super) fn of_growth(bytes: usize) -> usize {
-    bytes / BYTES
+/// The steps of a command that has changed the memory of all keys, in bytes. A short command can add many,
+/// such as SETRANGE or COPY.
+pub(super) fn of_memory_change(version: ClusterVersion, before: usize, after: usize) -> usize {
+    let (added, freed) = (after.saturating_sub(before), before.saturating_sub(after));
+    added / BYTES + if version < ClusterVersion::V6 { 0 } else { of_storing(added) + freed / FREED_BYTES }
+}
+
+fn of_storing(bytes: usize) -> usize {
+    bytes.saturating_sub(SHORT_BYTES) / STORED_BYTES
 }
 
 /// The steps to create the reply, and to convert it for the script.
-pub(super) fn of_reply(bytes: usize) -> usize {
-    bytes / 4
+pub(super) fn of_reply(version: ClusterVersion, reply: &Value) -> usize {
+    if version < ClusterVersion::V6 { reply.size() / 4 } else { (reply.size() - long_bytes(reply)) / 4 }
+}
+
+/// The bytes of the strings in a reply beyond [`SHORT_BYTES`]. They only count when the interpreter copies
+/// them.
+fn long_bytes(reply: &Value) -> usize {
+    match reply {
+        Value::Bytes(bytes) => bytes.len().saturating_sub(SHORT_BYTES),
+        Value::Array(values)
+        | Value::Map(values)
+        | Value::Set(values)
+        | Value::Pairs(values)
+        | Value::PairedMap(values) => values.iter().map(long_bytes).sum(),
+        _ => 0,
+    }
 }
 
 /// The steps of `redis.acl_check_cmd` with this number of arguments, which may have to be converted.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use quorate_base::work;
 
-use super::{Branch, Child, Element, Node, Tree, prefix};
+use super::{Branch, CachedDigest, Child, Element, Node, Tree, prefix};
 
 /// The memory of elements that were removed from a collection, or of a deleted collection.
 #[must_use = "`Keyspace::discard` frees the memory"]
@@ -186,7 +186,8 @@ impl Tree {
             return self.remove_one_by_one(selection);
         }
         let mut removed = Removed::default();
-        let mut root = Child { prefix: 0, len: self.len, node: std::mem::take(&mut self.root) };
+        let node = std::mem::take(&mut self.root);
+        let mut root = Child { prefix: 0, len: self.len, node, digest: CachedDigest::default() };
         root.remove_selected(0, None, selection, &mut removed.branches);
         removed.count = self.len - root.len;
         *self = Tree { root: root.node, len: root.len };
@@ -231,6 +232,7 @@ impl Child {
         if is_uniform == Some(false) {
             return 0;
         }
+        self.digest = CachedDigest::default();
         let bytes_before = self.node.bytes();
         match &mut self.node {
             _ if is_uniform == Some(true) => self.len = 0,

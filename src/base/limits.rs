@@ -129,6 +129,10 @@ pub const SCRIPT_STEPS_MAX_V5: usize = 20_000_000;
 /// Maximum number of steps of a library outside of its functions.
 pub const LIBRARY_STEPS_MAX: usize = SCRIPT_STEPS_MAX_V5;
 
+/// Maximum size of the libraries that a node keeps ready for calls, in bytes. Beyond that, it executes
+/// libraries again when they are needed.
+pub const LOADED_LIBRARIES_BYTES_MAX: usize = 256 << 20;
+
 /// When the scripts in a log entry have had this many steps, its other commands are proposed again. When
 /// those of a turn have, the node applies the other entries in its next turns.
 pub const SCRIPT_STEPS_PER_ENTRY: u64 = 5_000_000;

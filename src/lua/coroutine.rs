@@ -6,7 +6,7 @@ use super::code::Prototype;
 use super::value::{FunctionId, Value};
 
 /// A function of a script that is running.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Frame {
     pub(super) function: FunctionId,
     pub(super) prototype: Arc<Prototype>,
@@ -21,7 +21,7 @@ pub(super) struct Frame {
 }
 
 /// A coroutine.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Coroutine {
     pub status: Status,
     /// The values of its functions. While it runs, they are in the machine, and here are those of the

@@ -4,6 +4,8 @@
 //! libraries and the compiled scripts are **permanent**. What a script creates is removed when it ends, so
 //! every call starts with the same memory. If a script creates much, garbage is collected while it runs.
 //! Scripts cannot change permanent tables, with one exception in cluster version 5 (`Heap::writable`).
+//! The objects of a loaded library of functions are permanent and **restorable**: a script can change them,
+//! and its changes are undone when it ends.
 //!
 //! The size of the memory is computed from the lengths of strings and tables, not measured, so a script
 //! reaches its limit at the same instruction on every node.
@@ -193,6 +195,21 @@ impl Heap {
         self.collect_at = FIRST_COLLECTION_BYTES;
     }
 
+    /// Everything that the last script has created becomes permanent and restorable.
+    pub(super) fn make_restorable(&mut self) {
+        self.tables.make_restorable();
+        self.functions.make_restorable();
+        self.cells.make_restorable();
+        self.coroutines.make_restorable();
+        self.make_permanent();
+    }
+
+    /// The size of the restorable objects that were copied for the present script, in bytes.
+    pub(super) fn copied_bytes(&self) -> usize {
+        let stacks = self.coroutines.originals().map(|(_, it)| STACK_VALUE_BYTES * it.stack.len());
+        self.tables.originals().map(|(_, table)| table.bytes()).chain(stacks).sum()
+    }
+
     /// A copy of the permanent table that scripts can change, if there is one.
     pub fn save_writable(&self) -> Option<SavedTable> {
         self.writable.map(|id| SavedTable(id, self.tables.get(id.0).clone()))
@@ -249,6 +266,11 @@ impl Heap {
         self.is_eager = true;
     }
 
+    /// Whether [`Heap::collect_eagerly`] was called.
+    pub fn is_eager(&self) -> bool {
+        self.is_eager
+    }
+
     /// Whether it is time to call [`Heap::collect`].
     pub(super) fn needs_collection(&self) -> bool {
         self.bytes >= self.collect_at
@@ -257,16 +279,20 @@ impl Heap {
 
     /// Removes all objects that cannot be reached from `roots`, from `kept`, or from a permanent table.
     /// Returns how many objects were visited from `roots`, or `None` if this collection is only for a test.
-    pub(super) fn collect(&mut self, roots: Vec<Value>, kept: Value) -> Option<usize> {
+    pub(super) fn collect(&mut self, mut roots: Vec<Value>, kept: &[Value]) -> Option<usize> {
         self.strings.begin_marking();
         self.tables.begin_marking();
         self.functions.begin_marking();
         self.cells.begin_marking();
         self.coroutines.begin_marking();
+        roots.extend(self.tables.originals().map(|(at, _)| Value::Table(TableId(at))));
+        roots.extend(self.functions.originals().map(|(at, _)| Value::Function(FunctionId(at))));
+        roots.extend(self.cells.originals().map(|(at, _)| Value::Shared(CellId(at))));
+        roots.extend(self.coroutines.originals().map(|(at, _)| Value::Coroutine(CoroutineId(at))));
         let visited = self.mark_all(roots);
         // The other permanent tables refer only to permanent objects, except for the global variables KEYS
         // and ARGV, which are among the roots.
-        let mut others = vec![kept];
+        let mut others = kept.to_vec();
         if let Some(table) = self.writable.map(|id| self.tables.get(id.0)) {
             others.extend(table.values().chain(table.metatable.map(Value::Table)));
         }

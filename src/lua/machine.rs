@@ -66,8 +66,10 @@ pub struct Machine {
     pub(super) memory_bytes_max: usize,
     /// The state of `math.random`.
     pub(super) random: u64,
-    /// A value that the host needs later; see [`Machine::keep`].
-    kept: Value,
+    /// Values that the host needs later; see [`Machine::keep`].
+    kept: Vec<Value>,
+    /// The value of `json_settings` when a script begins.
+    initial_json_settings: Vec<JsonSettings>,
     /// Whether scripts get the results and the step counts of cluster version 5.
     pub(super) is_version_5: bool,
 }
@@ -155,7 +157,8 @@ impl Machine {
             steps: usize::MAX,
             memory_bytes_max: usize::MAX,
             random: 0,
-            kept: Value::Nil,
+            kept: Vec::new(),
+            initial_json_settings: Vec::new(),
             is_version_5: false,
         }
     }
@@ -250,12 +253,26 @@ impl Machine {
         self.stack.clear();
         self.frames.clear();
         self.coroutines.clear();
-        self.json_settings.clear();
+        self.json_settings.clone_from(&self.initial_json_settings);
         self.heap.clear();
         (self.steps, self.memory_bytes_max) = (limits.steps, limits.memory_bytes);
         self.nested_calls = 0;
         self.random = seed;
-        self.kept = Value::Nil;
+        self.kept.clear();
+    }
+
+    /// Keeps everything that the last script has created: all later scripts begin with it, whatever the ones
+    /// before them have changed. Can be called once. Returns the size of these objects, in bytes.
+    pub fn keep_state(&mut self) -> usize {
+        let bytes = self.heap.bytes();
+        self.heap.make_restorable();
+        self.initial_json_settings.clone_from(&self.json_settings);
+        bytes
+    }
+
+    /// The steps to undo what the present script has changed in the state of [`Machine::keep_state`].
+    pub fn restoring_steps(&self) -> usize {
+        self.heap.copied_bytes() / BYTES_PER_STEP + self.initial_json_settings.len()
     }
 
     /// Replaces the state of `math.random`, and returns the previous one. Each use changes the state.
@@ -263,10 +280,10 @@ impl Machine {
         std::mem::replace(&mut self.random, seed)
     }
 
-    /// Keeps the garbage collector from removing one value until the next script begins. The host must call
+    /// Keeps the garbage collector from removing a value until the next script begins. The host must call
     /// this if it stores a value of a running script.
     pub fn keep(&mut self, value: Value) {
-        self.kept = value;
+        self.kept.push(value);
     }
 
     /// How many more steps the present script may take.
@@ -395,7 +412,7 @@ impl Machine {
         roots.extend(self.coroutines.iter().copied().map(Value::Coroutine));
         // The other global variables are permanent.
         roots.extend([Name::Keys, Name::Argv].map(|name| self.heap.get(self.globals, name.into())));
-        let Some(visited) = self.heap.collect(roots, self.kept) else { return Ok(()) };
+        let Some(visited) = self.heap.collect(roots, &self.kept) else { return Ok(()) };
         if self.heap.bytes() > self.memory_bytes_max {
             return Err(Error::Limit(LimitError::Memory));
         }

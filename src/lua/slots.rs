@@ -1,5 +1,8 @@
 //! Lists of objects of one type, from which garbage is removed.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 /// The size that is counted for a string without its bytes, and for other small objects.
 pub(super) const OBJECT_BYTES: usize = 48;
 
@@ -11,15 +14,26 @@ pub(super) struct Slots<T> {
     free: Vec<u32>,
     /// The number of permanent objects, which are the first ones.
     permanent: usize,
+    /// The permanent objects that a script may change until it ends.
+    restorable: Range<usize>,
+    /// Those of them that the present script has changed, as they were before.
+    originals: BTreeMap<u32, T>,
 }
 
 impl<T> Default for Slots<T> {
     fn default() -> Slots<T> {
-        Slots { items: Vec::new(), is_marked: Vec::new(), free: Vec::new(), permanent: 0 }
+        Slots {
+            items: Vec::new(),
+            is_marked: Vec::new(),
+            free: Vec::new(),
+            permanent: 0,
+            restorable: 0..0,
+            originals: BTreeMap::new(),
+        }
     }
 }
 
-impl<T: Default> Slots<T> {
+impl<T: Clone + Default> Slots<T> {
     pub(super) fn add(&mut self, item: T) -> u32 {
         if let Some(at) = self.free.pop() {
             self.items[at as usize] = item;
@@ -34,7 +48,20 @@ impl<T: Default> Slots<T> {
     }
 
     pub(super) fn get_mut(&mut self, at: u32) -> &mut T {
+        if self.restorable.contains(&(at as usize)) {
+            self.save_original(at);
+        }
         &mut self.items[at as usize]
+    }
+
+    #[cold]
+    fn save_original(&mut self, at: u32) {
+        self.originals.entry(at).or_insert_with(|| self.items[at as usize].clone());
+    }
+
+    /// The permanent objects that the present script has changed, as they were before.
+    pub(super) fn originals(&self) -> impl Iterator<Item = (u32, &T)> {
+        self.originals.iter().map(|(at, item)| (*at, item))
     }
 
     /// The objects that are not permanent.
@@ -50,10 +77,20 @@ impl<T: Default> Slots<T> {
     /// The present objects become permanent.
     pub(super) fn make_permanent(&mut self) {
         self.permanent = self.items.len();
+        self.free.clear();
     }
 
-    /// Removes all objects that are not permanent.
+    /// Like [`Slots::make_permanent`], but scripts may change the new permanent objects.
+    pub(super) fn make_restorable(&mut self) {
+        self.restorable = self.permanent..self.items.len();
+        self.make_permanent();
+    }
+
+    /// Removes all objects that are not permanent, and undoes the changes of the others.
     pub(super) fn clear(&mut self) {
+        while let Some((at, original)) = self.originals.pop_first() {
+            self.items[at as usize] = original;
+        }
         self.items.truncate(self.permanent);
         self.free.clear();
         self.is_marked = Vec::new();
@@ -64,8 +101,8 @@ impl<T: Default> Slots<T> {
 
     /// Marks an object. Returns whether its references must be followed.
     pub(super) fn mark(&mut self, at: u32) -> bool {
-        let at = at as usize;
-        at >= self.permanent && !std::mem::replace(&mut self.is_marked[at], true)
+        (self.is_temporary(at) || self.originals.contains_key(&at))
+            && !std::mem::replace(&mut self.is_marked[at as usize], true)
     }
 
     /// Whether `sweep` will remove this object. Only valid after all reachable objects were marked.
@@ -84,9 +121,10 @@ impl<T: Default> Slots<T> {
         temporary.filter(|(_, is_marked)| !**is_marked).for_each(|(item, _)| *item = T::default());
     }
 
-    /// Removes the objects that are not marked. Returns the size of the others.
+    /// Removes the objects that are not marked. Returns the size of the others, and of the permanent objects
+    /// that were changed.
     pub(super) fn sweep(&mut self, bytes: impl Fn(&T) -> usize) -> usize {
-        let mut live = 0;
+        let mut live = self.originals.keys().map(|at| bytes(self.get(*at))).sum();
         self.free.clear();
         // Low positions are used first again.
         for at in (self.permanent..self.items.len()).rev() {

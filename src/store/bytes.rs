@@ -87,6 +87,21 @@ impl Bytes {
         }
     }
 
+    /// Sets the digest to 0 if calculating it would take much longer than a small change. Returns whether
+    /// that is so.
+    pub(super) fn postpone_digest(&mut self) -> bool {
+        let is_slow = self.len() > CHUNK_BYTES && !self.is_hashed_in_chunks();
+        if is_slow && let Form::Heap { digest, .. } = &mut self.0 {
+            *digest = 0;
+        }
+        is_slow
+    }
+
+    /// Whether the digest of a value in the store is 0 because of [`Bytes::postpone_digest`].
+    pub(super) fn is_digest_postponed(&self) -> bool {
+        self.digest() == Some(0) && !self.is_hashed_in_chunks()
+    }
+
     /// The digest that [`Bytes::update_digest`] has stored. `None` for inline data.
     pub(super) fn digest(&self) -> Option<u64> {
         if let Form::Heap { digest, .. } | Form::Shared { digest, .. } = &self.0 {

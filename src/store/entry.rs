@@ -101,7 +101,8 @@ impl Entry {
         Ok(result)
     }
 
-    /// Changes a string in place. It gets this revision even if it is the same afterwards.
+    /// Changes a string in place. It gets this revision even if it is the same afterwards. It may be
+    /// [unhashed](Entry::is_unhashed) then.
     ///
     /// # Panics
     ///
@@ -112,13 +113,30 @@ impl Entry {
         revision: Revision,
         change: impl FnOnce(&mut Bytes) -> R,
     ) -> R {
-        let expires_at = self.expires_at();
-        let value = self.value_mut();
-        let Object::String(bytes) = value else { panic!("the value is not a string") };
-        let result = change(bytes);
-        update_digest(key, value, expires_at, revision);
         self.revision = revision;
+        let Object::String(bytes) = self.value_mut() else { panic!("the value is not a string") };
+        let result = change(bytes);
+        if !bytes.postpone_digest() {
+            self.update_digest(key);
+        }
         result
+    }
+
+    /// Whether this is a string that was not hashed after its last change. Then [`Entry::digest`] is 0.
+    pub(super) fn is_unhashed(&self) -> bool {
+        matches!(self.value(), Object::String(bytes) if bytes.is_digest_postponed())
+    }
+
+    /// The digest of a string that is not hashed; `None` for all other entries.
+    pub(super) fn missing_digest(&self, key: &Key) -> Option<u64> {
+        // These strings are hashed as a whole, like all strings in old builds.
+        self.is_unhashed().then(|| self.old_digest(key))
+    }
+
+    /// Hashes a string.
+    pub(super) fn update_digest(&mut self, key: &Key) {
+        let (expires_at, revision) = (self.expires_at(), self.revision);
+        update_digest(key, self.value_mut(), expires_at, revision);
     }
 
     /// This entry's digest in builds before release 0.2.0, which hash long strings differently. It is needed

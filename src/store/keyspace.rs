@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::mem;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_base::prng::Prng;
@@ -27,11 +27,14 @@ use super::object::{Collection, ExpiringHash, Object, Removed, WrongType};
 use super::snapshot::{Block, KeySnapshot};
 use super::table::Table;
 use super::types::{ClusterTime, Database, WallOffset};
-use super::undo::OldEntries;
+use super::undo::{OldEntries, OldEntry};
 use super::version::ClusterVersion;
 
 /// Up to this number of keys, FLUSHALL and FLUSHDB record each deleted key for WATCH.
 const SEPARATELY_MARKED_KEYS_MAX: usize = 10_000;
+
+/// Maximum number of strings that are not hashed after a change.
+const UNHASHED_MAX: usize = 64;
 
 /// The keys of a database, and the clock that determines which have expired. All databases of a store have
 /// the same clock, wall-clock offset and revision counter; see [`Databases`](super::Databases).
@@ -55,8 +58,11 @@ pub struct Keyspace {
     /// The deleted keys, for WATCH. Empty before version 4 of the cluster, because earlier releases do not
     /// record them.
     deleted: DeletedKeys,
-    /// The sum of the digests of all entries.
+    /// The sum of the digests of all entries, in which those that are not hashed count as 0.
     pub(super) digest: u64,
+    /// Includes the keys of all strings that were not hashed after their last change. The next SETBIT or
+    /// APPEND usually comes long before a digest is needed.
+    unhashed: BTreeSet<Key>,
     /// The number of random choices since the last log entry.
     choices: Choices,
     /// How often [`Keyspace::get`] has not found a key, and how often it has.
@@ -223,7 +229,13 @@ impl Keyspace {
     /// The sum of the digests of all entries, of the deleted keys, and of the extension.
     pub(super) fn digest(&self) -> u64 {
         let extension = self.extension.as_ref().map_or(0, |extension| extension.digest());
-        self.digest.wrapping_add(self.deleted.digest()).wrapping_add(extension)
+        self.digest_of_entries().wrapping_add(self.deleted.digest()).wrapping_add(extension)
+    }
+
+    /// The sum of the digests of all entries.
+    fn digest_of_entries(&self) -> u64 {
+        let missing = self.unhashed.iter().filter_map(|key| self.entries.get(key)?.missing_digest(key));
+        missing.fold(self.digest, u64::wrapping_add)
     }
 
     /// Recalculates the sum of the digests of all entries. `digest_of` returns the digest of an entry:
@@ -497,13 +509,10 @@ impl Keyspace {
         });
     }
 
-    /// Gives a key the entry that it had before a script that is undone. `None`: the key did not exist.
-    pub(super) fn put_back(&mut self, key: Key, old: Option<Entry>) {
-        match old {
-            Some(entry) => {
-                let expiry = entry.expires_at().map_or(Expiry::Never, Expiry::At);
-                self.put(key, entry.into_value(), expiry);
-            }
+    /// Gives a key the entry that it had before a script that is undone.
+    pub(super) fn put_back(&mut self, key: Key, old: OldEntry) {
+        match old.restore(self.entries.get(&key)) {
+            Some((value, expires_at)) => self.put(key, value, expires_at.map_or(Expiry::Never, Expiry::At)),
             None => drop(self.take(&key)),
         }
         if let Some(extension) = self.extension.as_mut().filter(|_| self.version >= ClusterVersion::V6) {
@@ -598,6 +607,30 @@ impl Keyspace {
         key: Key,
         change: impl FnOnce(&mut Bytes) -> R,
     ) -> Result<R, WrongType> {
+        self.change_in_place(key, None, change)
+    }
+
+    /// Like [`Keyspace::change_string`], if `change` only appends bytes and overwrites those in `parts`. In a
+    /// script, this is much faster for a long string.
+    ///
+    /// # Errors
+    ///
+    /// [`WrongType`] if the value has another type. Then `change` is not called.
+    pub fn change_parts<R>(
+        &mut self,
+        key: Key,
+        parts: &[Range<usize>],
+        change: impl FnOnce(&mut Bytes) -> R,
+    ) -> Result<R, WrongType> {
+        self.change_in_place(key, Some(parts), change)
+    }
+
+    fn change_in_place<R>(
+        &mut self,
+        key: Key,
+        parts: Option<&[Range<usize>]>,
+        change: impl FnOnce(&mut Bytes) -> R,
+    ) -> Result<R, WrongType> {
         let clock = self.clock;
         let Some(entry) = self.entries.get_mut(&key).filter(|entry| !entry.is_expired(clock)) else {
             let mut new = Bytes::default();
@@ -612,7 +645,10 @@ impl Keyspace {
             times.record(key.hash(), clock, self.revision.0);
         }
         before_change(&mut self.extension, &key, Some(entry));
-        self.old_entries.save(&key, Some(entry));
+        match parts {
+            Some(parts) => self.old_entries.save_parts(&key, entry, parts),
+            None => self.old_entries.save(&key, Some(entry)),
+        }
         self.changes.add_written(&key, Some(entry), clock, Expiry::Keep);
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.save(&key, entry);
@@ -623,18 +659,40 @@ impl Keyspace {
         let result = entry.change_string(&key, self.revision, change);
         self.digest = self.digest.wrapping_add(entry.digest(&key));
         self.memory += entry.memory(&key);
+        if entry.is_unhashed() {
+            self.add_unhashed(key);
+        }
         Ok(result)
+    }
+
+    /// Records that a string is not hashed. Hashes another one if there are too many.
+    fn add_unhashed(&mut self, key: Key) {
+        self.unhashed.insert(key);
+        if self.unhashed.len() > UNHASHED_MAX
+            && let Some(key) = self.unhashed.pop_first()
+            && let Some(entry) = self.entries.get_mut(&key).filter(|entry| entry.is_unhashed())
+        {
+            entry.update_digest(&key);
+            self.digest = self.digest.wrapping_add(entry.digest(&key));
+        }
     }
 
     /// Changes the expiry time of an existing key.
     pub fn set_expiry(&mut self, key: Key, expiry: Expiry) {
         if expiry.has_passed(self.clock) || !self.contains(&key) {
             self.take(&key);
-        } else if let Some(entry) = self.remove(&key) {
-            // Uses `remove`, because `take` would record a deletion for WATCH, although the key continues to
-            // exist.
+            return;
+        }
+        if let Some(entry) = self.old_entries.is_recording().then(|| self.entries.get(&key)).flatten() {
+            self.old_entries.save_parts(&key, entry, &[]);
+        }
+        self.old_entries.set_paused(true);
+        // Uses `remove`, because `take` would record a deletion for WATCH, although the key continues to
+        // exist.
+        if let Some(entry) = self.remove(&key) {
             self.put(key, entry.into_value(), expiry);
         }
+        self.old_entries.set_paused(false);
     }
 
     /// Deletes a key. Returns its entry unless it has expired.
@@ -860,7 +918,6 @@ impl PartialEq for Keyspace {
             wall_offset,
             revision,
             deleted,
-            digest,
             memory,
             extension,
             ..
@@ -868,7 +925,8 @@ impl PartialEq for Keyspace {
         (entries, expirations, field_expirations)
             == (&other.entries, &other.expirations, &other.field_expirations)
             && (clock, wall_offset) == (&other.clock, &other.wall_offset)
-            && (revision, deleted, digest) == (&other.revision, &other.deleted, &other.digest)
+            && (revision, deleted) == (&other.revision, &other.deleted)
+            && self.digest_of_entries() == other.digest_of_entries()
             && (memory, extension) == (&other.memory, &other.extension)
     }
 }
@@ -1013,8 +1071,27 @@ mod tests {
                 .unwrap();
             let new = Entry::new(&key, plain.clone().into(), Some(ClusterTime(9)), space.revision);
             assert_eq!(space.get(&key), Some(&new));
-            assert_eq!((space.digest, space.memory), (new.digest(&key), new.memory(&key)));
+            assert_eq!((space.digest_of_entries(), space.memory), (new.digest(&key), new.memory(&key)));
         }
+    }
+
+    #[test]
+    fn strings_that_are_hashed_later_count_in_the_digest() {
+        let (mut space, mut prng) = (Keyspace::default(), Prng::new(1));
+        for _ in 0..1_500 {
+            let (key, at) = (Key::new(&prng.below(2 * UNHASHED_MAX as u64).to_le_bytes()), prng.place(9_000));
+            match prng.below(20) {
+                0 => drop(space.take(&key)),
+                1 => space.set_expiry(key, Expiry::At(ClusterTime(9))),
+                _ => space.change_string(key, |value| value.write(at..at + 1, |bytes| bytes[0] = 1)).unwrap(),
+            }
+        }
+        let unhashed = space.entries.iter().filter(|(_, entry)| entry.is_unhashed()).count();
+        assert!((UNHASHED_MAX / 2..=UNHASHED_MAX).contains(&unhashed), "{unhashed}");
+        let digests = space.entries.iter().map(|(key, entry)| {
+            Entry::new(key, entry.value().clone(), entry.expires_at(), entry.revision()).digest(key)
+        });
+        assert_eq!(space.digest_of_entries(), digests.fold(0, u64::wrapping_add));
     }
 
     #[test]

@@ -31,8 +31,9 @@ pub struct Scripts {
     removal: BTreeMap<(bool, u64), ScriptHash>,
     /// The libraries of functions, by name.
     libraries: BTreeMap<Box<str>, Library>,
-    /// The library of each function. The names are in lower case, because Redis ignores their case.
-    functions: BTreeMap<Box<str>, Box<str>>,
+    /// The library of each function, and its position there. The names are in lower case, because Redis
+    /// ignores their case.
+    functions: BTreeMap<Box<str>, (Box<str>, usize)>,
     /// The size of all scripts, in bytes.
     script_bytes: usize,
     /// The size of all libraries, in bytes.
@@ -159,16 +160,14 @@ impl Scripts {
 
     /// The function with this name, and its library.
     pub fn function(&self, name: &str) -> Option<(&Library, &LibraryFunction)> {
-        let library = self.libraries.get(self.library_of(name)?)?;
-        let mut functions = library.functions.iter();
-        functions
-            .find(|function| function.name.eq_ignore_ascii_case(name))
-            .map(|function| (library, function))
+        let (library, position) = self.functions.get(&*name.to_ascii_lowercase())?;
+        let library = self.libraries.get(library)?;
+        Some((library, library.functions.get(*position)?))
     }
 
     /// The library that has a function with this name.
     pub fn library_of(&self, function: &str) -> Option<&str> {
-        self.functions.get(&*function.to_ascii_lowercase()).map(|library| &**library)
+        self.functions.get(&*function.to_ascii_lowercase()).map(|(library, _)| &**library)
     }
 
     /// Adds a library, or removes it with `None`. No other library may have a function with the same name.
@@ -187,8 +186,9 @@ impl Scripts {
         for function in self.libraries.get(name).into_iter().flat_map(|old| &old.functions) {
             self.functions.remove(&*function.name.to_ascii_lowercase());
         }
-        for function in library.iter().flat_map(|new| &new.functions) {
-            self.functions.insert(function.name.to_ascii_lowercase().into(), name.into());
+        // Of names that differ only in their case, the first one counts.
+        for (position, function) in library.iter().flat_map(|new| new.functions.iter().enumerate().rev()) {
+            self.functions.insert(function.name.to_ascii_lowercase().into(), (name.into(), position));
         }
         let removed = match library {
             Some(library) => self.libraries.insert(name.into(), library),
@@ -288,6 +288,7 @@ struct EncodedLibrary {
 #[derive(Debug, Default)]
 pub struct Interpreter {
     compiled: Mutex<Option<Box<CompiledScripts>>>,
+    loaded: Mutex<LoadedLibraries>,
     /// The number of steps of all scripts since the start of the node.
     steps: AtomicU64,
     /// The value of `steps` when the present transaction began. Its scripts have a common limit.
@@ -307,6 +308,21 @@ pub struct CompiledScripts {
     /// this node has compiled that text as a library.
     pub libraries: BTreeMap<ScriptHash, KnownScript>,
     /// The size of the texts of all compiled scripts and libraries, in bytes.
+    pub bytes: usize,
+}
+
+/// The libraries that are ready for calls, by their hashes.
+pub type LoadedLibraries = BTreeMap<ScriptHash, LoadedLibrary>;
+
+/// A library that was executed. It has an interpreter of its own, so that the addresses of its objects do not
+/// depend on the other libraries that this node has loaded.
+#[derive(Debug)]
+pub struct LoadedLibrary {
+    /// The interpreter, with the variables of the library.
+    pub machine: Box<Machine>,
+    /// The functions that the library has registered, by their names.
+    pub functions: BTreeMap<Box<str>, quorate_lua::Value>,
+    /// Its approximate size in memory, in bytes.
     pub bytes: usize,
 }
 
@@ -338,6 +354,16 @@ impl Interpreter {
     /// Puts the interpreter back after `take`, so that the next script can use it.
     pub fn put(&self, compiled: Box<CompiledScripts>) {
         *self.lock() = Some(compiled);
+    }
+
+    /// Takes the loaded libraries out of the store, so that a function can use the store.
+    pub fn take_loaded(&self) -> LoadedLibraries {
+        std::mem::take(&mut self.loaded.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Puts the libraries back after `take_loaded`.
+    pub fn put_loaded(&self, loaded: LoadedLibraries) {
+        *self.loaded.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
     }
 
     /// Whether this node has seen the script execute a command that needs a log entry.

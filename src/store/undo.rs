@@ -2,25 +2,76 @@
 //!
 //! If a script exceeds a limit, all its changes are undone. Until then they are visible to the script only,
 //! because a node executes nothing else meanwhile.
+//!
+//! A copy of a collection is cheap, but that of a long string is not. So if a script changes only parts of a
+//! string, such as a bit, only these parts are saved.
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::ops::Range;
 
+use super::bytes::Bytes;
 use super::entry::Entry;
 use super::key::Key;
+use super::object::Object;
+use super::types::ClusterTime;
 
 /// Up to this number of entries are stored in a list, which keeps its memory for the next script. Most
 /// scripts change no more keys.
 const LISTED_MAX: usize = 8;
 
+/// Strings up to this length are always copied, in bytes.
+const COPIED_BYTES_MAX: usize = 1 << 10;
+
+/// What is needed to restore one key.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OldEntry {
+    /// The entry after the changes in `parts`, and before all others; `Some(None)` if the key did not exist.
+    /// `None` if there were no other changes.
+    copy: Option<Option<Entry>>,
+    parts: Option<Box<OldParts>>,
+}
+
+/// The parts of a string that were overwritten.
+#[derive(Clone, Debug)]
+struct OldParts {
+    length: usize,
+    expires_at: Option<ClusterTime>,
+    /// The offset and the bytes of each part, in the order of the changes.
+    parts: Vec<(usize, Bytes)>,
+    /// The memory of `parts`, in bytes.
+    bytes: usize,
+}
+
+impl OldEntry {
+    /// The value and the expiry time before the script; `None` if the key did not exist. `present` is the
+    /// entry of the key now.
+    pub(super) fn restore(self, present: Option<&Entry>) -> Option<(Object, Option<ClusterTime>)> {
+        let entry = self.copy.unwrap_or_else(|| present.cloned())?;
+        let (Some(old), Object::String(changed)) = (self.parts, entry.value()) else {
+            let expires_at = entry.expires_at();
+            return Some((entry.into_value(), expires_at));
+        };
+        let mut bytes = changed[..old.length].to_vec();
+        for (offset, part) in old.parts.iter().rev() {
+            bytes[*offset..][..part.len()].copy_from_slice(part);
+        }
+        Some((bytes.into(), old.expires_at))
+    }
+
+    fn copied(&self) -> Option<&Entry> {
+        self.copy.as_ref()?.as_ref()
+    }
+}
+
 /// Old entries of a database.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OldEntries {
     recording: Recording,
-    /// The first entries, in the order of the changes. `None`: the key did not exist.
-    listed: Vec<(Key, Option<Entry>)>,
+    /// The first entries, in the order of the changes.
+    listed: Vec<(Key, OldEntry)>,
     /// The entries after them.
-    more: BTreeMap<Key, Option<Entry>>,
+    more: BTreeMap<Key, OldEntry>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -28,6 +79,8 @@ enum Recording {
     #[default]
     Off,
     On,
+    /// The present change is saved already.
+    Paused,
     /// All keys were deleted or replaced. Their number has no limit, so these changes remain.
     GivenUp,
 }
@@ -47,21 +100,50 @@ impl OldEntries {
     /// copy is cheap: a collection shares its memory with it, except for what changes.
     pub(super) fn save(&mut self, key: &Key, old: Option<&Entry>) {
         if self.recording == Recording::On {
-            self.save_first(key, old);
+            self.of(key).copy.get_or_insert_with(|| old.cloned());
         }
     }
 
-    /// Stores the old entry of a key, unless one is stored already: only the entry from before the script is
-    /// restored.
-    fn save_first(&mut self, key: &Key, old: Option<&Entry>) {
-        if self.listed.iter().any(|(other, _)| other == key) || self.more.contains_key(key) {
-            return;
+    /// Like `save`, before a change of only the expiry time and these bytes of a string, which may also grow.
+    pub(super) fn save_parts(&mut self, key: &Key, old: &Entry, ranges: &[Range<usize>]) {
+        let string = match old.value() {
+            _ if self.recording != Recording::On => return,
+            Object::String(string) if string.len() > COPIED_BYTES_MAX => string,
+            _ => return self.save(key, Some(old)),
+        };
+        let OldEntry { copy: copy @ None, parts } = self.of(key) else { return };
+        let (length, expires_at) = (string.len(), old.expires_at());
+        let saved = parts
+            .get_or_insert_with(|| Box::new(OldParts { length, expires_at, parts: Vec::new(), bytes: 0 }));
+        for range in ranges.iter().filter(|range| range.start < saved.length) {
+            let part = &string[range.start..range.end.min(saved.length)];
+            saved.bytes += size_of::<(usize, Bytes)>() + part.len();
+            if saved.bytes > saved.length {
+                // A copy needs less memory than ever more parts.
+                *copy = Some(Some(old.clone()));
+                return;
+            }
+            saved.parts.push((range.start, part.into()));
         }
-        if self.listed.len() < LISTED_MAX {
-            self.listed.push((key.clone(), old.cloned()));
-        } else {
-            self.more.insert(key.clone(), old.cloned());
+    }
+
+    /// Saves nothing from a call with `true` until one with `false`.
+    pub(super) fn set_paused(&mut self, is_paused: bool) {
+        if matches!(self.recording, Recording::On | Recording::Paused) {
+            self.recording = if is_paused { Recording::Paused } else { Recording::On };
         }
+    }
+
+    /// What is saved of a key. Adds the key if it is new.
+    fn of(&mut self, key: &Key) -> &mut OldEntry {
+        let position = self.listed.iter().position(|(other, _)| other == key).unwrap_or(self.listed.len());
+        if position == LISTED_MAX {
+            return self.more.entry(key.clone()).or_default();
+        }
+        if position == self.listed.len() {
+            self.listed.push((key.clone(), OldEntry::default()));
+        }
+        &mut self.listed[position].1
     }
 
     /// Must be called before all keys are deleted or replaced. That cannot be undone, so this drops the old
@@ -80,16 +162,38 @@ impl OldEntries {
     /// Ends the recording. Calls `visit` with each old entry before it is dropped.
     pub(super) fn forget(&mut self, mut visit: impl FnMut(&Entry)) {
         self.recording = Recording::Off;
-        self.listed.iter().filter_map(|(_, entry)| entry.as_ref()).for_each(&mut visit);
+        self.listed.iter().filter_map(|(_, old)| old.copied()).for_each(&mut visit);
         self.listed.clear();
         if !self.more.is_empty() {
-            mem::take(&mut self.more).values().flatten().for_each(visit);
+            mem::take(&mut self.more).values().filter_map(OldEntry::copied).for_each(visit);
         }
     }
 
     /// Ends the recording, and returns the old entries.
-    pub(super) fn end(&mut self) -> impl Iterator<Item = (Key, Option<Entry>)> {
+    pub(super) fn end(&mut self) -> impl Iterator<Item = (Key, OldEntry)> {
         self.recording = Recording::Off;
         self.listed.drain(..).chain(mem::take(&mut self.more))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Expiry, Keyspace};
+
+    #[test]
+    fn a_long_string_is_only_copied_when_its_saved_parts_would_be_larger() {
+        let (mut space, key) = (Keyspace::default(), Key::from("k"));
+        space.put(key.clone(), vec![0; 100_000].into(), Expiry::Never);
+        space.old_entries.begin();
+        space.set_expiry(key.clone(), Expiry::At(ClusterTime(9)));
+        let mut is_copied_after = |count: usize| {
+            for part in (0..count).map(|at| at..at + 1) {
+                let write = |value: &mut Bytes| value.write(part.clone(), |bytes| bytes.fill(1));
+                space.change_parts(key.clone(), std::slice::from_ref(&part), write).expect("a string");
+            }
+            space.old_entries.of(&key).copy.is_some()
+        };
+        assert_eq!([is_copied_after(1_000), is_copied_after(3_000)], [false, true]);
     }
 }

@@ -192,7 +192,8 @@ fn bitfield(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some(end) = steps.iter().filter(|step| is_write(step)).map(|(field, ..)| field.end()).max() else {
         return read_all(store, &key, steps);
     };
-    let replies = store.change_string(key, |value| {
+    let parts: Vec<_> = steps.iter().map(|(field, ..)| field.offset / 8..field.end()).collect();
+    let replies = store.change_parts(key, &parts, |value| {
         // As in Redis, the string grows up to the last field, even if no new number fits into its field.
         value.write(end..end, |_| ());
         steps.into_iter().map(|step| execute(step, value)).collect()

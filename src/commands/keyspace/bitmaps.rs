@@ -57,8 +57,9 @@ fn setbit(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         b"1" => true,
         _ => return Err(CommandError::new("bit is not an integer or out of range")),
     };
-    let old = store.change_string(args.key(0)?, |value| {
-        value.write(at..at + 1, |bytes| {
+    let byte = at..at + 1;
+    let old = store.change_parts(args.key(0)?, std::slice::from_ref(&byte), |value| {
+        value.write(byte.clone(), |bytes| {
             let old = bytes[0];
             bytes[0] = old & !(1 << bit) | u8::from(is_set) << bit;
             old >> bit & 1

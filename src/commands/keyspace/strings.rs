@@ -360,7 +360,7 @@ fn append(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     if length > store.value_bytes_max() {
         return Err(CommandError::value_too_long());
     }
-    store.change_string(key, |value| {
+    store.change_parts(key, &[], |value| {
         value.write(old_length..length, |bytes| bytes.copy_from_slice(args[1]));
     })?;
     Ok(Value::count(length))
@@ -536,7 +536,10 @@ fn setrange(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let offset = usize::try_from(offset).ok().filter(|offset| offset_max.is_some_and(|max| *offset <= max));
     let offset = offset.ok_or_else(CommandError::value_too_long)?;
     let end = offset + part.len();
-    store.change_string(key, |value| value.write(offset..end, |bytes| bytes.copy_from_slice(part)))?;
+    let range = offset..end;
+    store.change_parts(key, std::slice::from_ref(&range), |value| {
+        value.write(offset..end, |bytes| bytes.copy_from_slice(part));
+    })?;
     Ok(Value::count(old_length.max(end)))
 }
 

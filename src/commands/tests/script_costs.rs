@@ -16,7 +16,8 @@ impl Shell {
     /// each.
     fn with_values_of(length: usize) -> Shell {
         let mut shell = Shell::with_scripts();
-        let fill = "for i = 1, ARGV[1] do redis.call('rpush', 'l', 100000 + i) redis.call('zadd', 'z', i, i) end \
+        let fill = "for i = 1, ARGV[1] do redis.call('rpush', 'l', 100000 + i) \
+                    redis.call('zadd', 'z', i, i) end \
                     redis.call('setbit', 'b', 3, 1) redis.call('setbit', 'b', ARGV[1] * 800, 1)";
         shell.steps(&["eval", fill, "0", &length.to_string()]);
         shell
@@ -73,4 +74,73 @@ fn the_limit_for_steps_is_a_setting_of_the_cluster() {
     shell.log_setting("60000");
     assert_eq!(shell.log(&script), "1");
     assert_eq!(Batch::one(&["_config", "script-steps-max", "60000"]).version(), ClusterVersion::V6);
+}
+
+/// A library with this number of functions, besides `f`, which has this code.
+fn library(functions: usize, variables: &str, code: &str) -> String {
+    format!(
+        "#!lua name=lib\n{variables} redis.register_function('f', function() {code} end) \
+         for i = 1, {functions} do redis.register_function('g' .. i, function() return i end) end"
+    )
+}
+
+#[test]
+fn a_function_costs_the_same_in_a_large_library() {
+    let mut shell = Shell::with_scripts();
+    let steps = [10, 1_000].map(|functions| {
+        shell.log(&["function", "load", "replace", &library(functions, "", "return 1")]);
+        [(); 2].map(|()| shell.steps(&["fcall", "f", "0"]))
+    });
+    assert_eq!(steps, [[steps[0][0]; 2]; 2]);
+    assert_eq!(shell.log(&["fcall", "G777", "0"]), "777");
+    assert_eq!(shell.store.interpreter().take_loaded().len(), 1, "the replaced library is not kept");
+}
+
+#[test]
+fn each_call_finds_the_variables_of_a_library_as_they_were_loaded() {
+    let variables = "local n, t, words = 0, {a = 'x'}, ('a b c'):gmatch('%a') \
+                     cjson.encode_number_precision(3) \
+                     local next_number = coroutine.wrap(function() \
+                     for i = 1, 9 do coroutine.yield(i) end end) \
+                     next_number() local text = ''";
+    // The new values must survive a garbage collection.
+    let code = "n = n + 1 t[#t + 1] = {t.a .. n} t.a = nil text = text .. n .. 'y' \
+                local json = cjson.encode(1 / 3) cjson.encode_number_precision(5) \
+                local word, number = words(), next_number() \
+                for i = 1, 100 do local garbage = ('x'):rep(100000) end \
+                return {n, #t, t[1][1], text, word, number, json, tostring({})}";
+    let mut shell = Shell::with_scripts();
+    assert_eq!(shell.log(&["function", "load", &library(3, variables, code)]), "\"lib\"");
+    let first = (shell.log(&["fcall", "f", "0"]), shell.steps(&["fcall", "f", "0"]));
+    assert!(first.0.starts_with(r#"[1 1 "x1" "1y" "a" 2 "0.333" "table"#), "{first:?}");
+    assert_eq!(shell.log(&["fcall", "f", "0"]), first.0);
+    // A node that has not loaded the library yet.
+    shell.store = restore(&snapshot(&mut shell.store, 1 << 16)).expect("it was just written");
+    assert_eq!(shell.steps(&["fcall", "f", "0"]), first.1);
+    assert_eq!(shell.log(&["fcall", "f", "0"]), first.0);
+}
+
+#[test]
+fn changes_of_parts_of_a_long_string_are_undone() {
+    let changes = [
+        "redis.call('setbit', 's', 9, 0)",
+        "redis.call('append', 's', 'more')",
+        "redis.call('setrange', 's', 4998, 'across the end')",
+        "redis.call('bitfield', 's', 'set', 'u8', 4, 0, 'incrby', 'i64', 39990, 7)",
+        "redis.call('pexpire', 's', 77)",
+        "redis.call('persist', 's')",
+        "for i = 1, 300 do redis.call('setbit', 's', i * 99, i % 2) end",
+        "redis.call('set', 's', 'short')",
+        "redis.call('del', 's')",
+    ];
+    let (mut prng, text) = (quorate_base::prng::Prng::new(1), "abcde".repeat(1_000));
+    for _ in 0..200 {
+        let mut shell = Shell::with_scripts();
+        shell.log(&["set", "s", &text, "px", "5000"]);
+        let script: Vec<&str> = (0..=prng.place(5)).map(|_| changes[prng.place(changes.len())]).collect();
+        let script = script.join(" ") + " return ('x'):rep(1e9)";
+        assert!(shell.log(&["eval", &script, "0"]).starts_with("-ERR nothing was done"));
+        assert!(shell.execute("get s") == Value::bytes(text.as_bytes()), "{script}");
+        shell.run_script(&[("pttl s", "5000")]);
+    }
 }

@@ -1,8 +1,8 @@
 //! Loads libraries of functions, and calls their functions.
 //!
-//! Each call executes the library first, which registers its functions, and then the function. So variables
-//! of a library have their initial values in each call. In Redis they keep their values until the server
-//! restarts, and can differ between replicas.
+//! Variables of a library have their initial values in each call. In Redis they keep their values until the
+//! server restarts, and can differ between replicas. In cluster version 5, each call executes the library
+//! first, and then the function. Later versions use [`loaded`](super::loaded) libraries.
 
 use quorate_base::limits::{LIBRARY_STEPS_MAX, SCRIPT_BYTES_MAX};
 use quorate_base::text::without_byte_order_mark;
@@ -23,7 +23,7 @@ use crate::scripts::shebang;
 use crate::spec::Outcome;
 
 /// The state of `math.random` while a library is executed.
-const LOADING_SEED: u64 = 0;
+pub(super) const LOADING_SEED: u64 = 0;
 
 /// The function with this name.
 pub(super) fn find(store: &Store, name: &[u8]) -> Result<FunctionCall, CommandError> {
@@ -51,15 +51,20 @@ fn compile_text(
     hash: ScriptHash,
     code: &[u8],
 ) -> Result<Script, CommandError> {
-    let script = compiled.machine.compile("user_function", shebang::body(code));
     compiled.bytes += code.len();
-    let script = script.map_err(|error| CommandError::new(&format!("Error compiling function: {error}")))?;
+    let script = compile_code(&mut compiled.machine, code)?;
     let known = KnownScript { compiled: script.clone(), flags: None, has_written: false };
     compiled.libraries.insert(hash, known);
     Ok(script)
 }
 
-/// Executes a library, and calls one of its functions.
+/// Compiles the code of a library.
+pub(super) fn compile_code(machine: &mut Machine, code: &[u8]) -> Result<Script, CommandError> {
+    let script = machine.compile("user_function", shebang::body(code));
+    script.map_err(|error| CommandError::new(&format!("Error compiling function: {error}")))
+}
+
+/// Executes a library, and calls one of its functions. Only for cluster version 5.
 pub(super) fn call(
     machine: &mut Machine,
     host: &mut ScriptHost<'_, '_>,
@@ -67,20 +72,25 @@ pub(super) fn call(
     function: &FunctionCall,
     call: &Call<'_>,
 ) -> Result<quorate_lua::Value, Failure> {
-    host.registry = Some(Registry::for_call(&function.name));
-    // A library that was stored in cluster version 5 may use random numbers. With the same ones as then, it
-    // registers the same functions.
-    let seed = (!machine.is_version_5()).then(|| machine.replace_seed(LOADING_SEED));
+    host.registry = Some(Registry::default());
     machine.run(host, library)?;
-    if let Some(seed) = seed {
-        machine.replace_seed(seed);
-    }
-    let callback = host.registry.take().unwrap_or_default().callback;
+    let callback =
+        host.registry.take().unwrap_or_default().callbacks.remove(&function.name).unwrap_or_default();
     if !callback.is_nil() && !machine.heap.is_function(callback) {
-        // Only in version 5, whose garbage collector does not know the registered functions.
+        // The garbage collector of that version does not know the registered functions.
         let value = machine.heap.string(b"this library needs cluster version 6; upgrade all nodes");
         return Err(Failure::Thrown(Thrown { value, line: 0 }));
     }
+    call_function(machine, host, callback, call)
+}
+
+/// Calls a function that a library has registered.
+pub(super) fn call_function(
+    machine: &mut Machine,
+    host: &mut ScriptHost<'_, '_>,
+    callback: quorate_lua::Value,
+    call: &Call<'_>,
+) -> Result<quorate_lua::Value, Failure> {
     let arguments = [call.keys, call.values].map(|words| machine.heap.list_of_strings(words));
     machine.call_first(host, callback, &arguments)
 }
@@ -184,7 +194,7 @@ fn registered_functions(
     let refusal = |text: &str| CommandError::new(&format!("Error registering functions: {text}"));
     if !is_version_5 {
         store.interpreter().count_steps(steps - machine.steps());
-        // Each call executes the library again, and must find the same functions. Redis refuses these, too.
+        // Every node executes the library again, and must find the same functions. Redis refuses these, too.
         let has_used_random = machine.replace_seed(LOADING_SEED) != LOADING_SEED;
         let forbidden =
             [(has_used_random, "math", "math.random"), (host.has_checked_permission, "acl_check_cmd", "it")];

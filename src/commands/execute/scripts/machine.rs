@@ -84,6 +84,17 @@ fn new_machine(is_version_5: bool) -> Machine {
     machine
 }
 
+/// A new interpreter that works like that of the store.
+pub(super) fn new_like(store: &Store) -> Machine {
+    let compiled = take(store);
+    let mut machine = new_machine(compiled.machine.is_version_5());
+    if compiled.machine.heap.is_eager() {
+        machine.heap.collect_eagerly();
+    }
+    store.interpreter().put(compiled);
+    machine
+}
+
 /// Sets the global variables KEYS and ARGV. Must be called before anything runs, because the tables of the
 /// last script were removed.
 pub(super) fn set_arguments(machine: &mut Machine, values: [lua::Value; 2]) {
@@ -144,6 +155,11 @@ pub(super) fn run(
     invocation: &Invocation<'_>,
     call: &Call<'_>,
 ) -> Result<Value, ScriptError> {
+    if let Source::Function(function) = &call.source
+        && access.store().version() >= ClusterVersion::V6
+    {
+        return super::loaded::call(access, invocation, function, call);
+    }
     let mut compiled = take(access.store());
     let result = run_with(&mut compiled, access, invocation, call);
     access.store().interpreter().put(compiled);
@@ -151,7 +167,7 @@ pub(super) fn run(
 }
 
 /// The part of `run` between taking the interpreter and putting it back, so that errors can return early.
-/// Also records the steps of the script, and whether it has attempted to write.
+/// Also records whether the script has attempted to write.
 fn run_with(
     compiled: &mut CompiledScripts,
     access: &mut Access<'_>,
@@ -174,32 +190,47 @@ fn run_with(
     let (machine, known) = (&mut compiled.machine, known.expect("it was compiled"));
     let flags = flags.or(known.flags);
     check_flags(flags, invocation, call)?;
+    run_in(machine, access, invocation, call, flags, |machine, host| {
+        let result = match &call.source {
+            Source::Script { .. } => {
+                let arguments =
+                    [machine.heap.list_of_strings(call.keys), machine.heap.list_of_strings(call.values)];
+                set_arguments(machine, arguments);
+                machine.run(host, &known.compiled)
+            }
+            Source::Function(function) => {
+                set_arguments(machine, [lua::Value::Nil; 2]);
+                super::libraries::call(machine, host, &known.compiled, function, call)
+            }
+        };
+        known.has_written |= host.attempted_write;
+        result
+    })
+}
+
+/// Prepares an interpreter, and calls `run` with it. Converts the result to a reply, and records the steps.
+pub(super) fn run_in(
+    machine: &mut Machine,
+    access: &mut Access<'_>,
+    invocation: &Invocation<'_>,
+    call: &Call<'_>,
+    flags: Option<u8>,
+    run: impl FnOnce(&mut Machine, &mut ScriptHost<'_, '_>) -> Result<lua::Value, Failure>,
+) -> Result<Value, ScriptError> {
     let is_readonly = call.is_readonly || flags.is_some_and(|flags| flags & NO_WRITES != 0);
     let seed = access.store().databases().get(Database::default()).random().next_u64();
     let limits = limits(access.store().script_steps_left());
     machine.begin(limits, seed);
     // A read runs on one node only, so it must leave nothing in the interpreter.
     let saved = if let Access::Read(_) = access { machine.heap.save_writable() } else { None };
-    let mut host = ScriptHost::new(access, invocation, is_readonly, flags);
-    let result = match &call.source {
-        Source::Script { .. } => {
-            let arguments =
-                [machine.heap.list_of_strings(call.keys), machine.heap.list_of_strings(call.values)];
-            set_arguments(machine, arguments);
-            machine.run(&mut host, &known.compiled)
-        }
-        Source::Function(function) => {
-            set_arguments(machine, [lua::Value::Nil; 2]);
-            super::libraries::call(machine, &mut host, &known.compiled, function, call)
-        }
-    };
-    known.has_written |= host.attempted_write;
+    let result = run(machine, &mut ScriptHost::new(access, invocation, is_readonly, flags));
     let (outcome, reply_steps) = match result {
         Ok(value) => reply::of_result(machine, value, invocation.reply_bytes_max),
         Err(failure) => (Err(explain(access.store(), machine, failure, &call.source)), 0),
     };
     // The reply cannot stop this script, but leaves fewer steps for the later ones of a transaction.
-    access.store().interpreter().count_steps(limits.steps - machine.steps() + reply_steps);
+    let later_steps = reply_steps + machine.restoring_steps();
+    access.store().interpreter().count_steps(limits.steps - machine.steps() + later_steps);
     if let Some(saved) = saved {
         machine.heap.restore(saved);
     }
@@ -208,7 +239,11 @@ fn run_with(
 
 /// Checks whether a script with these flags may run now. `None`: the script has no shebang line,
 /// so only its commands are checked.
-fn check_flags(flags: Option<u8>, invocation: &Invocation<'_>, call: &Call<'_>) -> Result<(), CommandError> {
+pub(super) fn check_flags(
+    flags: Option<u8>,
+    invocation: &Invocation<'_>,
+    call: &Call<'_>,
+) -> Result<(), CommandError> {
     let Some(flags) = flags else { return Ok(()) };
     let is_readonly_command = call.is_readonly && super::is_readonly(invocation);
     if is_readonly_command && flags & NO_WRITES == 0 {
@@ -223,7 +258,12 @@ fn check_flags(flags: Option<u8>, invocation: &Invocation<'_>, call: &Call<'_>) 
 }
 
 /// The reply to a script that has failed.
-fn explain(store: &Store, machine: &Machine, failure: Failure, source: &Source<'_>) -> ScriptError {
+pub(super) fn explain(
+    store: &Store,
+    machine: &Machine,
+    failure: Failure,
+    source: &Source<'_>,
+) -> ScriptError {
     let (shown, place) = match source {
         Source::Script { hash, .. } => (hexadecimal::encode(hash), "@user_script"),
         Source::Function(function) => (function.name.to_string(), "@user_function"),

@@ -24,10 +24,12 @@
 //! | `reply` | converts the result of a script for its client |
 //! | `work` | how many steps a command counts |
 //! | `libraries` | loads libraries of functions, and calls their functions |
+//! | `loaded` | keeps libraries ready for calls |
 //! | `registry` | the functions that a library registers |
 
 mod host;
 mod libraries;
+mod loaded;
 mod machine;
 mod registry;
 mod reply;

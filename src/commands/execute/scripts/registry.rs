@@ -1,6 +1,6 @@
 //! `redis.register_function`: the functions that a library registers while it is executed.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use quorate_base::limits::FUNCTIONS_BYTES_MAX;
 use quorate_lua as lua;
@@ -12,12 +12,9 @@ use crate::scripts::shebang;
 /// The functions that a library has registered so far.
 #[derive(Default)]
 pub(super) struct Registry {
-    /// The name of the function that is called afterwards. `None` if the library is only being loaded.
-    called: Option<Box<str>>,
-    /// That function; `nil` until it is registered.
-    pub(super) callback: lua::Value,
     pub(super) functions: Vec<LibraryFunction>,
-    names: BTreeSet<Box<str>>,
+    /// The functions by their names.
+    pub(super) callbacks: BTreeMap<Box<str>, lua::Value>,
     /// The size of the descriptions in `functions`, in bytes.
     description_bytes: usize,
 }
@@ -31,22 +28,15 @@ pub(super) struct Registered {
 }
 
 impl Registry {
-    /// The registry for a call of the function with this name.
-    pub(super) fn for_call(name: &str) -> Registry {
-        Registry { called: Some(name.into()), ..Registry::default() }
-    }
-
     /// Adds a function, unless its name is taken.
     pub(super) fn add(&mut self, machine: &mut Machine, registered: Registered) -> Result<(), Error> {
         let Registered { name, callback, description, flags } = registered;
-        if !self.names.insert(name.clone()) {
+        if self.callbacks.contains_key(&name) {
             return Err(Error::new("Function already exists in the library"));
         }
-        if self.called.as_ref() == Some(&name) {
-            self.callback = callback;
-            if !machine.is_version_5() {
-                machine.keep(callback);
-            }
+        self.callbacks.insert(name.clone(), callback);
+        if !machine.is_version_5() {
+            machine.keep(callback);
         }
         // Many functions can have the same long description. Beyond the limit, the library is rejected.
         let description = description.filter(|_| self.description_bytes <= FUNCTIONS_BYTES_MAX);

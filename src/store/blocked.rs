@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use quorate_base::codec::{
     DecodeError, {self},
@@ -61,13 +62,21 @@ pub enum BlockingEvent {
 /// Places in the queue. A lower one is served first.
 type Place = u64;
 
+/// The consumer group of a client; `None` if it has none, or if that is not known yet.
+pub type GroupName = Option<Arc<[u8]>>;
+
 /// All blocked clients.
 #[derive(Clone, Default, Debug)]
 pub struct BlockedClients {
     clients: BTreeMap<Place, BlockedClient>,
     places: BTreeMap<BlockedId, Place>,
-    /// The clients that wait for each key.
-    keys: BTreeMap<(u8, Key), BTreeSet<Place>>,
+    /// The clients that wait for each key, by their consumer groups. When a group has read all entries, its
+    /// other consumers need not be visited.
+    keys: BTreeMap<(u8, Key), BTreeMap<GroupName, BTreeSet<Place>>>,
+    /// The group of each client that has one.
+    groups: BTreeMap<Place, Arc<[u8]>>,
+    /// The clients that [`BlockedClients::find_groups`] has not seen yet.
+    unsorted: BTreeSet<Place>,
     /// Approximate size in memory, in bytes.
     bytes: usize,
     /// The sum of the hashes of all clients.
@@ -121,11 +130,40 @@ impl BlockedClients {
         self.keys.keys().map(move |(number, key)| (database(*number), key.clone()))
     }
 
-    /// The place in the queue of the first client that waits for a key. With `after`, only considers clients
-    /// that are behind this place.
+    /// Sorts new clients into their consumer groups. `group_of` returns the group in a command.
+    pub fn find_groups(&mut self, group_of: impl Fn(&[u8]) -> GroupName) {
+        while let Some(place) = self.unsorted.pop_first() {
+            if let Some(group) = group_of(&self.clients[&place].command) {
+                self.remove_from_keys(place);
+                self.groups.insert(place, group);
+                self.add_to_keys(place);
+            }
+        }
+    }
+
+    /// For each consumer group that waits for a key: the place of its first client, and its name.
+    pub fn first_of_groups(&self, database: Database, key: &Key) -> impl Iterator<Item = (u64, GroupName)> {
+        let groups = self.keys.get(&(database.number(), key.clone())).into_iter().flatten();
+        let named = groups.filter(|(group, _)| group.is_some());
+        named.filter_map(|(group, places)| Some((*places.first()?, group.clone())))
+    }
+
+    /// The place in the queue of the first client without a consumer group that waits for a key. With
+    /// `after`, only considers clients that are behind this place.
     pub fn next_for(&self, database: Database, key: &Key, after: Option<u64>) -> Option<u64> {
+        self.next_in(&None, database, key, after)
+    }
+
+    /// Like [`BlockedClients::next_for`], for the clients of a group.
+    pub fn next_in(
+        &self,
+        group: &GroupName,
+        database: Database,
+        key: &Key,
+        after: Option<u64>,
+    ) -> Option<u64> {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let waiting = self.keys.get(&(database.number(), key.clone()))?;
+        let waiting = self.keys.get(&(database.number(), key.clone()))?.get(group)?;
         waiting.range((start, Bound::Unbounded)).next().copied()
     }
 
@@ -168,28 +206,46 @@ impl BlockedClients {
         self.bytes += memory(&client);
         self.digest = self.digest.wrapping_add(hash(place, &client));
         self.places.insert(client.id, place);
-        for key in &client.keys {
-            self.keys.entry((client.database, key.clone())).or_default().insert(place);
-        }
         self.clients.insert(place, client);
+        self.unsorted.insert(place);
+        self.add_to_keys(place);
     }
 
     /// Removes the client at a place in the queue.
     fn take(&mut self, place: u64) -> BlockedClient {
+        self.remove_from_keys(place);
+        self.groups.remove(&place);
+        self.unsorted.remove(&place);
         let client = self.clients.remove(&place).expect("only clients that wait are removed");
         self.bytes -= memory(&client);
         self.digest = self.digest.wrapping_sub(hash(place, &client));
         self.places.remove(&client.id);
+        client
+    }
+
+    fn add_to_keys(&mut self, place: u64) {
+        let (client, group) = (&self.clients[&place], self.groups.get(&place));
+        for key in &client.keys {
+            let groups = self.keys.entry((client.database, key.clone())).or_default();
+            groups.entry(group.cloned()).or_default().insert(place);
+        }
+    }
+
+    fn remove_from_keys(&mut self, place: u64) {
+        let (client, group) = (&self.clients[&place], self.groups.get(&place).cloned());
         for key in &client.keys {
             let key = (client.database, key.clone());
             // `None` if the command names a key twice, and the first one was already removed.
-            let Some(waiting) = self.keys.get_mut(&key) else { continue };
+            let Some(groups) = self.keys.get_mut(&key) else { continue };
+            let Some(waiting) = groups.get_mut(&group) else { continue };
             waiting.remove(&place);
             if waiting.is_empty() {
+                groups.remove(&group);
+            }
+            if groups.is_empty() {
                 self.keys.remove(&key);
             }
         }
-        client
     }
 
     /// Removes the client at a place in the queue, and records the reply that it gets.

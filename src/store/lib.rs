@@ -52,7 +52,7 @@ mod value;
 pub mod version;
 
 pub use access_times::Usage;
-pub use blocked::{BlockedClient, BlockedClients, BlockedId, BlockingEvent, TooManyBlocked};
+pub use blocked::{BlockedClient, BlockedClients, BlockedId, BlockingEvent, GroupName, TooManyBlocked};
 pub use bytes::Bytes;
 pub use changes::{Change, Effect, OutdatedKey};
 pub use databases::Databases;

@@ -13,9 +13,11 @@
 //!
 //! * Each command that has to wait needs a log entry, and another entry if it ends without an element.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use quorate_store::{BlockedClient, BlockedClients, BlockedId, Database, Key, Store, Value};
+use quorate_store::{
+    BlockedClient, BlockedClients, BlockedId, ClusterVersion, Database, GroupName, Key, Store, Value,
+};
 
 use super::{check, notifications};
 use crate::batch::{Batch, Commands};
@@ -79,11 +81,21 @@ fn take_or_wait(
 /// Called after each command of a client, transaction or script. If the command may have added elements to
 /// keys for which clients wait, records these keys for [`serve`].
 pub(super) fn note_ready(store: &mut Store, invocation: &Invocation<'_>) {
-    if !store.blocked().is_empty() {
+    if !store.blocked().is_empty() && may_serve_clients(store, invocation) {
         let mut ready = VecDeque::new();
         add_ready(store.blocked(), invocation, &mut ready);
         store.blocked_mut().add_ready(ready);
     }
+}
+
+/// `false` for the frequent commands of consumers, after which no other consumer can read more. In cluster
+/// version 5, they still end the wait of clients that have lost their permissions.
+fn may_serve_clients(store: &Store, invocation: &Invocation<'_>) -> bool {
+    store.version() < ClusterVersion::V6
+        || !matches!(
+            invocation.command.name,
+            "xack" | "xreadgroup" | "xclaim" | "xautoclaim" | "xdel" | "xtrim" | "xgroup|create"
+        )
 }
 
 /// Called after a command, transaction or script. Executes the commands of the clients that wait for the keys
@@ -93,24 +105,35 @@ pub(super) fn serve(store: &mut Store) {
         return;
     }
     let mut ready = store.blocked_mut().take_ready();
+    store.blocked_mut().find_groups(group_of);
     while let Some((database, key)) = ready.pop_front() {
-        // The place in the queue of the previous client. If it needs a value of another type, it stays in the
-        // queue, so the search continues after it.
-        let mut last_place = None;
-        // When the last element has been taken, no other client can be served. But if a command has deleted
-        // the key, consumers of its groups must be told.
+        // If a command has deleted the key, only the consumers of its groups must be told.
         let was_deleted = !store.databases().get(database).contains(&key);
-        // The consumer groups that have read all entries. Thousands of their consumers can wait.
-        let mut finished_groups = Vec::new();
+        // The next client of each group, and the next one without a group, by their places in the queue.
+        let mut next: BTreeMap<u64, GroupName> = store.blocked().first_of_groups(database, &key).collect();
+        if !was_deleted {
+            next.extend(store.blocked().next_for(database, &key, None).map(|place| (place, None)));
+        }
+        // When the last element has been taken, no other client can be served.
         while (was_deleted || store.databases().get(database).contains(&key))
-            && let Some(place) = store.blocked().next_for(database, &key, last_place)
+            && let Some((place, group)) = next.pop_first()
         {
-            last_place = Some(place);
-            let destination = serve_client(store, place, (database, &key), &mut finished_groups);
-            // BLMOVE has added an element to another key, for which clients may wait, too.
-            ready.extend(destination.map(|destination| (database, destination)));
+            let is_served = serve_client(store, place, (database, &key), &mut ready);
+            // If a consumer gets nothing, its group has read all entries. Another client may need a value of
+            // another type, and stays in the queue.
+            if (is_served || group.is_none())
+                && let Some(place) = store.blocked().next_in(&group, database, &key, Some(place))
+            {
+                next.insert(place, group);
+            }
         }
     }
+}
+
+/// The consumer group in the command of a client that waits.
+fn group_of(command: &[u8]) -> GroupName {
+    let invocation = Commands::new(command).next().filter(|it| it.command.name == "xreadgroup")?;
+    reading_group(&invocation.arguments()).map(Into::into)
 }
 
 /// Adds keys to `ready`: those for which clients wait, and to which this command may have added elements.
@@ -142,39 +165,32 @@ fn add_ready(blocked: &BlockedClients, invocation: &Invocation<'_>, ready: &mut 
 }
 
 /// Executes the command of the client at this place in the queue, if the value of the key has the type that
-/// the command needs. Returns the destination of BLMOVE and BRPOPLPUSH, to which an element was moved.
-/// `finished_groups`: the consumer groups for which this key has no more entries. Their consumers are
-/// skipped, and this function adds the client's group if it gets nothing.
+/// the command needs. Returns whether the client was served. Adds the destination of BLMOVE and BRPOPLPUSH to
+/// `ready`, because clients may wait for that key, too.
 fn serve_client(
     store: &mut Store,
     place: u64,
     (database, key): (Database, &Key),
-    finished_groups: &mut Vec<Box<[u8]>>,
-) -> Option<Key> {
+    ready: &mut VecDeque<(Database, Key)>,
+) -> bool {
     let bytes = store.blocked().command(place);
     let command = Commands::new(bytes).next_command().expect("it was checked when the client was added");
     // Check the type first. Parsing the arguments takes long if the client waits for thousands of keys, and
     // this function may be called for each of them.
     if !can_serve(command, store.databases().get(database), key) {
-        return None;
+        return false;
     }
     let bytes = bytes.clone();
     let invocation = Commands::new(&bytes).next().expect("it was checked when the client was added");
     let arguments = invocation.arguments();
-    let group = reading_group(&arguments);
-    if group.is_some_and(|group| finished_groups.iter().any(|finished| **finished == *group)) {
-        return None;
-    }
     let request =
         Request::parse(&arguments, store.version()).expect("it was parsed when the client was added");
     // The permissions may have changed since the client has begun to wait.
     let reply = check(store, &invocation)
         .and_then(|()| store.databases_mut().change(database, |space| request.serve(space, key)));
     notifications::publish(store, Some(&invocation));
-    let Some(reply) = reply.unwrap_or_else(|error| Some(error.into())) else {
-        finished_groups.extend(group.map(Box::from));
-        return None;
-    };
+    let Some(reply) = reply.unwrap_or_else(|error| Some(error.into())) else { return false };
     store.blocked_mut().serve(place, reply);
-    request.destination()
+    ready.extend(request.destination().map(|destination| (database, destination)));
+    true
 }

@@ -231,3 +231,43 @@ fn an_entry_goes_to_all_readers_and_to_one_consumer_of_each_group() {
     assert_eq!(shell.send(6, "xreadgroup GROUP g one BLOCK 0 STREAMS s >"), "6 waits");
     assert_eq!(shell.run("del s"), "6: -UNBLOCKED the stream key no longer exists");
 }
+
+/// How often a command looks for a key while this many clients wait. `waiting` returns the command of each.
+fn lookups_with(clients: u64, waiting: impl Fn(u64) -> String, command: &str) -> u64 {
+    let mut shell = Shell::with_scripts();
+    (0..clients).for_each(|group| drop(shell.run(&format!("xgroup create s g{group} $ MKSTREAM"))));
+    (0..clients).for_each(|number| drop(shell.send(number, &waiting(number))));
+    assert_eq!(shell.store.blocked().len() as u64, clients);
+    // The groups of the clients are not part of a snapshot.
+    shell.store = super::snapshots::restore(&super::snapshots::snapshot(&mut shell.store, 1 << 16))
+        .expect("it was just written");
+    let lookups = |shell: &Shell| {
+        let (found, missed) = shell.store.databases().get(quorate_store::Database::default()).lookups();
+        found + missed
+    };
+    let before = lookups(&shell);
+    match command.contains("BLOCK") || command.starts_with("blpop") {
+        true => shell.send(clients, command),
+        false => shell.run(command),
+    };
+    lookups(&shell) - before
+}
+
+#[test]
+fn the_work_of_a_command_does_not_depend_on_the_clients_that_it_does_not_serve() {
+    let one_group = |number| format!("xreadgroup GROUP g0 c{number} BLOCK 0 STREAMS s >");
+    let own_groups = |number| format!("xreadgroup GROUP g{number} c BLOCK 0 STREAMS s >");
+    let list = |_| "blpop l 0".to_owned();
+    let cases: [(&dyn Fn(u64) -> String, &str); 7] = [
+        (&one_group, "xadd s * a 1"),
+        (&one_group, "xack s g0 1-1"),
+        (&own_groups, "xack s g0 1-1"),
+        (&own_groups, "xreadgroup GROUP g0 other BLOCK 0 STREAMS s >"),
+        (&list, "blpop l 0"),
+        (&list, "lpop l"),
+        (&list, "rpush l 1"),
+    ];
+    for (waiting, command) in cases {
+        assert_eq!(lookups_with(10, waiting, command), lookups_with(100, waiting, command), "{command}");
+    }
+}

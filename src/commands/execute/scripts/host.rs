@@ -20,8 +20,8 @@ use crate::invocation::Invocation;
 use crate::keyspace::geo::{
     GEORADIUS_STORE, {self},
 };
-use crate::keyspace::streams::waits_in_version_5;
 use crate::keyspace::searches;
+use crate::keyspace::streams::waits_in_version_5;
 use crate::scripts::shebang::ALLOW_OOM;
 use crate::server::Wait;
 use crate::spec::{Command, Flags, Outcome};

@@ -343,10 +343,11 @@ pub(crate) fn waits_in_version_5(command: &Command, arguments: &[&[u8]]) -> bool
             .is_ok_and(|read| read.block.is_some())
 }
 
-/// The group in the valid arguments of XREADGROUP. `None` for another command, and with `CLAIM`. When one
-/// waiting client finds no new entries, the other waiting clients of its group are skipped.
-pub(crate) fn reading_group<'a>(args: &Arguments<'a>) -> Option<&'a [u8]> {
-    parse_any(args)?.reader.filter(|reader| reader.min_idle.is_none()).map(|reader| reader.group)
+/// The time after `CLAIM` and the group in the valid arguments of XREADGROUP, as one name. `None` for another
+/// command. When one waiting client finds no entries, the other waiting clients with this name are skipped.
+pub(crate) fn reading_group(args: &Arguments<'_>) -> Option<Vec<u8>> {
+    let Reader { group, min_idle, .. } = parse_any(args)?.reader?;
+    Some([&min_idle.unwrap_or(u64::MAX).to_le_bytes()[..], group].concat())
 }
 
 /// Delivers entries that no consumer of the group has got yet, and before them those that the reader claims.

@@ -17,8 +17,19 @@ pub const REQUEST_ROOM_BYTES: usize = 8 << 20;
 /// steps.
 pub const PATTERN_BYTES_MAX: usize = 1 << 10;
 
-/// Maximum number of keys in one command. A command blocks all other clients while it is executed.
+/// Maximum number of keys in a command that combines their values, or waits for them. Below version 6 of the
+/// cluster, this is also the limit for the keys of all other commands, and for the commands of a transaction.
 pub const KEYS_PER_COMMAND_MAX: usize = 16 << 10;
+
+/// Maximum number of commands in a transaction. It blocks all other clients while it is executed.
+pub const TRANSACTION_COMMANDS_MAX: usize = 500_000;
+
+/// Maximum number of words in all commands of a transaction.
+pub const TRANSACTION_WORDS_MAX: usize = 4 * RESP_ARGUMENTS_MAX;
+
+/// Besides [`REQUEST_ROOM_BYTES`], a request or a transaction has room for this many values of the size
+/// `value-bytes-max`, up to [`COMMAND_BYTES_MAX`].
+pub const REQUEST_VALUES_MAX: usize = 4;
 
 /// Maximum size of the keys and values of all commands in one log entry, in bytes, including a fixed amount
 /// for each command.
@@ -302,7 +313,7 @@ pub const CLIENT_PERMITS_MAX: usize = 16;
 /// Minimum number of permits, even if the largest requests can then exceed [`LARGE_REQUESTS_BYTES_MAX`].
 pub const CLIENT_PERMITS_MIN: usize = 4;
 
-/// Memory for requests that are larger than the share of their connection, in bytes.
+/// Memory for requests with the longest value, in bytes. Those with several such values can exceed it.
 pub const LARGE_REQUESTS_BYTES_MAX: usize = 256 << 20;
 
 /// Maximum size of the client requests that are processed in one iteration of the event loop, in bytes.
@@ -475,7 +486,7 @@ pub const LOAD_REPLY_BYTES_MAX: usize = VALUE_BYTES_MAX + (64 << 10);
 pub const LOAD_HISTORY_MAX: usize = 4_000_000;
 
 /// Encoded size of the error that replaces a reply beyond the limit, in bytes.
-const ERROR_BYTES: usize = 72;
+pub const ERROR_BYTES: usize = 72;
 
 const _: () = assert!(
     2 * KEY_BYTES_MAX + VALUE_BYTES_MAX + 1024 <= COMMAND_BYTES_MAX,
@@ -484,6 +495,10 @@ const _: () = assert!(
 const _: () = assert!(
     KEYS_PER_COMMAND_MAX * 64 <= COMMAND_BYTES_MAX,
     "the maximum number of short keys fits into a log entry"
+);
+const _: () = assert!(
+    2 * TRANSACTION_COMMANDS_MAX * ERROR_BYTES < REPLY_BYTES_MAX,
+    "the errors for all commands of a transaction leave room for other replies"
 );
 const _: () = assert!(
     REPLY_BYTES_PER_CLIENT_MAX <= STORED_REPLY_BYTES_MAX,

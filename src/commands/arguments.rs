@@ -5,7 +5,7 @@ use std::ops::Deref;
 use quorate_base::limits::{
     KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, PATTERN_BYTES_MAX, REPLY_BYTES_MAX, VALUE_BYTES_MAX,
 };
-use quorate_store::{Bytes, Database, Key};
+use quorate_store::{Bytes, ClusterVersion, Database, Key};
 use quorate_wire::resp::number::parse_i64;
 
 use super::error::CommandError;
@@ -78,6 +78,12 @@ impl<'a> Arguments<'a> {
         to_keys(&self[first..])
     }
 
+    /// All arguments as keys, for a command that does little with each, such as DEL.
+    pub(super) fn many_keys(&self, version: ClusterVersion) -> Result<Vec<Key>, CommandError> {
+        check_many_keys(self.len(), version)?;
+        self.iter().copied().map(to_key).collect()
+    }
+
     /// All arguments from `first` on. Unlike `self[first..]`, the result does not borrow `self`.
     pub(super) fn from(&self, first: usize) -> &'a [&'a [u8]] {
         &self.words[first..]
@@ -135,11 +141,16 @@ fn check_key_count(count: usize) -> Result<(), CommandError> {
     Ok(())
 }
 
+/// From cluster version 6 on, only the number of arguments limits that of the keys.
+fn check_many_keys(count: usize, version: ClusterVersion) -> Result<(), CommandError> {
+    if version < ClusterVersion::V6 { check_key_count(count) } else { Ok(()) }
+}
+
 /// Pairs of a key and a value. The number of words must be even.
-pub(super) fn to_pairs(words: &[&[u8]]) -> Result<Vec<(Key, Bytes)>, CommandError> {
+pub(super) fn to_pairs(words: &[&[u8]], version: ClusterVersion) -> Result<Vec<(Key, Bytes)>, CommandError> {
     let (pairs, rest) = words.as_chunks::<2>();
     assert!(rest.is_empty(), "the caller has checked the number of words");
-    check_key_count(pairs.len())?;
+    check_many_keys(pairs.len(), version)?;
     pairs.iter().map(|[key, value]| Ok((to_key(key)?, check_value(value)?.into()))).collect()
 }
 

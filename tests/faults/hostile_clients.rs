@@ -272,10 +272,11 @@ fn large_transactions_are_executed_up_to_a_limit() {
         let replies: Vec<Reply> = (0..count).map(|_| client.read_reply().expect("a reply")).collect();
         replies.into_iter().last().expect("not empty")
     };
-    client.send(&transaction(10_000, &["INCR", "n"])).expect("the socket accepts the request");
-    let Reply::Array(values) = last_reply(&mut client, 10_002) else { panic!("a list") };
-    assert_eq!(values.last(), Some(&Reply::Integer(10_000)));
-    for (count, value) in [(20_000, "v".to_owned()), (30, "v".repeat(1 << 20))] {
+    // Like redis-py, this sends everything before it reads.
+    client.send(&transaction(200_000, &["INCR", "n"])).expect("the socket accepts the request");
+    let Reply::Array(values) = last_reply(&mut client, 200_002) else { panic!("a list") };
+    assert_eq!(values.last(), Some(&Reply::Integer(200_000)));
+    for (count, value) in [(500_001, "v".to_owned()), (80, "v".repeat(1 << 20))] {
         let thread = send_beside(&client, transaction(count, &["SET", "k", &value]));
         let last = last_reply(&mut client, count + 2);
         thread.join().expect("the socket accepts everything");
@@ -286,6 +287,18 @@ fn large_transactions_are_executed_up_to_a_limit() {
     let watch: Vec<&str> = std::iter::once("WATCH").chain(keys.iter().map(String::as_str)).collect();
     assert!(matches!(client.run(&watch), Reply::Error(_)));
     witness.end();
+}
+
+#[test]
+fn a_command_can_have_a_million_arguments() {
+    let nodes = Nodes::new("many-arguments", 3).with_long_timeouts().started();
+    let mut client = nodes.client(nodes.followers()[0]);
+    let keys: Vec<String> = (0..1_000_000).map(|number| format!("cache::products::{number:012}")).collect();
+    assert_eq!(client.run(&["SET", &keys[999_999], "v"]), Reply::ok());
+    let mut run = |name: &str| client.run(&[vec![name], keys.iter().map(String::as_str).collect()].concat());
+    let Reply::Array(values) = run("MGET") else { panic!("a list") };
+    assert_eq!((values.len(), values.last()), (1_000_000, Some(&Reply::bulk("v"))));
+    assert_eq!(run("DEL"), Reply::Integer(1));
 }
 
 #[test]

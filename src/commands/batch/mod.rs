@@ -42,7 +42,8 @@ pub use internal::{
     replica_count, transaction, unblocking, without_growth,
 };
 use quorate_base::limits::{
-    COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, VALUE_BYTES_MAX_V3,
+    COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, RESP_ARGUMENTS_MAX,
+    VALUE_BYTES_MAX_V3,
 };
 use quorate_store::{ClusterVersion, Database, EvictionPolicy, Origin, Setting, UserId};
 use serde::de::Error;
@@ -70,9 +71,8 @@ const ORIGIN_VERSION: ClusterVersion = ClusterVersion::V4;
 /// The word before the scripts that the leader has appended while the memory limit was exceeded.
 const MEMORY_FULL: &[u8] = &[0, 1];
 
-/// The largest number of arguments. Transactions have the most: a connection can watch twice
-/// `KEYS_PER_COMMAND_MAX` keys, and each adds two arguments, the key and its revision.
-const ARGUMENTS_MAX: usize = 4 * KEYS_PER_COMMAND_MAX + 16;
+/// The largest number of arguments before cluster version 6.
+const ARGUMENTS_MAX_V5: usize = 4 * KEYS_PER_COMMAND_MAX + 16;
 
 /// Commands that are executed together, in this order.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -203,7 +203,7 @@ impl Batch {
         if let Some(arguments) = geo::storing(command, arguments) {
             return self.push(find_name(GEORADIUS_STORE).expect("it is in the table"), &arguments);
         }
-        if arguments.len() > ARGUMENTS_MAX {
+        if arguments.len() > RESP_ARGUMENTS_MAX {
             return Err(CommandError::new("too many arguments in one command"));
         }
         if size_of_words(arguments) > COMMAND_BYTES_MAX {
@@ -462,7 +462,7 @@ impl<'a> Commands<'a> {
         self.last = Some(command);
         // Every argument takes at least one byte, for its length.
         let is_valid = command.accepts(command.name_words() + count) && count <= self.bytes.len();
-        if is_valid && count <= ARGUMENTS_MAX { Ok(Some((command, count))) } else { Err(Malformed) }
+        if is_valid && count <= RESP_ARGUMENTS_MAX { Ok(Some((command, count))) } else { Err(Malformed) }
     }
 
     /// Ends the iteration.
@@ -554,6 +554,9 @@ fn needed_version(command: &Command, database: Database, arguments: &[&[u8]]) ->
 /// Like [`needed_version`], but ignores the commands in a transaction. Version 4 has introduced the databases
 /// other than 0, and has higher size limits.
 fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> ClusterVersion {
+    if arguments.len() > ARGUMENTS_MAX_V5 {
+        return ClusterVersion::V6;
+    }
     let is_copy = arguments.len() > 2 && command.name == "copy";
     let uses_databases =
         database != Database::default() || is_copy && keys::copies_to_database(&arguments[2..]);
@@ -585,12 +588,17 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
 
 /// The cluster version that the watched keys and the commands of a transaction need.
 fn version_of_transaction(arguments: &[&[u8]]) -> ClusterVersion {
-    if transactions::watches_databases(arguments) {
-        return ClusterVersion::V4;
-    }
+    let of_watched = if transactions::watches_databases(arguments) {
+        ClusterVersion::V4
+    } else {
+        ClusterVersion::default()
+    };
     let commands = arguments.first().into_iter().flat_map(|commands| Commands::new(commands));
-    let versions = commands.map(|inner| own_version(inner.command, inner.database, &inner.words));
-    versions.fold(ClusterVersion::default(), ClusterVersion::max)
+    let versions = commands.enumerate().map(|(position, inner)| match position {
+        KEYS_PER_COMMAND_MAX.. => ClusterVersion::V6,
+        _ => own_version(inner.command, inner.database, &inner.words),
+    });
+    versions.fold(of_watched, ClusterVersion::max)
 }
 
 /// The approximate size of encoded words, in bytes. Counts one byte for the length of each word, which is

@@ -25,8 +25,8 @@ mod unchanged;
 pub(super) use checks::check;
 pub use key_listing::KeyListing;
 use quorate_base::limits::{
-    KEY_BYTES_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX, SCRIPT_STEPS_PER_ENTRY,
-    STORABLE_REPLY_BYTES_MAX,
+    ERROR_BYTES, KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX,
+    SCRIPT_STEPS_PER_ENTRY, STORABLE_REPLY_BYTES_MAX,
 };
 use quorate_store::{ClusterVersion, Database, Key, Store, Value};
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
@@ -61,7 +61,7 @@ pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Co
     // Build b60ec73, which wrote the converted entries, executed all their commands, even if the replies were
     // too large.
     let (mut replies, rest) = if update.is_converted {
-        (execute_all(store, update.commands), Commands::default())
+        (execute_all(store, update.commands, 0), Commands::default())
     } else {
         execute_some(store, update.commands)
     };
@@ -184,7 +184,7 @@ pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
         Run::CountReplicas | Run::Lease => Ok(Value::Nil),
         _ => panic!("{invocation:?} needs a log entry"),
     });
-    let value = reply(outcome);
+    let value = reply(outcome.map_err(|error| name_limit(store, error)));
     // Most commands check this limit themselves. SCAN and HSCAN can exceed it, because they return all
     // elements with equal hashes at once.
     if value.size() > REPLY_BYTES_MAX + REPLY_HEAD_BYTES {
@@ -229,9 +229,12 @@ fn is_too_long(reply: &Value) -> bool {
 ///
 /// From cluster version 4 on, commands that remove or replace the values that they return check the limit
 /// first. If the reply would be too long, they return the error and have no effect.
-pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>) -> Vec<Value> {
+///
+/// A message has room for `KEYS_PER_COMMAND_MAX` such errors beyond the limit. For each of the `more`
+/// commands above that number, room for an error is reserved until a command has a reply.
+pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>, mut more: usize) -> Vec<Value> {
     let version = store.version();
-    let (mut room, mut long_replies) = (version.reply_bytes_max(), 0);
+    let (mut room, mut long_replies) = (version.reply_bytes_max().saturating_sub(more * ERROR_BYTES), 0);
     let replies = commands.map(|mut invocation| {
         if long_replies >= LONG_REPLIES_MAX && !invocation.command.is_write() {
             return CommandError::reply_too_long().into();
@@ -246,6 +249,9 @@ pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>) -> Vec<Valu
         long_replies += usize::from(is_long && version >= ClusterVersion::V4);
         let Some(room_after) = room_after else { return CommandError::reply_too_long().into() };
         room = room_after;
+        if more > 0 {
+            (more, room) = (more - 1, room + ERROR_BYTES);
+        }
         reply
     });
     replies.collect()
@@ -259,6 +265,7 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     let may_be_large = invocation.command.flags.has(Flags::LARGE);
     let precomputed = if may_be_large { large::take_result(store, invocation) } else { None };
     let outcome = precomputed.unwrap_or_else(|| run(store, invocation));
+    let outcome = outcome.map_err(|error| name_limit(store, error));
     lookups::count_returned(store, invocation, &outcome);
     blocked_clients::note_ready(store, invocation);
     notifications::publish(store, Some(invocation));
@@ -300,6 +307,14 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
             unreachable!("a batch holds commands about the store")
         }
     }
+}
+
+/// Adds the limit to the error for too many keys. Earlier cluster versions keep their reply.
+fn name_limit(store: &Store, error: CommandError) -> CommandError {
+    if store.version() < ClusterVersion::V6 || error != CommandError::too_many_keys() {
+        return error;
+    }
+    CommandError(format!("{}: the limit for this command is {KEYS_PER_COMMAND_MAX}", error.0).into())
 }
 
 fn reply(outcome: Outcome) -> Value {

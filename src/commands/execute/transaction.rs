@@ -1,7 +1,7 @@
 //! Executes transactions.
 
-use quorate_base::limits::KEYS_PER_COMMAND_MAX;
-use quorate_store::{Store, Value};
+use quorate_base::limits::{KEYS_PER_COMMAND_MAX, TRANSACTION_COMMANDS_MAX};
+use quorate_store::{ClusterVersion, Store, Value};
 
 use super::checks::{check, is_open};
 use super::execute_all;
@@ -18,11 +18,13 @@ use crate::spec::Outcome;
 /// user may not execute one of them, none is executed.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     let args = invocation.arguments();
-    let is_valid = Batch::try_from(args[0].to_vec())
-        .is_ok_and(|batch| batch.user().is_none() && batch.len() <= KEYS_PER_COMMAND_MAX);
-    let commands = invocation.transaction().filter(|_| is_valid);
+    let count_max =
+        if store.version() < ClusterVersion::V6 { KEYS_PER_COMMAND_MAX } else { TRANSACTION_COMMANDS_MAX };
+    let batch = Batch::try_from(args[0].to_vec()).ok().filter(|batch| batch.user().is_none());
+    let count = batch.map(|batch| batch.len()).filter(|count| *count <= count_max);
     // Only a faulty or malicious member sends an invalid transaction.
-    let commands = commands.ok_or_else(|| CommandError::new("invalid transaction"))?;
+    let (commands, count) =
+        invocation.transaction().zip(count).ok_or_else(|| CommandError::new("invalid transaction"))?;
     if commands.clone().any(|inner| inner.command.name.as_bytes() == EXEC) {
         return Err(CommandError::new("MULTI calls can not be nested"));
     }
@@ -40,7 +42,7 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
         }
     }
     store.interpreter().begin_transaction();
-    let replies = execute_all(store, commands);
+    let replies = execute_all(store, commands, count.saturating_sub(KEYS_PER_COMMAND_MAX));
     store.interpreter().end_transaction();
     Ok(Value::Array(replies))
 }

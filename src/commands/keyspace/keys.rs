@@ -75,12 +75,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
 };
 
 fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let keys = args.keys(0)?;
+    let keys = args.many_keys(store.version())?;
     Ok(Value::count(keys.iter().filter(|key| store.take(key).is_some()).count()))
 }
 
 fn exists(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let keys = args.keys(0)?;
+    let keys = args.many_keys(store.version())?;
     Ok(Value::count(keys.iter().filter(|key| store.contains(key)).count()))
 }
 

@@ -255,7 +255,7 @@ fn set_with_expiry(store: &mut Keyspace, args: &Arguments<'_>, unit: Unit) -> Ou
 /// `MGET key ...`
 fn mget(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (mut values, mut bytes) = (Vec::with_capacity(args.len()), 0);
-    for key in args.keys(0)? {
+    for key in args.many_keys(store.version())? {
         // As in Redis, the reply is nil for a key that is not a string.
         let value = value_of(store, &key).unwrap_or(Value::Nil);
         // MGET can name the same large key many times, so the size of the reply is limited.
@@ -269,11 +269,11 @@ fn mget(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 }
 
 /// The arguments of MSET and MSETNX: `key value ...`.
-fn pairs_of(args: &Arguments<'_>) -> Result<Vec<(Key, Bytes)>, CommandError> {
+fn pairs_of(store: &Keyspace, args: &Arguments<'_>) -> Result<Vec<(Key, Bytes)>, CommandError> {
     if !args.len().is_multiple_of(2) {
         return Err(CommandError::wrong_arity(args.command));
     }
-    to_pairs(args)
+    to_pairs(args, store.version())
 }
 
 /// Sets several keys, all with the same expiry time.
@@ -282,12 +282,12 @@ fn put_all(store: &mut Keyspace, pairs: Vec<(Key, Bytes)>, expiry: Expiry) {
 }
 
 fn mset(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    put_all(store, pairs_of(args)?, Expiry::Never);
+    put_all(store, pairs_of(store, args)?, Expiry::Never);
     Ok(Value::Okay)
 }
 
 fn msetnx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let pairs = pairs_of(args)?;
+    let pairs = pairs_of(store, args)?;
     let are_new = !pairs.iter().any(|(key, _)| store.contains(key));
     if are_new {
         put_all(store, pairs, Expiry::Never);
@@ -305,7 +305,7 @@ fn msetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     }
     let permitted = Permitted { presence: true, keep_ttl: true, ..Permitted::EXPIRY };
     let options = StringOptions::parse(args, 1 + 2 * count, permitted, store)?;
-    let pairs = to_pairs(&args[1..=2 * count])?;
+    let pairs = to_pairs(&args[1..=2 * count], store.version())?;
     let mut is_met = true;
     for (key, _) in &pairs {
         is_met &= options.condition.is_met(store, key)?;

@@ -248,6 +248,18 @@ fn sizes_are_limited() {
         (&format!("del{keys}"), "0"),
         (&format!("del{keys} k"), "-ERR too many keys in one command"),
     ]);
+    Shell::with_scripts().run_script(&[
+        (&format!("mset{keys}{keys} k v"), "OK"),
+        (&format!("exists{keys} k"), "16385"),
+        (&format!("del{keys} k"), "1"),
+        (
+            &format!("sunion{keys} k"),
+            "-ERR too many keys in one command: the limit for this command is 16384",
+        ),
+    ]);
+    let version = |command: String| parse(&command).expect("a valid command").version();
+    assert_eq!(version(format!("sadd{}", keys.repeat(4))), ClusterVersion::V4);
+    assert_eq!(version(format!("sadd{}", keys.repeat(5))), ClusterVersion::V6);
     let (mset, value) = (find_name(b"mset").expect("a command"), vec![b'v'; COMMAND_BYTES_MAX / 4]);
     let is_short = |pairs| Batch::default().push(mset, &[&b"k"[..], &value].repeat(pairs)).is_ok();
     assert!(is_short(3) && !is_short(4));

@@ -212,3 +212,19 @@ fn a_watched_key_that_expires_has_changed() {
     shell.wait(10);
     assert_eq!(transact(&mut shell, &[("k".into(), seen)], &["incr n"]), "nil");
 }
+
+#[test]
+fn the_replies_to_a_long_transaction_fit_into_a_snapshot_with_all_errors() {
+    let mut shell = Shell::with_scripts();
+    shell.log(&["set", "k", &"x".repeat(1 << 20)]);
+    let (mut commands, [get, increment]) =
+        (Batch::default(), [["get", "k"], ["incr", "n"]].map(|it| Batch::one(&it)));
+    (0..90).for_each(|_| commands.append(&get));
+    (0..300_000).for_each(|_| commands.append(&increment));
+    let batch = transaction(&[], &commands).expect("it is short");
+    assert_eq!(batch.version(), ClusterVersion::V6);
+    let reply = shell.apply(&batch);
+    assert_eq!(reply.elements().map(<[Value]>::len), Some(300_090));
+    assert!(reply.size() < quorate_base::limits::REPLY_BYTES_MAX + (2 << 20), "{}", reply.size());
+    shell.run_script(&[("get n", "\"300000\"")]);
+}

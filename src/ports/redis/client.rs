@@ -8,8 +8,8 @@
 use std::rc::Rc;
 
 use quorate_base::limits::{
-    CLIENT_BATCH_BYTES, CLIENT_SHARE_BYTES_MIN, KEY_BYTES_MAX, READ_BYTES_PER_TURN, READ_REPLY_BYTES,
-    REQUEST_ROOM_BYTES,
+    CLIENT_BATCH_BYTES, CLIENT_SHARE_BYTES_MIN, COMMAND_BYTES_MAX, KEY_BYTES_MAX, READ_BYTES_PER_TURN,
+    READ_REPLY_BYTES, REQUEST_ROOM_BYTES, REQUEST_VALUES_MAX,
 };
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{
@@ -46,7 +46,8 @@ enum FirstCommand {
 pub(super) fn bounds(value_bytes_max: usize) -> Bounds {
     // A key may be longer than the longest value.
     let bulk_bytes_max = value_bytes_max.max(KEY_BYTES_MAX);
-    Bounds { bulk_bytes_max, request_bytes_max: bulk_bytes_max + REQUEST_ROOM_BYTES, authenticated: true }
+    let request_bytes_max = (REQUEST_VALUES_MAX * bulk_bytes_max + REQUEST_ROOM_BYTES).min(COMMAND_BYTES_MAX);
+    Bounds { bulk_bytes_max, request_bytes_max, authenticated: true }
 }
 
 /// A client connection. Fields that most connections do not need are boxed, so that the state of many busy

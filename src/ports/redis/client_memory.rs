@@ -61,8 +61,8 @@ pub(super) struct ClientMemory {
 }
 
 impl ClientMemory {
-    /// The memory of connections on which a request can have up to `request_bytes_max` bytes. The larger that
-    /// is, the fewer permits there are.
+    /// The memory of connections on which a request with the longest value has `request_bytes_max` bytes. The
+    /// larger that is, the fewer permits there are.
     pub(super) fn new(request_bytes_max: usize) -> ClientMemory {
         let permits_max =
             (LARGE_REQUESTS_BYTES_MAX / request_bytes_max).clamp(CLIENT_PERMITS_MIN, CLIENT_PERMITS_MAX);

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use quorate_base::id_map::IdMap;
+use quorate_base::limits::REQUEST_ROOM_BYTES;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{
     AuthenticatedUser, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions,
@@ -82,7 +83,7 @@ impl Clients {
         Clients {
             connections: IdMap::default(),
             limit,
-            memory: ClientMemory::new(bounds.request_bytes_max),
+            memory: ClientMemory::new(bounds.bulk_bytes_max + REQUEST_ROOM_BYTES),
             busy: VecDeque::new(),
             bounds,
             statistics: SharedStatistics::default(),

@@ -241,9 +241,8 @@ mod tests {
         let mut clients = clients(1);
         ask(&mut clients, 1, "HELLO 3");
         ask(&mut clients, 1, "CLIENT TRACKING ON");
-        let keys = "$1\r\na\r\n".repeat(70_000);
-        begin(&mut clients, 1, &format!("*70001\r\n$4\r\nMGET\r\n{keys}"));
-        assert_eq!(sent(&mut clients, 1), "-ERR too many arguments in one command ");
+        begin(&mut clients, 1, "GET a b\r\n");
+        assert!(sent(&mut clients, 1).starts_with("-ERR wrong number"));
         change(&mut clients, Some("a"));
         assert_eq!(sent(&mut clients, 1), "");
     }

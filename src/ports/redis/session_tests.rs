@@ -583,7 +583,8 @@ fn a_transaction_that_is_too_large_is_rejected() {
     for _ in 0..3 {
         client.check(&[(&format!("SET a {value}"), "+QUEUED")]);
     }
-    let refused = "-ERR the transaction is too large; none of its commands is executed";
+    let refused = "-ERR the transaction is too large; none of its commands is executed. The limit is \
+                   75497472 bytes, and depends on the setting value-bytes-max";
     for _ in 0..3 {
         client.check(&[(&format!("SET a {value}"), refused)]);
         assert_eq!(client.session.held_bytes(), 0, "the memory of the commands is free");
@@ -600,7 +601,7 @@ fn a_transaction_has_a_limited_number_of_commands_that_visit_all_keys() {
     let mut client = TestClient::new(Some(2));
     client.check(&[("MULTI", "+OK")]);
     client.check(&[("SWAPDB 0 1", "+QUEUED"); 64]);
-    client.check(&[("SWAPDB 0 1", "-ERR the transaction is too large; none of its commands is executed")]);
+    assert!(client.ask("SWAPDB 0 1").contains("or 64 commands that visit all keys"));
 }
 
 /// Replaces the session by that of a new connection, and returns the old one.

@@ -70,6 +70,8 @@ impl Default for Bounds {
 pub enum ProtocolError {
     /// The number of arguments is invalid or too large.
     InvalidMultibulkLength,
+    /// More arguments than any client may send.
+    TooManyArguments,
     /// More arguments than an unauthenticated client may send.
     UnauthenticatedMultibulkLength,
     /// The length of an argument is invalid or negative, or so large that even dropping the argument would
@@ -93,6 +95,12 @@ impl fmt::Display for ProtocolError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             ProtocolError::InvalidMultibulkLength => "invalid multibulk length",
+            ProtocolError::TooManyArguments => {
+                return write!(
+                    formatter,
+                    "invalid multibulk length: the limit is {RESP_ARGUMENTS_MAX} arguments"
+                );
+            }
             ProtocolError::UnauthenticatedMultibulkLength => "unauthenticated multibulk length",
             ProtocolError::InvalidBulkLength => "invalid bulk length",
             ProtocolError::UnauthenticatedBulkLength => "unauthenticated bulk length",
@@ -562,6 +570,10 @@ fn argument_count(count: Option<i64>, bounds: &Bounds) -> Result<usize, Protocol
     let count = count.ok_or(ProtocolError::InvalidMultibulkLength)?;
     let count = usize::try_from(count.max(0)).map_err(|_| ProtocolError::InvalidMultibulkLength)?;
     let count_max = bounds.request_bytes_max.min(RESP_REQUEST_BYTES_MAX) / ARGUMENT_BYTES_MIN;
+    // Redis accepts these numbers.
+    if count > RESP_ARGUMENTS_MAX && i32::try_from(count).is_ok() {
+        return Err(ProtocolError::TooManyArguments);
+    }
     if count > RESP_ARGUMENTS_MAX.min(count_max) {
         return Err(ProtocolError::InvalidMultibulkLength);
     }
@@ -763,8 +775,7 @@ mod tests {
         let quotes =
             ["\"a", "'a", "\"a\"b", "'a'b", "a\"b\"c", "\"\\\"", "'\\'", "\"a\"'b'", "\"", "'", "\"\\"];
         let quotes = quotes.map(|words| (format!("PING {words}\r\n"), ProtocolError::UnbalancedQuotes));
-        let counts =
-            ["-0", "00", "01", "+1", "", " 1", "1 ", "x", "1048577", "2147483648", "9999999999999999999999"];
+        let counts = ["-0", "00", "01", "+1", "", " 1", "1 ", "x", "2147483648", "9999999999999999999999"];
         let counts = counts.map(|count| (format!("*{count}\r\n"), ProtocolError::InvalidMultibulkLength));
         let lengths = ["-1", "-0", "04", "+4", "", "4 ", "x", "536870913", "9223372036854775808"];
         let lengths =
@@ -840,6 +851,7 @@ mod tests {
         let invalid = parse_with(b"*2\r\n$21\r\n123456789012345678901\r\nX\r\n", &bounds);
         assert_eq!(invalid.1, Err(ProtocolError::ExpectedDollar(b'X')));
         assert_eq!(parse_with(b"*7\r\n", &bounds).1, Err(ProtocolError::InvalidMultibulkLength));
+        assert_eq!(parse_with(b"*1048577\r\n", &bounds).1, Err(ProtocolError::TooManyArguments));
     }
 
     #[test]

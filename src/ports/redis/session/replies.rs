@@ -82,7 +82,8 @@ impl Session {
                 bounds.bulk_bytes_max
             ),
             Oversized::Request(bytes) => format!(
-                "nothing was done: a request of at least {bytes} bytes exceeds the limit of {} bytes",
+                "nothing was done: a request of at least {bytes} bytes exceeds the limit of {} bytes \
+                 (it depends on the setting value-bytes-max)",
                 bounds.request_bytes_max
             ),
         };

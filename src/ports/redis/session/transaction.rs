@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 
-use quorate_base::limits::{COMMAND_BYTES_MAX, KEYS_PER_COMMAND_MAX, REQUEST_ROOM_BYTES, RESP_ARGUMENTS_MAX};
+use quorate_base::limits::{
+    COMMAND_BYTES_MAX, KEYS_PER_COMMAND_MAX, TRANSACTION_COMMANDS_MAX, TRANSACTION_WORDS_MAX,
+};
 use quorate_commands as commands;
 use quorate_commands::{Command, CommandError, NodeInfo, Run, Special, WatchedKey, Words};
 use quorate_group::ClientBatch;
@@ -10,6 +12,7 @@ use quorate_store::{Database, Key, Revision, Value};
 use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{OwnedRequest, ReplyWriter, Request};
 
+use crate::client::bounds;
 use crate::encoding::write_value;
 use crate::session::Session;
 use crate::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected};
@@ -31,7 +34,7 @@ pub(super) struct PendingWatch {
 
 /// In a transaction, a command that may visit all keys, such as SWAPDB, counts as this number of words,
 /// because it takes long. So a transaction can have 64 of them.
-const ALL_KEYS_WORDS: usize = RESP_ARGUMENTS_MAX / 64;
+const ALL_KEYS_WORDS: usize = TRANSACTION_WORDS_MAX / 64;
 
 /// The commands between MULTI and EXEC.
 #[derive(Debug, Default)]
@@ -49,6 +52,8 @@ pub(super) struct Transaction {
     bytes_max: usize,
     /// Whether a command was rejected. EXEC then executes nothing.
     pub(super) has_error: bool,
+    /// The error for all further commands, after the transaction has exceeded a limit.
+    refusal: Option<String>,
 }
 
 /// A command between MULTI and EXEC.
@@ -103,15 +108,22 @@ impl Session {
         transaction.bytes += bytes + QUEUED_COMMAND_BYTES;
         transaction.words += words;
         // Nothing else runs while the transaction is executed, so its length is limited, not only its size.
-        let is_short =
-            transaction.words <= RESP_ARGUMENTS_MAX && transaction.commands.len() <= KEYS_PER_COMMAND_MAX;
-        if transaction.bytes <= transaction.bytes_max && is_short {
+        let limit = if transaction.commands.len() > TRANSACTION_COMMANDS_MAX {
+            format!("{TRANSACTION_COMMANDS_MAX} commands")
+        } else if transaction.words > TRANSACTION_WORDS_MAX {
+            format!("{TRANSACTION_WORDS_MAX} arguments, or 64 commands that visit all keys")
+        } else if transaction.bytes > transaction.bytes_max {
+            format!("{} bytes, and depends on the setting value-bytes-max", transaction.bytes_max)
+        } else {
             return self.reply(output, |writer| writer.simple("QUEUED"));
-        }
+        };
+        let error = transaction.refusal.take();
+        let error = error.unwrap_or_else(|| format!("{TRANSACTION_TOO_LARGE}. The limit is {limit}"));
         // Frees the memory of the commands: EXEC will not execute them. The new limit is 0 bytes, so all
         // further commands are rejected, too.
-        **transaction = Transaction { has_error: true, ..Transaction::default() };
-        self.reply(output, |writer| writer.error(TRANSACTION_TOO_LARGE));
+        **transaction =
+            Transaction { has_error: true, refusal: Some(error.clone()), ..Transaction::default() };
+        self.reply(output, |writer| writer.error(&error));
     }
 
     /// Adds a command for the store to the transaction, or to the batch if there is none.
@@ -159,7 +171,8 @@ impl Session {
         if self.transaction.is_some() {
             return self.reply(output, |writer| writer.error("ERR MULTI calls can not be nested"));
         }
-        let (database, bytes_max) = (self.state.database, node.clients.value_bytes_max + REQUEST_ROOM_BYTES);
+        let (database, bytes_max) =
+            (self.state.database, bounds(node.clients.value_bytes_max).request_bytes_max);
         self.transaction = Some(Box::new(Transaction { database, bytes_max, ..Transaction::default() }));
         self.reply_ok(output);
     }

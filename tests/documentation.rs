@@ -199,6 +199,7 @@ const LIMITS: &[(&str, &[usize])] = &[
     ("keys in the store for `KEYS`", &[limits::KEYS_VISITED_MAX]),
     ("pattern of `KEYS` and `SCAN`", &[limits::PATTERN_BYTES_MAX]),
     ("elements of a `RESTORE` payload", &[limits::RESTORED_BYTES_MAX]),
+    ("requests and replies of all clients that do not read at present", &[limits::UNREAD_BYTES_MAX]),
     ("buffers that all connections share", &[limits::CLIENTS_BYTES_MAX]),
     ("subscriptions of a node", &[limits::SUBSCRIPTIONS_BYTES_MAX]),
     ("keys that a node tracks for caches", &[limits::TRACKED_BYTES_MAX]),

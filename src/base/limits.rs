@@ -302,6 +302,10 @@ pub const CLIENT_BATCH_BYTES: usize = 256 << 10;
 /// small requests are always served, and some connections can exceed their share ([`CLIENT_PERMITS_MAX`]).
 pub const CLIENTS_BYTES_MAX: usize = 16 << 20;
 
+/// Default for the memory of all clients that do not read their replies at present, in bytes: these replies,
+/// and the requests after them. The setting `client-query-buffer-limit` of a node changes it.
+pub const UNREAD_BYTES_MAX: usize = 512 << 20;
+
 /// Minimum share of one connection, in bytes. Applies to its memory, and to its input per iteration of the
 /// event loop.
 pub const CLIENT_SHARE_BYTES_MIN: usize = 16 << 10;

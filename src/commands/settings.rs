@@ -122,23 +122,23 @@ const SECOND: Span = Span::milliseconds(1_000);
 /// A setting that CONFIG SET can change.
 struct Tunable {
     name: &'static str,
-    range: RangeInclusive<i64>,
+    values: Values,
     get: fn(&NodeInfo) -> i64,
     set: fn(&NodeInfo, i64),
 }
 
 /// The settings of a node that CONFIG SET changes until the node restarts.
-const TUNABLES: [Tunable; 5] = [
+const TUNABLES: [Tunable; 6] = [
     Tunable {
         name: "slowlog-log-slower-than",
-        range: -1..=i64::MAX,
+        values: Values::Integer(-1..=i64::MAX),
         get: |node| node.statistics.borrow().slow_log.slower_than,
         set: |node, value| node.statistics.borrow_mut().slow_log.slower_than = value,
     },
     Tunable {
         name: "slowlog-max-len",
         // An entry can need 5 kB of memory, so the slow log is limited to about 5 MB.
-        range: 0..=1_024,
+        values: Values::Integer(0..=1_024),
         get: |node| to_i64(node.statistics.borrow().slow_log.length_max as u64),
         set: |node, value| {
             let log = &mut node.statistics.borrow_mut().slow_log;
@@ -148,19 +148,25 @@ const TUNABLES: [Tunable; 5] = [
     },
     Tunable {
         name: "latency-monitor-threshold",
-        range: 0..=i64::MAX,
+        values: Values::Integer(0..=i64::MAX),
         get: |node| to_i64(node.statistics.borrow().latency_events.threshold),
         set: |node, value| node.statistics.borrow_mut().latency_events.threshold = value.unsigned_abs(),
     },
     Tunable {
         name: "tracking-table-max-keys",
-        range: 0..=i64::MAX,
+        values: Values::Integer(0..=i64::MAX),
         get: |node| to_i64(node.tracking.borrow().keys_max as u64),
         set: |node, value| node.tracking.borrow_mut().set_keys_max(usize::try_from(value).unwrap_or(0)),
     },
     Tunable {
+        name: "client-query-buffer-limit",
+        values: Values::Bytes(1 << 20..=i64::MAX),
+        get: |node| to_i64(node.modes.unread_bytes_max.get() as u64),
+        set: |node, value| node.modes.unread_bytes_max.set(usize::try_from(value).unwrap_or(usize::MAX)),
+    },
+    Tunable {
         name: "timeout",
-        range: 0..=i32::MAX as i64,
+        values: Values::Integer(0..=i32::MAX as i64),
         get: |node| to_i64(node.modes.timeout.get().0 / SECOND.0),
         set: |node, value| node.modes.timeout.set(SECOND.times(value.unsigned_abs())),
     },
@@ -279,7 +285,7 @@ impl Change {
         let is_named = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
         let failed = |reason: String| failure(name, &reason);
         if let Some(tunable) = TUNABLES.iter().find(|it| is_named(it.name)) {
-            let number = Values::Integer(tunable.range.clone()).parse(value).map_err(failed)?;
+            let number = tunable.values.parse(value).map_err(failed)?;
             return Ok(Change::Tunable(tunable, number));
         }
         let is_internal = |it: &&Internal| is_named(it.name) || it.old_name.is_some_and(is_named);

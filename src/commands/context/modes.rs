@@ -41,6 +41,8 @@ pub struct Modes {
     pub bytes_max: usize,
     /// After this time, idle clients are disconnected; 0: never.
     pub timeout: Cell<Span>,
+    /// Limit for the requests and replies of all clients that do not read at present, in bytes.
+    pub unread_bytes_max: Cell<usize>,
     /// The settings without an effect that CONFIG SET has changed, by their names.
     pub internals: RefCell<BTreeMap<&'static str, i64>>,
     /// Whether a client has asked for a snapshot of this node.

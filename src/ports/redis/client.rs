@@ -19,6 +19,7 @@ use quorate_group::{Buffers, ClientBatch, End, Outcome, Received, RequestNumber}
 use quorate_store::Value;
 use quorate_wire::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step};
 
+use super::backlog::Backlog;
 use super::client_memory::Share;
 use super::push_queue::{COMBINED_BYTES_MAX, Frame, PushQueue};
 use super::rdb_transfer::{Next, RdbTransfer};
@@ -106,6 +107,22 @@ pub(super) struct Client {
     pub(super) has_sent_http: bool,
     /// Messages for this client that are not in its buffer yet.
     pub(super) pushes: PushQueue,
+    /// If this exists, all input that is received goes there.
+    backlog: Option<Box<Backlog>>,
+    pub(super) stall: Stall,
+}
+
+/// What `clients::stalls` knows about a connection.
+#[derive(Debug, Default)]
+pub(super) struct Stall {
+    /// Whether it is checked regularly.
+    pub(super) is_listed: bool,
+    /// The first check since the client has last read something.
+    pub(super) since: Option<Instant>,
+    /// Whether it has given up its permit, although it uses more than its share.
+    pub(super) is_parked: bool,
+    /// The latest result of [`Client::unread_bytes`].
+    pub(super) accounted: usize,
 }
 
 /// The permit for a request or reply that is larger than the share of the connection.
@@ -150,6 +167,8 @@ impl Client {
             bytes_to_discard: None,
             has_sent_http: false,
             pushes: PushQueue::default(),
+            backlog: None,
+            stall: Stall::default(),
         }
     }
 
@@ -165,14 +184,91 @@ impl Client {
 
     /// Appends received bytes to the input.
     pub(super) fn receive(&mut self, bytes: &[u8], received: Received) {
+        self.is_readable = received == Received::More;
+        if let Some(backlog) = &mut self.backlog {
+            backlog.push(bytes);
+            backlog.has_ended |= received == Received::End;
+            self.is_closed |= backlog.has_ended;
+        } else {
+            self.append_input(bytes);
+            self.has_ended = received == Received::End;
+        }
+    }
+
+    fn append_input(&mut self, bytes: &[u8]) {
         // Reserve all the space at once: each reallocation would copy the buffer while other clients wait.
         if self.awaits_long_argument() {
             self.buffers.reserve_input(self.missing_bytes());
         }
         self.buffers.receive(bytes);
         self.needs_input = false;
-        self.is_readable = received == Received::More;
-        self.has_ended = received == Received::End;
+    }
+
+    /// Whether requests have to wait until the client has read more.
+    pub(super) fn is_stalled(&self) -> bool {
+        (self.buffers.unsent().len() >= self.share.memory_bytes || !self.pushes.is_empty())
+            && self.in_progress.is_none()
+            && !self.is_blocked
+    }
+
+    /// Whether it matters how long a stall lasts.
+    pub(super) fn needs_stall_checks(&self) -> bool {
+        self.has_more_input()
+            || self.permit == Permit::Assigned
+            || self.stall.is_parked
+            || self.backlog.is_some()
+    }
+
+    /// Whether the socket may have more requests.
+    pub(super) fn has_more_input(&self) -> bool {
+        self.is_readable && !self.has_ended && !self.discards_input()
+    }
+
+    /// Receives further requests while the connection is stalled.
+    pub(super) fn begin_backlog(&mut self) {
+        self.backlog.get_or_insert_default().is_growing = true;
+    }
+
+    /// The memory that counts for the setting `client-query-buffer-limit`, in bytes.
+    pub(super) fn unread_bytes(&self) -> usize {
+        let parked = if self.stall.is_parked { self.held_bytes() } else { 0 };
+        parked + self.backlog.as_ref().map_or(0, |backlog| backlog.len())
+    }
+
+    /// Discards all requests that were not handled yet. The connection ends with this error.
+    pub(super) fn refuse_rest(&mut self, error: &str) {
+        (self.backlog, self.deferred) = (None, None);
+        self.session.reply(self.buffers.output(), |writer| writer.error(error));
+        self.session.close();
+        self.bytes_to_discard = Some(DISCARDED_BYTES_MAX);
+    }
+
+    /// Returns how many bytes to read from the socket now. If there is a backlog, takes the next input from
+    /// there instead, or lets it grow by up to `room` bytes, and subtracts these.
+    pub(super) fn prepare_read(&mut self, room: &mut usize) -> usize {
+        let budget = self.read_budget();
+        let Some(mut backlog) = self.backlog.take() else { return budget };
+        backlog.is_growing &= *room > 0 && self.is_stalled() && !self.discards_input();
+        if backlog.is_growing {
+            let budget = if self.is_readable { self.share.turn_bytes.min(*room) } else { 0 };
+            *room -= budget;
+            self.backlog = Some(backlog);
+            return budget;
+        }
+        if budget > 0 {
+            self.append_input(&backlog.take(budget));
+        }
+        if backlog.len() > 0 {
+            self.backlog = Some(backlog);
+        } else if backlog.has_ended {
+            (self.has_ended, self.needs_input) = (true, false);
+        }
+        0
+    }
+
+    /// Whether the socket or the backlog may have more input.
+    fn can_read(&self) -> bool {
+        self.is_readable && !self.has_ended || self.backlog.is_some()
     }
 
     /// Whether to close the connection now. The replies to requests in progress are sent first: without them,
@@ -223,15 +319,18 @@ impl Client {
             // Until the wait ends, only a disconnect of the client matters.
             return self.has_left() || self.read_budget() > 0;
         }
-        let is_readable = self.is_readable && !self.has_ended;
+        if self.is_readable && self.backlog.as_ref().is_some_and(|backlog| backlog.is_growing) {
+            return true;
+        }
+        let is_readable = self.can_read();
         let has_request = self.remaining.is_some() || !self.needs_input || is_readable;
         self.takes_requests() && has_request || self.bytes_to_discard.is_some() && is_readable
     }
 
-    /// How many bytes are to be read now. At most one read, or one large request, is kept in memory, however
-    /// much the client sends.
-    pub(super) fn read_budget(&self) -> usize {
-        if !self.is_readable || self.has_ended {
+    /// How many bytes are to be added to the input buffer now. It holds at most one read, or one large
+    /// request, however much the client sends.
+    fn read_budget(&self) -> usize {
+        if !self.can_read() {
             return 0;
         }
         if self.bytes_to_discard.is_some() {
@@ -318,6 +417,9 @@ impl Client {
 
     /// The first `count` bytes of [`Client::output`] were sent.
     pub(super) fn mark_sent(&mut self, count: usize) {
+        if count > 0 {
+            self.stall.since = None;
+        }
         if self.pushes.is_begun() || self.buffers.unsent().is_empty() {
             self.pushes.mark_sent(count);
         } else {
@@ -447,7 +549,12 @@ impl Client {
     pub(super) fn can_read_ahead(&self) -> bool {
         // Of a closed connection, only the first request gets a reply.
         let is_useful = !self.is_closed || self.buffers.input().is_empty();
-        is_useful && self.is_readable && !self.has_ended && self.takes_requests() && self.remaining.is_none()
+        is_useful
+            && self.backlog.is_none()
+            && self.is_readable
+            && !self.has_ended
+            && self.takes_requests()
+            && self.remaining.is_none()
     }
 
     /// The batch in progress has ended.
@@ -664,7 +771,7 @@ impl Client {
                 false if self.state().is_tracking => "t",
                 false => "N",
             },
-            self.buffers.input().len(),
+            self.buffers.input().len() + self.backlog.as_ref().map_or(0, |backlog| backlog.len()),
             self.buffers.unsent().len() + self.pushes.bytes(),
             self.held_bytes(),
             self.session.last_command().map_or("NULL", |command| command.name),

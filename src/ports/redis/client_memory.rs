@@ -7,8 +7,8 @@
 //! A single request or reply can be larger than that share. Then the connection needs a *permit*. There are
 //! up to [`CLIENT_PERMITS_MAX`], fewer if clients may send very large requests. They are assigned in the
 //! order of the requests for them, and nothing is read from a connection that waits for one. A client that
-//! keeps a permit for long while others wait, because it does not finish its request or does not read its
-//! reply, is disconnected.
+//! keeps a permit for long while others wait, because it does not finish its request or reads its reply very
+//! slowly, is disconnected. Usually a client that does not read loses only its permit (`clients::stalls`).
 //!
 //! Known limitation: the reply to a write is made when the write is applied, whatever its size. A transaction
 //! that reads large values can exceed the connection's share by up to `REPLY_BYTES_MAX`.
@@ -114,6 +114,12 @@ impl ClientMemory {
         let connection = if self.has_free_permit() { self.waiting.pop_front()? } else { return None };
         self.permits.insert(connection, now);
         Some(connection)
+    }
+
+    /// The connections with a permit, if others wait because none is free.
+    pub(super) fn awaited_permits(&self) -> impl Iterator<Item = ConnectionId> {
+        let are_awaited = self.permits.len() + self.waiting.len() > self.permits_max;
+        self.permits.keys().copied().take_while(move |_| are_awaited)
     }
 
     /// A connection does not need its permit any more.

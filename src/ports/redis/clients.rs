@@ -1,11 +1,13 @@
 //! All client connections: which of them are read from, the requests that they send, and the replies.
 
+mod stalls;
+
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use quorate_base::id_map::IdMap;
-use quorate_base::limits::REQUEST_ROOM_BYTES;
+use quorate_base::limits::{REQUEST_ROOM_BYTES, UNREAD_BYTES_MAX};
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{
     AuthenticatedUser, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions,
@@ -17,6 +19,7 @@ use quorate_group::{
 use quorate_store::Users;
 use quorate_wire::resp::{Bounds, OwnedRequest};
 
+use self::stalls::Stalls;
 use super::client::{Client, Permit, bounds};
 use super::client_commands::ClientsRequest;
 use super::client_memory::ClientMemory;
@@ -35,6 +38,7 @@ pub(super) struct Clients {
     /// The largest number of connections.
     pub(super) limit: usize,
     memory: ClientMemory,
+    stalls: Stalls,
     /// Connections with requests to handle, or replies to send. Each is in the queue only once.
     busy: VecDeque<ConnectionId>,
     bounds: Bounds,
@@ -84,6 +88,7 @@ impl Clients {
             connections: IdMap::default(),
             limit,
             memory: ClientMemory::new(bounds.bulk_bytes_max + REQUEST_ROOM_BYTES),
+            stalls: Stalls::default(),
             busy: VecDeque::new(),
             bounds,
             statistics: SharedStatistics::default(),
@@ -95,7 +100,11 @@ impl Clients {
             paused: BTreeSet::new(),
             delayed: Vec::new(),
             next_idle_search: Instant(0),
-            modes: Rc::new(Modes { bytes_max: subscriber_bytes_max, ..Modes::default() }),
+            modes: Rc::new(Modes {
+                bytes_max: subscriber_bytes_max,
+                unread_bytes_max: UNREAD_BYTES_MAX.into(),
+                ..Modes::default()
+            }),
             subscriptions: SharedSubscriptions::default(),
             tracking: Rc::new(RefCell::new(Tracking::new(seed))),
             checked_users: 0,
@@ -180,6 +189,7 @@ impl Clients {
         }
         self.delayed.retain(|delayed| *delayed != connection);
         self.memory.forget(connection, client.accounted);
+        self.stalls.forget(connection, &client);
         if client.is_queued {
             self.busy.retain(|busy| *busy != connection);
         }
@@ -188,13 +198,14 @@ impl Clients {
 
     /// Assigns free permits, and decides how much to read from each connection.
     pub(super) fn reads(&mut self, now: Instant, reads: &mut Vec<Read>) {
+        self.handle_stalls(now);
         while let Some(connection) = self.memory.assign_next_permit(now) {
             if let Some(client) = self.connections.get_mut(&connection) {
                 client.permit = Permit::Assigned;
                 enqueue(&mut self.busy, connection, client);
             }
         }
-        let share = self.memory.share(self.busy.len());
+        let (share, mut room) = (self.memory.share(self.busy.len()), self.unread_room());
         for connection in &self.busy {
             let Some(client) = self.connections.get_mut(connection) else { continue };
             client.share = share;
@@ -202,7 +213,7 @@ impl Clients {
                 let is_assigned = self.memory.ask_for_permit(now, *connection);
                 client.permit = if is_assigned { Permit::Assigned } else { Permit::Awaited };
             }
-            let budget = client.read_budget();
+            let budget = client.prepare_read(&mut room);
             if budget > 0 {
                 reads.push(Read { connection: *connection, budget });
             }
@@ -520,7 +531,8 @@ impl Clients {
         if client.in_progress.is_none() && !client.awaits_long_argument() {
             client.buffers.free_parsed();
         }
-        let held = client.held_bytes();
+        self.stalls.update(connection, client);
+        let held = if client.stall.is_parked { 0 } else { client.held_bytes() };
         self.memory.account(std::mem::replace(&mut client.accounted, held), held);
         if client.has_work() {
             enqueue(&mut self.busy, connection, client);
@@ -556,7 +568,14 @@ impl Clients {
         let pause_end = self.modes.pause.get().map_or(now, |pause| pause.until);
         let delayed = self.delayed.first().map(|_| pause_end);
         let idle = Some(self.next_idle_search).filter(|_| self.modes.timeout.get() > Span(0));
-        self.memory.deadline(now).into_iter().chain(paused).chain(delayed).chain(idle).min()
+        self.memory
+            .deadline(now)
+            .into_iter()
+            .chain(paused)
+            .chain(delayed)
+            .chain(idle)
+            .chain(self.stall_deadline(now))
+            .min()
     }
 
     /// Whether every reply was sent.

@@ -4,6 +4,7 @@
 //! is one of them, and its `session` has the state of the protocol. `subscribers`, `invalidation` and
 //! `monitors` send what clients get without a request.
 
+mod backlog;
 mod client;
 mod client_commands;
 mod client_memory;

@@ -412,3 +412,121 @@ fn connections_are_listed_and_closed() {
     assert_eq!(ask(&mut clients, "CLIENT KILL ID 1 SKIPME no"), ":1\r\n");
     assert!(clients.get_mut(CLIENT).is_none(), "it is closed after the reply");
 }
+
+/// A client with a socket that is full in both directions unless the client reads.
+struct Sender {
+    unsent: Vec<u8>,
+    replies: Vec<u8>,
+}
+
+/// A turn at this time, in which each GET has a reply of `value_bytes`.
+fn turn(
+    clients: &mut Clients,
+    senders: &mut [Sender],
+    now: Instant,
+    value_bytes: usize,
+    reader: Option<usize>,
+) {
+    let (mut reads, mut batches) = (Vec::new(), Vec::new());
+    clients.reads(now, &mut reads);
+    for Read { connection, budget } in reads {
+        let unsent = &mut senders[connection.0].unsent;
+        let bytes: Vec<u8> = unsent.drain(..budget.min(unsent.len())).collect();
+        clients.receive(connection, &bytes, if unsent.is_empty() { Received::All } else { Received::More });
+    }
+    clients.handle_requests(NOW, &NodeInfo::default(), &mut |connection, batch| {
+        batches.push((connection, batch));
+        RequestNumber(1)
+    });
+    for (connection, batch) in batches {
+        let fits = value_bytes <= batch.request.reply_bytes_max
+            || clients.get(connection).is_some_and(|client| client.permit == Permit::Assigned);
+        let values = vec![Value::bytes(&vec![b'v'; value_bytes]); usize::from(fits)];
+        let rest = Box::new(ClientBatch::new(batch.request.batch.without_first(values.len())));
+        let outcome = if rest.is_empty() { Outcome::Done(values) } else { Outcome::Partial(values, rest) };
+        clients.reply(NOW, connection, outcome);
+    }
+    for connection in std::mem::take(&mut clients.killed) {
+        clients.remove(connection);
+    }
+    clients.end_turn(&mut Vec::new(), &mut Vec::new());
+    if let Some(reader) = reader
+        && let Some(client) = clients.get_mut(ConnectionId(reader))
+    {
+        let output = client.output().to_vec();
+        clients.mark_sent(ConnectionId(reader), output.len(), &mut Vec::new());
+        senders[reader].replies.extend(output);
+    }
+}
+
+/// Clients that each send this number of GET with a long key.
+fn senders(counts: &[usize]) -> (Clients, Vec<Sender>) {
+    let mut clients = Clients::new(100, 1 << 20, 1 << 20, 0);
+    let request = format!("*2\r\n$3\r\nGET\r\n$50000\r\n{}\r\n", "k".repeat(50_000));
+    let senders = counts.iter().enumerate().map(|(number, count)| {
+        clients.accept(Instant(0), ConnectionId(number), "");
+        clients.mark_readable(ConnectionId(number));
+        Sender { unsent: request.repeat(*count).into_bytes(), replies: Vec::new() }
+    });
+    let senders = senders.collect();
+    (clients, senders)
+}
+
+/// Runs turns for this time, as long as the node asks for them. Returns the time at the end.
+fn run_for(
+    (clients, senders): &mut (Clients, Vec<Sender>),
+    mut now: Instant,
+    span: Span,
+    reader: Option<usize>,
+) -> Instant {
+    let end = now + span;
+    for _ in 0..10_000 {
+        turn(clients, senders, now, 300_000, reader);
+        match if clients.has_work() { Some(now) } else { clients.deadline(now) } {
+            Some(next) if next <= end => now = next.max(now),
+            _ => return end,
+        }
+    }
+    panic!("the node never rests");
+}
+
+#[test]
+fn a_pipeline_is_received_although_its_replies_are_not_read() {
+    let mut all = senders(&[100]);
+    let now = run_for(&mut all, Instant(0), stalls::CHECK_INTERVAL.times(3), None);
+    assert!(all.1[0].unsent.is_empty() && all.0.stalls.bytes > 4_000_000);
+    all.0.receive(ConnectionId(0), &[], Received::End);
+    run_for(&mut all, now, Span(0), Some(0));
+    assert_eq!(all.1[0].replies.len(), 100 * 300_011);
+    assert_eq!((all.0.len(), all.0.stalls.bytes, all.0.deadline(now)), (0, 0, None));
+}
+
+#[test]
+fn a_pipeline_beyond_the_limit_ends_with_an_error_after_the_replies() {
+    let mut all = senders(&[100]);
+    all.0.modes.unread_bytes_max.set(1 << 20);
+    let now = run_for(&mut all, Instant(0), Span(stalls::STALL_TIMEOUT.0 - stalls::CHECK_INTERVAL.0), None);
+    assert!(!all.1[0].unsent.is_empty() && all.0.stalls.bytes == 1 << 20);
+    let now = run_for(&mut all, now, stalls::CHECK_INTERVAL.times(3), None);
+    assert!(all.1[0].unsent.is_empty() && all.0.stalls.bytes == 0);
+    run_for(&mut all, now, Span(0), Some(0));
+    let replies = String::from_utf8_lossy(&all.1[0].replies);
+    let (values, error) = replies.split_once("-ERR").expect("an error");
+    assert!(!values.is_empty() && values.len().is_multiple_of(300_011));
+    assert!(error.ends_with("limit of 1048576 bytes (setting client-query-buffer-limit)\r\n"), "{error}");
+}
+
+#[test]
+fn clients_that_do_not_read_delay_others_only_beyond_the_limit() {
+    let mut all = senders(&[1; 41]);
+    run_for(&mut all, Instant(0), Span(0), Some(40));
+    assert_eq!((all.1[40].replies.len(), all.0.len()), (300_011, 41));
+    let mut all = senders(&[1; 21]);
+    all.0.modes.unread_bytes_max.set(1 << 20);
+    let now =
+        run_for(&mut all, Instant(0), Span(stalls::STALL_TIMEOUT.0 - stalls::CHECK_INTERVAL.0), Some(20));
+    assert!(all.1[20].replies.is_empty() && all.0.stalls.bytes <= 1 << 20);
+    run_for(&mut all, now, stalls::CHECK_INTERVAL.times(9), Some(20));
+    assert_eq!(all.1[20].replies.len(), 300_011);
+    assert_eq!(all.0.len(), 19, "two clients had to make room");
+}

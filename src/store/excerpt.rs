@@ -109,6 +109,18 @@ impl Precomputed {
         self.reply.size() + written.sum::<usize>()
     }
 
+    /// The value that the command has stored last; its reply if there is none.
+    ///
+    /// # Errors
+    ///
+    /// If the command has stored no value.
+    pub fn into_stored(mut self) -> Result<Object, Value> {
+        match self.writes.pop() {
+            Some(Write::Put(_, value, _)) => Ok(value),
+            _ => Err(self.reply),
+        }
+    }
+
     /// Repeats the writes of the command, and returns its reply. The result must be current.
     pub fn replay(self, space: &mut Keyspace) -> Value {
         for write in self.writes {

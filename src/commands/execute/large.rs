@@ -7,7 +7,8 @@
 //!
 //! A command with the flag `LARGE` must use only the keys that it names, and must count as short if it reads
 //! a string. If it writes, it must not depend on the time or on random numbers of the store. KEYS is the
-//! exception: it gets a [`KeyListing`](super::KeyListing) instead of a job.
+//! exception: it gets a [`KeyListing`](super::KeyListing) instead of a job. So is RESTORE, whose job only
+//! decodes the payload.
 //!
 //! # Known limitations
 //!
@@ -25,7 +26,7 @@ use super::{check, is_too_long, reply};
 use crate::batch::{Batch, Commands};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::work;
+use crate::keyspace::{payloads, work};
 use crate::spec::{Flags, Outcome, Run};
 
 /// Whether work with this number of steps is done by another thread.
@@ -162,6 +163,9 @@ impl Job {
             let invocation = Invocation { reply_bytes_max, ..invocation };
             let result = excerpt.execute(command.as_bytes().to_vec(), reply_bytes_max, &|space| {
                 reply(match invocation.command.run {
+                    _ if invocation.command.name == "restore" => {
+                        payloads::store_decoded(space, &invocation.arguments())
+                    }
                     Run::Read(run) => run(space, &invocation.arguments()),
                     Run::Write(run) => run(space, &invocation.arguments()),
                     _ => unreachable!("a large command uses one database"),
@@ -216,6 +220,14 @@ pub(super) fn take_result(store: &mut Store, invocation: &Invocation<'_>) -> Opt
         result.command == command.as_bytes() && has_same_limit && result.is_current(space)
     })?;
     let result = store.precomputed_mut().swap_remove(position);
+    if invocation.command.name == "restore" {
+        let decoded = result.into_stored().map_err(|reply| match reply {
+            Value::Error(text) => CommandError(text),
+            _ => unreachable!("without an error, the job has stored a value"),
+        });
+        let restore = |space: &mut _| payloads::restore_with(space, &invocation.arguments(), |_| decoded);
+        return Some(store.databases_mut().change(invocation.database, restore));
+    }
     let reply = match invocation.command.is_write() {
         true => store.databases_mut().change(invocation.database, |space| result.replay(space)),
         false => finish_read(store, result),

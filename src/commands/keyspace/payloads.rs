@@ -6,8 +6,8 @@ use quorate_base::time::WallClock;
 use quorate_rdb::{Part, Reader, encoding, read_value, read_value_v5, write_value};
 use quorate_store::stream::{Group, Groups, StreamId};
 use quorate_store::{
-    ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Object, Score, Set, SortedSet,
-    Stream, Value,
+    ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Map, Object, Score, Set,
+    SortedSet, Stream, Value,
 };
 
 use super::expiry::{TimeBase, Unit, expiry_time};
@@ -21,7 +21,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the value of a key as a payload for RESTORE, also in Redis 7."
         syntax "key"
         => Run::Read(dump);
-    "restore" -4 [WRITE DENYOOM VERSION_5] [KEYSPACE DANGEROUS] Keys::One(usage::OW_UPDATE),
+    "restore" -4 [WRITE DENYOOM LARGE VERSION_5] [KEYSPACE DANGEROUS] Keys::One(usage::OW_UPDATE),
         "generic" "2.6.0" "O(N) with N elements"
         "Creates a key from a payload of DUMP."
         syntax "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
@@ -163,6 +163,33 @@ impl RestoreOptions {
 
 /// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]`
 fn restore(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
+    restore_with(store, args, |store| decode(store, args[2]))
+}
+
+/// The part of RESTORE that another thread can do, because it does not depend on the time: stores the value.
+pub(crate) fn store_decoded(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
+    let value = decode(store, args[2])?;
+    store.put(args.key(0)?, value, Expiry::Never);
+    Ok(Value::Okay)
+}
+
+/// The estimated steps of RESTORE; see [`work`](super::work).
+pub(super) fn restoring_steps(store: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
+    let is_refused = !RestoreOptions::parse(&args[3..])?.replaces && store.contains(&args.key(0)?);
+    Ok(match args[2] {
+        _ if is_refused => 0,
+        // The type of a string, which only has to be checked and copied.
+        [0, ..] => args[2].len() / 4,
+        collection => 2 * collection.len(),
+    })
+}
+
+/// RESTORE with a function that returns the value in the payload.
+pub(crate) fn restore_with(
+    store: &mut Keyspace,
+    args: &Arguments<'_>,
+    decode: impl FnOnce(&Keyspace) -> Result<Object, CommandError>,
+) -> Outcome {
     let options = RestoreOptions::parse(&args[3..])?;
     let key = args.key(0)?;
     if !options.replaces && store.contains(&key) {
@@ -177,7 +204,7 @@ fn restore(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         0 => Expiry::Never,
         _ => Expiry::At(expiry_time(args.command, ttl, Unit::Milliseconds, base, store)?.time),
     };
-    let value = decode(store, args[2])?;
+    let value = decode(store)?;
     store.put(key, value, expiry);
     Ok(Value::Okay)
 }
@@ -205,12 +232,39 @@ pub struct ObjectBuilder<'a> {
     is_valid: bool,
     /// The size of the parts, in bytes.
     bytes: usize,
+    first: FirstElements,
+}
+
+/// Maximum number of [`FirstElements`]. Repeated ones are only found at the end, and must not fill the
+/// memory.
+const FIRST_ELEMENTS_MAX: usize = 2 << 20;
+
+/// The first elements of a set, hash or sorted set. Adding them at once is much faster.
+#[derive(Default)]
+struct FirstElements {
+    /// The name and the value or score of each.
+    bytes: Vec<u8>,
+    /// For each: where its name begins, where its value begins, and where that ends.
+    offsets: Vec<[usize; 3]>,
+}
+
+impl FirstElements {
+    fn push(&mut self, name: &[u8], value: &[u8]) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(name);
+        self.bytes.extend_from_slice(value);
+        self.offsets.push([start, start + name.len(), self.bytes.len()]);
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.offsets.iter().map(|[name, value, end]| (&self.bytes[*name..*value], &self.bytes[*value..*end]))
+    }
 }
 
 impl<'a> ObjectBuilder<'a> {
     /// A value for this store, whose clock determines when fields expire.
     pub fn new(store: &'a Keyspace) -> ObjectBuilder<'a> {
-        ObjectBuilder { store, object: None, is_valid: true, bytes: 0 }
+        ObjectBuilder { store, object: None, is_valid: true, bytes: 0, first: FirstElements::default() }
     }
 
     /// Adds a part.
@@ -219,7 +273,8 @@ impl<'a> ObjectBuilder<'a> {
     }
 
     /// The value. `None` if it is empty, or if a part was not valid.
-    pub fn finish(self) -> Option<Object> {
+    pub fn finish(mut self) -> Option<Object> {
+        self.add_first_elements()?;
         self.object.filter(|object| self.is_valid && !object.is_empty())
     }
 
@@ -243,6 +298,10 @@ impl<'a> ObjectBuilder<'a> {
         if self.bytes > RESTORED_BYTES_MAX {
             return None;
         }
+        if self.first.offsets.len() < FIRST_ELEMENTS_MAX && self.collect(part)? {
+            return Some(());
+        }
+        self.add_first_elements()?;
         match part {
             Part::String(bytes) => {
                 self.object = Some(Object::String((&**bytes).into()));
@@ -282,6 +341,40 @@ impl<'a> ObjectBuilder<'a> {
             }
             Part::Group(group) => add_group(self.collection()?, group),
         }
+    }
+
+    /// Adds a part to the first elements, if the collection is still empty. Returns whether it was added.
+    fn collect(&mut self, part: &Part<'_>) -> Option<bool> {
+        let score;
+        let (length, name, value) = match part {
+            Part::Member(member) => (self.collection::<Set>()?.len(), member, &[][..]),
+            Part::Field(field, value, None) => (self.collection::<Hash>()?.len(), field, &**value),
+            Part::ScoredMember(member, number) => {
+                score = Score::new(*number)?.get().to_le_bytes();
+                (self.collection::<SortedSet>()?.len(), member, &score[..])
+            }
+            _ => return Some(false),
+        };
+        if length == 0 {
+            self.first.push(name, value);
+        }
+        Some(length == 0)
+    }
+
+    /// Moves the first elements to the collection. `None` if one is repeated.
+    fn add_first_elements(&mut self) -> Option<()> {
+        let first = std::mem::take(&mut self.first);
+        let score = |bytes: &[u8]| Score::new(f64::from_le_bytes(bytes.try_into().ok()?));
+        match &self.object {
+            _ if first.offsets.is_empty() => {}
+            Some(Object::Set(_)) => **self.collection::<Set>()? = Map::of_elements(first.iter())?,
+            Some(Object::Hash(_)) => **self.collection::<Hash>()? = Map::of_elements(first.iter())?,
+            _ => {
+                let members = first.iter().map(|(name, bytes)| (name, score(bytes).expect("it was checked")));
+                *self.collection()? = SortedSet::try_of_members(members)?;
+            }
+        }
+        Some(())
     }
 
     /// The value that is being built. The first part creates it as an empty `T`. `None` if earlier parts have

@@ -10,7 +10,7 @@ use quorate_store::{Key, Keyspace, List, SortedSet};
 
 use super::collections::{numbered_keys, positions, to_count};
 use super::score_ranges::{By, Query};
-use super::{geo, sets, sort, streams};
+use super::{geo, payloads, sets, sort, streams};
 use crate::arguments::{Arguments, to_integer, to_key, to_keys, to_pattern};
 use crate::error::CommandError;
 use crate::spec::Command;
@@ -106,6 +106,7 @@ fn estimate(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> Result
         "keys" if space.stored().0 <= KEYS_VISITED_MAX => {
             space.stored().0 * (COPY + to_pattern(args[0])?.len() / BYTES_PER_STEP)
         }
+        "restore" => payloads::restoring_steps(space, args)?,
         "hgetall" => size(0)?.all(2 * COPY),
         "sort" | "sort_ro" if sort::pattern_of(command, args).is_none() => size(0)?.all(SORT),
         "lrange" => {

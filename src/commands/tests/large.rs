@@ -180,6 +180,18 @@ fn jobs_have_the_same_effects_as_the_thread_of_the_node() {
         assert!(compare(&shell, &unrelated, &batch), "{command}");
         tested.extend(batch.commands().map(|invocation| invocation.command.name));
     }
+    for key in ["sorted", "hash", "set", "list"] {
+        let Value::Bytes(payload) = shell.read(&format!("dump {key}")) else { panic!("a payload") };
+        // A relative time counts from the log entry, not from the job.
+        let restore = |payload: &[u8]| Batch::one(&[&b"restore"[..], b"new", b"500", payload]);
+        assert!(is_large(&shell.store, &restore(&payload)), "{key}");
+        assert!(compare(&shell, &unrelated, &restore(&payload)), "{key}");
+        assert!(compare(&shell, &unrelated, &restore(&payload[..payload.len() - 1])), "{key}");
+        let mut restored = Shell { store: shell.store.clone(), clock: shell.clock };
+        assert_eq!(restored.apply(&restore(&payload)), Value::Okay);
+        assert!(restored.read("dump new") == Value::Bytes(payload), "{key}");
+        tested.push("restore");
+    }
     for command in LARGE_READS {
         let batch = parse(command).expect("valid");
         assert!(is_large(&shell.store, &batch), "{command}");

@@ -251,6 +251,16 @@ impl Map {
         }
     }
 
+    /// The map with these elements. `None` if a name is repeated. Much faster than inserting one after the
+    /// other.
+    pub fn of_elements<'a>(elements: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Option<Map> {
+        let mut elements: Vec<_> =
+            elements.map(|(name, value)| ((Key::hash_of(name), name), value)).collect();
+        elements.sort_unstable_by_key(|(key, _)| *key);
+        let are_different = elements.windows(2).all(|pair| pair[0].0 != pair[1].0);
+        are_different.then(|| Map::of_ordered(elements.into_iter().map(|((_, name), value)| (name, value))))
+    }
+
     /// The map with these elements, which must be in its order. Much faster than inserting one after the
     /// other.
     pub(super) fn of_ordered<'a>(elements: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Map {

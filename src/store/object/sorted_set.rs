@@ -115,6 +115,11 @@ impl SortedSet {
     /// The sorted set with these members, which must be different. Much faster than inserting one after the
     /// other.
     pub fn of_members<'a>(members: impl Iterator<Item = (&'a [u8], Score)>) -> SortedSet {
+        SortedSet::try_of_members(members).expect("the members are different")
+    }
+
+    /// Like [`SortedSet::of_members`], but `None` if a member is repeated.
+    pub fn try_of_members<'a>(members: impl Iterator<Item = (&'a [u8], Score)>) -> Option<SortedSet> {
         // Each member with the number by which it is sorted, and the other one: first the hash, then the
         // score.
         let number = |(member, score): (&'a [u8], Score)| {
@@ -122,6 +127,9 @@ impl SortedSet {
         };
         let mut members: Vec<(u64, &[u8], u64)> = members.map(number).collect();
         members.sort_unstable();
+        if members.windows(2).any(|pair| (pair[0].0, pair[0].1) == (pair[1].0, pair[1].1)) {
+            return None;
+        }
         for (hash, _, score) in &mut members {
             mem::swap(hash, score);
         }
@@ -134,7 +142,7 @@ impl SortedSet {
             let key = to_tree_key(Score::of_bytes(score.to_be_bytes()), member);
             order.push(Element { key: &key, value: &[] });
         }
-        SortedSet { scores, order: order.finish() }
+        Some(SortedSet { scores, order: order.finish() })
     }
 
     /// Sets the score of a member. Returns the old score.

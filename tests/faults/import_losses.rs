@@ -189,6 +189,22 @@ fn pending_entries_of_a_large_stream_are_copied_after_they_were_trimmed() {
 }
 
 #[test]
+fn a_large_stream_is_imported_with_few_log_entries() {
+    let nodes = Nodes::new("import-long-stream", 1).with(&["--value-bytes-max", "64k"]).started();
+    let Some(redis) = Redis::start(&nodes, &[]) else { return };
+    let mut source = redis.client();
+    let fill = "for id = 1, 5000 do redis.call('xadd', 's', id, 'a', id) end return 1";
+    assert_eq!(source.run(&["EVAL", fill, "0"]), Reply::Integer(1));
+    execute(&mut source, &["XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "SAVE"]);
+    succeed(&nodes, &["import", "dump.rdb", "--connect", "unix:c1"]);
+    let entries: u64 = nodes.info(1, "commit").parse().expect("a number");
+    assert!(entries < 100, "{entries} log entries");
+    for command in ["XRANGE s - +", "XPENDING s g"] {
+        assert!(reply(&mut nodes.client(1), command) == reply(&mut source, command), "{command}");
+    }
+}
+
+#[test]
 fn a_running_server_is_copied_with_its_streams() {
     let nodes = Nodes::new("import-streams", 1).started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };

@@ -4,7 +4,8 @@
 //! commands in batches, because a reply only comes when a majority of the nodes has stored the command.
 //!
 //! A large collection is written in parts to a temporary key, which is renamed when it is complete. These
-//! commands are repeated with `ONCE` if a connection is lost, so no part is added twice.
+//! commands are repeated with `ONCE` if a connection is lost, so no part is added twice. But `ONCE` needs a
+//! log entry for each command. So those that add a single element, and can be repeated, are transactions.
 
 use std::fs::File;
 use std::io::{
@@ -306,8 +307,40 @@ impl Loader {
             }
             let some: Vec<Vec<&[u8]>> =
                 some.iter().map(|words| words.iter().map(Vec::as_slice).collect()).collect();
-            self.once(&some);
+            for run in some.chunk_by(|one, next| is_repeatable(one) && one[0] == next[0]) {
+                if run.len() == 1 {
+                    self.once(run);
+                } else if self.failure.is_none() && self.key.error.is_none() {
+                    self.failure = self.write_together(run).err();
+                }
+            }
         }
+    }
+
+    /// Executes repeatable commands with the same name in a transaction. Stores an error reply in
+    /// `key.error`.
+    fn write_together(&mut self, commands: &[Vec<&[u8]>]) -> Result<(), Failure> {
+        self.target.check_condition()?;
+        let commands: Vec<&[&[u8]]> = commands.iter().map(Vec::as_slice).collect();
+        let replies = match self.target.transaction_in(self.key.database, &commands)? {
+            Reply::Array(replies) => replies,
+            error if may_repeat(&error) => {
+                return Err(write_failure(self.target.address(), b"temporary errors"));
+            }
+            error => vec![error],
+        };
+        // All entries are refused if the transaction was repeated after it had been executed.
+        if let Some([b"XADD", key, id, ..]) = commands.last()
+            && replies.iter().all(Reply::is_error)
+            && let Reply::Array(found) = self.target.run(self.key.database, &[b"XRANGE", *key, id, id])?
+            && !found.is_empty()
+        {
+            return Ok(());
+        }
+        let error = replies.iter().find_map(Reply::error);
+        self.key.error = error.map(|error| String::from_utf8_lossy(error).into_owned());
+        self.key.has_lost_pending |= replies.contains(&Reply::Array(Vec::new()));
+        Ok(())
     }
 
     /// Adds the parts to the temporary key.
@@ -403,6 +436,11 @@ impl Loader {
         self.batch.push(command, key, arguments);
         Ok(())
     }
+}
+
+/// Whether a command for the temporary key changes nothing when it is executed again.
+fn is_repeatable(words: &[&[u8]]) -> bool {
+    matches!(words[0], b"XADD" | b"XCLAIM" | b"HPEXPIREAT")
 }
 
 /// Writes batches until there are no more.

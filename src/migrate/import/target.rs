@@ -178,12 +178,17 @@ impl Target {
     /// Executes commands in a transaction in database 0. Repeats it after a lost connection or a temporary
     /// error. Returns the reply to EXEC, or the error with which a command was refused.
     pub(super) fn transaction(&mut self, commands: &[&[&[u8]]]) -> Result<Reply, Failure> {
+        self.transaction_in(0, commands)
+    }
+
+    /// Like [`Target::transaction`], in any database.
+    pub(super) fn transaction_in(&mut self, database: u8, commands: &[&[&[u8]]]) -> Result<Reply, Failure> {
         let queued = commands.iter().flat_map(|words| encode(words));
         let requests: Vec<u8> =
             encode(&["MULTI"]).into_iter().chain(queued).chain(encode(&["EXEC"])).collect();
         let mut attempts = 1;
         loop {
-            let mut replies = self.exchange(0, &requests, commands.len() + 2)?;
+            let mut replies = self.exchange(database, &requests, commands.len() + 2)?;
             if attempts == ATTEMPTS_MAX || !replies.iter().any(may_repeat) {
                 let at = replies.iter().position(Reply::is_error).unwrap_or(commands.len() + 1);
                 return Ok(replies.swap_remove(at));

@@ -2,12 +2,13 @@
 // arguments and the output.
 
 const { Queue, QueueEvents, Worker } = require("bullmq");
-const { PORT, log, repeat, report, waitFor } = require("./work.js");
+const { PORT, connect, log, repeat, report, waitFor } = require("./work.js");
 
 const connection = { port: PORT };
 const DELAY = 3000;
 const FAILURES = 2;
 const DRAINED_JOBS = 3000;
+const STALLED_JOBS = 30000;
 const LIMIT = { max: 5, duration: 1000 };
 
 // A kind of job for each loop of `repeat`.
@@ -37,6 +38,25 @@ const drain = async () => {
   const left = await queue.count();
   report("a long queue is drained", DRAINED_JOBS - before + left, `${left} of ${before} jobs are left`);
   await queue.close();
+};
+
+// One script moves all jobs of crashed workers back, and searches the list of active jobs for each.
+const recover = async () => {
+  const queue = new Queue("stalled", { connection });
+  for (let added = 0; added < STALLED_JOBS; added += 1000) {
+    await queue.addBulk(Array.from({ length: 1000 }, () => ({ name: "stalled", data: {} })));
+  }
+  const worker = new Worker("stalled", run, { connection, autorun: false, stalledInterval: 500 });
+  worker.on("error", log);
+  // The jobs become active, and no worker has their locks.
+  const client = connect();
+  await client.rename(queue.toKey("wait"), queue.toKey("active"));
+  let stalled = 0;
+  worker.on("stalled", () => { stalled += 1; }).startStalledCheckTimer();
+  await waitFor(() => stalled === STALLED_JOBS);
+  const waiting = await queue.getWaitingCount();
+  report("stalled jobs are recovered", STALLED_JOBS - waiting, `${waiting} of ${STALLED_JOBS} jobs wait`);
+  await Promise.all([worker.close(), queue.close(), client.quit()]);
 };
 
 const main = async () => {
@@ -84,6 +104,7 @@ const main = async () => {
   }
   await Promise.all(all.map((part) => part.close()));
   await drain();
+  await recover();
 };
 
 main();

@@ -22,6 +22,7 @@ mod faults {
     mod redis;
     mod relay;
 
+    mod archive;
     mod backup;
     mod blocking;
     mod caches;
@@ -64,6 +65,7 @@ mod faults {
     mod recovery;
     mod redis_cluster;
     mod redis_files;
+    mod restored_revisions;
     mod scripts;
     mod signals;
     mod small_memory;

@@ -17,7 +17,7 @@ use clap::{ArgMatches, Command};
 use quorate_base::text::closest;
 use quorate_console::arguments::{self, asks_for_help, switch};
 use quorate_console::{Failure, did_you_mean, panic_hook, show, to_utf8};
-use quorate_migrate::{backup, export, import, import_config};
+use quorate_migrate::{archive, backup, export, import, import_config};
 use quorate_tools::{bench, demo, member, repl, status};
 
 const NOTES: &str = "\
@@ -43,7 +43,7 @@ share/doc/quorate of /usr or /usr/local.";
 type Subcommand = (fn() -> Command, fn(&ArgMatches) -> Result<ExitCode, Failure>);
 
 /// The subcommands, in the order of the help text.
-const SUBCOMMANDS: [Subcommand; 15] = [
+const SUBCOMMANDS: [Subcommand; 16] = [
     (demo::command, demo::run),
     (serve::command, serve::run),
     (bootstrap::command, bootstrap::run),
@@ -51,6 +51,7 @@ const SUBCOMMANDS: [Subcommand; 15] = [
     (status::command, status::run),
     (member::command, member::run),
     (backup::command, backup::run),
+    (archive::command, archive::run),
     (restore::command, restore::run),
     (import::command, import::run),
     (import_config::command, import_config::run),
@@ -92,7 +93,7 @@ fn run(mut words: Vec<OsString>) -> Result<ExitCode, Failure> {
         let texts = words.iter().cloned().map(to_utf8).collect::<Result<Vec<_>, _>>()?;
         match (name.as_str(), texts.as_slice()) {
             _ if asks_for_help(&texts) => return show(&help(&name, &texts)?),
-            ("help" | "--help" | "-h", [first, rest @ ..]) if first == "member" => {
+            ("help" | "--help" | "-h", [first, rest @ ..]) if first == "member" || first == "archive" => {
                 return show(&help(first, rest)?);
             }
             ("help" | "--help" | "-h", _) => return show(&help(texts.last().unwrap_or(&name), &[])?),

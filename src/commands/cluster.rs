@@ -95,8 +95,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
         => Run::Special(Special::RaftAdd);
     "raft.backup" -1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(N) with N keys for a new snapshot, O(1) for a chunk of it"
-        "Copies a snapshot of this node, including the users; see quorate backup."
-        syntax "[index [term offset]]"
+        "Copies a snapshot or the log of this node, including the users; see quorate backup."
+        syntax "[index [term offset] | ENTRIES index]"
         => Run::Special(Special::RaftBackup);
     "raft.members" 1 [ADMIN LOADING STALE] [ADMIN] Keys::None,
         "cluster" "1.0.0" "O(N) with N members"

@@ -40,6 +40,8 @@ pub enum BackupRequest {
     Find(Index),
     /// Read a chunk at this offset, from the snapshot whose last entry has this position.
     Read(Position, u64),
+    /// Read log entries from this index on, for an archive.
+    Entries(Index),
 }
 
 /// A snapshot that a client has read to its end.

@@ -15,6 +15,7 @@ use quorate_store::{BlockedId, ClusterVersion, Value};
 use quorate_wire::resp::errors::REMOVED;
 use smallvec::SmallVec;
 
+use super::archive::Archives;
 use super::backup::{
     Backups, {self},
 };
@@ -49,6 +50,7 @@ pub struct Group {
     /// When snapshots are taken.
     pub snapshots: SnapshotSchedule,
     pub(crate) backups: Backups,
+    archives: Archives,
     /// The output of the replica's last turn, until it is delivered.
     pub output: Output,
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
@@ -107,6 +109,7 @@ impl Group {
             silence: Silence::default(),
             snapshots,
             backups: Backups::default(),
+            archives: Archives::default(),
             output: Output::default(),
             has_flushed: false,
             has_new_requests: false,
@@ -366,7 +369,7 @@ impl Group {
             return self.pending.fail(number, REMOVED);
         }
         if let Some(request) = batch.backup {
-            return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max);
+            return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max, peers);
         }
         let Some(leader) = self.leader(now.monotonic, peers) else {
             return self.pending.enqueue(number, batch);
@@ -413,8 +416,22 @@ impl Group {
     }
 
     /// Handles a request of a client that copies a snapshot; see [`backup`].
-    fn back_up(&mut self, now: Instant, number: RequestNumber, request: BackupRequest, bytes_max: usize) {
+    fn back_up(
+        &mut self,
+        now: Instant,
+        number: RequestNumber,
+        request: BackupRequest,
+        bytes_max: usize,
+        peers: &Peers,
+    ) {
         let value = match request {
+            BackupRequest::Entries(first) => {
+                match self.archives.read(now, (number, first), peers.cluster(), &self.replica) {
+                    Ok(Some(value)) => value,
+                    Ok(None) => return,
+                    Err(error) => return self.pending.fail(number, error),
+                }
+            }
             BackupRequest::Read(last, offset) => {
                 match self.backups.read(now, number, (last, offset), bytes_max) {
                     Ok(()) => return,
@@ -492,6 +509,7 @@ impl Group {
         storage.snapshots.extend(self.output.snapshot_chunks.drain(..).map(SnapshotRequest::Store));
         storage.jobs.extend(self.output.jobs.drain(..).map(Job::from));
         storage.snapshots.append(&mut self.backups.requests);
+        storage.reads.extend(self.archives.requests.drain(..).map(|first| (self.id, first)));
         let mut next = self.snapshots.next(&mut self.replica);
         if let Some(SnapshotRequest::Finish { pinned }) = &mut next {
             // Backups in progress still read these snapshots, so they must not be deleted.
@@ -508,6 +526,11 @@ impl Group {
                 // These messages had to wait until the write was synced.
                 self.output.peers.extend(envelopes);
                 self.snapshots.log_written(written_bytes);
+            }
+            LogReport::Read(to, first, entries) if to == self.id => {
+                if let Some((number, value)) = self.archives.read_completed(first, entries, &self.replica) {
+                    self.pending.respond(now.monotonic, number, Response::Done(vec![value]));
+                }
             }
             LogReport::Read(to, first, entries) => self.replica.entries_loaded(now, to, first, entries),
             LogReport::DiskFull => self.set_disk_full(true),
@@ -529,7 +552,8 @@ impl Group {
     }
 
     /// Handles a report of the snapshot worker.
-    pub fn snapshot_report(&mut self, now: Now, report: SnapshotReport, storage: &mut StorageRequests) {
+    pub fn snapshot_report(&mut self, now: Now, mut report: SnapshotReport, storage: &mut StorageRequests) {
+        self.archives.keep_needed_entries(now.monotonic, self.is_disk_full, &mut report);
         if let SnapshotReport::ReadForBackup { request, bytes } = report {
             self.backups.read_completed(now.wall, RequestNumber(request), bytes.as_ref().map_or(0, Vec::len));
             let value =

@@ -4,6 +4,7 @@
 //! The group knows no protocol of clients. Those belong to the ports, which implement [`Port`], and see the
 //! group only through [`ClusterView`].
 
+mod archive;
 mod backup;
 mod blocking;
 mod buffers;

@@ -17,32 +17,56 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
 use quorate_base::time::{Instant, Span};
-use quorate_client::{AccessOptions, Client, Reply, default_addresses};
-use quorate_console::arguments::{self, operand, option, required};
+use quorate_client::{AccessOptions, Client, Reply, default_addresses, parse_addresses};
+use quorate_console::arguments::{self, operand, option, required, switch, value};
 use quorate_console::{Failure, show_bytes, show_progress, stdout_is_terminal};
 use quorate_net::Address;
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_wire::resp::errors::REMOVED;
 
+use crate::archive;
+
 const DESCRIPTION: &str = "\
 FILE is replaced when the backup is complete and verified. Until then, the data is in a file \
 FILE.NUMBER.unfinished, which remains if this command is killed. With - the backup goes to stdout. Clients \
 can read and write meanwhile. The backup contains all writes that were confirmed before it started. Any \
 node can be used; followers have less other work than the leader. To restore the backup, use 'quorate \
-restore'.";
+restore'.
+
+With --follow, FILE is a directory: an archive, from which the data of any time can be restored. The \
+command runs until it is ended, and continues the archive when it is started again. --connect can then have \
+several addresses, separated by commas; if a node fails, the next one is used.";
 
 const NOTES: &str = "\
 Exit codes: 0 success, 64 invalid arguments, 65 damaged data, 74 any other error";
 
 /// The command line.
 pub fn command() -> Command {
+    let keep = "with --follow: how far back a restore can go, such as 36h or 4weeks (default: 7days)";
     arguments::command("backup", "copy all data and users of a running cluster to a file")
         .before_help(DESCRIPTION)
         .arg(operand("file", "FILE", "the backup").required(true))
+        .arg(switch("follow", "copy all later writes, too"))
+        .arg(option("keep", "DURATION", keep).value_parser(retention).requires("follow"))
         .arg(node_option())
         .args(AccessOptions::arguments())
         .after_help(NOTES)
+}
+
+/// The default of `--keep`, in milliseconds.
+const KEEP_DEFAULT: u64 = 7 * 24 * 3_600_000;
+
+/// Parses `--keep`. Returns milliseconds.
+fn retention(text: &str) -> Result<u64, String> {
+    // Minutes instead of months would delete the archive.
+    let is_unclear =
+        text.split(|letter: char| !letter.is_alphabetic()).any(|unit| unit.eq_ignore_ascii_case("m"));
+    let duration =
+        humantime::parse_duration(&text.to_lowercase()).ok().filter(|it| it.as_secs() > 0 && !is_unclear);
+    duration
+        .and_then(|duration| u64::try_from(duration.as_millis()).ok())
+        .ok_or_else(|| format!("--keep is {text:?}, must be a duration such as 90min, 36h, 7days or 3months"))
 }
 
 /// The option `--connect` with one address.
@@ -63,7 +87,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The interval between two attempts of a request, and between two checks whether the node has completed its
 /// snapshot.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a request is repeated if it is rejected temporarily. An election usually takes less time.
 const RETRY_TIME_MAX: Span = Span::milliseconds(10_000);
@@ -74,6 +98,9 @@ const TEMPORARY_ERRORS: [&[u8]; 3] = [b"TRYAGAIN", b"CLUSTERDOWN", b"LOADING"];
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
+    if matches.get_flag("follow") {
+        return follow(&file, matches);
+    }
     let address = node_address(matches).map_err(|message| Failure::usage_of("backup", message))?;
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("backup", "a backup cannot be shown on a terminal"));
@@ -82,9 +109,9 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let connected = Client::connect(&address, &access, Some(TIMEOUT)).and_then(Download::begin);
     show_progress("");
     let download = connected.map_err(|error| Failure::io(format!("cannot back up {address}: {error}")))?;
-    let (index, bytes) = (download.last.0, download.bytes);
+    let (index, bytes) = (download.snapshot.index(), download.snapshot.bytes);
     let mut output = Output::create(&file).map_err(|error| cannot_write(&file, &error))?;
-    let copied = copy(Tee { input: download, output: &mut output, file: &file });
+    let copied = download.copy_to(&mut output, &file);
     let stored = copied.and_then(|()| output.complete().map_err(|error| cannot_write(&file, &error)));
     show_progress("");
     if let Err(Failure { code, message }) = stored {
@@ -93,6 +120,19 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     }
     eprintln!("backed up {address}: {bytes} bytes, verified, with all log entries up to {index}");
     Ok(ExitCode::SUCCESS)
+}
+
+/// `quorate backup --follow`, which only ends with an error.
+fn follow(directory: &str, matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let usage = |message| Failure::usage_of("backup", message);
+    if directory == STDOUT || Path::new(directory).is_file() {
+        return Err(usage(format!("--follow needs a directory, but {directory} is none")));
+    }
+    let text = matches.get_one::<String>("connect");
+    let addresses = text.map_or_else(default_addresses, |text| parse_addresses(text)).map_err(usage)?;
+    let access = AccessOptions::of(matches).read(&addresses)?;
+    let keep = value(matches, "keep").unwrap_or(KEEP_DEFAULT);
+    Err(archive::follow(Path::new(directory), keep, &addresses, access))
 }
 
 /// The name that stands for stdout.
@@ -113,13 +153,45 @@ fn copy(source: impl Read) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The last log entry that the leader has applied.
+pub(super) fn latest_index(client: &mut Client) -> io::Result<u64> {
+    let Reply::Integer(index) = request::<u64>(client, &[])? else { return Err(invalid_reply()) };
+    Ok(index.unsigned_abs())
+}
+
+/// A snapshot on a node.
+#[derive(Clone, Copy)]
+pub(super) struct Snapshot {
+    /// The index and the term of its last log entry.
+    last: (i64, i64),
+    bytes: i64,
+}
+
+impl Snapshot {
+    /// A snapshot that includes this index. `None`: the node is taking one.
+    pub(super) fn find(client: &mut Client, index: u64) -> io::Result<Option<Snapshot>> {
+        match request(client, &[index])? {
+            Reply::Nil => Ok(None),
+            Reply::Array(numbers) => match numbers[..] {
+                [Reply::Integer(index), Reply::Integer(term), Reply::Integer(bytes)] => {
+                    Ok(Some(Snapshot { last: (index, term), bytes }))
+                }
+                _ => Err(invalid_reply()),
+            },
+            _ => Err(invalid_reply()),
+        }
+    }
+
+    /// The last log entry that it includes.
+    pub(super) fn index(self) -> u64 {
+        self.last.0.unsigned_abs()
+    }
+}
+
 /// A snapshot that is being copied from a node.
 pub(super) struct Download {
     client: Client,
-    /// The index and the term of the last log entry in the snapshot.
-    last: (i64, i64),
-    /// The size of the snapshot.
-    bytes: i64,
+    snapshot: Snapshot,
     /// The offset of the next chunk.
     offset: usize,
     /// The last chunk that was received.
@@ -131,23 +203,23 @@ pub(super) struct Download {
 impl Download {
     /// Waits until the node has a snapshot that includes all writes confirmed so far.
     pub(super) fn begin(mut client: Client) -> io::Result<Download> {
-        // Without arguments, RAFT.BACKUP returns the index of the last log entry that the leader has applied.
-        let Reply::Integer(index) = request(&mut client, &[])? else { return Err(invalid_reply()) };
+        let index = latest_index(&mut client)?;
         loop {
-            match request(&mut client, &[index])? {
-                Reply::Nil => show_progress("the node is taking a snapshot"),
-                Reply::Array(numbers) => {
-                    let [Reply::Integer(index), Reply::Integer(term), Reply::Integer(bytes)] = numbers[..]
-                    else {
-                        return Err(invalid_reply());
-                    };
-                    let (last, offset, chunk, consumed) = ((index, term), 0, Vec::new(), 0);
-                    return Ok(Download { client, last, bytes, offset, chunk, consumed });
-                }
-                _ => return Err(invalid_reply()),
+            if let Some(snapshot) = Snapshot::find(&mut client, index)? {
+                return Ok(Download::new(client, snapshot));
             }
+            show_progress("the node is taking a snapshot");
             thread::sleep(RETRY_INTERVAL);
         }
+    }
+
+    pub(super) fn new(client: Client, snapshot: Snapshot) -> Download {
+        Download { client, snapshot, offset: 0, chunk: Vec::new(), consumed: 0 }
+    }
+
+    /// Writes the snapshot to an output with the name `file`, and verifies it on the way.
+    pub(super) fn copy_to(self, output: &mut Output, file: &str) -> Result<(), Failure> {
+        copy(Tee { input: self, output, file })
     }
 }
 
@@ -155,10 +227,11 @@ impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.consumed == self.chunk.len() {
             let offset = i64::try_from(self.offset).map_err(io::Error::other)?;
-            let reply = request(&mut self.client, &[self.last.0, self.last.1, offset])?;
+            let Snapshot { last: (index, term), bytes } = self.snapshot;
+            let reply = request(&mut self.client, &[index, term, offset])?;
             let Reply::Bulk(chunk) = reply else { return Err(invalid_reply()) };
             (self.offset, self.chunk, self.consumed) = (self.offset + chunk.len(), chunk, 0);
-            show_progress(&format!("{} of {} MB", self.offset / 1_000_000, self.bytes / 1_000_000));
+            show_progress(&format!("{} of {} MB", self.offset / 1_000_000, bytes / 1_000_000));
         }
         let count = buffer.len().min(self.chunk.len() - self.consumed);
         buffer[..count].copy_from_slice(&self.chunk[self.consumed..][..count]);
@@ -176,8 +249,8 @@ fn may_repeat(now: Instant, error: &[u8]) -> bool {
 }
 
 /// Sends `RAFT.BACKUP` with these arguments. Repeats it for some time if the node is busy or has no leader.
-fn request(client: &mut Client, arguments: &[i64]) -> io::Result<Reply> {
-    let words = std::iter::once("RAFT.BACKUP".to_owned()).chain(arguments.iter().map(i64::to_string));
+pub(super) fn request<A: ToString>(client: &mut Client, arguments: &[A]) -> io::Result<Reply> {
+    let words = std::iter::once("RAFT.BACKUP".to_owned()).chain(arguments.iter().map(A::to_string));
     let words: Vec<String> = words.collect();
     let clock = Clock::start();
     loop {
@@ -194,7 +267,7 @@ fn request(client: &mut Client, arguments: &[i64]) -> io::Result<Reply> {
     }
 }
 
-fn invalid_reply() -> io::Error {
+pub(super) fn invalid_reply() -> io::Error {
     io::Error::other("the reply of the node is invalid; does it have the same version as this program?")
 }
 
@@ -252,6 +325,11 @@ impl Output {
         }
     }
 
+    /// Makes the content durable, so that [`Output::complete`] takes little time.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        if let Output::File(file, ..) = self { file.sync_all() } else { Ok(()) }
+    }
+
     /// Makes the backup durable and gives it its name.
     pub(super) fn complete(&self) -> io::Result<()> {
         let Output::File(file, unfinished, path) = self else { return Ok(()) };
@@ -283,6 +361,16 @@ mod tests {
         assert!(!may_repeat(second(12), NO_LEADER.as_bytes()));
         assert!(!may_repeat(second(0), REMOVED.as_bytes()));
         assert!(!may_repeat(second(0), b"NOPERM this user has no permissions"));
+    }
+
+    #[test]
+    fn the_retention_time_needs_a_clear_unit() {
+        for text in ["2d", "2 Days", "48h", "1day 1440min"] {
+            assert_eq!(retention(text), Ok(2 * 24 * 3_600_000), "{text}");
+        }
+        for text in ["", "7", "0", "0s", "3m", "3M", "1h 3m", "-1d", "for ever"] {
+            assert!(retention(text).is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -3,21 +3,22 @@
 //! The keys come from a snapshot, like those of a backup, so the file contains the data at one point in time.
 //! Each block of the snapshot is converted when it arrives.
 
-use std::fs::File;
-use std::io::{BufReader, Read};
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
+use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_client::{AccessOptions, Client};
 use quorate_commands::visit;
 use quorate_console::arguments::{self, operand, option, required, value};
 use quorate_console::{EXIT_FAILED, Failure, show_progress, stdout_is_terminal};
 use quorate_rdb::FileWriter;
-use quorate_storage::snapshot::{SnapshotStream, StreamError};
-use quorate_store::KeyReader;
+use quorate_store::{KeyReader, Store};
 
+use super::archive;
 use super::backup::{Download, Output, STDOUT, TIMEOUT, cannot_write, node_address, node_option};
 use super::import::Report;
+use super::snapshot::Backup;
 
 const DESCRIPTION: &str = "\
 The file contains all databases and functions of a running cluster at one point in time, or those of a \
@@ -26,20 +27,21 @@ its directory, and without append-only files. FILE is replaced when the export i
 file goes to stdout.";
 
 const NOTES: &str = "\
-Exit codes: 0 success, 1 some keys could not be exported, 64 invalid arguments, 65 damaged data, 74 any \
-other error";
+Exit codes: 0 success, 1 some keys could not be exported, or the archive lacks the requested time, \
+64 invalid arguments, 65 damaged data, 74 any other error";
 
 /// The command line.
 pub fn command() -> Command {
     let redis = "the version of Redis that loads the file. Hashes with fields that expire need 7.4";
     let valkey = "the version of Valkey that loads the file. Hashes with fields that expire need 9.0";
-    let backup = "export this file of 'quorate backup' instead of a running cluster";
+    let backup = "export this file or archive of 'quorate backup' instead of a running cluster";
     arguments::command("export", "write all keys to an RDB file that Redis or Valkey loads")
         .before_help(DESCRIPTION)
         .arg(operand("file", "FILE", "the RDB file").required(true))
         .arg(option("redis", "VERSION", redis).value_parser(format_version).default_value("7.0"))
         .arg(option("valkey", "VERSION", valkey).value_parser(valkey_format_version).conflicts_with("redis"))
         .arg(option("backup", "FILE", backup).conflicts_with("connect"))
+        .args(archive::point_options().map(|option| option.requires("backup").conflicts_with("connect")))
         .arg(node_option())
         .args(AccessOptions::arguments())
         .after_help(NOTES)
@@ -80,11 +82,16 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("export", "an RDB file cannot be shown on a terminal"));
     }
-    let (name, source): (String, Box<dyn Read>) = match value::<String>(matches, "backup") {
+    let (name, blocks): (String, Blocks) = match value::<String>(matches, "backup") {
         Some(path) => {
-            let opened =
-                File::open(&path).map_err(|error| Failure::io(format!("cannot read {path}: {error}")));
-            (path, Box::new(BufReader::new(opened?)))
+            let blocks = match archive::load(Path::new(&path), matches, "export")? {
+                Some(state) => {
+                    eprintln!("{}", state.describe());
+                    blocks_of_store(state.store)
+                }
+                None => blocks_of_backup(Backup::open(Path::new(&path))?),
+            };
+            (path, blocks)
         }
         None => {
             let usage = |message| Failure::usage_of("export", message);
@@ -93,12 +100,12 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             let download = Client::connect(&address, &access, Some(TIMEOUT)).and_then(Download::begin);
             let download = download.map_err(|error| Failure::io(format!("cannot export {address}: {error}")));
             show_progress("");
-            (address.to_string(), Box::new(download?))
+            (address.to_string(), blocks_of_backup(Backup::new(download?, "the snapshot".to_owned())?))
         }
     };
     let mut output = Output::create(&file).map_err(|error| cannot_write(&file, &error))?;
     let written =
-        convert(source, version, |bytes| output.write(bytes).map_err(|error| cannot_write(&file, &error)));
+        convert(blocks, version, |bytes| output.write(bytes).map_err(|error| cannot_write(&file, &error)));
     let report = written.and_then(|report| {
         output.complete().map_err(|error| cannot_write(&file, &error))?;
         Ok(report)
@@ -112,23 +119,28 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     Ok(if report.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 
+/// Writes the next block of a snapshot to its argument. Returns `false` at the end.
+type Blocks = Box<dyn FnMut(&mut Vec<u8>) -> Result<bool, Failure>>;
+
+fn blocks_of_backup(mut backup: Backup) -> Blocks {
+    Box::new(move |block| backup.next_block(block))
+}
+
+fn blocks_of_store(mut store: Store) -> Blocks {
+    store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
+    Box::new(move |block| Ok(store.next_snapshot_block().map(|next| *block = next).is_some()))
+}
+
 /// Converts a snapshot to an RDB file, and passes the file to `write` in chunks. `version` is that of the RDB
 /// format.
 fn convert(
-    source: impl Read,
+    mut next_block: Blocks,
     version: u16,
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<Report, Failure> {
-    let failure = |error: StreamError| match error {
-        StreamError::Failed(error) => Failure::io(error.to_string()),
-        other => Failure::damaged(format!("the data is {other}")),
-    };
-    let mut stream = SnapshotStream::open(source).map_err(failure)?;
     let (mut reader, mut writer, mut block) = (KeyReader::default(), FileWriter::new(version), Vec::new());
     let mut report = Report::default();
-    // The first block contains the members of the cluster.
-    stream.next_block(&mut block).map_err(failure)?;
-    while stream.next_block(&mut block).map_err(failure)? {
+    while next_block(&mut block)? {
         let read = reader.read(&block, |database, keys, key, entry| {
             let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
             let (database, name) = (database.number(), key.as_bytes());

@@ -1,8 +1,11 @@
-//! Moves data in and out: backups, imports from Redis and Valkey, and exports to them.
+//! Moves data in and out: backups, archives, imports from Redis, Valkey and etcd, and exports to Redis.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 
+pub mod archive;
 pub mod backup;
+pub mod etcd_file;
 pub mod export;
 pub mod import;
 pub mod import_config;
+pub mod snapshot;

@@ -38,6 +38,7 @@ mod key;
 mod keyspace;
 mod messages;
 mod object;
+mod restored;
 mod script_calls;
 pub mod scripts;
 mod session;

@@ -8,6 +8,8 @@ import contextlib
 import json
 import os
 import re
+import shutil
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable
@@ -15,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from bench.systems.process import ServerProcess, StartFailed, wait_until
 from cluster.ports import HOST
-from developer import interruption
+from developer import build, interruption
 
 from bench import usage
 
@@ -29,9 +31,44 @@ NAME = "control-plane"
 POD_COUNT = 300
 OBJECTS = Objects("ConfigMap", 30_000, 3_700)
 WRITERS = 8
+LOST_COUNT = 500
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 PATIENCE = 1_800.0
 OPTIONS = ["--etcd-compaction-interval=30s"]
+
+
+class RestorableNodes(TlsNodes):
+    """Three nodes that can be replaced by a new cluster with the same addresses."""
+
+    is_restored = False
+
+    def command(self, name: str) -> list[str]:
+        words = super().command(name)
+        return ["--join" if word == "--bootstrap" and self.is_restored else word for word in words]
+
+    def _run(self, *words: str) -> None:
+        done = subprocess.run([build.BINARY, *words], check=False, capture_output=True, text=True)
+        expect(f"the exit code of {words}: {done.stderr}", done.returncode, 0)
+
+    def _run_on_first(self, *words: str) -> None:
+        self._run(*words, "--connect", f"tcp:{HOST}:{self.sentinel_ports()[0]}")
+
+    def back_up(self) -> None:
+        self._run_on_first("backup", os.path.join(self.data, "backup"))
+
+    def restore(self) -> None:
+        """Replaces the data of all nodes by that of the backup."""
+        for name in self.names():
+            self.kill(name)
+            shutil.rmtree(os.path.join(self.data, name))
+        self._run("restore", os.path.join(self.data, "backup"),
+                  "--data", os.path.join(self.data, self.names()[0]))
+        self.is_restored = True
+        for name in self.names():
+            self.start(name)
+        wait_until(lambda: self.leader() is not None, list(self._running.values()), PATIENCE)
+        for peer in self._peers[1:]:
+            self._run_on_first("member", "add", *peer.split("="))
 
 
 def start_component(program: str, nodes: TlsNodes, apiserver: Apiserver,
@@ -56,7 +93,7 @@ class ControlPlane:
     """The running programs, and the steps of the test."""
 
     def __init__(self, program: str, folder: str, stack: contextlib.ExitStack):
-        self.nodes = nodes = TlsNodes(folder)
+        self.nodes = nodes = RestorableNodes(folder)
         stack.enter_context(nodes)
         nodes.start_all()
         self.apiservers = [stack.enter_context(Apiserver(program, nodes, folder, *OPTIONS))
@@ -176,6 +213,28 @@ class ControlPlane:
         expect("the number of objects", self.check_caches(), OBJECTS.count - 1)
         return f"{self.describe_memory()}; {self.informer.new_lists} watches could not continue"
 
+    def restore(self) -> str:
+        """No program of Kubernetes is restarted, and neither is the informer."""
+        path = OBJECTS.path()
+        self.nodes.back_up()
+        expected = self.api.versions(path)[0]
+        for number in range(LOST_COUNT):
+            self.api.create(path, OBJECTS.body(f"object-lost-{number}"))
+        self.api.call("PUT", f"{path}/object-2", OBJECTS.body("object-2"))
+        self.api.call("DELETE", f"{path}/object-3")
+        self.api.call("PATCH", f"{DEPLOYMENTS}/web", {"spec": {"replicas": POD_COUNT - 10}})
+        self.await_pods(POD_COUNT - 10, "web:1")
+        expect("the number of objects", self.check_caches(), OBJECTS.count - 2 + LOST_COUNT)
+        self.nodes.restore()
+        began = time.monotonic()
+        new = self.api.call("POST", path, OBJECTS.body("object-new"))
+        expected["object-new"] = new["metadata"]["resourceVersion"]
+        self.await_true("the informer has the backup", lambda: self.informer.cache == expected)
+        seconds = time.monotonic() - began
+        expect("the number of objects", self.check_caches(), OBJECTS.count)
+        self.await_pods(POD_COUNT, "web:1")
+        return f"the informer was right after {seconds:.0f} s"
+
     def replace_pods(self) -> str:
         template = {"spec": {"containers": [{"name": "web", "image": "web:2"}]}}
         started = self.kubelets.started
@@ -193,6 +252,7 @@ STEPS: dict[str, Callable[[ControlPlane], str]] = {
     f"creates {OBJECTS.count} objects during failovers": ControlPlane.create_objects,
     "compacts the history": ControlPlane.compact,
     "restarts all nodes and a kube-apiserver": ControlPlane.restart,
+    "restores a backup": ControlPlane.restore,
     "replaces the pods during a failover": ControlPlane.replace_pods,
 }
 

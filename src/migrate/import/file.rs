@@ -55,6 +55,9 @@ const COMPRESSED: [(&[u8], &str); 5] = [
 /// Bytes with which a backup of quorate begins.
 const BACKUP: &[u8] = b"quorsnp";
 
+/// Bytes at offset 16 of a snapshot of etcd.
+const ETCD: &[u8] = &[0xED, 0xDA, 0x0C, 0xED];
+
 /// Whether `quorate restore` reads this as a backup of quorate, not as a file of Redis. True also for a pipe
 /// and for a path that does not exist, such as `-` for stdin.
 pub(super) fn is_backup(path: &Path) -> bool {
@@ -101,6 +104,7 @@ impl Files {
             ([], _) => "is empty".to_owned(),
             ([b'V', b'C', b'S', ..], _) => "was compressed by Valkey; save it without compression".to_owned(),
             _ if start.starts_with(BACKUP) => "is a backup of quorate; use 'quorate restore'".to_owned(),
+            _ if start.get(16..20) == Some(ETCD) => "is a file of etcd; use 'quorate restore'".to_owned(),
             _ => "is not a file of Redis, Valkey or quorate".to_owned(),
         };
         Err(Failure::damaged(format!("{} {problem}", path.display())))

@@ -74,7 +74,7 @@ impl Report {
     }
 
     /// Adds something that was not copied and is no key.
-    pub(super) fn omit(&mut self, what: &str) {
+    pub(crate) fn omit(&mut self, what: &str) {
         let what = if self.omitted.len() < NAMES_MAX { what } else { "more than is listed here" };
         self.omitted.insert(what.chars().take(REASON_LENGTH_MAX).collect());
     }

@@ -114,15 +114,20 @@ fn invalid_id(text: &str) -> String {
 /// The error reply if they are not valid.
 pub(super) fn parse_backup(request: Request<'_>) -> Result<Option<BackupRequest>, String> {
     let number = |word: &[u8]| parse_i64(word).and_then(|number| u64::try_from(number).ok());
-    let numbers: Option<Vec<u64>> = request.iter().skip(1).map(number).collect();
+    let wants_entries = request.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"entries"));
+    let numbers: Option<Vec<u64>> = request.iter().skip(1 + usize::from(wants_entries)).map(number).collect();
+    let syntax_error =
+        || Err("ERR syntax error: RAFT.BACKUP [index [term offset] | ENTRIES index]".to_owned());
     match numbers.as_deref() {
+        Some([index]) if wants_entries => Ok(Some(BackupRequest::Entries(Index(*index)))),
+        _ if wants_entries => syntax_error(),
         Some([]) => Ok(None),
         Some([index]) => Ok(Some(BackupRequest::Find(Index(*index)))),
         Some([index, term, offset]) => {
             let last = Position { index: Index(*index), term: Term(*term) };
             Ok(Some(BackupRequest::Read(last, *offset)))
         }
-        _ => Err("ERR syntax error: RAFT.BACKUP [index [term offset]]".to_owned()),
+        _ => syntax_error(),
     }
 }
 

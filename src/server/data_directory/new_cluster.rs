@@ -9,27 +9,35 @@ use std::path::Path;
 
 use quorate_base::codec;
 use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_console::{Failure, lock_failure, ownership, shell_word};
 use quorate_raft::{Index, Membership, NodeId, Position};
-use quorate_runtime::arbitrary_seed;
+use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{NodeFiles, NodeIdentity};
 use quorate_storage::snapshot::Snapshots;
 use quorate_storage::wal;
+use quorate_store::Store;
 
 use crate::data_directory::{SNAPSHOT_DIRECTORY, format, snapshot_failure};
 
-/// Creates the directory `data` for node `id`, with a snapshot of all log entries up to `last`. Each call of
-/// `next_block` writes the next block of the snapshot to its argument, and returns `false` after the last
-/// one.
+/// Clocks of different machines may differ by this much without a warning.
+const CLOCK_ERROR_MILLISECONDS_MAX: u64 = 60_000;
+
+/// Creates the directory `data` for node `id`. `store` is the result of all log entries up to `last`. Its
+/// revisions are raised above those of the old cluster.
 ///
 /// If this fails, the directory is not formatted, and no node can start with it.
-pub fn create(
-    data: &Path,
-    id: NodeId,
-    last: Position,
-    mut next_block: impl FnMut(&mut Vec<u8>) -> Result<bool, Failure>,
-) -> Result<(), Failure> {
+pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Result<(), Failure> {
+    let (now, written) = (Clock::start().present().wall, store.wall_offset().wall(store.clock()));
+    if now.0 + CLOCK_ERROR_MILLISECONDS_MAX < written.0 {
+        let written = quorate_runtime::utc(written);
+        eprintln!(
+            "WARNING: the clock of this machine is behind the last write, at {written}. Revisions may be \
+             lower than those of a cluster that was restored before."
+        );
+    }
+    store.raise_revisions(now);
     let identity = wal::Identity {
         cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&arbitrary_seed().to_le_bytes())),
         node: id,
@@ -49,8 +57,8 @@ pub fn create(
     let added_at = last.index.max(Index(1));
     let membership = codec::encode(&Membership::of_single_voter(id, added_at));
     snapshots.begin(last, &membership).map_err(|error| snapshot_failure(&error))?;
-    let mut block = Vec::new();
-    while next_block(&mut block)? {
+    store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
+    while let Some(block) = store.next_snapshot_block() {
         snapshots.append_block(&block).map_err(|error| snapshot_failure(&error))?;
     }
     snapshots.finish(&[]).map_err(|error| snapshot_failure(&error))?;

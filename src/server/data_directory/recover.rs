@@ -16,7 +16,6 @@ use std::fs::{
 use std::io::{self};
 use std::path::{Path, PathBuf};
 
-use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_console::{Failure, lock_failure, ownership};
 use quorate_node::recovery::Storage;
 use quorate_raft::{Membership, NodeId};
@@ -86,13 +85,7 @@ fn prepare(
     }
     let recovery = data.join(RECOVERY);
     let created = clean(data).and_then(|_| {
-        let (last, mut store) = (storage.recovered.start, storage.store);
-        store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
-        new_cluster::create(&recovery.join(NEW), node.identity.node, last, |block| {
-            let Some(next_block) = store.next_snapshot_block() else { return Ok(false) };
-            *block = next_block;
-            Ok(true)
-        })
+        new_cluster::create(&recovery.join(NEW), node.identity.node, storage.recovered.start, storage.store)
     });
     if let Err(Failure { code, message }) = created {
         // The next attempt removes what could not be removed now.

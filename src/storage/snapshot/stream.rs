@@ -11,6 +11,7 @@ use std::io::{
     ErrorKind, Read, {self},
 };
 
+use quorate_base::identity::ClusterId;
 use quorate_base::limits::SNAPSHOT_BLOCK_BYTES_MAX;
 use quorate_raft::Position;
 
@@ -22,7 +23,7 @@ use super::file::{
 #[derive(Debug)]
 pub struct SnapshotStream<R> {
     input: R,
-    last: Position,
+    header: Header,
     chain: Chain,
     /// The number of bytes read.
     offset: u64,
@@ -62,12 +63,17 @@ impl<R: Read> SnapshotStream<R> {
             return Err(StreamError::Newer { version });
         }
         let (chain, offset) = (Chain::after_header(&header), HEADER_BYTES as u64);
-        Ok(SnapshotStream { input, last: found.last, chain, offset })
+        Ok(SnapshotStream { input, header: found, chain, offset })
     }
 
     /// The last log entry that the snapshot includes.
     pub fn last(&self) -> Position {
-        self.last
+        self.header.last
+    }
+
+    /// The cluster that the snapshot belongs to.
+    pub fn cluster(&self) -> ClusterId {
+        self.header.cluster
     }
 
     /// The number of bytes read.

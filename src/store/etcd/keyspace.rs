@@ -4,10 +4,11 @@ use std::any::Any;
 
 use quorate_base::codec;
 
-use super::snapshot::EtcdSnapshot;
-use super::{EtcdKeys, LeaseId};
+use super::snapshot::{EtcdSnapshot, Part};
+use super::{EtcdKeys, KeyVersion, LeaseId};
 use crate::entry::Entry;
 use crate::extension::{Extension, ExtensionSnapshot};
+use crate::restored::RESTORED_MIN;
 use crate::table::Table;
 use crate::{Bytes, ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Store};
 
@@ -95,8 +96,27 @@ impl Keyspace {
     pub fn enable_etcd(&mut self) {
         if self.extension.is_none() {
             let strings = self.entries.iter().filter(|(_, entry)| string(Some(entry)).is_some());
-            self.extension = Some(Box::new(EtcdKeys::new(strings.map(|(key, _)| key.as_bytes()))));
+            let mut etcd = EtcdKeys::new(strings.map(|(key, _)| key.as_bytes()));
+            // The data can be from a backup that is older than the first use of the API in its cluster.
+            if self.version() >= ClusterVersion::V6 && self.revision().0 >= RESTORED_MIN {
+                etcd.continue_at(self.revision().0);
+            }
+            self.extension = Some(Box::new(etcd));
         }
+    }
+
+    /// Like [`Keyspace::enable_etcd`], with the metadata of another server. `keys` must be all keys of this
+    /// database. `leases`: each with its duration in seconds, which begins now.
+    pub fn adopt_etcd(
+        &mut self,
+        revision: u64,
+        keys: Vec<(Bytes, KeyVersion)>,
+        leases: impl IntoIterator<Item = (LeaseId, u64)>,
+    ) {
+        let mut etcd = EtcdKeys::with_revision(revision);
+        leases.into_iter().for_each(|(id, seconds)| etcd.renew_lease(id, seconds, self.clock()));
+        etcd.restore(Part::Keys(keys)).expect("keys are valid at any position");
+        self.extension = Some(Box::new(etcd));
     }
 
     /// Adds the changes since the previous call of this function to the history for the etcd API. From now

@@ -188,6 +188,12 @@ impl EtcdKeys {
         }
     }
 
+    /// Continues at a higher revision, without a history.
+    pub(super) fn continue_at(&mut self, revision: u64) {
+        (self.revision, self.history) = (revision, History::default());
+        self.history.set_compacted(revision);
+    }
+
     /// The revision of the store, which includes the changes that the command in progress has made.
     pub fn revision(&self) -> u64 {
         self.revision + u64::from(self.has_changes)

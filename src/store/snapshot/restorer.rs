@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use quorate_base::codec::DecodeError;
+use quorate_base::time::WallClock;
 
 use super::block::{Content, DecodedPiece, Header, Reader};
 use crate::blocked::BlockedClients;
@@ -42,6 +43,11 @@ impl Restorer {
     /// The version of the cluster. A build that does not support it may be unable to decode the other blocks.
     pub fn version(&self) -> ClusterVersion {
         self.version
+    }
+
+    /// The wall-clock time of the last log entry in the snapshot, after its header was added.
+    pub fn time(&self) -> Option<WallClock> {
+        self.header.map(|header| header.wall_offset.wall(header.clock))
     }
 
     /// Adds the next block.

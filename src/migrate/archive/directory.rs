@@ -1,0 +1,102 @@
+//! The files in the directory of an archive.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use quorate_base::identity::ClusterId;
+use quorate_base::time::WallClock;
+use quorate_console::Failure;
+
+use super::format::FileHeader;
+use crate::snapshot::{Backup, cannot_read};
+
+/// The extension of a base backup. Its name is the index of the last entry that it includes.
+const BASE: &str = "backup";
+
+/// The extension of a file with log entries. Its name is the index of its first entry.
+const ENTRIES: &str = "entries";
+
+/// The files that an archive had when its directory was read.
+#[derive(Clone, Debug)]
+pub(super) struct Archive {
+    pub(super) path: PathBuf,
+    /// The indexes of the base backups, in ascending order.
+    pub(super) bases: Vec<u64>,
+    /// The first indexes of the files with entries, in ascending order.
+    pub(super) logs: Vec<u64>,
+    /// Files of which the writing was not completed.
+    pub(super) unfinished: Vec<PathBuf>,
+}
+
+impl Archive {
+    /// Reads a directory, which may have no files of an archive.
+    pub(super) fn read(path: &Path) -> Result<Archive, Failure> {
+        let mut archive =
+            Archive { path: path.to_owned(), bases: Vec::new(), logs: Vec::new(), unfinished: Vec::new() };
+        let failure = |error| cannot_read(path.display(), &error);
+        for file in fs::read_dir(path).map_err(failure)? {
+            let name = file.map_err(failure)?.file_name();
+            let parts: Vec<&str> = name.to_str().unwrap_or_default().split('.').collect();
+            let index = parts[0].parse::<i64>().ok().and_then(|index| u64::try_from(index).ok());
+            let Some(index @ 1..) = index.filter(|index| format!("{index:020}") == parts[0]) else {
+                continue;
+            };
+            match parts[1..] {
+                [BASE] => archive.bases.push(index),
+                [ENTRIES] => archive.logs.push(index),
+                [BASE | ENTRIES, _, "unfinished"] => archive.unfinished.push(path.join(&name)),
+                _ => {}
+            }
+        }
+        archive.bases.sort_unstable();
+        archive.logs.sort_unstable();
+        Ok(archive)
+    }
+
+    /// Reads a directory that must be an archive. `command` is the subcommand of the program, for the error.
+    pub(super) fn open(path: &Path, command: &str) -> Result<Archive, Failure> {
+        let archive = if path.is_file() { None } else { Some(Archive::read(path)?) };
+        archive.filter(|archive| !archive.is_empty()).ok_or_else(|| {
+            let message = format!("{} is not a directory of 'quorate backup --follow'", path.display());
+            Failure::usage_of(command, message)
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bases.is_empty() && self.logs.is_empty()
+    }
+
+    pub(super) fn base_path(&self, index: u64) -> PathBuf {
+        self.path.join(format!("{index:020}.{BASE}"))
+    }
+
+    pub(super) fn log_path(&self, first: u64) -> PathBuf {
+        self.path.join(format!("{first:020}.{ENTRIES}"))
+    }
+
+    /// Opens a base backup.
+    pub(super) fn base(&self, index: u64) -> Result<Backup, Failure> {
+        let path = self.base_path(index);
+        let backup = Backup::open(&path)?;
+        if backup.last().index.0 != index {
+            return Err(Failure::damaged(format!("{} was renamed: it has another position", path.display())));
+        }
+        Ok(backup)
+    }
+
+    /// The time of the last entry that a base backup includes.
+    pub(super) fn base_time(&self, index: u64) -> Result<WallClock, Failure> {
+        self.base(index)?.read_time()
+    }
+
+    /// The header of a file with entries, if it can be read.
+    pub(super) fn log_header(&self, first: u64) -> Option<FileHeader> {
+        FileHeader::read(&mut File::open(self.log_path(first)).ok()?).ok()
+    }
+
+    /// The cluster that the newest readable base backup belongs to, or else the newest entries.
+    pub(super) fn cluster(&self) -> Option<ClusterId> {
+        let of_base = self.bases.iter().rev().find_map(|index| Some(self.base(*index).ok()?.cluster()));
+        of_base.or_else(|| self.logs.iter().rev().find_map(|first| Some(self.log_header(*first)?.cluster)))
+    }
+}

@@ -1,0 +1,254 @@
+//! `quorate backup --follow`: copies the log of a cluster to an archive, until the process is ended.
+//!
+//! Committed entries are the same on all nodes, so any node can continue where another one has stopped. A
+//! second thread copies base backups, because the nodes would delete entries during a long copy.
+
+use std::io;
+use std::path::Path;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use log::{LevelFilter, info, warn};
+use quorate_base::identity::ClusterId;
+use quorate_base::time::{Instant, Span};
+use quorate_client::{Access, Client};
+use quorate_console::{Failure, start_log};
+use quorate_net::Address;
+use quorate_runtime::Clock;
+
+use super::records::Problem;
+use super::source::{self, Entries};
+use super::writer::Writer;
+use crate::backup::{Output, TIMEOUT, latest_index};
+
+/// How often new entries are requested and synced.
+const POLL_INTERVAL: Span = Span::milliseconds(200);
+
+/// How often an archive without new entries records that it is still complete, in milliseconds.
+const IDLE_RECORD_INTERVAL: u64 = 5_000;
+
+/// A node that does not deliver a committed entry for this time is replaced by the next one.
+const STALL_MAX: Span = Span::milliseconds(10_000);
+
+/// The pause after all nodes have failed.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause after a base backup has failed. It doubles with each further failure.
+const BASE_RETRY_MIN: Span = Span::milliseconds(1_000);
+const BASE_RETRY_MAX: Span = Span::milliseconds(300_000);
+
+/// Why no more entries are copied from a node.
+enum Stop {
+    /// The archive cannot be written.
+    Fatal(Failure),
+    /// The node has deleted the next entry.
+    Deleted,
+    /// The node cannot be used until an administrator changes something.
+    Refused(String),
+    /// The node cannot be used at the moment.
+    Unavailable(String),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop::Fatal(failure)
+    }
+}
+
+impl From<io::Error> for Stop {
+    fn from(error: io::Error) -> Stop {
+        let text = error.to_string();
+        let is_denied = ["NOAUTH", "NOPERM", "WRONGPASS", "DENIED"].iter().any(|code| text.starts_with(code));
+        match is_denied || error.kind() == io::ErrorKind::Unsupported {
+            true => Stop::Refused(text),
+            false => Stop::Unavailable(text),
+        }
+    }
+}
+
+/// The base backup that is not in the archive yet.
+enum NextBase {
+    /// None is started before this time.
+    Idle(Instant),
+    Copying(JoinHandle<Result<(u64, Output), Failure>>),
+    /// It waits for the entries up to its index, so that the archive never seems to have a gap.
+    Copied(u64, Output),
+}
+
+struct Follower {
+    writer: Writer,
+    access: Access,
+    clock: Clock,
+    base: NextBase,
+    base_retry: Span,
+    /// The latest value of `Record::complete_until` in the archive.
+    complete_until: u64,
+    /// Whether the present node has replied to a request for the next entry.
+    has_progress: bool,
+}
+
+/// Runs until the archive cannot be continued. `keep` is the retention time in milliseconds.
+pub(crate) fn follow(path: &Path, keep: u64, addresses: &[Address], access: Access) -> Failure {
+    let writer = match start_log("backup", LevelFilter::Info).and_then(|()| Writer::open(path, keep)) {
+        Ok(writer) => writer,
+        Err(failure) => return failure,
+    };
+    let (clock, base, base_retry) = (Clock::start(), NextBase::Idle(Instant(0)), BASE_RETRY_MIN);
+    let mut follower =
+        Follower { writer, access, clock, base, base_retry, complete_until: 0, has_progress: false };
+    // Why each node has failed since the last progress, and what was logged about it.
+    let (mut stops, mut logged) = (Vec::new(), Vec::new());
+    let (mut has_worked, mut accepts_gap) = (false, false);
+    for address in addresses.iter().cycle() {
+        let Err(stop) = follower.copy_from(address, accepts_gap);
+        if let Err(failure) = follower.writer.sync() {
+            return failure;
+        }
+        if std::mem::take(&mut follower.has_progress) {
+            (stops, logged, has_worked, accepts_gap) = (Vec::new(), Vec::new(), true, false);
+        }
+        let message = match stop {
+            Stop::Fatal(failure) => return failure,
+            Stop::Deleted => format!("{address}: the node no longer has the next entry"),
+            Stop::Refused(ref text) | Stop::Unavailable(ref text) => format!("{address}: {text}"),
+        };
+        if !logged.contains(&message) && logged.len() < 4 * addresses.len() {
+            warn!("cannot archive from {message}");
+            logged.push(message);
+        }
+        stops.push(stop);
+        if stops.len() == addresses.len() {
+            accepts_gap = stops.iter().any(|stop| matches!(stop, Stop::Deleted));
+            // A mistake in the addresses or the password must not remain unnoticed.
+            let is_new = !has_worked && follower.writer.next.is_none();
+            if is_new || stops.iter().all(|stop| matches!(stop, Stop::Refused(_))) {
+                return Failure::io(format!("cannot archive from {}", logged.join("; ")));
+            }
+            stops.clear();
+            thread::sleep(if accepts_gap { Duration::ZERO } else { RECONNECT_INTERVAL });
+        }
+    }
+    unreachable!("there is at least one address")
+}
+
+impl Follower {
+    /// Copies entries from a node until something fails. `accepts_gap`: no node has the next entry.
+    fn copy_from(&mut self, address: &Address, accepts_gap: bool) -> Result<std::convert::Infallible, Stop> {
+        self.writer.delete_old_files(self.clock.present().wall)?;
+        let mut client = Client::connect(address, &self.access, Some(TIMEOUT))?;
+        let mut goal = self.next_goal(&mut client)?;
+        self.begin(&mut client, goal.0, accepts_gap)?;
+        let (mut progress_at, mut sync_at) = (self.clock.now(), self.clock.now());
+        loop {
+            let next = self.writer.next.expect("the archive has begun");
+            let Entries { applied, mut record, .. } =
+                source::entries(&mut client, next.first)?.ok_or(Stop::Deleted)?;
+            if !std::mem::replace(&mut self.has_progress, true) {
+                info!("archiving from {address}, from position {} on", next.first);
+            }
+            let (now, is_goal_reached) = (self.clock.now(), record.end() > goal.0);
+            if record.count > 0 || is_goal_reached {
+                progress_at = now;
+            } else if now >= progress_at + STALL_MAX {
+                return Err(Stop::Unavailable("the node does not get the latest entries".to_owned()));
+            }
+            let complete_until = if is_goal_reached { goal.1 } else { self.complete_until };
+            if record.count > 0 || complete_until.abs_diff(self.complete_until) >= IDLE_RECORD_INTERVAL {
+                (record.complete_until, self.complete_until) = (complete_until, complete_until);
+                self.writer.append(&record)?;
+            }
+            let has_all = record.end() > applied;
+            if has_all || now >= sync_at {
+                sync_at = now + POLL_INTERVAL;
+                self.writer.sync()?;
+                self.maintain(address, next.cluster)?;
+            }
+            if has_all {
+                thread::sleep(self.clock.until(sync_at));
+            }
+            if is_goal_reached && has_all {
+                goal = self.next_goal(&mut client)?;
+            }
+        }
+    }
+
+    /// An index and a time: the entries up to the index contain all writes that were acknowledged before it.
+    fn next_goal(&self, client: &mut Client) -> io::Result<(u64, u64)> {
+        let time = self.clock.present().wall.0;
+        Ok((latest_index(client)?, time))
+    }
+
+    /// Checks that the node can continue the archive. A new archive, or one with a gap, continues after a
+    /// snapshot of the node. `latest` is the last entry that the leader has applied.
+    fn begin(&mut self, client: &mut Client, latest: u64, accepts_gap: bool) -> Result<(), Stop> {
+        let cluster = source::cluster(client)?;
+        let included = match self.writer.next {
+            None => latest,
+            Some(next) if next.cluster != cluster => {
+                let text = "the archive belongs to another cluster. After a restore, use a new directory";
+                return Err(Stop::Refused(text.to_owned()));
+            }
+            Some(next) if accepts_gap && source::entries(client, next.first)?.is_none() => next.first,
+            Some(_) => return Ok(()),
+        };
+        let index = source::await_snapshot(client, included)?.index();
+        if self.writer.next.is_some() {
+            warn!(
+                "{}: the nodes have deleted them. Continuing with a base backup",
+                Problem::gap(included, index + 1)
+            );
+        }
+        Ok(self.writer.continue_after(cluster, index)?)
+    }
+
+    /// Starts or completes a base backup, and deletes old files.
+    fn maintain(&mut self, address: &Address, cluster: ClusterId) -> Result<(), Failure> {
+        let now = self.clock.present();
+        self.base = match std::mem::replace(&mut self.base, NextBase::Idle(now.monotonic)) {
+            NextBase::Idle(start) => {
+                match self.writer.due_base(now.wall).filter(|_| now.monotonic >= start) {
+                    Some(index) => NextBase::Copying(self.start_base(address, cluster, index)),
+                    None => NextBase::Idle(start),
+                }
+            }
+            NextBase::Copying(thread) if thread.is_finished() => match thread.join().expect("a panic aborts")
+            {
+                Ok((index, output)) => NextBase::Copied(index, output),
+                Err(failure) => {
+                    warn!("a base backup has failed, and will be repeated: {}", failure.message);
+                    let pause = self.base_retry;
+                    self.base_retry = pause.times(2).min(BASE_RETRY_MAX);
+                    NextBase::Idle(now.monotonic + pause)
+                }
+            },
+            other => other,
+        };
+        if let NextBase::Copied(index, output) = &self.base
+            && self.writer.next.is_some_and(|next| next.first > *index)
+        {
+            self.writer.add_base(*index, output)?;
+            (self.base, self.base_retry) = (NextBase::Idle(now.monotonic), BASE_RETRY_MIN);
+        }
+        self.writer.delete_old_files(now.wall)
+    }
+
+    /// Starts to copy a snapshot that includes this index.
+    fn start_base(
+        &self,
+        address: &Address,
+        cluster: ClusterId,
+        index: u64,
+    ) -> JoinHandle<Result<(u64, Output), Failure>> {
+        let (address, access, archive) = (address.clone(), self.access.clone(), self.writer.archive.clone());
+        thread::spawn(move || {
+            let failure = |error| Failure::io(format!("{address}: {error}"));
+            let mut client = Client::connect(&address, &access, Some(TIMEOUT)).map_err(failure)?;
+            if source::cluster(&mut client).map_err(failure)? != cluster {
+                return Err(Failure::io(format!("{address} belongs to another cluster")));
+            }
+            let snapshot = source::await_snapshot(&mut client, index).map_err(failure)?;
+            let index = snapshot.index();
+            Ok((index, source::download(client, snapshot, &archive.base_path(index))?))
+        })
+    }
+}

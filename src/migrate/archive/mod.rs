@@ -1,0 +1,79 @@
+//! Archives, from which the data of any point in time can be restored: base backups, and all log entries
+//! since the oldest of them.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `format`, `directory`, `records` | the bytes of a file; all files; their entries in order |
+//! | `follow`, `source`, `writer` | `quorate backup --follow`; its requests; its changes of files |
+//! | `replay` | the data at a point, for `restore` and `export` |
+//! | `list`, `verify` | the subcommands of `quorate archive` |
+//! | `point` | times and positions in options |
+
+mod directory;
+mod follow;
+mod format;
+mod list;
+mod point;
+mod records;
+mod replay;
+mod source;
+mod verify;
+mod writer;
+
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::{Arg, ArgMatches, Command};
+use directory::Archive;
+pub(crate) use follow::follow;
+use point::Point;
+use quorate_console::Failure;
+use quorate_console::arguments::{self, operand, required, value};
+pub use replay::State;
+
+const NOTES: &str = "\
+A TIME without an offset is in the time zone of this machine: '2026-03-01 14:30:05', 14:30 (today), \
+2026-03-01T13:30:05.250Z, '10 minutes ago', or @ and a Unix time. A plain number is a POSITION in the log.
+
+Exit codes: 0 success, 1 the archive has a gap, 64 invalid arguments, 65 damaged data, 74 input/output error";
+
+/// The command line.
+pub fn command() -> Command {
+    let subcommand = |name, summary| {
+        let directory = operand("directory", "DIR", "the directory of 'quorate backup --follow'");
+        arguments::command(name, summary).arg(directory.required(true)).after_help(NOTES)
+    };
+    arguments::command("archive", "list or verify what 'quorate backup --follow' has stored")
+        .subcommands([
+            subcommand("list", "show writes with their position, time, user and keys").args(list::options()),
+            subcommand("verify", "check all files, and show which times can be restored"),
+        ])
+        .after_help(NOTES)
+}
+
+/// Runs the command.
+pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let (name, matches) =
+        matches.subcommand().ok_or_else(|| Failure::usage_of("archive", "archive needs list or verify"))?;
+    let archive = Archive::open(Path::new(&required::<String>(matches, "directory")), "archive")?;
+    if name == "list" { list::run(&archive, matches) } else { verify::run(&archive) }
+}
+
+/// The options that select a point in an archive.
+pub fn point_options() -> [Arg; 2] {
+    let until = "for an archive: the last write to include, such as '2026-03-01 14:30:05', '10 minutes ago' \
+                 or a position from 'quorate archive list' (default: the end of the archive)";
+    let before = "for an archive: the first write to leave out";
+    [Point::option("until", until), Point::option("before", before).conflicts_with("until")]
+}
+
+/// The data in an archive at the point in [`point_options`]. `None` if `path` is no archive, and there is no
+/// such option. `command` is the subcommand of the program, for errors.
+pub fn load(path: &Path, matches: &ArgMatches, command: &str) -> Result<Option<State>, Failure> {
+    let until = value(matches, "until").or_else(|| value(matches, "before").map(Point::previous));
+    let is_archive = until.is_some() || Archive::read(path).is_ok_and(|archive| !archive.is_empty());
+    is_archive.then(|| replay::load(path, until, command)).transpose()
+}

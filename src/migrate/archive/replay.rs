@@ -1,0 +1,120 @@
+//! Computes the data at a point in time: loads a base backup, and executes the log entries after it.
+
+use std::path::Path;
+
+use quorate_base::time::WallClock;
+use quorate_commands::Update;
+use quorate_console::{EXIT_FAILED, Failure, show_progress};
+use quorate_raft::Position;
+use quorate_store::Store;
+
+use super::directory::Archive;
+use super::format::Entry;
+use super::point::{Point, show_time};
+use super::records::Records;
+use crate::snapshot::check_version;
+
+/// The data after a log entry.
+pub struct State {
+    /// The data.
+    pub store: Store,
+    /// The entry.
+    pub last: Position,
+    /// The time of the last entry with commands.
+    time: WallClock,
+}
+
+impl State {
+    /// Tells the user which writes the data contains.
+    pub fn describe(&self) -> String {
+        format!("the data has all writes up to position {} ({})", self.last.index.0, show_time(self.time))
+    }
+
+    /// Executes the next entry, as every node has done.
+    fn execute(&mut self, entry: &Entry<'_>) {
+        if !entry.bytes.is_empty() {
+            // A malformed entry has no effect (R27).
+            quorate_commands::apply(&mut self.store, &Update::decode(entry.bytes).unwrap_or_default());
+            // A node does this in each turn of its event loop.
+            self.store.databases_mut().free_garbage();
+        }
+        (self.last, self.time) = (entry.position, entry.time.unwrap_or(self.time));
+    }
+}
+
+/// The data of an archive at a point, or at its end. `command` is the subcommand of the program, for errors.
+pub(super) fn load(path: &Path, until: Option<Point>, command: &str) -> Result<State, Failure> {
+    let archive = Archive::open(path, command)?;
+    let state = load_base(&archive, until).and_then(|state| replay(&archive, state, until));
+    show_progress("");
+    state
+}
+
+/// Loads the newest base backup up to the point that is not damaged.
+fn load_base(archive: &Archive, until: Option<Point>) -> Result<State, Failure> {
+    let (mut damage, mut begin) = (None, None);
+    for &index in archive.bases.iter().rev() {
+        let loaded = archive.base_time(index).and_then(|time| {
+            if until.is_some_and(|until| until.is_before(index, Some(time))) {
+                begin = Some(format!("begins at position {index} ({})", show_time(time)));
+                return Ok(None);
+            }
+            let backup = archive.base(index)?;
+            Ok(Some(State { last: backup.last(), store: backup.load()?, time }))
+        });
+        show_progress("");
+        match loaded {
+            Ok(Some(state)) => {
+                damage
+                    .inspect(|Failure { message, .. }| eprintln!("{message}; using an earlier base backup"));
+                return Ok(state);
+            }
+            Ok(None) => {}
+            Err(failure) => damage = Some(failure),
+        }
+    }
+    Err(damage.unwrap_or_else(|| {
+        let message = match until.zip(begin) {
+            Some((until, begin)) => format!("{until} is too early: the archive {begin}"),
+            None => "the archive has no complete base backup".to_owned(),
+        };
+        Failure { code: EXIT_FAILED, message }
+    }))
+}
+
+/// Executes the entries after `state`, up to the point.
+fn replay(archive: &Archive, mut state: State, until: Option<Point>) -> Result<State, Failure> {
+    let (mut complete_until, mut problem) = (state.time.0, None);
+    let is_reached = |state: &State| until == Some(Point::Position(state.last.index.0));
+    for record in Records::new(archive, state.last.index.0 + 1) {
+        let Ok(record) = record.map_err(|found| problem = Some(found)) else { break };
+        for entry in record.entries() {
+            if until.is_some_and(|until| until.is_before(entry.position.index.0, entry.time)) {
+                return Ok(state);
+            }
+            if entry.position.index > state.last.index {
+                state.execute(&entry);
+                check_version("the archive", state.store.version())?;
+            }
+        }
+        complete_until = complete_until.max(record.complete_until).max(state.time.0);
+        show_progress(&format!("position {}", state.last.index.0));
+    }
+    let last = state.last.index.0;
+    let is_complete = match until {
+        Some(Point::Time(time)) => time.0 <= complete_until,
+        Some(Point::Position(_)) => is_reached(&state),
+        None => problem.is_none(),
+    };
+    if is_complete {
+        return Ok(state);
+    }
+    let (code, reason) = match problem {
+        Some(problem) => (problem.exit_code(), problem.to_string()),
+        None => {
+            (EXIT_FAILED, format!("{} is after the end of the archive", until.expect("it was not reached")))
+        }
+    };
+    let time = show_time(WallClock(complete_until));
+    Err(Failure { code, message: format!("{reason}. For the writes until {time}, use --until {last}") })
+}

@@ -1,0 +1,76 @@
+//! Requests to the node from which an archive is copied; see `src/group/archive.rs`.
+
+use std::io;
+use std::path::Path;
+use std::thread;
+
+use quorate_base::identity::ClusterId;
+use quorate_client::{Client, Reply};
+use quorate_console::{Failure, show_progress};
+
+use super::format::{Record, count_entries};
+use crate::backup::{
+    Download, Output, RETRY_INTERVAL, Snapshot, cannot_write, invalid_reply, latest_index, request,
+};
+
+/// A reply with log entries.
+pub(super) struct Entries {
+    pub(super) cluster: ClusterId,
+    /// The last entry that the node has applied.
+    pub(super) applied: u64,
+    pub(super) record: Record,
+}
+
+/// Requests the entries from `first` on. `None` if the node has deleted that entry.
+pub(super) fn entries(client: &mut Client, first: u64) -> io::Result<Option<Entries>> {
+    use Reply::{Bulk, Integer};
+    let values = match request(client, &["ENTRIES".to_owned(), first.to_string()]) {
+        Ok(Reply::Nil) => return Ok(None),
+        Ok(Reply::Array(values)) => <[Reply; 5]>::try_from(values),
+        Ok(_) => return Err(invalid_reply()),
+        Err(error) if error.to_string().starts_with("ERR syntax error") => {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, "the node needs release 0.4.0 or later"));
+        }
+        Err(error) => return Err(error),
+    };
+    let Ok([Integer(cluster), Integer(applied), Integer(term), Integer(wall_offset), Bulk(bytes)]) = values
+    else {
+        return Err(invalid_reply());
+    };
+    let (count, term) = (count_entries(&bytes).ok_or_else(invalid_reply)?, term.cast_unsigned());
+    let record = Record { first, count, term, wall_offset, complete_until: 0, bytes };
+    Ok(Some(Entries {
+        cluster: ClusterId(cluster.cast_unsigned()),
+        applied: applied.cast_unsigned(),
+        record,
+    }))
+}
+
+/// The cluster that the node belongs to.
+pub(super) fn cluster(client: &mut Client) -> io::Result<ClusterId> {
+    // No log has an entry with this index.
+    Ok(entries(client, i64::MAX.cast_unsigned())?.ok_or_else(invalid_reply)?.cluster)
+}
+
+/// Waits until the node has a snapshot that includes this entry.
+pub(super) fn await_snapshot(client: &mut Client, index: u64) -> io::Result<Snapshot> {
+    loop {
+        if let Some(snapshot) = Snapshot::find(client, index)? {
+            return Ok(snapshot);
+        }
+        // This fails if the node is cut off. Then it may never get the entry.
+        latest_index(client)?;
+        thread::sleep(RETRY_INTERVAL);
+    }
+}
+
+/// Copies a snapshot to a file, which does not get the name `path` yet.
+pub(super) fn download(client: Client, snapshot: Snapshot, path: &Path) -> Result<Output, Failure> {
+    let name = path.to_string_lossy();
+    let mut output = Output::create(&name).map_err(|error| cannot_write(&name, &error))?;
+    let copied = Download::new(client, snapshot).copy_to(&mut output, &name);
+    show_progress("");
+    let synced = copied.and_then(|()| output.sync().map_err(|error| cannot_write(&name, &error)));
+    synced.inspect_err(|_| output.discard())?;
+    Ok(output)
+}

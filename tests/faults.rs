@@ -25,6 +25,7 @@ mod faults {
     mod archive;
     mod backup;
     mod blocking;
+    mod broken_commands;
     mod caches;
     mod catch_up;
     mod clocks;
@@ -38,6 +39,7 @@ mod faults {
     mod failover;
     mod follow;
     mod full_disk;
+    mod full_memory;
     mod golden;
     mod greedy_clients;
     mod hidden_failover;

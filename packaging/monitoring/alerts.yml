@@ -72,6 +72,33 @@ groups:
           summary: "{{ $labels.instance }} rejects requests: {{ $labels.reason }}."
           action: "docs/guarantees.md explains each error."
 
+      - alert: QuorateDataUnusable
+        expr: quorate_data_unusable == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not use its data: {{ $labels.reason }}."
+          action: "quorate status says what to do; see docs/repair.md."
+
+      - alert: QuorateBugFound
+        expr: >
+          increase(quorate_repairs_total[1h]) > 0 or quorate_skipped_entries_total > 0
+          or increase(quorate_command_panics_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} had wrong data, or could not execute a command."
+          action: "Read its log, and report the bug; see docs/repair.md."
+
+      - alert: QuorateMemoryLow
+        expr: >
+          quorate_memory_used_bytes / (quorate_memory_capacity_bytes > 0) > 0.8
+          and quorate_is_leader == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The data fills {{ $value | humanizePercentage }} of what the smallest voter can hold."
+          action: "Delete keys, add memory, or set maxmemory with an eviction policy."
+
       - alert: QuorateDiskFull
         expr: quorate_disk_full == 1
         labels: { severity: critical }

@@ -21,6 +21,10 @@ tests:
       - { series: 'quorate_request_duration_seconds_bucket{job="quorate", instance="a", kind="read", le="0.016384"}', values: "0+10x300" }
       - { series: 'quorate_request_duration_seconds_bucket{job="quorate", instance="a", kind="read", le="+Inf"}', values: "0+10x300" }
       - { series: 'quorate_rejections_total{job="quorate", instance="a", reason="try_again"}', values: "3x300" }
+      - { series: 'quorate_data_unusable{job="quorate", instance="a", reason="failed"}', values: "0x300" }
+      - { series: 'quorate_repairs_total{job="quorate", instance="a"}', values: "0x300" }
+      - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "50x300" }
+      - { series: 'quorate_memory_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
       - { series: 'quorate_disk_full{job="quorate", instance="a"}', values: "0x300" }
       - { series: 'quorate_disk_free_bytes{job="quorate", instance="a"}', values: "50x300" }
       - { series: 'quorate_disk_size_bytes{job="quorate", instance="a"}', values: "100x300" }
@@ -37,6 +41,9 @@ tests:
       - { eval_time: 1h, alertname: QuorateDiskSlow }
       - { eval_time: 1h, alertname: QuorateRequestsSlow }
       - { eval_time: 1h, alertname: QuorateRequestsRejected }
+      - { eval_time: 1h, alertname: QuorateDataUnusable }
+      - { eval_time: 1h, alertname: QuorateBugFound }
+      - { eval_time: 1h, alertname: QuorateMemoryLow }
       - { eval_time: 1h, alertname: QuorateDiskFull }
       - { eval_time: 1h, alertname: QuorateDiskSpaceLow }
       - { eval_time: 1h, alertname: QuorateClientLimitNear }
@@ -166,6 +173,47 @@ tests:
             exp_annotations:
               summary: "a rejects requests: no_leader."
               action: "docs/guarantees.md explains each error."
+
+  - name: QuorateDataUnusable
+    interval: 15s
+    input_series:
+      - { series: 'quorate_data_unusable{job="quorate", instance="a", reason="failed"}', values: "1x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateDataUnusable
+        exp_alerts:
+          - exp_labels: { job: quorate, instance: a, reason: failed, severity: critical }
+            exp_annotations:
+              summary: "a does not use its data: failed."
+              action: "quorate status says what to do; see docs/repair.md."
+
+  - name: QuorateBugFound
+    interval: 15s
+    input_series:
+      - { series: 'quorate_repairs_total{job="quorate", instance="a"}', values: "0x100 1x200" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateBugFound
+        exp_alerts:
+          - exp_labels: { job: quorate, instance: a, severity: warning }
+            exp_annotations:
+              summary: "a had wrong data, or could not execute a command."
+              action: "Read its log, and report the bug; see docs/repair.md."
+
+  - name: QuorateMemoryLow
+    interval: 15s
+    input_series:
+      - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "90x300" }
+      - { series: 'quorate_memory_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
+      - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateMemoryLow
+        exp_alerts:
+          - exp_labels: { job: quorate, instance: a, severity: warning }
+            exp_annotations:
+              summary: "The data fills 90% of what the smallest voter can hold."
+              action: "Delete keys, add memory, or set maxmemory with an eviction policy."
 
   - name: QuorateDiskFull
     interval: 15s

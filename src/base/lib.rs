@@ -2,6 +2,7 @@
 
 pub mod bounded;
 pub mod codec;
+pub mod contain;
 pub mod escape;
 pub mod hexadecimal;
 pub mod histogram;

@@ -112,11 +112,24 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Removes a member."
         syntax "node"
         => Run::Special(Special::RaftRemove);
+    "raft.skip" 2 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Skips a log entry that no running voter can execute, although another voter is down."
+        syntax "index"
+        => Run::Special(Special::RaftSkip);
     "raft.transfer" -1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Transfers the leadership to another node."
         syntax "[node]"
         => Run::Special(Special::RaftTransfer);
+    "raft.trust" 1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Chooses the data of this node, if the nodes differ and no majority agrees."
+        => Run::Special(Special::RaftTrust);
+    "_skip" 2 [WRITE INTERNAL VERSION_6] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Says that an earlier log entry is not executed. It has no effect of its own."
+        => Run::WriteStore(|_, _| Ok(Value::Okay));
     "_version" 2 [WRITE INTERNAL] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Activates a version of the cluster."

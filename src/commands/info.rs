@@ -11,7 +11,7 @@ use quorate_base::histogram::Histogram;
 use super::connection::REDIS_VERSION;
 use super::context::statistics::UnsuccessfulCalls;
 use super::context::subscriptions::Kind;
-use super::context::{Call, Member, NodeInfo, ProcessInfo};
+use super::context::{Call, Condition, Member, NodeHealth, NodeInfo, ProcessInfo};
 
 /// A section of the reply.
 struct Section {
@@ -108,7 +108,7 @@ fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
         "used_memory:{}\r\nused_memory_human:{}\r\nused_memory_rss:{resident}\r\n\
          used_memory_peak:{peak}\r\nused_memory_peak_human:{}\r\nmaxmemory:{}\r\nmaxmemory_human:{}\r\n\
          maxmemory_policy:{}\r\ntotal_system_memory:{system_memory}\r\nmem_fragmentation_ratio:{:.2}\r\n\
-         number_of_cached_scripts:{}\r\n",
+         number_of_cached_scripts:{}\r\nmemory_capacity:{}\r\n",
         node.keyspace.memory,
         human(node.keyspace.memory as u64),
         human(peak),
@@ -118,6 +118,7 @@ fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
         // The process needs some memory without any key, so little data must not look like fragmentation.
         resident as f64 / (node.keyspace.memory as u64 + EMPTY_PROCESS_BYTES).min(resident).max(1) as f64,
         node.keyspace.scripts,
+        node.keyspace.capacity,
     )
 }
 
@@ -267,7 +268,18 @@ fn raft(node: &NodeInfo) -> String {
         node.version,
     );
     let statistics = node.statistics.borrow();
+    let NodeHealth { condition, compared, repairs, skips, panics } = node.health;
     // The result of `write!` is ignored, because writing to a string cannot fail.
+    let _ = write!(
+        text,
+        "data_condition:{}\r\ncompared:{}\r\nrepairs:{repairs}\r\nskipped_entries:{skips}\r\n\
+         command_panics:{panics}\r\n",
+        condition.name(),
+        compared.0,
+    );
+    if condition == Condition::Failed {
+        let _ = write!(text, "failed_entry:{}\r\n", node.status.applied.next().0);
+    }
     let _ = write!(text, "leader_changes:{}\r\n", statistics.leader_changes);
     if let Some(change) = statistics.last_leader_changes.front() {
         let seconds = node.clock.time.0.saturating_sub(change.at.0) / 1_000;

@@ -70,16 +70,17 @@ pub use acl::{
 pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
     Attempt, Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password,
-    new_version, new_wall_offset, password_reset, replica_count, transaction, unblocking, without_growth,
+    new_version, new_wall_offset, password_reset, replica_count, skipped_entry, skipping, transaction,
+    unblocking, without_growth,
 };
 pub use cluster_settings::{cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};
 pub use context::{
-    AuthenticatedUser, Call, ClientState, ClientsInfo, ClockInfo, CommandCounts, DenialLog, Invalidation,
-    KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeInfo, NodeProcess, Pause,
-    PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SharedModes, SharedStatistics,
-    SharedSubscriptions, SharedTracking, SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind,
-    Subscriptions, SyncOptions, Tracking,
+    AuthenticatedUser, Call, ClientState, ClientsInfo, ClockInfo, CommandCounts, Condition, DenialLog,
+    Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeHealth, NodeInfo,
+    NodeProcess, Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SharedModes,
+    SharedStatistics, SharedSubscriptions, SharedTracking, SlowCommand, Statistics, SubscriptionCounts,
+    SubscriptionKind, Subscriptions, SyncOptions, Tracking,
 };
 pub use error::CommandError;
 pub use execute::{

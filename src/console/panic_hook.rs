@@ -1,5 +1,5 @@
 //! A panic in any thread ends the process. A node that continues without one of its threads would harm the
-//! cluster more than a node that is down.
+//! cluster more than a node that is down. Only panics in commands are contained.
 
 use std::panic::{
     PanicHookInfo, {self},
@@ -8,11 +8,13 @@ use std::process;
 
 use super::EXIT_INTERNAL;
 
-/// Makes every panic print one line and end the process.
+/// Makes every panic print one line and, unless it is contained, end the process.
 pub fn install() {
     panic::set_hook(Box::new(|panic| {
         eprintln!("quorate: {}", describe(panic));
-        process::exit(i32::from(EXIT_INTERNAL));
+        if !quorate_base::contain::is_contained() {
+            process::exit(i32::from(EXIT_INTERNAL));
+        }
     }));
 }
 

@@ -115,14 +115,17 @@ impl Group {
     ) -> Option<ClientBatch> {
         // Earlier releases would only send the commit index with their next heartbeat.
         let is_supported = peers.version(leader).is_some_and(|version| version >= ClusterVersion::V5);
-        let is_leader_needed = now < self.reads.paused_until || self.replica.needs_access_times();
+        let is_leader_needed =
+            now < self.reads.paused_until || self.replica.needs_access_times() || !self.is_serving(self.id());
         if !is_supported || is_leader_needed || !can_follower_execute(&batch) {
             return Some(batch);
         }
+        let Some(client) = self.pending.requests.get(&number).and_then(|pending| pending.client.client())
+        else {
+            return Some(batch);
+        };
         self.pending.record_sent(now, number, self.id(), false);
-        if let Some(client) = self.pending.requests.get(&number).and_then(|pending| pending.client.client()) {
-            self.reads.add(now, client, (number, batch));
-        }
+        self.reads.add(now, client, (number, batch));
         None
     }
 

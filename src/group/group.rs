@@ -22,11 +22,12 @@ use super::backup::{
 use super::blocking::BlockedRequests;
 use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
+use crate::capacity::Capacity;
 use crate::request::{Requester, check_administration};
 use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
 use crate::{
-    BackupRequest, ClientBatch, ConnectionId, FollowerReads, Job, Notice, Silence, SnapshotSchedule,
-    StorageRequests,
+    BackupRequest, ClientBatch, ConnectionId, FollowerReads, Integrity, Job, Notice, Silence,
+    SnapshotSchedule, StorageRequests,
 };
 
 /// How often a leader whose disk is full tries to transfer the leadership.
@@ -51,6 +52,9 @@ pub struct Group {
     pub snapshots: SnapshotSchedule,
     pub(crate) backups: Backups,
     archives: Archives,
+    /// What is known about the stores of all nodes.
+    pub integrity: Integrity,
+    pub(crate) capacity: Capacity,
     /// The output of the replica's last turn, until it is delivered.
     pub output: Output,
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
@@ -110,6 +114,8 @@ impl Group {
             snapshots,
             backups: Backups::default(),
             archives: Archives::default(),
+            integrity: Integrity::default(),
+            capacity: Capacity::default(),
             output: Output::default(),
             has_flushed: false,
             has_new_requests: false,
@@ -214,6 +220,13 @@ impl Group {
         if matches!(envelope.message, Message::PreVote { .. }) {
             self.removed_candidates.extend(self.replica.removed_at(from).map(|index| (from, index)));
         }
+        // A leader that serves will send a snapshot. Any other may have to commit `_skip`.
+        if self.integrity.is_full
+            && matches!(envelope.message, Message::Append { .. })
+            && self.is_serving(from)
+        {
+            return;
+        }
         self.replica.on(now, Event::Peer(envelope));
         self.replica.receive_clocks(now, from, clocks);
     }
@@ -268,6 +281,10 @@ impl Group {
             PeerMessage::HasCaches(false) => drop(self.peers_with_caches.remove(&from)),
             PeerMessage::Executed(index) => self.executed_by_leader = Some((from, index)),
             PeerMessage::Unresponsive(nodes) => self.unresponsive = Some((from, nodes)),
+            PeerMessage::State(report) => {
+                self.set_capacity_of(from, report.capacity);
+                self.integrity.receive(now.monotonic, from, report);
+            }
             PeerMessage::Removed(index) => self.replica.report_removal(index),
             // `Node` or `Peers` handles these.
             PeerMessage::Hello(_)
@@ -290,6 +307,7 @@ impl Group {
     /// values, and sends the known addresses.
     pub fn connected(&mut self, now: Now, peer: NodeId, peers: &mut Peers) {
         self.replica.on(now, Event::ConnectionChanged(peer));
+        self.integrity.connection_changed(peer, true);
         // If this node leads, the other node gets the present report.
         self.unresponsive.take_if(|(by, _)| *by == self.id);
         peers.send(peer, &PeerMessage::DiskFull(self.is_disk_full));
@@ -303,6 +321,7 @@ impl Group {
     /// requests that were sent there may be lost.
     pub fn disconnected(&mut self, now: Now, peer: NodeId) {
         self.full_peers.remove(&peer);
+        self.integrity.connection_changed(peer, false);
         self.peers_with_caches.remove(&peer);
         self.executed_by_leader.take_if(|(node, _)| *node == peer);
         self.replica.on(now, Event::ConnectionChanged(peer));
@@ -362,7 +381,7 @@ impl Group {
     }
 
     /// Sends a request to the leader, or queues it until there is one. Only requests to copy a snapshot (see
-    /// [`backup`]) are handled by this node itself.
+    /// [`backup`]) or to repair the cluster are handled by this node itself.
     pub(super) fn submit(&mut self, now: Now, number: RequestNumber, batch: ClientBatch, peers: &mut Peers) {
         self.has_new_requests = true;
         if self.replica.is_removed() {
@@ -370,6 +389,9 @@ impl Group {
         }
         if let Some(request) = batch.backup {
             return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max, peers);
+        }
+        if let Some(values) = self.answer_without_leader(now.monotonic, &batch) {
+            return self.pending.respond(now.monotonic, number, Response::Done(values));
         }
         let Some(leader) = self.leader(now.monotonic, peers) else {
             return self.pending.enqueue(number, batch);
@@ -506,7 +528,12 @@ impl Group {
         if self.has_flushed {
             self.replica.apply(now, &mut self.output);
         }
-        storage.snapshots.extend(self.output.snapshot_chunks.drain(..).map(SnapshotRequest::Store));
+        for chunk in self.output.snapshot_chunks.drain(..) {
+            let data = self.replica.store().databases().memory();
+            let has_room = self.capacity.has_room_for_snapshot(data, chunk.id.bytes);
+            let store = if has_room { SnapshotRequest::Store } else { SnapshotRequest::StoreOnly };
+            storage.snapshots.push(store(chunk));
+        }
         storage.jobs.extend(self.output.jobs.drain(..).map(Job::from));
         storage.snapshots.append(&mut self.backups.requests);
         storage.reads.extend(self.archives.requests.drain(..).map(|first| (self.id, first)));
@@ -559,6 +586,11 @@ impl Group {
             let value =
                 bytes.map_or(Value::Error(backup::DELETED.into()), |bytes| Value::Bytes(bytes.into()));
             return self.pending.respond(now.monotonic, RequestNumber(request), Response::Done(vec![value]));
+        }
+        if let SnapshotReport::NotLoaded = report {
+            return self
+                .integrity
+                .restart_soon(now.monotonic, "to load the leader's snapshot in place of its data");
         }
         storage.snapshots.extend(self.snapshots.report(now, &mut self.replica, report));
     }
@@ -669,6 +701,7 @@ impl Group {
             .chain(self.pending.deadline(now))
             .chain(self.blocked.deadline())
             .chain(self.reads.deadline(now))
+            .chain(self.integrity_deadline())
             .min()
     }
 
@@ -682,7 +715,7 @@ impl Group {
 }
 
 /// Sends a message to another node, unless its release does not know this message.
-fn send_if_supported(to: NodeId, since: ClusterVersion, message: &PeerMessage, peers: &mut Peers) {
+pub(crate) fn send_if_supported(to: NodeId, since: ClusterVersion, message: &PeerMessage, peers: &mut Peers) {
     if peers.version(to).is_some_and(|version| version >= since) {
         peers.send(to, message);
     }

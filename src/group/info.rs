@@ -88,6 +88,7 @@ impl ClusterView<'_> {
             to,
             is_connected: self.peers.is_connected(to) && !self.group.has_stopped_replying(now.monotonic, to),
             has_full_disk: self.group.has_full_disk(to),
+            condition: self.group.integrity.condition_of(to),
             matched: self.group.replica.matched(to),
         });
         let databases = self.group.replica.store().databases();
@@ -100,6 +101,7 @@ impl ClusterView<'_> {
             links: links.collect(),
             is_removed: self.shared.is_removed,
             status: self.group.replica.status(),
+            health: self.group.health(),
             clients: ClientsInfo {
                 blocked: clients.counts.blocked + self.group.blocked.len(),
                 ..clients.counts
@@ -128,6 +130,7 @@ impl ClusterView<'_> {
                 scripts: self.group.replica.store().scripts().usage().0,
                 memory: databases.memory(),
                 memory_limit: self.group.replica.memory_limit(),
+                capacity: self.group.replica.memory_capacity(),
                 key_counts: clients.statistics.borrow().key_counts(databases),
             },
             statistics: Rc::clone(&clients.statistics),

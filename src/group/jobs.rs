@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use quorate_base::contain::contain;
 use quorate_replica::Purpose;
 use quorate_store::{Precomputed, Value};
 
@@ -34,6 +35,8 @@ impl fmt::Debug for Work {
 pub enum JobResult {
     /// The results of large commands, for the replica.
     Executed(Purpose, Vec<Precomputed>),
+    /// Large commands have caused a panic with this message.
+    Failed(Purpose, String),
     /// The replies to a client, for its port.
     Replies(ConnectionId, Vec<Value>),
 }
@@ -57,9 +60,10 @@ impl Job {
     pub fn run(self) -> Option<JobResult> {
         match self.0 {
             Work::Replica(quorate_replica::Job::Free(..)) => None,
-            Work::Replica(quorate_replica::Job::Execute(purpose, job)) => {
-                Some(JobResult::Executed(purpose, job.run()))
-            }
+            Work::Replica(quorate_replica::Job::Execute(purpose, job)) => Some(match contain(|| job.run()) {
+                Ok(results) => JobResult::Executed(purpose, results),
+                Err(cause) => JobResult::Failed(purpose, cause),
+            }),
             Work::Replies(client, work) => Some(JobResult::Replies(client, work())),
         }
     }

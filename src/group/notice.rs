@@ -2,8 +2,10 @@
 
 use std::fmt;
 
+use quorate_commands::Condition;
 use quorate_net::Address;
-use quorate_raft::{NodeId, Term};
+use quorate_raft::{Index, NodeId, Term};
+use quorate_replica::Incident;
 
 /// An event that the server logs for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,6 +36,11 @@ pub enum Notice {
     PasswordIgnored,
     PasswordReset,
     PasswordNotReset { error: Box<str> },
+    Incident(Incident),
+    Diverged { index: Index },
+    Disputed { index: Index },
+    DisputeEnded,
+    MemoryLow { data: u64, capacity: u64, node: NodeId },
 }
 
 /// Why a node no longer has a leader.
@@ -79,19 +86,25 @@ impl Notice {
                 | Notice::SubscribersLost { cause: SubscriberLoss::Slow, .. }
                 | Notice::ClockWrong { .. }
                 | Notice::PasswordNotReset { .. }
+                | Notice::Incident(_)
+                | Notice::Diverged { .. }
+                | Notice::Disputed { .. }
+                | Notice::MemoryLow { .. }
         )
     }
 }
 
 impl fmt::Display for Notice {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.about_cluster().unwrap_or_else(|| self.about_connections()))
+        formatter.write_str(
+            &self.about_cluster().or_else(|| self.about_data()).unwrap_or_else(|| self.about_connections()),
+        )
     }
 }
 
 impl Notice {
     /// The text of an event about the leader, the members, the clock, the process or the password; `None`
-    /// for events about connections.
+    /// for other events.
     fn about_cluster(&self) -> Option<String> {
         Some(match self {
             Notice::BecameLeader { term } => format!("this node was elected leader in term {}", term.0),
@@ -150,6 +163,56 @@ impl Notice {
             Notice::PasswordNotReset { error } => {
                 format!("cannot reset the password of the user 'default': {error}")
             }
+            _ => return None,
+        })
+    }
+
+    /// The event for a change of this node's condition, unless an [`Incident`] explains that.
+    pub(crate) fn about_condition(before: Condition, after: Condition, index: Index) -> Option<Notice> {
+        match (before, after) {
+            (_, Condition::Diverged) => Some(Notice::Diverged { index }),
+            (_, Condition::Disputed) => Some(Notice::Disputed { index }),
+            (Condition::Disputed, Condition::Serving) => Some(Notice::DisputeEnded),
+            _ => None,
+        }
+    }
+
+    /// The text of an event about the store; `None` for other events.
+    fn about_data(&self) -> Option<String> {
+        Some(match self {
+            Notice::Incident(Incident::EntryFailed { index, request, cause }) => format!(
+                "cannot execute log entry {0} ({request}): {cause}. This node waits for the data of \
+                 a node that can, or until all voters have failed; if one is down for long, see \
+                 RAFT.SKIP {0}",
+                index.0
+            ),
+            Notice::Incident(Incident::EntrySkipped { index, request }) => {
+                format!("skipped log entry {} ({request}), because no voter could execute it", index.0)
+            }
+            Notice::Incident(Incident::RequestFailed { request, cause }) => {
+                format!("cannot execute {request}: {cause}. The client gets an error")
+            }
+            Notice::Incident(Incident::Repaired { index }) => {
+                format!("repaired the data of this node with the leader's snapshot up to entry {}", index.0)
+            }
+            Notice::Diverged { index } => format!(
+                "the data of this node differs from the majority at log entry {} or before; it is not used \
+                 any more, and a snapshot will replace it",
+                index.0
+            ),
+            Notice::Disputed { index } => format!(
+                "the data of this node differs from another one at log entry {} or before, and is not used \
+                 until a majority agrees; if none can, see RAFT.TRUST",
+                index.0
+            ),
+            Notice::DisputeEnded => "the data of this node is right, and is used again".to_owned(),
+            Notice::MemoryLow { data, capacity, node } => format!(
+                "the data needs {} MiB, and the memory of node {} can hold {} MiB; without maxmemory, writes \
+                 are refused above that",
+                data >> 20,
+                node.0,
+                capacity >> 20
+            ),
             _ => return None,
         })
     }

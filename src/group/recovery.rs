@@ -14,23 +14,25 @@
 //!
 //! All of this works with any [`Disk`], so the simulator starts replicas in the same way.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::fmt;
-use std::sync::Arc;
 
 use quorate_base::codec;
 use quorate_commands as commands;
-use quorate_commands::Update;
 use quorate_raft::{
-    Entry, HardState, Index, LogStart, LogWrite, Membership, Payload, Position, Recovered, SnapshotId,
-    WriteSequence,
+    HardState, Index, LogStart, LogWrite, Membership, Payload, Position, Recovered, SnapshotId, WriteSequence,
 };
+use quorate_replica::skipped_by;
 use quorate_storage::disk::Disk;
 use quorate_storage::snapshot::{SnapshotError, Snapshots};
 use quorate_storage::wal::{
     Identity, LogSizes, OpenError, ReadError, TornTail, WriteError, Writer, {self},
 };
 use quorate_store::{Restorer, Store, SupportedVersions, UnsupportedVersion};
+
+pub use crate::replay::FailedEntry;
+use crate::replay::{Plan, Replay};
 
 /// The opened log and snapshots, and their contents.
 pub struct Storage<D: Disk> {
@@ -56,6 +58,8 @@ pub struct Findings {
     pub torn_tail: Option<TornTail>,
     /// Snapshots that cannot be used.
     pub damaged: Vec<SnapshotError>,
+    /// The entry after [`Recovered::applied`], if it cannot be executed. The replica must be told.
+    pub failure: Option<FailedEntry>,
 }
 
 /// Why the storage cannot be used.
@@ -119,7 +123,11 @@ impl<D: Disk> Storage<D> {
         let (snapshot, state) = loaded.unzip();
         let last_in_snapshot = snapshot.map_or(Position::default(), |snapshot| snapshot.last);
         begin_log_after_snapshot(last_in_snapshot, &mut recovered_log, &mut writer)?;
-        let replay = Replay::run(state.unwrap_or_default(), last_in_snapshot, &recovered_log, &mut writer)?;
+        let (applied, last) = (recovered_log.commit, recovered_log.last);
+        let plan = Plan { snapshot: last_in_snapshot, applied, last, left_out: BTreeSet::new() };
+        let (replay, failure) = replay_committed(state.unwrap_or_default(), plan, &mut writer, || {
+            reload(&mut snapshots, snapshot)
+        })?;
         let Replay { state, applied, entries, bytes: replayed_bytes, .. } = replay;
         let ReplicatedState { store, membership } = state;
         let versions_in_log = entries.iter().filter_map(|entry| match &entry.payload {
@@ -138,22 +146,38 @@ impl<D: Disk> Storage<D> {
             applied: applied.index,
             membership,
         };
-        let findings = Findings { torn_tail: recovered_log.torn_tail, damaged };
+        let findings = Findings { torn_tail: recovered_log.torn_tail, damaged, failure };
         let written_at_snapshot = writer.written_bytes().saturating_sub(replayed_bytes);
         Ok(Storage { recovered, store, written_at_snapshot, writer, snapshots, findings })
     }
 
     /// Also applies the entries of which it is unknown whether they are committed. Only for a node whose data
     /// becomes the start of a new cluster: a client may have got OK for these entries.
-    pub fn apply_all(&mut self) {
-        let Recovered { start, entries, applied, membership, .. } = &mut self.recovered;
-        let state = ReplicatedState { store: std::mem::take(&mut self.store), membership: membership.take() };
-        let mut replay =
-            Replay { state, applied: *start, commands: Vec::new(), entries: Vec::new(), bytes: 0 };
-        entries.drain(..).for_each(|entry| replay.apply(entry));
-        replay.execute();
-        (*start, *applied) = (replay.applied, replay.applied.index);
-        (self.store, *membership) = (replay.state.store, replay.state.membership);
+    /// Returns the entries that were left out, because they cannot be executed.
+    ///
+    /// # Errors
+    ///
+    /// If the files cannot be read again.
+    pub fn apply_all(&mut self) -> Result<Vec<FailedEntry>, StorageError> {
+        let Recovered { start, entries, applied, membership, snapshot, .. } = &mut self.recovered;
+        let (last, mut failures) = (Index(start.index.0 + entries.len() as u64), Vec::new());
+        let left_out = entries.drain(..).filter_map(|entry| skipped_by(&entry)).collect();
+        let mut plan = Plan { snapshot: *start, applied: last, last, left_out };
+        let mut state =
+            ReplicatedState { store: std::mem::take(&mut self.store), membership: membership.take() };
+        loop {
+            let mut replay = Replay::run(state, &plan, &mut self.writer).map_err(StorageError::Read)?;
+            let Some(failure) = replay.failure.take() else {
+                (*start, *applied) = (replay.applied, replay.applied.index);
+                (self.store, *membership) = (replay.state.store, replay.state.membership);
+                return Ok(failures);
+            };
+            drop(replay);
+            plan.left_out.insert(failure.index);
+            plan.snapshot = snapshot.map_or(Position::default(), |id| id.last);
+            failures.push(failure);
+            state = reload(&mut self.snapshots, *snapshot)?;
+        }
     }
 }
 
@@ -229,79 +253,37 @@ fn position_at<D: Disk>(
     Ok(Some(Position { index, term: found.entries[0].term }))
 }
 
-/// Maximum size of the log entries that are read at a time, in bytes.
-const REPLAY_BYTES: usize = 256 << 10;
-
-/// Number of commands whose keys are prefetched together.
-const PREFETCHED_COMMANDS: usize = 16;
-
-/// Applies the entries of the log to the store of a snapshot.
-struct Replay {
-    /// The content of the snapshot, with the entries that were applied.
-    state: ReplicatedState,
-    /// The last entry that is in the store or in `commands`.
-    applied: Position,
-    /// Committed commands that were not applied yet. Their keys are prefetched together.
-    commands: Vec<Arc<[u8]>>,
-    /// The entries after `applied`. It is unknown whether they are committed.
-    entries: Vec<Entry>,
-    /// The size of all entries that were read, in bytes.
-    bytes: u64,
+/// Applies the committed entries to `state`. If one of them fails or is skipped, begins again, and stops
+/// before it: the replica knows what to do then (R33). Returns the entry at which it has stopped, if it
+/// fails.
+fn replay_committed<D: Disk>(
+    mut state: ReplicatedState,
+    mut plan: Plan,
+    writer: &mut Writer<D>,
+    mut reload: impl FnMut() -> Result<ReplicatedState, StorageError>,
+) -> Result<(Replay, Option<FailedEntry>), StorageError> {
+    let mut failure = None;
+    loop {
+        let mut replay = Replay::run(state, &plan, writer).map_err(StorageError::Read)?;
+        let skipped = replay.skipped.first().copied().filter(|index| *index <= plan.applied);
+        let Some(index) = replay.failure.as_ref().map(|failed| failed.index).or(skipped) else {
+            return Ok((replay, failure));
+        };
+        (plan.applied, failure) = (index.previous(), replay.failure.take());
+        drop(replay);
+        state = reload()?;
+    }
 }
 
-impl Replay {
-    /// Reads the entries after `snapshot`, whose content is `state`, and applies the committed ones.
-    fn run<D: Disk>(
-        state: ReplicatedState,
-        snapshot: Position,
-        log: &wal::RecoveredLog,
-        writer: &mut Writer<D>,
-    ) -> Result<Replay, StorageError> {
-        let mut replay =
-            Replay { state, applied: snapshot, commands: Vec::new(), entries: Vec::new(), bytes: 0 };
-        let mut next = snapshot.index.next();
-        while next <= log.last {
-            let read = writer.read(next, REPLAY_BYTES).map_err(StorageError::Read)?.entries;
-            next.0 += read.len() as u64;
-            for entry in read {
-                replay.bytes += entry.size() as u64;
-                if replay.applied.index < log.commit {
-                    replay.apply(entry);
-                } else {
-                    replay.entries.push(entry);
-                }
-            }
-        }
-        replay.execute();
-        Ok(replay)
-    }
-
-    /// Applies the next entry. Commands are collected, and executed together.
-    fn apply(&mut self, entry: Entry) {
-        self.applied = Position { index: self.applied.index.next(), term: entry.term };
-        match entry.payload {
-            // The first entry of each leader.
-            Payload::Noop => {}
-            Payload::Command(bytes) => {
-                self.commands.push(Update::upgrade(bytes));
-                if self.commands.len() >= PREFETCHED_COMMANDS {
-                    self.execute();
-                }
-            }
-            Payload::Membership(membership) => self.state.membership = Some(Membership::clone(&membership)),
-        }
-    }
-
-    /// Executes the collected commands.
-    fn execute(&mut self) {
-        // A malformed entry has no effect (R27).
-        let updates = self.commands.iter().map(|bytes| Update::decode(bytes).unwrap_or_default());
-        let updates: Vec<Update<'_>> = updates.collect();
-        let store = &mut self.state.store;
-        commands::prefetch(store, updates.iter().map(|update| update.commands));
-        updates.iter().for_each(|update| drop(commands::apply(store, update)));
-        self.commands.clear();
-    }
+/// The content of a snapshot that was loaded before, or an empty store.
+fn reload<D: Disk>(
+    snapshots: &mut Snapshots<D>,
+    id: Option<SnapshotId>,
+) -> Result<ReplicatedState, StorageError> {
+    id.map_or_else(
+        || Ok(ReplicatedState::default()),
+        |id| load_snapshot(snapshots, id).map_err(StorageError::Snapshots),
+    )
 }
 
 impl fmt::Display for StorageError {
@@ -333,8 +315,8 @@ impl Error for StorageError {}
 #[cfg(test)]
 mod tests {
     use quorate_base::identity::{ClusterId, Incarnation};
-    use quorate_commands::Batch;
-    use quorate_raft::{LogAppend, NodeId, Term};
+    use quorate_commands::{Batch, Update};
+    use quorate_raft::{Entry, LogAppend, NodeId, Term};
     use quorate_storage::disk::SimDisk;
     use quorate_store::{ClusterTime, ClusterVersion, Value};
 

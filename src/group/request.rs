@@ -4,7 +4,7 @@ use quorate_base::limits::CLIENT_BATCH_OPERATIONS_MAX;
 use quorate_base::time::Instant;
 use quorate_commands::{Access, AuthenticatedUser, CommandError};
 use quorate_raft::Change;
-use quorate_replica::{AdminRequest, Request};
+use quorate_replica::{AdminRequest, Repair, Request};
 
 use crate::backup::BackupRequest;
 use crate::buffers::ConnectionId;
@@ -111,6 +111,8 @@ pub(super) fn check_administration(access: Access<'_>, request: &AdminRequest) -
         }
         AdminRequest::Change(Change::PromoteAndRemove { .. }) => b"raft.promote",
         AdminRequest::TransferLeadership(_) => b"raft.transfer",
+        AdminRequest::Repair(Repair::Trust) => b"raft.trust",
+        AdminRequest::Repair(Repair::Skip(_)) => b"raft.skip",
         AdminRequest::ReadIndex => b"raft.backup",
     };
     let command = quorate_commands::find_name(name).expect("the table contains these commands");

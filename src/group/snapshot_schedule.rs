@@ -9,6 +9,7 @@
 //! the same way as bytes, with a minimum of their own.
 
 use quorate_base::time::Now;
+use quorate_commands::Condition;
 use quorate_raft::{Index, Position, Status};
 use quorate_replica::Replica;
 
@@ -49,6 +50,9 @@ pub struct SnapshotSchedule {
     /// backup clears it, and fails if that snapshot would have been sufficient.
     cancelled: Option<Index>,
     state: SnapshotState,
+    /// Whether a copy of the diverged store is to be written, and whether the present snapshot is that copy.
+    needs_copy: bool,
+    is_copy: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,6 +81,8 @@ impl SnapshotSchedule {
             requested: None,
             cancelled: None,
             state: SnapshotState::Idle,
+            needs_copy: false,
+            is_copy: false,
         }
     }
 
@@ -92,6 +98,34 @@ impl SnapshotSchedule {
         true
     }
 
+    /// Requests a copy of the store, which has diverged.
+    pub(super) fn keep_copy(&mut self) {
+        self.needs_copy = true;
+    }
+
+    /// Whether that copy is not complete yet.
+    pub(super) fn is_copying(&self) -> bool {
+        self.needs_copy || self.is_copy && self.is_in_progress()
+    }
+
+    /// Like `next`, for a replica that does not serve. Its store must not get into a snapshot.
+    fn next_in_doubt(&mut self, replica: &mut Replica) -> Option<SnapshotRequest> {
+        match self.state {
+            SnapshotState::Ready if replica.condition().is_halted() => {
+                self.cancel(self.position, replica);
+                Some(SnapshotRequest::Cancel)
+            }
+            SnapshotState::Idle if std::mem::take(&mut self.needs_copy) => Some(self.begin(replica, true)),
+            _ => None,
+        }
+    }
+
+    fn begin(&mut self, replica: &mut Replica, is_copy: bool) -> SnapshotRequest {
+        (self.state, self.is_copy) = (SnapshotState::Writing, is_copy);
+        self.position = replica.begin_snapshot();
+        SnapshotRequest::Begin(self.position, replica.applied_membership().clone())
+    }
+
     /// The log worker has written to the log. `bytes` is the new value of `log_bytes`.
     pub(super) fn log_written(&mut self, bytes: u64) {
         self.log_bytes = bytes;
@@ -99,6 +133,10 @@ impl SnapshotSchedule {
 
     /// The next request to the snapshot worker, if there is one now.
     pub(super) fn next(&mut self, replica: &mut Replica) -> Option<SnapshotRequest> {
+        self.needs_copy &= replica.condition() == Condition::Diverged;
+        if replica.condition() != Condition::Serving && !(self.is_copy && self.is_in_progress()) {
+            return self.next_in_doubt(replica);
+        }
         let Status { applied, snapshot, .. } = replica.status();
         let steps = replica.entry_steps - self.steps_at_start;
         let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
@@ -113,13 +151,12 @@ impl SnapshotSchedule {
                 (self.log_bytes_at_start, self.steps_at_start) = (self.log_bytes, replica.entry_steps);
                 self.begun_for_scripts += u64::from(has_long_scripts);
                 (self.requested, self.cancelled) = (None, None);
-                self.state = SnapshotState::Writing;
-                self.position = replica.begin_snapshot();
-                Some(SnapshotRequest::Begin(self.position, replica.applied_membership().clone()))
+                Some(self.begin(replica, false))
             }
             SnapshotState::Ready => {
                 self.state = SnapshotState::Writing;
                 let block = replica.next_snapshot_block().map(SnapshotRequest::Block);
+                let block = block.or(self.is_copy.then_some(SnapshotRequest::FinishDiverged));
                 Some(block.unwrap_or_else(|| SnapshotRequest::Finish { pinned: replica.pinned_snapshots() }))
             }
         }
@@ -150,7 +187,7 @@ impl SnapshotSchedule {
                 replica.took_snapshot(id, keep_after);
             }
             SnapshotReport::NotTaken(position) => {
-                self.cancelled = Some(position.index);
+                self.cancelled = Some(position.index).filter(|_| !self.is_copy);
                 self.cancel(position, replica);
             }
             SnapshotReport::Read { to, id, offset, bytes } => {
@@ -164,7 +201,9 @@ impl SnapshotSchedule {
                 }
                 replica.snapshot_chunk_loaded(now, to, id, offset, bytes);
             }
-            SnapshotReport::ReadForBackup { .. } => unreachable!("the group handles it"),
+            SnapshotReport::ReadForBackup { .. } | SnapshotReport::NotLoaded => {
+                unreachable!("the group handles it")
+            }
             SnapshotReport::Stored(id, offset) => replica.snapshot_chunk_stored(id, offset),
             SnapshotReport::Received(id, state) => {
                 // This node cancels its own snapshot, because the leader's is newer.

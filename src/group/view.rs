@@ -56,7 +56,8 @@ pub struct Shared {
     /// What the Redis port shows of its clients.
     pub clients: ClientsState,
     pub(crate) etcd_counts: Option<EtcdCounts>,
-    pub(crate) process: NodeProcess,
+    /// The process in which the node runs.
+    pub process: NodeProcess,
     pub(crate) fine_clock: FineClock,
 }
 
@@ -219,6 +220,11 @@ impl ClusterView<'_> {
     /// Whether this node knows the leader, and can send requests to it.
     pub fn reaches_leader(&self) -> bool {
         self.group.reachable_leader(self.peers).is_some()
+    }
+
+    /// Whether neither this node nor its leader has stopped using its store.
+    pub fn has_usable_data(&self) -> bool {
+        self.status().leader.into_iter().chain([self.id()]).all(|node| self.group.is_serving(node))
     }
 
     /// Whether this node is shutting down.

@@ -29,9 +29,9 @@ use quorate_group::peers::{PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
     Action, Buffers, ConnectionId, Group, Job, JobResult, LeaderLoss, Notice, Read, Received,
-    SnapshotSchedule, StorageRequests, peers, recovery, workers,
+    SnapshotSchedule, StorageRequests, peers, recovery, test_faults, workers,
 };
-use quorate_group::{ClientPort, ClockCheck, ClusterView, FirstPassword, Port, Shared, Silence};
+use quorate_group::{ClientPort, ClockCheck, ClusterView, FirstPassword, Integrity, Port, Shared, Silence};
 use quorate_raft::{Config, NodeId, Recovered};
 use quorate_redis::Limits;
 use quorate_replica::Replica;
@@ -113,7 +113,7 @@ impl Node {
         let active = store.version_of_data();
         let (pause, silence) =
             (PauseDetector::new(now.monotonic, config.election_timeout), Silence::new(&config));
-        let isolation = Isolation::new(config.election_timeout);
+        let (isolation, integrity) = (Isolation::new(config.election_timeout), Integrity::new(&config));
         let mut replica = Replica::new(config, recovered, store, now.monotonic, seed);
         replica.enable_fast_failover();
         replica.configure_memory_limit(setup.memory_limit);
@@ -140,7 +140,7 @@ impl Node {
             shutdown: None,
         };
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };
-        node.group.silence = silence;
+        (node.group.silence, node.group.integrity) = (silence, integrity);
         node.configure(now.monotonic);
         node
     }
@@ -168,6 +168,7 @@ impl Node {
     pub fn job_done(&mut self, result: JobResult) {
         match result {
             JobResult::Executed(purpose, results) => self.group.replica.job_done(purpose, results),
+            JobResult::Failed(purpose, cause) => self.group.replica.job_failed(purpose, cause),
             JobResult::Replies(client, values) => self.ports.redis.job_done(client, values),
         }
     }

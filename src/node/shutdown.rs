@@ -18,6 +18,11 @@ pub(super) struct Shutdown {
 }
 
 impl Node {
+    /// Whether this node was told to shut down.
+    pub fn is_shutting_down(&self) -> bool {
+        self.shutdown.is_some()
+    }
+
     /// Whether a client has sent SHUTDOWN since the last call.
     pub fn take_shutdown_request(&self) -> bool {
         self.shared.clients.modes.wants_shutdown.take()

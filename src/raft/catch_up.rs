@@ -62,6 +62,23 @@ impl Raft {
         self.send_append(now, priority, previous, entries);
     }
 
+    /// On a leader, sends the latest snapshot to a follower whose state machine is paused, unless the
+    /// follower is receiving one.
+    pub fn send_snapshot(&mut self, to: NodeId) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some((follower, snapshot)) = leader.follower(to).zip(self.snapshot)
+            && !follower.is_receiving_snapshot()
+        {
+            follower.start_snapshot(snapshot);
+        }
+    }
+
+    /// Whether this node needs a snapshot that ends with this entry.
+    fn needs_snapshot(&self, last: Index) -> bool {
+        // Committed entries after the snapshot must stay in the log, which requires that it is written.
+        last > self.commit || self.is_paused && last > self.applied && last <= self.log.durable()
+    }
+
     /// Called with a snapshot chunk that was read from disk for the follower `to`. `None`: the snapshot was
     /// deleted because there is a newer snapshot, or it is damaged and the caller will take another snapshot.
     pub fn snapshot_chunk_loaded(
@@ -133,7 +150,7 @@ impl Raft {
 
     /// Passes a received chunk to the caller, unless the snapshot has no new entries.
     pub(super) fn on_snapshot(&mut self, from: NodeId, stamp: MessageStamp, chunk: SnapshotChunk) {
-        if chunk.id.last.index <= self.commit {
+        if !self.needs_snapshot(chunk.id.last.index) {
             let outcome = SnapshotOutcome::Matched(self.commit);
             return self.send_reply(from, Message::SnapshotReply { stamp, last: chunk.id.last, outcome });
         }
@@ -162,7 +179,7 @@ impl Raft {
     pub fn install(&mut self, id: SnapshotId, membership: Option<Membership>) -> bool {
         self.is_storing_chunk = false;
         // A leader has all committed entries in its own log (S6).
-        let is_newer = id.last.index > self.commit && !self.is_leader();
+        let is_newer = self.needs_snapshot(id.last.index) && !self.is_leader();
         if is_newer {
             assert!(
                 id.last.term <= self.hard_state.term,
@@ -182,7 +199,7 @@ impl Raft {
             self.memberships.restore_snapshot(id.last.index, membership, keeps_tail);
             self.new_log_start = Some(LogStart { after: id.last, keeps_tail });
             self.snapshot = Some(id);
-            self.commit = id.last.index;
+            self.commit = self.commit.max(id.last.index);
             self.applied = id.last.index;
         }
         if let Some((to, stamp)) = self.chunk_reply_to.take() {

@@ -39,6 +39,8 @@ pub struct Raft {
     pub(super) applied: Index,
     /// See [`Raft::limit_committed`].
     committed_bytes_max: usize,
+    /// See [`Raft::pause`].
+    pub(super) is_paused: bool,
     /// The latest snapshot on this node.
     pub(super) snapshot: Option<SnapshotId>,
     /// The new start of the log, until the next log write contains it.
@@ -169,6 +171,7 @@ impl Raft {
             commit: applied,
             applied,
             committed_bytes_max: usize::MAX,
+            is_paused: false,
             snapshot,
             new_log_start: None,
             snapshot_chunks: Vec::new(),
@@ -423,6 +426,18 @@ impl Raft {
         self.committed_bytes_max = bytes_max;
     }
 
+    /// Pauses a state machine that cannot continue with the next entry, or ends the pause. Meanwhile, no
+    /// committed entries are returned, and the node accepts a snapshot even if it has the entries in it; see
+    /// [`Raft::send_snapshot`].
+    pub fn pause(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    /// An entry of the log. `None` after its end, and possibly for entries that were applied.
+    pub fn entry(&self, index: Index) -> Option<&Entry> {
+        self.log.entry(index)
+    }
+
     /// Whether entries can be applied that [`Effects::committed`] has not contained yet.
     pub fn has_unapplied(&self) -> bool {
         self.applied < self.commit.min(self.log.durable())
@@ -593,7 +608,7 @@ impl Raft {
     fn take_committed(&mut self, effects: &mut Effects) {
         let last = self.commit.min(self.log.durable());
         let mut bytes = 0;
-        while self.applied < last && bytes < self.committed_bytes_max {
+        while !self.is_paused && self.applied < last && bytes < self.committed_bytes_max {
             self.applied = self.applied.next();
             let entry = self.log.entry(self.applied).expect("committed entries are in the log").clone();
             bytes += entry.size();

@@ -55,6 +55,17 @@ pub enum AdminRequest {
     /// Return the index of the last applied entry. It includes all writes that were confirmed before the
     /// request.
     ReadIndex,
+    /// The node of the client executes this itself, so it is never sent to another one.
+    Repair(Repair),
+}
+
+/// The decision of an administrator in a case that the nodes cannot decide.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Repair {
+    /// The store of this node is the right one.
+    Trust,
+    /// Skip this entry, although a voter that is down may have executed it.
+    Skip(Index),
 }
 
 /// Identifies a request that has no reply yet. Each node numbers its own requests.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_base::contain::contain;
 use quorate_base::limits::{SCRIPT_STEPS_PER_ENTRY, STEPS_PER_TURN};
 use quorate_commands::{Attempt, Batch, Update};
 use quorate_raft::{Committed, Index, Payload, Position, Term};
@@ -9,6 +10,7 @@ use quorate_store::{BlockingEvent, Value};
 
 use crate::attempts::OwnEntry;
 use crate::events::{ReplyTo, Request, RequestNumber, Response};
+use crate::health::{Decision, execute_entry};
 use crate::{PendingWrite, Replica};
 
 /// Size of the log entries whose keys are prefetched together. Short commands have about 50 bytes, and each
@@ -71,12 +73,9 @@ impl Replica {
         let may_be_large =
             quorate_commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
         for (index, term, bytes, update) in updates {
-            if may_be_large && !self.prepare_entry(index, update.commands) {
-                self.raft.return_unapplied(Index(index.0 - 1));
+            if !self.apply_entry(Position { term, index }, bytes, &update, may_be_large) {
                 return false;
             }
-            let own = Attempt::of_entry(bytes).filter(|attempt| attempt.node == self.raft.id().0);
-            self.apply_update(index, term, &update, own.map(|attempt| RequestNumber(attempt.number)));
             if self.is_turn_long(steps_before) {
                 self.raft.return_unapplied(index);
                 return false;
@@ -86,9 +85,33 @@ impl Replica {
         true
     }
 
-    /// Applies one entry to the store, and replies to its request. `own`: the attempt, if this node has
-    /// forwarded the request.
-    fn apply_update(&mut self, index: Index, term: Term, update: &Update<'_>, own: Option<RequestNumber>) {
+    /// Executes or skips one entry, and replies to its request. Returns `false` if it has to wait or has
+    /// failed. Then the consensus core gets it back.
+    fn apply_entry(&mut self, at: Position, bytes: &[u8], update: &Update<'_>, may_be_large: bool) -> bool {
+        let is_ready = match self.decision(at.index) {
+            Decision::Skip => {
+                self.skip_entry(at.index);
+                return true;
+            }
+            Decision::Wait => Ok(false),
+            Decision::Execute if may_be_large => contain(|| self.prepare_entry(at.index, update.commands)),
+            Decision::Execute => Ok(true),
+        };
+        let failure = match is_ready {
+            Ok(true) => match self.apply_update(at, bytes, update) {
+                Ok(()) => return true,
+                Err(cause) => Some(cause),
+            },
+            not_ready => not_ready.err(),
+        };
+        self.raft.return_unapplied(at.index.previous());
+        failure.into_iter().for_each(|cause| self.fail_with_broken_store(cause));
+        false
+    }
+
+    /// Who gets the reply to an entry that was executed, and all commands of its request if it has more.
+    fn recipient(&mut self, at: Position, update: &Update<'_>) -> (Option<ReplyTo>, Option<Box<Batch>>) {
+        let Position { index, term } = at;
         let (reply_to, whole) = self.complete(index, term).map(|write| (write.reply_to, write.whole)).unzip();
         let reply_to = match reply_to {
             Some(reply_to @ (ReplyTo::Local(_) | ReplyTo::Peer(..) | ReplyTo::Tracked(..))) => Some(reply_to),
@@ -99,13 +122,20 @@ impl Replica {
             }
             _ => None,
         };
-        let is_since_start = Position { term, index } > self.last_at_start;
+        (reply_to, whole.flatten())
+    }
+
+    /// Applies one entry to the store, and replies to its request. An error is the message of a panic.
+    fn apply_update(&mut self, at: Position, bytes: &[u8], update: &Update<'_>) -> Result<(), String> {
+        let (index, is_since_start, clock_before) = (at.index, at > self.last_at_start, self.store.clock());
         // The store collects messages and changed keys only if clients of this node need them.
         let needs_keys = self.has_caches || self.large.is_listing_keys();
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
         let had_job = !self.store.precomputed().is_empty();
         let memory_before = (self.window.limit() > 0).then(|| self.store.databases().memory());
-        let (mut values, rest) = quorate_commands::apply_some(&mut self.store, update);
+        let (mut values, rest) = execute_entry(&mut self.store, update)?;
+        self.checkpoints.record(index, clock_before, &self.store);
+        let (reply_to, whole) = self.recipient(at, update);
         if let Some(before) = memory_before {
             self.window.record_applied(index, before, self.store.databases().memory());
         }
@@ -116,21 +146,27 @@ impl Replica {
         // start.
         self.has_message_gap |= !is_since_start && self.has_subscribers && self.store.has_published();
         let is_blocked = self.collect_blocking_events(reply_to.is_some(), &values);
-        if let Some(attempt) = own.filter(|_| !is_blocked) {
-            let values = std::mem::take(&mut values);
+        // The attempt, if this node has forwarded the request.
+        let own = Attempt::of_entry(bytes).filter(|attempt| attempt.node == self.raft.id().0);
+        if own.is_some() && !self.is_serving() {
+            // The replies may be wrong.
+            self.attempts.has_gap = true;
+        } else if let Some(attempt) = own.filter(|_| !is_blocked) {
+            let (attempt, values) = (RequestNumber(attempt.number), std::mem::take(&mut values));
             self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: had_job });
         }
         if had_job {
             let unused = if reply_to.is_none() { std::mem::take(&mut values) } else { Vec::new() };
             self.large.free(std::mem::take(self.store.precomputed_mut()), unused);
         }
-        let Some(reply_to) = reply_to.filter(|_| !is_blocked) else { return };
-        let response = match (whole.flatten(), Batch::from(rest)) {
+        let Some(reply_to) = reply_to.filter(|_| !is_blocked) else { return Ok(()) };
+        let response = match (whole, Batch::from(rest)) {
             (Some(whole), _) => Response::to_first(values, &whole),
             (None, rest) if rest.is_empty() => Response::Done(values),
             (None, rest) => Response::Partial(values, Request::new(rest)),
         };
         self.reply(reply_to, response);
+        Ok(())
     }
 
     /// Collects what the last entry has done with requests that can block, such as BLPOP. Returns whether the

@@ -38,7 +38,8 @@ impl Replica {
     /// covers a leader's confirmed reads and a follower's reads. Only the front of each queue is checked,
     /// because later reads have the same or a higher index.
     pub(super) fn take_ready_reads(&mut self) {
-        let applied = self.raft.status().applied;
+        // A replica that does not serve rejects all reads.
+        let applied = if self.is_serving() { self.raft.status().applied } else { Index(u64::MAX) };
         while let Some((_, read)) = self.reads_after_entries.pop_front_if(|(index, _)| *index <= applied) {
             self.postponed_reads.push_back(read);
         }

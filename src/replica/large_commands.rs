@@ -20,6 +20,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 
+use quorate_base::contain::contain;
 use quorate_base::limits::{CATCH_UP_BYTES_PER_TURN, UNAPPLIED_BYTES_MAX};
 use quorate_base::time::Now;
 use quorate_commands::{Batch, Commands, KeyListing, large};
@@ -69,6 +70,8 @@ enum ProposalJob {
     /// The next turn appends the write. Results arrive before a turn reads the clock, so after a pause of the
     /// process an entry would get an old timestamp there.
     Done(Vec<Precomputed>),
+    /// The write was answered with an error. The next turn handles those that wait for it.
+    Failed,
 }
 
 /// The large commands in progress.
@@ -177,7 +180,11 @@ impl Replica {
 
     /// Proposes the commands of a client, unless they have to wait for a job.
     pub(super) fn write_or_hold(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
-        let large::FirstPart { count, is_large } = large::first_part(&self.store, &request.batch);
+        let large::FirstPart { count, is_large } =
+            match contain(|| large::first_part(&self.store, &request.batch)) {
+                Ok(part) => part,
+                Err(cause) => return self.reply_with_failure(reply_to, &request.batch, cause),
+            };
         if self.large.has_writes() && (is_large || self.large.has_conflict(&request.batch)) {
             self.large.writes.push_back((reply_to, request));
         } else if is_large {
@@ -203,6 +210,10 @@ impl Replica {
     /// Appends the large write when its job is done, and begins the next job when it can. Rejects the writes
     /// that wait if this replica does not lead any more.
     pub(super) fn continue_large_write(&mut self, now: Now) {
+        if let ProposalJob::Failed = self.large.proposal_job {
+            self.large.proposal_job = ProposalJob::None;
+            self.release_writes(now);
+        }
         if let ProposalJob::Done(results) = &mut self.large.proposal_job {
             let results = mem::take(results);
             self.large.proposal_job = ProposalJob::None;
@@ -214,7 +225,7 @@ impl Replica {
             }
         }
         let Some((_, request)) = self.large.writes.front() else { return };
-        if !self.raft.is_leader() {
+        if !self.raft.is_leader() || !self.is_serving() {
             self.release_writes(now);
         } else if self.can_begin_large_write() {
             self.large.awaited_entry = None;
@@ -298,11 +309,42 @@ impl Replica {
         }
     }
 
+    /// Handles a job that has ended with a panic. It has worked on copies, so the store is intact.
+    pub fn job_failed(&mut self, purpose: Purpose, cause: String) {
+        match purpose {
+            Purpose::Read => {
+                let first = self.large.reads.front().expect("a read is in progress").batch.first(1);
+                let mut errors = self.request_failed(first.commands(), cause);
+                self.large.end_read(errors.remove(0));
+            }
+            Purpose::Proposal => {
+                self.large.proposal_job = ProposalJob::Done(Vec::new());
+                if self.large.awaited_entry.is_none()
+                    && let Some((reply_to, request)) = self.large.writes.pop_front()
+                {
+                    self.reply_with_failure(reply_to, &request.batch, cause);
+                    self.large.proposal_job = ProposalJob::Failed;
+                }
+            }
+            Purpose::Entry(index) => {
+                self.job_done(purpose, Vec::new());
+                // A snapshot may have replaced the entry.
+                if self.raft.status().applied.next() == index {
+                    self.fail(cause);
+                }
+            }
+        }
+    }
+
     /// At the end of a turn: continues the first large read, and moves new jobs and the replies to large
     /// reads to `output`. Lifts the limit on committed entries per turn when the store has caught up.
     pub(super) fn end_large_turn(&mut self, output: &mut Output) {
         let applied = self.raft.status().applied;
-        self.large.continue_read(&self.store);
+        if self.is_serving()
+            && let Err(cause) = contain(|| self.large.continue_read(&self.store))
+        {
+            self.job_failed(Purpose::Read, cause);
+        }
         // A snapshot or the entry of another leader has replaced the entries of these results.
         let unused = self.large.results.extract_if(.., |results| results.index <= applied);
         self.large.jobs.extend(unused.map(|unused| Job::Free(unused.results, Vec::new())));

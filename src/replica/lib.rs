@@ -15,21 +15,26 @@
 //! writes that change nothing. A command that touches many elements gets an entry of its own, and another
 //! thread executes it (see `large_commands`).
 //!
+//! A panic in a command does not end the process; see `health`.
+//!
 //! Keys expire by cluster time: the leader adds a timestamp to each log entry (see `clock`). When a key has
 //! expired, the leader proposes an entry that deletes it.
 
 mod administration;
 mod attempts;
+mod checkpoints;
 mod clock;
 mod events;
 mod execution;
 mod failover;
 mod follower_reads;
+mod health;
 mod large_commands;
 #[cfg(test)]
 mod large_tests;
 mod memory;
 mod reads;
+pub mod test_faults;
 #[cfg(test)]
 mod tests;
 mod write_window;
@@ -38,10 +43,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub use attempts::{Attempts, OwnEntry};
+pub use checkpoints::Checkpoint;
 pub use clock::{AGREEMENT_MS, ClockReading};
 pub use events::{
-    AdminRequest, Event, Job, Output, Purpose, Reply, ReplyTo, Request, RequestNumber, Response,
+    AdminRequest, Event, Job, Output, Purpose, Repair, Reply, ReplyTo, Request, RequestNumber, Response,
 };
+pub use health::{Health, Incident, describe, execute_entry, skipped_by};
+use quorate_base::contain::contain;
 use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands as commands;
@@ -55,6 +63,7 @@ use quorate_store::{
 };
 use quorate_wire::resp::number::parse_i64;
 
+use crate::checkpoints::Checkpoints;
 use crate::clock::ClusterClock;
 use crate::follower_reads::AwaitedRead;
 use crate::large_commands::LargeCommands;
@@ -113,6 +122,9 @@ pub struct Replica {
     pub large: LargeCommands,
     /// The writes that nodes have forwarded.
     pub attempts: Attempts,
+    /// Whether the store can be used.
+    pub health: Health,
+    checkpoints: Checkpoints,
     clock: ClusterClock,
     /// What this replica knows beside the store while it leads.
     pub leader_states: Vec<Box<dyn LeaderState>>,
@@ -126,6 +138,8 @@ pub struct Replica {
     last_eviction: Option<Index>,
     /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
     configured_memory_limit: MemoryLimit,
+    /// How many bytes of keys and values the smallest voter can hold; 0 if that is unknown.
+    memory_capacity: u64,
     /// The memory that the writes in the log will need, if this replica leads and there is a limit.
     window: WriteWindow,
     held: HeldWrites,
@@ -170,6 +184,8 @@ impl Replica {
         let is_empty = recovered.snapshot.is_none() && recovered.entries.is_empty();
         let clock = ClusterClock::new(now, is_empty, config.election_timeout);
         let held = HeldWrites::new(config.election_timeout);
+        let mut health = Health::default();
+        health.note_entries(recovered.start.index.next(), &recovered.entries);
         let raft = Raft::new(config, recovered, now, seed);
         Replica {
             last_at_start: raft.status().last,
@@ -197,6 +213,9 @@ impl Replica {
             reads_after_entries: VecDeque::new(),
             large: LargeCommands::default(),
             attempts: Attempts::default(),
+            health,
+            checkpoints: Checkpoints::default(),
+            memory_capacity: 0,
             clock,
             leader_states: leader_states(),
             last_internal: None,
@@ -224,6 +243,7 @@ impl Replica {
             Event::Admin(reply_to, AdminRequest::TransferLeadership(to)) => {
                 self.request_transfer(now, reply_to, to);
             }
+            Event::Admin(reply_to, AdminRequest::Repair(_)) => self.reply(reply_to, Response::Overwritten),
             Event::ReadIndex(from, number, term) => {
                 let id = self.add_read(ReplyTo::Peer(from, number), Request::default());
                 self.raft.read_for(id, from, term);
@@ -281,6 +301,7 @@ impl Replica {
     /// Installs a snapshot that was received from the leader, with the store in it. Requests whose entries
     /// the snapshot replaces get no reply, because it is unknown whether these entries were committed.
     pub fn install(&mut self, id: SnapshotId, mut store: Store, membership: Option<Membership>) {
+        self.raft.pause(self.is_paused());
         if !self.raft.install(id, membership) {
             // This node has received the entries in the meantime, so it does not need the store of the
             // snapshot. The memory of that store is freed in steps, during later turns.
@@ -290,6 +311,7 @@ impl Replica {
             // The memory of the replaced store is freed in steps, too.
             self.store.databases_mut().take_over(replaced.databases_mut());
             self.large.note_change(&self.store, None);
+            self.continue_with_new_store();
             self.has_message_gap = true;
             self.has_blocking_gap = true;
             self.attempts.has_gap = true;
@@ -348,9 +370,15 @@ impl Replica {
 
     /// Ends a turn, which is one iteration of the owner's event loop: calls `flush` and then `apply`. An
     /// owner that sends messages between the two calls them separately.
+    ///
+    /// # Panics
+    ///
+    /// If an entry cannot be executed. Only an owner that reads [`Replica::health`] can repair the replica.
     pub fn turn(&mut self, now: Now, output: &mut Output) {
         self.flush(now, output);
         self.apply(now, output);
+        let incidents = std::mem::take(&mut self.health.incidents);
+        assert!(self.is_serving(), "{incidents:?}");
     }
 
     /// The first half of [`Replica::turn`]: returns the next log write and the messages for other nodes. The
@@ -366,8 +394,12 @@ impl Replica {
         self.propose_expiry(now);
         self.propose_eviction(now);
         self.release_held_writes(now);
+        self.raft.pause(self.is_paused());
         let effects = &mut self.effects;
         self.raft.flush(now.monotonic, effects);
+        if let Some(append) = effects.write.as_ref().and_then(|write| write.entries.as_ref()) {
+            self.health.note_entries(append.first, &append.entries);
+        }
         output.peers.append(&mut effects.send);
         output.storage_reads.append(&mut effects.storage_reads);
         assert!(output.write.is_none() || effects.write.is_none(), "the last log write was taken");
@@ -390,6 +422,7 @@ impl Replica {
             self.apply_all(steps_before);
             self.entry_steps += self.store.interpreter().steps() - steps_before;
         }
+        self.prepare_restart(now);
         self.update_window();
         self.take_ready_reads();
         if !self.postponed_reads.is_empty() {
@@ -397,11 +430,12 @@ impl Replica {
         }
         self.reject_failed_reads();
         self.end_large_turn(output);
-        let can_apply = !self.large.is_stalled && self.raft.has_unapplied();
-        let has_large_work = self.can_begin_large_write() || self.large.can_continue_read();
+        let can_apply = !self.large.is_stalled && self.raft.has_unapplied() && !self.is_paused();
+        let has_large_work =
+            self.can_begin_large_write() || self.is_serving() && self.large.can_continue_read();
         let has_more = can_apply || !self.postponed_reads.is_empty() || has_large_work;
         self.clock.advance_to(now.monotonic, self.store.clock());
-        let has_garbage = self.store.databases_mut().free_garbage();
+        let has_garbage = !self.health.is_store_broken && self.store.databases_mut().free_garbage();
         let garbage_deadline = (has_garbage || has_more).then_some(now.monotonic);
         let (eviction, held_writes) = (self.eviction_deadline(now), self.held_writes_deadline(now));
         let deadlines = [self.expiry_deadline(now), eviction, held_writes, garbage_deadline];
@@ -506,8 +540,11 @@ impl Replica {
             // The request is pending already: one reply is enough.
             return;
         }
-        if !self.raft.is_leader() {
+        if !self.raft.is_leader() || !self.is_serving() {
             return self.reply(reply_to, Response::NotLeader(request));
+        }
+        if let Some(errors) = self.refusal(now, &request.batch) {
+            return self.reply(reply_to, Response::Done(errors));
         }
         // If an earlier attempt of the same request has taken effect, its reply is sent again.
         if let Some(values) = request.once.as_ref().and_then(|id| self.store.recorded_replies(id)) {
@@ -534,7 +571,8 @@ impl Replica {
         // With a request id, a write goes through the log even if the memory limit has turned it into an
         // error: if an earlier attempt is in the log, the client must get the reply to that attempt.
         let is_read = batch.is_read_only() && !(is_write && once.is_some())
-            || is_write && once.is_none() && self.changes_nothing(now, batch);
+            // After a panic here, the entry shows whether the other nodes can execute the command.
+            || is_write && once.is_none() && contain(|| self.changes_nothing(now, batch)) == Ok(true);
         let time = self.clock.time(now.monotonic);
         let is_stale =
             is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
@@ -571,7 +609,7 @@ impl Replica {
     /// timestamps, which a new leader may have to determine first (see `clock`).
     fn can_propose_writes(&mut self, now: Now) -> bool {
         self.update_clock(now);
-        self.raft.is_leader() && self.clock.allows_writes()
+        self.raft.is_leader() && self.clock.allows_writes() && self.is_serving()
     }
 
     /// Whether this replica has applied an entry of the current term, and so all entries of earlier terms.
@@ -686,7 +724,7 @@ impl Replica {
             self.proposed_version = ClusterVersion::default();
             return self.clock.reset();
         }
-        if !self.clock.is_check_due(now.monotonic) {
+        if !self.clock.is_check_due(now.monotonic) || !self.is_serving() {
             return;
         }
         let last = self.raft.status().last;
@@ -702,7 +740,7 @@ impl Replica {
     /// If a key has expired, proposes an entry that deletes it on all replicas. Also if a
     /// [`LeaderState`] needs an entry, because `propose` writes that first.
     fn propose_expiry(&mut self, now: Now) {
-        if !self.raft.is_leader() || !self.clock.allows_writes() {
+        if !self.raft.is_leader() || !self.clock.allows_writes() || !self.is_serving() {
             return;
         }
         let time = self.clock.time(now.monotonic);
@@ -740,7 +778,7 @@ impl Replica {
     /// The time of the next turn that has to expire keys; `None` if there is nothing to expire, or if this
     /// replica does not lead.
     fn expiry_deadline(&self, now: Now) -> Option<Instant> {
-        if !self.raft.is_leader() {
+        if !self.raft.is_leader() || !self.is_serving() {
             return None;
         }
         let wait_ms = if self.clock.allows_writes() {

@@ -54,10 +54,30 @@ impl Replica {
         self.store.databases().settings().memory_limit(self.configured_memory_limit)
     }
 
+    /// Sets how many bytes of keys and values the smallest voter can hold; 0 if that is unknown.
+    pub fn set_memory_capacity(&mut self, bytes: u64) {
+        self.memory_capacity = bytes;
+    }
+
+    /// See [`Replica::set_memory_capacity`].
+    pub fn memory_capacity(&self) -> u64 {
+        self.memory_capacity
+    }
+
+    /// The limit that a leader enforces. Without `maxmemory`, it is the capacity, and nothing is evicted. A
+    /// limit costs time for each write, so the capacity is ignored while it is far away.
+    fn enforced_limit(&self) -> MemoryLimit {
+        let (limit, bytes) = (self.memory_limit(), self.memory_capacity);
+        if limit.bytes > 0 || (self.store.databases().memory() as u64) < bytes / 8 {
+            return limit;
+        }
+        MemoryLimit { bytes, ..MemoryLimit::default() }
+    }
+
     /// The memory limit in bytes. 0 if there is none, and before version 4 of the cluster, which introduced
     /// eviction.
     fn limit_bytes(&self) -> usize {
-        let limit = usize::try_from(self.memory_limit().bytes).unwrap_or(usize::MAX);
+        let limit = usize::try_from(self.enforced_limit().bytes).unwrap_or(usize::MAX);
         if self.version() < ClusterVersion::V4 { 0 } else { limit }
     }
 
@@ -71,7 +91,7 @@ impl Replica {
 
     /// Whether the memory limit is exceeded, and no key can be evicted.
     fn is_out_of_memory(&self) -> bool {
-        self.excess_memory() > 0 && !self.store.databases().can_evict(self.memory_limit().policy)
+        self.excess_memory() > 0 && !self.store.databases().can_evict(self.enforced_limit().policy)
     }
 
     /// If the memory is full and no key can be evicted, replaces commands that could need more memory by an
@@ -88,6 +108,7 @@ impl Replica {
         self.window.has_room(self.store.databases().memory())
             || self.is_out_of_memory()
             || !self.raft.is_leader()
+            || !self.is_serving()
     }
 
     /// Whether these commands must wait for eviction, or for the writes before them.
@@ -165,9 +186,10 @@ impl Replica {
         self.excess_memory() > 0
             && !is_pending
             && self.raft.is_leader()
+            && self.is_serving()
             && self.has_applied_term()
             && self.clock.allows_writes()
-            && self.store.databases().can_evict(self.memory_limit().policy)
+            && self.store.databases().can_evict(self.enforced_limit().policy)
     }
 
     /// Whether the leader has to know when keys are accessed. Only the policies LRU and LFU need that.
@@ -184,7 +206,8 @@ impl Replica {
         if !self.must_evict() {
             return;
         }
-        let victims = self.store.databases().choose_victims(self.memory_limit().policy, self.excess_memory());
+        let victims =
+            self.store.databases().choose_victims(self.enforced_limit().policy, self.excess_memory());
         if victims.is_empty() {
             return;
         }

@@ -1,14 +1,15 @@
 //! Requests that only read: a leader executes them without a log entry.
 
+use quorate_base::contain::contain;
 use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN, STEPS_PER_TURN};
 use quorate_base::time::Now;
 use quorate_commands as commands;
-use quorate_commands::{Run, large};
+use quorate_commands::{Batch, Run, large};
 use quorate_raft::ReadId;
 use quorate_store::Value;
 
-use crate::Replica;
 use crate::events::{ReplyTo, Request, Response};
+use crate::{Replica, test_faults};
 
 /// A read that waits for the confirmation that this replica still leads.
 #[derive(Debug)]
@@ -68,17 +69,30 @@ impl Replica {
     /// fit are returned to be sent again; a large first command is executed later (see `large_commands`).
     /// Returns the size of the values that were read, in bytes, which limits the work of a turn.
     pub(super) fn execute_read(&mut self, read: ReadId) -> usize {
-        let PendingRead { reply_to, request: Request { batch, reply_bytes_max, .. }, .. } =
-            self.take_read(read);
+        let PendingRead { reply_to, request, .. } = self.take_read(read);
+        if !self.is_serving() {
+            self.reply(reply_to, Response::NotLeader(request));
+            return 0;
+        }
+        let Request { batch, reply_bytes_max, .. } = request;
         if batch.is_empty() {
             self.reply_with_read_index(reply_to);
             return 0;
         }
+        // Reads do not change the store, so it can be used after a panic.
+        contain(|| self.read_batch(reply_to.clone(), &batch, reply_bytes_max)).unwrap_or_else(|cause| {
+            self.reply_with_failure(reply_to, &batch, cause);
+            0
+        })
+    }
+
+    /// The part of [`Replica::execute_read`] that executes commands.
+    fn read_batch(&mut self, reply_to: ReplyTo, batch: &Batch, reply_bytes_max: usize) -> usize {
         if !batch.is_read_only() {
             // When these writes arrived, they would have changed nothing. The first one that would change
             // something now is sent again, with those after it.
-            let values = commands::replies_without_change(&self.store, &batch);
-            self.reply(reply_to, Response::to_first(values, &batch));
+            let values = commands::replies_without_change(&self.store, batch);
+            self.reply(reply_to, Response::to_first(values, batch));
             return 0;
         }
         let bytes_max = reply_bytes_max.min(READ_REPLY_BYTES);
@@ -91,7 +105,7 @@ impl Replica {
             if large::is_large(steps) {
                 // The client needs room for a reply of any size. If it has none, it waits for a permit.
                 if values.is_empty() && bytes_max == READ_REPLY_BYTES {
-                    self.add_large_read(reply_to, batch);
+                    self.add_large_read(reply_to, batch.clone());
                     return 0;
                 }
                 break;
@@ -109,7 +123,7 @@ impl Replica {
                         // node that has forwarded it do that, but also stops that node's other requests for a
                         // moment. So it is only used right after an election.
                         let response = if self.leader_states.iter().any(|state| state.is_new()) {
-                            Response::NotLeader(Request::new(batch))
+                            Response::NotLeader(Request::new(batch.clone()))
                         } else {
                             Response::Busy
                         };
@@ -120,6 +134,7 @@ impl Replica {
                 }
                 _ => commands::read(&self.store, &invocation),
             };
+            test_faults::after_command(&invocation);
             bytes += value.size();
             // With the highest limit, larger values are returned, too: otherwise they could never be read.
             if bytes > bytes_max && bytes_max < READ_REPLY_BYTES {
@@ -130,7 +145,7 @@ impl Replica {
                 break;
             }
         }
-        self.reply(reply_to, Response::to_first(values, &batch));
+        self.reply(reply_to, Response::to_first(values, batch));
         bytes
     }
 }

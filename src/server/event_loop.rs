@@ -191,6 +191,9 @@ impl EventLoop {
             if self.state.is_halted || self.node.is_shut_down(now) {
                 return Ok(());
             }
+            if let Some(purpose) = self.node.group.integrity.due_restart(now.monotonic) {
+                return if self.node.is_shutting_down() { Ok(()) } else { Err(self.host.restart(purpose)) };
+            }
         }
     }
 

@@ -3,11 +3,15 @@
 //! Everything that concerns the whole process goes through [`Host`]. The rest of the server is the same in
 //! both cases.
 
-use std::io;
+use std::os::unix::process::CommandExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+use std::{env, io};
 
+use log::warn;
 use parking_lot::Mutex;
 use quorate_raft::NodeId;
 use quorate_runtime::MailboxSender;
@@ -35,6 +39,22 @@ impl Host {
             Host::Process => quorate_runtime::spawn(name, work).map(drop),
             Host::Embedded(node) => node.spawn(name, work),
         }
+    }
+
+    /// Replaces the process by a new one with the same id and arguments, which reads the data directory
+    /// again. Returns only if that is impossible.
+    pub(super) fn restart(&self, purpose: &str) -> io::Error {
+        let failure = format!("the node must be started again, {purpose}");
+        let Host::Process = self else { return io::Error::other(failure) };
+        warn!("restarting this node, {purpose}");
+        // After an upgrade, the file of the program is gone or is another release.
+        let running = Path::new("/proc/self/exe");
+        let program =
+            env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| running.to_owned());
+        let mut arguments = env::args_os();
+        let name = arguments.next().unwrap_or_default();
+        let error = Command::new(program).arg0(name).args(arguments).exec();
+        io::Error::other(format!("{failure}: {error}"))
     }
 
     /// Reports a state to the service manager, if the process belongs to the node.

@@ -20,6 +20,7 @@ pub mod allocator;
 mod certificates;
 mod cluster;
 mod commit_wait;
+mod control_group;
 pub mod data_directory;
 mod event_loop;
 mod handshakes;

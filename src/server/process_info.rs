@@ -11,6 +11,8 @@ use quorate_commands::ProcessInfo;
 use quorate_runtime::Clock;
 use rustix::fs::statvfs;
 
+use crate::control_group;
+
 /// Clock ticks per second in /proc; a constant since Linux 2.6.
 const TICKS_PER_SECOND: u64 = 100;
 
@@ -43,12 +45,17 @@ pub(super) fn read() -> ProcessInfo {
     let (status, stat) = (text("/proc/self/status"), text("/proc/self/stat"));
     let uptime = uptime(&text("/proc/uptime"), &stat).unwrap_or(0);
     let now = Clock::start().present().wall.0 / 1_000;
+    let machine = text("/proc/meminfo");
+    let system_memory = kilobytes(&machine, "MemTotal:").unwrap_or(0) * 1024;
+    let group = control_group::memory_max(|path| fs::read_to_string(path).unwrap_or_default());
     ProcessInfo {
         system: std::env::consts::OS,
         id: std::process::id(),
         resident: kilobytes(&status, "VmRSS:").unwrap_or(0) * 1024,
         peak: kilobytes(&status, "VmHWM:").unwrap_or(0) * 1024,
-        system_memory: kilobytes(&text("/proc/meminfo"), "MemTotal:").unwrap_or(0) * 1024,
+        system_memory,
+        memory_max: group.map_or(system_memory, |limit| limit.min(system_memory)),
+        memory_available: kilobytes(&machine, "MemAvailable:").map_or(system_memory, |free| free * 1024),
         certificate_expires_at: CERTIFICATE_EXPIRES_AT.load(Ordering::Relaxed),
         uptime,
         started_at: *STARTED_AT.get_or_init(|| now.saturating_sub(uptime)),

@@ -117,10 +117,9 @@ pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
-    let Storage { recovered, store, written_at_snapshot, writer, snapshots, .. } = storage;
-    let last_snapshot_bytes = recovered.snapshot.map_or(0, |snapshot| snapshot.bytes);
-    let log_bytes = writer.stored_bytes();
-    let schedule = SnapshotSchedule::new(setup.snapshot_bytes, last_snapshot_bytes, written_at_snapshot);
+    let Storage { recovered, store, written_at_snapshot, writer, snapshots, findings } = storage;
+    let (last_bytes, log_bytes) = (recovered.snapshot.map_or(0, |id| id.bytes), writer.stored_bytes());
+    let schedule = SnapshotSchedule::new(setup.snapshot_bytes, last_bytes, written_at_snapshot);
     let (has_http, has_etcd) = (!listeners.http.is_empty(), !listeners.etcd.is_empty());
     let clients_max = clients_max(peers.addresses.len(), has_http, has_etcd).min(setup.clients_max);
     log_addresses(&listeners, clients_max);
@@ -163,7 +162,8 @@ pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
         versions: setup.versions,
         seed,
     };
-    let node = Node::new(node, clock.present());
+    let mut node = Node::new(node, clock.present());
+    findings.failure.into_iter().for_each(|failed| node.group.replica.fail(failed.cause));
     let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
     EventLoop {
         host,

@@ -125,8 +125,9 @@ impl World {
     /// B7: counts a snapshot that a node has received. After the faults have stopped, a node must not need
     /// more than [`SNAPSHOTS_MAX`] to catch up.
     pub(super) fn count_received_snapshot(&mut self, at: usize) -> Checked {
+        let is_counted = self.faults_stopped && !self.has_broken_commands();
         let machine = &mut self.machines[at];
-        machine.snapshots_after_faults += u64::from(self.faults_stopped);
+        machine.snapshots_after_faults += u64::from(is_counted);
         let count = machine.snapshots_after_faults;
         if count <= SNAPSHOTS_MAX {
             Ok(())

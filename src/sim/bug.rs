@@ -314,6 +314,28 @@ named! {
     IgnoreWithdrawal = "ignore-withdrawal",
     /// A deposed leader replies with an error instead of sending its clients' writes to the new leader.
     FailReplacedWrite = "fail-replaced-write",
+    /// Nodes do not get the digests of the others.
+    LoseStateReports = "lose-state-reports",
+    /// Nodes do not compare their present states, so an idle cluster compares nothing.
+    CompareOnlyUnderLoad = "compare-only-under-load",
+    /// Nodes compare digests that belong to different entries.
+    CompareOtherEntries = "compare-other-entries",
+    /// A node claims that a majority has its digest.
+    ConfirmOwnDigest = "confirm-own-digest",
+    /// A node takes the state of any other node for the right one.
+    TrustOtherNode = "trust-other-node",
+    /// A node keeps using its store although it differs from the majority.
+    ServeAfterDiverging = "serve-after-diverging",
+    /// A leader sends no snapshot to a halted follower.
+    IgnoreRepairRequest = "ignore-repair-request",
+    /// An entry is skipped although a voter that may have executed it is not reachable.
+    SkipWithoutAllVoters = "skip-without-all-voters",
+    /// An entry is skipped although another voter can execute it.
+    CountSlowNodeAsFailed = "count-slow-node-as-failed",
+    /// A leader that cannot execute an entry does not hand over to a node that can.
+    KeepLeadAfterPanic = "keep-lead-after-panic",
+    /// Nodes do not tell the others that an entry has failed.
+    HidePanic = "hide-panic",
 }
 
 // The ranges in these functions depend on the order of the variants.

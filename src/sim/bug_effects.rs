@@ -171,6 +171,9 @@ impl World {
             Bug::ServeAnotherClient | Bug::ServeTwoClients => {
                 serve_another(node, bug == Bug::ServeTwoClients);
             }
+            Bug::ServeAfterDiverging => {
+                node.group.replica.set_condition(quorate_commands::Condition::Serving)
+            }
             Bug::IgnoreMessageGap => node.group.output.has_message_gap = false,
             Bug::SwapMessages => node.group.output.messages.reverse(),
             Bug::InvalidateOnLeaderOnly if !node.group.leads() => node.group.output.outdated.clear(),
@@ -360,6 +363,7 @@ impl World {
         let Machine { process, bug_state, .. } = &mut self.machines[at];
         let Some(process) = process else { return 1 };
         if answer_unconfirmed(bug, &mut process.node, from, message)
+            || !crate::broken_commands::inject_into_report(bug, message)
             || !hidden_failures::inject_into_message(bug, &process.node, message)
         {
             return 0;

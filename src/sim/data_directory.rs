@@ -116,6 +116,7 @@ impl DataDirectory {
 }
 
 fn open(settings: &NodeSettings, log: SimDisk, snapshots: SimDisk) -> Result<Storage<SimDisk>, StorageError> {
+    quorate_group::test_faults::enable(settings.identity.node);
     Storage::open(log, snapshots, settings.identity, settings.options, settings.versions)
 }
 

@@ -135,7 +135,8 @@ impl World {
                 self.trace_line(|| format!("node {at} has taken a snapshot up to {:?}", snapshot.last));
                 self.oracle.snapshot_stored(at, id, *snapshot)
             }
-            SnapshotReport::Received(snapshot, _) => {
+            SnapshotReport::Received(snapshot, state) => {
+                self.note_received_state(at, snapshot.last.index, &state.store);
                 self.sometimes.snapshots_received += 1;
                 self.count_received_snapshot(at)?;
                 self.trace_line(|| format!("node {at} has received a snapshot up to {:?}", snapshot.last));

@@ -49,6 +49,12 @@ named! {
     JumpClock = "jump-clock",
     /// A node is upgraded to the next release, or returns to the previous one.
     ChangeRelease = "change-release",
+    /// A bug changes the state of one node.
+    ChangeState = "change-state",
+    /// A command panics on some nodes.
+    PanicOnSome = "panic-on-some",
+    /// A command panics on all nodes.
+    PanicOnAll = "panic-on-all",
     /// Messages are lost.
     Lose = "lose",
     /// Messages are duplicated.

@@ -35,6 +35,7 @@
 mod abandoned;
 mod bit_flips;
 mod bounds;
+mod broken_commands;
 mod bug;
 mod bug_effects;
 mod bug_state;

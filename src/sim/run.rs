@@ -119,7 +119,8 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
     let majority = world.stop_faults()?;
     let stopped_at = world.now;
     run_for(world, LEADER_TIMEOUT)?;
-    if world.leader_of(&majority).is_none() {
+    // Repairs cause further elections.
+    if world.leader_of(&majority).is_none() && !world.has_broken_commands() {
         let statuses = world.statuses(&majority);
         return fail("L1", format!("nodes {majority:?} have no common leader: {statuses:?}"));
     }
@@ -131,6 +132,7 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
     }
     let end = world.now + RECOVERY_TIMEOUT;
     while !world.is_recovered(&majority) {
+        world.help_if_stuck(&majority)?;
         if !world.step(end)? {
             return world.recovery_violation(&majority);
         }
@@ -183,7 +185,9 @@ impl World {
         let outsider_count = self.prng.place(self.machines.len().div_ceil(2));
         // After membership changes, a majority of all nodes may not contain a majority of the members. So all
         // nodes must recover.
-        let outsider_count = if self.settings.changes_members() { 0 } else { outsider_count };
+        // So they must if only some can execute a command.
+        let needs_all = self.settings.changes_members() || !self.settings.panicking_nodes.is_empty();
+        let outsider_count = if needs_all { 0 } else { outsider_count };
         let mut outsiders: Vec<usize> = majority.extract_if(.., |at| self.is_unrecoverable(*at)).collect();
         while outsiders.len() < outsider_count {
             outsiders.push(majority.remove(self.prng.place(majority.len())));
@@ -262,7 +266,10 @@ impl World {
     }
 
     fn is_recovered(&self, nodes: &[usize]) -> bool {
-        self.are_clients_idle() && self.has_converged(nodes) && !self.has_blocked(nodes)
+        self.are_clients_idle()
+            && self.has_converged(nodes)
+            && !self.has_blocked(nodes)
+            && self.are_repaired(nodes)
     }
 
     /// Whether clients of these nodes are in the queue of blocked clients.
@@ -277,7 +284,9 @@ impl World {
             (self.has_joint_configuration(&self.members_among(nodes)), self.oracle.committed());
         // L8: the queue of blocked clients is not empty. L3: a request has no reply. L6: a node has a joint
         // configuration. L2: the nodes have different logs.
-        let id = if self.has_converged(nodes) {
+        let id = if !self.are_repaired(nodes) {
+            "L11"
+        } else if self.has_converged(nodes) {
             if self.are_clients_idle() { "L8" } else { "L3" }
         } else if is_changing {
             "L6"

@@ -120,6 +120,8 @@ pub(super) struct Settings {
     pub(super) heal_weight: usize,
     /// Whether network and disks were made fast; see [`Settings::expects_stable_leader`].
     pub(super) is_fast: bool,
+    /// The nodes that [`Fault::PanicOnSome`] affects.
+    pub(super) panicking_nodes: Vec<u16>,
     /// The maximum time between two faults.
     pub(super) fault_gap: Span,
     /// How long the cluster is idle at the end of the run.
@@ -259,6 +261,7 @@ impl Settings {
             work_max: None,
             versions: SupportedVersions::default(),
             hides_failures: false,
+            panicking_nodes: Vec::new(),
             config,
         };
         settings.tune(options);
@@ -273,6 +276,7 @@ impl Settings {
         }
         settings.tolerate_long_scripts();
         settings.choose_hidden_failures(options);
+        settings.choose_broken_commands(options);
         settings.prefer_snapshots();
         if settings.clients.has_large_values {
             // With small chunks, a snapshot would have thousands of them.
@@ -801,7 +805,7 @@ fn random_clients(prng: &mut Prng) -> ClientSettings {
 /// affected node is lost. [`Settings::random`] decides about changes of the release.
 fn random_injected_faults(prng: &mut Prng) -> Vec<Fault> {
     let mut injected_faults = Vec::new();
-    let is_candidate = |fault: &&Fault| fault.is_injected() && **fault != Fault::ChangeRelease;
+    let is_candidate = |fault: &&Fault| **fault < Fault::ChangeRelease;
     for fault in Fault::ALL.iter().filter(is_candidate) {
         let weight = prng.pick(if *fault == Fault::FlipBit { &[0, 0, 0, 1] } else { &[0, 0, 1, 1, 3] });
         injected_faults.extend(std::iter::repeat_n(*fault, weight));

@@ -142,7 +142,7 @@ impl World {
         seed: u64,
     ) -> Process {
         let settings = &self.machines[at].data.settings;
-        let Storage { recovered, store, written_at_snapshot, writer, snapshots, .. } = storage;
+        let Storage { recovered, store, written_at_snapshot, writer, snapshots, findings } = storage;
         let last_snapshot_bytes = recovered.snapshot.map_or(0, |snapshot| snapshot.bytes);
         let mut schedule =
             SnapshotSchedule::new(settings.snapshot_bytes, last_snapshot_bytes, written_at_snapshot);
@@ -187,6 +187,8 @@ impl World {
             versions: settings.versions,
             seed: if self.bug == Some(Bug::ReuseRequestNumbers) { 0 } else { seed },
         };
-        Process { node: Node::new(setup, self.local_time(at)), workers }
+        let mut node = Node::new(setup, self.local_time(at));
+        findings.failure.into_iter().for_each(|failed| node.group.replica.fail(failed.cause));
+        Process { node, workers }
     }
 }

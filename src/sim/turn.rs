@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use quorate_base::time::{Now, Span};
 use quorate_base::work;
-use quorate_group::{Action, ConnectionId, Job, Notice};
+use quorate_commands::Condition;
+use quorate_group::{Action, ConnectionId, Job, Notice, test_faults};
 use quorate_node::Node;
 use quorate_node::turn::{
     Step, Surroundings, {self},
@@ -117,10 +118,12 @@ impl SimulatedMachine<'_> {
         if !*was_write_blocked {
             let replica = world.running(*at).replica();
             let (status, digest) = (replica.status(), replica.store().digest());
+            let has_failed = replica.condition() == Condition::Failed;
             let scripts = (!*has_reads)
                 .then(|| ScriptUsage { steps: script_steps, memory: memory_of_last_script(replica.store()) });
             let id = NodeId(world.machines[*at].id());
-            let size = world.oracle.check_applied(*at, id, &status, digest, scripts)?;
+            let excused = world.excused_digest(*at, status.applied, digest, has_failed);
+            let size = world.oracle.check_applied(*at, id, &status, excused, scripts)?;
             let steps_max = STEPS_MAX + size as u64 / BYTES_PER_STEP + script_steps / STEPS_PER_CALL;
             if steps > steps_max {
                 let text = format!("the commands of node {at} change {steps} parts of values in one turn");
@@ -203,7 +206,8 @@ impl Surroundings for SimulatedMachine<'_> {
     }
 
     fn notify(&mut self, notice: Notice) {
-        let SimulatedMachine { world, at, .. } = self;
+        let SimulatedMachine { world, at, violation, .. } = self;
+        *violation = violation.take().or(world.check_alarm(*at, &notice).err());
         world.note_notice(*at, &notice);
         world.upgrade_if_rejected(*at, &notice);
         world.trace_line(|| format!("node {at} reports: {notice}"));
@@ -236,7 +240,9 @@ impl World {
         self.take_reports(at, now);
         self.inject_bugs_before_turn(at);
         self.inject_script_bugs_before_turn(at);
+        test_faults::enable(NodeId(self.machines[at].id()));
         self.run_turn(at, now)?;
+        self.restart_if_due(at)?;
         self.start_worker_steps(at);
         self.schedule_deadline(at)
     }

@@ -13,6 +13,7 @@ use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_raft::{NodeId, Status};
 
+use crate::broken_commands::BrokenCommands;
 use crate::bug::Bug;
 use crate::caching_client::CachingClient;
 use crate::catch_up::Transfers;
@@ -76,6 +77,7 @@ pub(super) struct World {
     pub(super) must_keep_leader: bool,
     /// From when on no client may get an error about the cluster (C20).
     pub(super) hides_failures_from: Option<Instant>,
+    pub(super) broken: BrokenCommands,
     /// The number of events so far.
     pub(super) events: u64,
     pub(super) sometimes: Sometimes,
@@ -136,6 +138,7 @@ impl World {
             faults_stopped: false,
             must_keep_leader: false,
             hides_failures_from: None,
+            broken: BrokenCommands::default(),
             events: 0,
             sometimes: Sometimes::default(),
             transfers: Transfers::default(),
@@ -422,6 +425,7 @@ impl World {
         match opened.and_then(|mut storage| Ok((with_whole_log(&mut storage)?, storage.store.digest()))) {
             Ok((recovered, digest)) => {
                 self.sometimes.disk_images_checked += 1;
+                let digest = self.excused_digest(at, recovered.applied, digest, false);
                 self.oracle.check_disk(at, id, &recovered, digest)
             }
             Err(error) => fail("S22", format!("after a power failure, node {at} could not start: {error}")),

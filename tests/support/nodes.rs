@@ -120,11 +120,25 @@ impl Nodes {
         self
     }
 
+    /// Lets certain keys cause bugs; see `src/replica/test_faults.rs`.
+    pub(super) fn with_test_faults(mut self) -> Nodes {
+        self.prelude = Some("export TEST_FAULTS=1".to_owned());
+        self
+    }
+
     /// Starts the nodes in the control group with this file `cgroup.procs`.
     pub(super) fn in_group(mut self, processes: &Path) -> Nodes {
         self.prelude = Some(format!("echo $$ > {}", processes.display()));
         // In memory, the group would own the data.
         self.on_disk("group")
+    }
+
+    /// Like [`Nodes::in_group`], with a group for each node.
+    pub(super) fn in_groups(mut self, processes: &[PathBuf]) -> Nodes {
+        let cases = (1..).zip(processes).map(|(id, file)| format!("{id}) echo $$ > {};;", file.display()));
+        // The fifth argument is the id of the node.
+        self.prelude = Some(format!("case $5 in {} esac", cases.collect::<String>()));
+        self.on_disk("groups")
     }
 
     /// Stores the data below `target`. The folder for temporary files is often in memory, and `run.py test`

@@ -2,6 +2,7 @@
 //! has requested.
 
 use quorate_base::hexadecimal;
+use quorate_raft::Index;
 use quorate_store::{BlockedId, ClusterVersion, Database, PasswordHash, Victims, WallOffset};
 
 use super::Batch;
@@ -113,6 +114,19 @@ pub fn activated_version(entry: &[u8]) -> Option<ClusterVersion> {
     activates.then(|| to_version(&command.arguments()).ok()).flatten()
 }
 
+/// The command that makes all nodes leave out an earlier log entry.
+pub fn skipping(index: Index) -> Batch {
+    Batch::one(&["_skip", &index.0.to_string()])
+}
+
+/// The index that a log entry names, if it is `_skip`. Nodes ask this for every entry, so it is cheap.
+pub fn skipped_entry(entry: &[u8]) -> Option<Index> {
+    // The timestamp and the format; no token; two words, of which the first one has five bytes.
+    entry.get(8..)?.strip_prefix(b"\0\x02\x05_skip")?;
+    let command = Update::decode(entry).ok()?.commands.next()?;
+    u64::try_from(command.arguments().integer(0).ok()?).ok().map(Index)
+}
+
 /// The command that sets the offset of the wall clocks. The leader appends it to the log when a majority of
 /// the voters' clocks agrees on another offset.
 pub fn new_wall_offset(offset: WallOffset) -> Batch {
@@ -140,6 +154,7 @@ pub fn password_reset(hash: &PasswordHash) -> Batch {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::Index;
     use quorate_store::{BlockedId, Key, Keyspace, Store, Value};
 
     use super::*;

@@ -4,13 +4,14 @@
 //! | module | contents |
 //! |---|---|
 //! | `call` | a request, with the state of its connection |
-//! | `node_info` | the state of the node and its cluster |
+//! | `node_info`, `health` | the state of the node, its store and its cluster |
 //! | `modes` | what CLIENT PAUSE, MONITOR and CONFIG SET change on a node |
 //! | `subscriptions`, `tracking` | which clients get messages about channels and changed keys |
 //! | `statistics`, `slow_log`, `denials` | counters; commands that took long, or were denied |
 
 mod call;
 pub(super) mod denials;
+mod health;
 mod modes;
 mod node_info;
 pub(super) mod slow_log;
@@ -20,6 +21,7 @@ pub(super) mod tracking;
 
 pub use call::{AuthenticatedUser, Call, ClientState, SyncOptions};
 pub use denials::DenialLog;
+pub use health::{Condition, NodeHealth};
 pub use modes::{Modes, Pause, ReplyMode, SharedModes};
 pub use node_info::{
     ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, NodeProcess, PersistenceInfo, ProcessInfo,

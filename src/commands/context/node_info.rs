@@ -10,6 +10,7 @@ use quorate_store::{ClusterVersion, EventClasses, MemoryLimit, Users};
 use smallvec::SmallVec;
 
 use super::denials::DenialLog;
+use super::health::{Condition, NodeHealth};
 use super::modes::SharedModes;
 use super::statistics::{KeyCounts, SharedStatistics};
 use super::subscriptions::SharedSubscriptions;
@@ -34,6 +35,8 @@ pub struct NodeInfo {
     pub is_removed: bool,
     /// The state of the consensus core.
     pub status: Status,
+    /// Whether this node can use its store.
+    pub health: NodeHealth,
     /// The client connections.
     pub clients: ClientsInfo,
     /// The monotonic clock.
@@ -110,6 +113,8 @@ pub struct KeyspaceInfo {
     pub memory: usize,
     /// The limit for `memory`.
     pub memory_limit: MemoryLimit,
+    /// How much of `memory` the smallest voter can hold; 0 if that is unknown.
+    pub capacity: u64,
     /// How many keys were deleted and read since the start, or since the last CONFIG RESETSTAT.
     pub key_counts: KeyCounts,
 }
@@ -155,6 +160,7 @@ impl Default for NodeInfo {
             links: SmallVec::new(),
             is_removed: false,
             status: Status::default(),
+            health: NodeHealth::default(),
             clients: ClientsInfo {
                 connected: 0,
                 connected_max: 1,
@@ -206,6 +212,8 @@ pub struct Link {
     pub is_connected: bool,
     /// Whether its disk is full, as far as this node knows.
     pub has_full_disk: bool,
+    /// Whether it uses its store, as far as this node knows.
+    pub condition: Condition,
     /// The last log entry that the other node is known to have on disk. `None` unless this node is the
     /// leader.
     pub matched: Option<Index>,
@@ -228,6 +236,10 @@ pub struct ProcessInfo {
     pub peak: u64,
     /// The memory of the machine, in bytes.
     pub system_memory: u64,
+    /// The same, or the limit of the control group if that is lower.
+    pub memory_max: u64,
+    /// How much memory the machine can still provide, in bytes.
+    pub memory_available: u64,
     /// Seconds since the start.
     pub uptime: u64,
     /// The time of the start, in seconds since 1970. Always the same.
@@ -294,11 +306,11 @@ impl NodeInfo {
     }
 
     /// How many more voters can fail without making writes impossible, as far as this node knows. Voters that
-    /// are disconnected, lag behind or have a full disk count as failed. `None`: writes are impossible
-    /// already.
+    /// are disconnected, lag behind, have a full disk or cannot use their store count as failed. `None`:
+    /// writes are impossible already.
     pub fn tolerated_failures(&self) -> Option<usize> {
         let leader = self.status.leader?;
-        if self.has_full_disk(leader) {
+        if self.has_full_disk(leader) || self.condition_of(leader) != Condition::Serving {
             // The leader rejects all writes.
             return None;
         }
@@ -309,7 +321,7 @@ impl NodeInfo {
         let is_healthy = |id: NodeId| {
             let is_reachable = id == self.id
                 || self.links.iter().any(|link| link.to == id && link.is_connected && is_caught_up(link));
-            is_reachable && !self.has_full_disk(id)
+            is_reachable && !self.has_full_disk(id) && self.condition_of(id) == Condition::Serving
         };
         // How many healthy voters there are beyond a majority. During a membership change, writes need a
         // majority of the new voters (`Joining`) and one of the old voters (`Leaving`).
@@ -331,6 +343,12 @@ impl NodeInfo {
     fn voters(&self, configuration: MemberRole) -> impl Iterator<Item = &Member> {
         let is_voter = move |role: MemberRole| role == MemberRole::Voter || role == configuration;
         self.members.iter().filter(move |member| is_voter(member.role))
+    }
+
+    /// Whether a member uses its store, as far as this node knows.
+    pub fn condition_of(&self, id: NodeId) -> Condition {
+        let link = self.links.iter().find(|link| link.to == id);
+        link.map_or(self.health.condition, |link| link.condition)
     }
 
     fn has_full_disk(&self, id: NodeId) -> bool {
@@ -396,6 +414,7 @@ mod tests {
             to: NodeId(id),
             is_connected: true,
             has_full_disk: full_disks.contains(&id),
+            condition: Condition::Serving,
             matched: None,
         };
         let node = NodeInfo {

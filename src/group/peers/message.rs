@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::client_addresses::ClientAddresses;
 use super::cluster_key::Mac;
 use super::handshake::Greeting;
+use crate::StateReport;
 
 /// A message between two nodes. It is sent in a frame.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -82,4 +83,7 @@ pub enum PeerMessage {
     /// The reply to `Withdraw`: its last number and its term, and the end of the leader's log. Needs cluster
     /// version 6.
     Withdrawn(RequestNumber, Term, Index),
+    /// The state of the sender's store. Sent to all nodes after a change, and at least once in an election
+    /// timeout. Needs cluster version 6.
+    State(StateReport),
 }

@@ -14,7 +14,7 @@ use log::{info, warn};
 use quorate_base::codec;
 use quorate_raft::{Membership, NodeId, Position, SnapshotChunk, SnapshotId};
 use quorate_storage::disk::Disk;
-use quorate_storage::snapshot::{Received, SnapshotError, Snapshots};
+use quorate_storage::snapshot::{DIVERGED_NAME, Received, SnapshotError, Snapshots};
 
 use crate::recovery;
 use crate::recovery::ReplicatedState;
@@ -31,6 +31,8 @@ pub enum SnapshotRequest {
         /// Snapshots that followers have received in part, or that backups are reading. They are kept.
         pinned: Vec<SnapshotId>,
     },
+    /// Complete the snapshot as the copy of a diverged store.
+    FinishDiverged,
     /// Cancel the snapshot.
     Cancel,
     /// Read a chunk for a follower.
@@ -55,6 +57,8 @@ pub enum SnapshotRequest {
     },
     /// Store a chunk of the leader's snapshot.
     Store(SnapshotChunk),
+    /// The same, but the memory has no room to load the snapshot beside the present store.
+    StoreOnly(SnapshotChunk),
 }
 
 /// A report of the snapshot worker.
@@ -65,7 +69,7 @@ pub enum SnapshotReport {
     /// A snapshot was completed. The second field is the position of the previous snapshot: log entries up to
     /// it can be deleted. `None`: no entries can be deleted.
     Taken(SnapshotId, Option<Position>),
-    /// The snapshot up to this position failed.
+    /// The snapshot up to this position has failed, or was the copy of a diverged store.
     NotTaken(Position),
     /// A chunk for a follower.
     Read {
@@ -89,6 +93,8 @@ pub enum SnapshotReport {
     Stored(SnapshotId, u64),
     /// The leader's snapshot was received completely. This is its content.
     Received(SnapshotId, Box<ReplicatedState>),
+    /// The leader's snapshot was received completely, and a restart must load it.
+    NotLoaded,
 }
 
 /// Executes requests for snapshots, one after the other.
@@ -128,7 +134,9 @@ impl<D: Disk> SnapshotWorker<D> {
                 self.report_progress(begun)
             }
             // The snapshot was cancelled, but the node sent this request before it received the report.
-            SnapshotRequest::Block(_) | SnapshotRequest::Finish { .. } if !self.snapshots.is_building() => {
+            SnapshotRequest::Block(_) | SnapshotRequest::Finish { .. } | SnapshotRequest::FinishDiverged
+                if !self.snapshots.is_building() =>
+            {
                 Ok(None)
             }
             SnapshotRequest::Block(bytes) => {
@@ -136,6 +144,13 @@ impl<D: Disk> SnapshotWorker<D> {
                 self.report_progress(written)
             }
             SnapshotRequest::Finish { pinned } => self.finish(&pinned),
+            SnapshotRequest::FinishDiverged => match self.snapshots.finish_as_diverged() {
+                Ok(()) => {
+                    warn!("kept the diverged data of this node in the file snapshots/{DIVERGED_NAME}");
+                    Ok(Some(SnapshotReport::NotTaken(self.last_begun)))
+                }
+                Err(error) => self.report_cancellation(&error),
+            },
             SnapshotRequest::Cancel => {
                 self.snapshots.abandon();
                 Ok(None)
@@ -150,7 +165,8 @@ impl<D: Disk> SnapshotWorker<D> {
                 let bytes = id.map_or(Ok(None), |id| self.read_chunk(id, offset, bytes_max))?;
                 Ok(Some(SnapshotReport::ReadForBackup { request, bytes }))
             }
-            SnapshotRequest::Store(chunk) => self.store(chunk),
+            SnapshotRequest::Store(chunk) => self.store(chunk, true),
+            SnapshotRequest::StoreOnly(chunk) => self.store(chunk, false),
         }
     }
 
@@ -231,10 +247,11 @@ impl<D: Disk> SnapshotWorker<D> {
     }
 
     /// Stores a chunk of the leader's snapshot, and loads the snapshot when it is complete.
-    fn store(&mut self, chunk: SnapshotChunk) -> WorkResult {
+    fn store(&mut self, chunk: SnapshotChunk, may_load: bool) -> WorkResult {
         let SnapshotChunk { id: sent, offset, bytes, .. } = chunk;
         let report = match self.snapshots.receive(sent, offset, &bytes) {
             Ok(Received::Partial { next_offset }) => SnapshotReport::Stored(sent, next_offset),
+            Ok(Received::Complete { .. }) if !may_load => SnapshotReport::NotLoaded,
             Ok(Received::Complete { id: stored }) => self.load_received(sent, stored)?,
             Err(SnapshotError::Failed(failure)) => return Err(io::Error::other(failure.to_string())),
             Err(error) => {

@@ -1,11 +1,13 @@
 //! Computes the data at a point in time: loads a base backup, and executes the log entries after it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
+use quorate_base::contain::contain;
 use quorate_base::time::WallClock;
 use quorate_commands::Update;
 use quorate_console::{EXIT_FAILED, Failure, show_progress};
-use quorate_raft::Position;
+use quorate_raft::{Index, Position};
 use quorate_store::Store;
 
 use super::directory::Archive;
@@ -30,16 +32,33 @@ impl State {
         format!("the data has all writes up to position {} ({})", self.last.index.0, show_time(self.time))
     }
 
-    /// Executes the next entry, as every node has done.
-    fn execute(&mut self, entry: &Entry<'_>) {
-        if !entry.bytes.is_empty() {
+    /// Executes the next entry, as every node has done, unless it is one of the `skipped` ones.
+    fn execute(&mut self, entry: &Entry<'_>, skipped: &BTreeSet<Index>) -> Result<(), Failure> {
+        if !entry.bytes.is_empty() && !skipped.contains(&entry.position.index) {
             // A malformed entry has no effect (R27).
-            quorate_commands::apply(&mut self.store, &Update::decode(entry.bytes).unwrap_or_default());
+            let update = Update::decode(entry.bytes).unwrap_or_default();
+            contain(|| quorate_commands::apply(&mut self.store, &update)).map_err(|cause| {
+                let (index, last) = (entry.position.index.0, self.last.index.0);
+                let message = format!("position {index} cannot be executed: {cause}. Use --until {last}");
+                Failure { code: EXIT_FAILED, message }
+            })?;
             // A node does this in each turn of its event loop.
             self.store.databases_mut().free_garbage();
         }
         (self.last, self.time) = (entry.position, entry.time.unwrap_or(self.time));
+        Ok(())
     }
+}
+
+/// The entries from `first` on that the cluster has skipped. A later entry says so (R33), which may also be
+/// after the point to restore.
+fn skipped_entries(archive: &Archive, first: u64) -> BTreeSet<Index> {
+    let mut skipped = BTreeSet::new();
+    // The replay reports gaps and damage, if they affect it.
+    for record in Records::new(archive, first).flatten() {
+        skipped.extend(record.entries().filter_map(|entry| quorate_commands::skipped_entry(entry.bytes)));
+    }
+    skipped
 }
 
 /// The data of an archive at a point, or at its end. `command` is the subcommand of the program, for errors.
@@ -85,6 +104,7 @@ fn load_base(archive: &Archive, until: Option<Point>) -> Result<State, Failure> 
 /// Executes the entries after `state`, up to the point.
 fn replay(archive: &Archive, mut state: State, until: Option<Point>) -> Result<State, Failure> {
     let (mut complete_until, mut problem) = (state.time.0, None);
+    let skipped = skipped_entries(archive, state.last.index.0 + 1);
     let is_reached = |state: &State| until == Some(Point::Position(state.last.index.0));
     for record in Records::new(archive, state.last.index.0 + 1) {
         let Ok(record) = record.map_err(|found| problem = Some(found)) else { break };
@@ -93,7 +113,7 @@ fn replay(archive: &Archive, mut state: State, until: Option<Point>) -> Result<S
                 return Ok(state);
             }
             if entry.position.index > state.last.index {
-                state.execute(&entry);
+                state.execute(&entry, &skipped)?;
                 check_version("the archive", state.store.version())?;
             }
         }

@@ -115,6 +115,16 @@ fn each_point_in_the_archive_is_restored_and_no_other() {
 }
 
 #[test]
+fn an_entry_that_the_cluster_has_skipped_is_not_restored() {
+    let (folder, mut writer) = archive();
+    let skip = Update::encode(ClusterTime(35_000), None, &quorate_commands::skipping(Index(35)));
+    let bytes = [&u32::try_from(skip.len()).unwrap().to_le_bytes(), &*skip].concat();
+    writer.append(&Record { first: 41, count: 1, term: 1, bytes, ..Record::default() }).unwrap();
+    let counts = [34, 35, 41].map(|index| count(&folder, Some(Point::Position(index))).unwrap());
+    assert_eq!(counts, [34, 34, 39]);
+}
+
+#[test]
 fn a_changed_byte_is_always_reported_and_never_restored() {
     let (folder, writer) = archive();
     let Archive { bases, logs, .. } = &writer.archive;

@@ -48,7 +48,9 @@ impl Node {
         if std::mem::take(&mut self.group.output.members_changed) || has_new_version {
             self.configure(now.monotonic);
         }
-        let has_leader = self.group.reachable_leader(&self.peers).is_some();
+        self.group.check_capacity(now.monotonic, self.shared.process.info, &mut self.shared.notices);
+        self.group.check_integrity(now, &mut self.peers, &mut self.shared.notices);
+        let has_leader = self.group.reachable_leader(&self.peers).is_some_and(|it| self.group.is_serving(it));
         let CutOff { is_cut_off, has_given_up } = self.isolation.turn(now.monotonic, has_leader);
         self.shared.cut_off_since = self.isolation.cut_off_since(now.monotonic);
         self.group.deliver(now, &mut self.peers);
@@ -60,6 +62,8 @@ impl Node {
             self.group.blocked.end_all(End::Shutdown);
         }
         self.deliver_outcomes(now);
+        // Subscribers and watchers get their changes from the store of this node.
+        let is_cut_off = is_cut_off || self.group.replica.condition().is_halted();
         let output = &mut self.group.output;
         let changes = Changes {
             messages: std::mem::take(&mut output.messages),

@@ -62,12 +62,12 @@ impl Handler<'_> {
             ("OPTIONS", ..) => Ok(Answer::Respond(Response::text(Status::Ok, ""))),
             ("GET", "/version", _) => Ok(Answer::Respond(Response::json(Status::Ok, &status::version()))),
             ("GET", "/health", _) => {
-                let is_healthy = self.cluster.reaches_leader();
+                let is_healthy = self.cluster.reaches_leader() && self.cluster.has_usable_data();
                 let status = if is_healthy { Status::Ok } else { Status::Unavailable };
                 let body = json!({"health": is_healthy.to_string()});
                 Ok(Answer::Respond(Response::json(status, &body)))
             }
-            ("GET", "/readyz", _) if !self.cluster.reaches_leader() => {
+            ("GET", "/readyz", _) if !self.cluster.reaches_leader() || !self.cluster.has_usable_data() => {
                 Ok(Answer::Respond(Response::text(Status::Unavailable, "etcdserver: no leader")))
             }
             ("GET", "/livez" | "/readyz", _) => Ok(Answer::Respond(Response::text(Status::Ok, "ok"))),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
 use quorate_base::histogram::Histogram;
-use quorate_commands::{KeyCounts, NodeInfo, ProcessInfo, Statistics};
+use quorate_commands::{Condition, KeyCounts, NodeHealth, NodeInfo, ProcessInfo, Statistics};
 use quorate_wire::http::{Response, Status};
 
 /// The response to a request for the metrics.
@@ -101,6 +101,27 @@ impl Metrics {
         let help = "On the leader: time from appending an entry until a majority has stored it (sampled).";
         self.begin(name, "histogram", help);
         self.histogram(name, "", &statistics.commits);
+        self.health(node.health);
+    }
+
+    fn health(&mut self, health: NodeHealth) {
+        let name = "quorate_data_unusable";
+        self.begin(name, "gauge", "Whether this node does not use its data, by reason.");
+        for condition in [Condition::Disputed, Condition::Diverged, Condition::Failed] {
+            let labels = format!("{{reason=\"{}\"}}", condition.name());
+            self.sample(name, &labels, u8::from(health.condition == condition));
+        }
+        let help = "The last log entry after which this node has seen a majority with the same data.";
+        self.gauge("quorate_compared_index", health.compared.0, help);
+        let help = "How often a snapshot has replaced unusable data of this node.";
+        self.counter("quorate_repairs_total", health.repairs, help);
+        let help = "Requests and log entries that this node could not execute, because of a bug.";
+        self.counter("quorate_command_panics_total", health.panics, help);
+        self.counter(
+            "quorate_skipped_entries_total",
+            health.skips,
+            "Log entries that no voter could execute.",
+        );
     }
 
     fn requests(&mut self, statistics: &Statistics) {
@@ -147,6 +168,8 @@ impl Metrics {
         );
         let help = "The limit for the memory of the keys (maxmemory); 0 without one.";
         self.gauge("quorate_memory_limit_bytes", node.keyspace.memory_limit.bytes, help);
+        let help = "How much memory of keys the smallest voter can hold. It is the limit without maxmemory.";
+        self.gauge("quorate_memory_capacity_bytes", node.keyspace.capacity, help);
         let help = "Keys that were evicted because the memory limit was exceeded.";
         self.counter("quorate_evicted_keys_total", node.keyspace.key_counts.evicted, help);
         let help = "Keys that were deleted because they had expired.";

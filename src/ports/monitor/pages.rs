@@ -73,6 +73,8 @@ fn unready_reason(cluster: &ClusterView<'_>) -> Option<&'static str> {
         Some("no leader is known")
     } else if !cluster.reaches_leader() {
         Some("this node cannot connect to the leader")
+    } else if !cluster.has_usable_data() {
+        Some("this node or the leader does not use its data")
     } else if cluster.awaits_password() {
         Some("the first password is not replicated yet")
     } else {

@@ -51,6 +51,10 @@ pub(super) struct Report {
     disk_size: u64,
     disk_free: u64,
     is_disk_full: bool,
+    /// Whether the node uses its data. Empty for earlier releases.
+    condition: String,
+    /// How much memory of keys the smallest voter can hold.
+    capacity: u64,
     /// The number of commands since the start.
     commands: u64,
     commands_per_second: u64,
@@ -173,6 +177,8 @@ impl Report {
             disk_size: process.disk.0,
             disk_free: process.disk.1,
             is_disk_full: node.persistence.is_disk_full,
+            condition: node.health.condition.name().to_owned(),
+            capacity: node.keyspace.capacity,
             commands: statistics.total_commands,
             commands_per_second: statistics.commands_per_second(node.now),
             reads: statistics.reads.counts().to_vec(),

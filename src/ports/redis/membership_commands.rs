@@ -1,13 +1,14 @@
 //! Parses the commands for administrators: `RAFT.ADD`, `RAFT.PROMOTE`, `RAFT.REMOVE`, `RAFT.TRANSFER`.
 //!
 //! Every node accepts them and forwards them to the leader, like other requests. As with other requests, an
-//! error reply says whether nothing was done or the outcome is unknown.
+//! error reply says whether nothing was done or the outcome is unknown. Only `RAFT.TRUST` and
+//! `RAFT.SKIP` are about the node that gets them.
 
 use std::sync::Arc;
 
 use quorate_base::limits::CLIENT_ADDRESS_BYTES_MAX;
 use quorate_commands::Special;
-use quorate_group::{AdminRequest, BackupRequest};
+use quorate_group::{AdminRequest, BackupRequest, Repair};
 use quorate_net::{ADDRESS_FORMS, Address, Url, is_host_name, quote_address};
 use quorate_raft::{Change, Index, NodeId, Position, Term};
 use quorate_wire::resp::Request;
@@ -28,6 +29,12 @@ pub(super) fn parse(command: Special, request: Request<'_>) -> Result<AdminReque
             Some(_) if request.get(2).is_some() => Err("ERR syntax error".to_owned()),
             Some(_) => id_at(request, 1).map(|id| AdminRequest::TransferLeadership(Some(id))),
         },
+        Special::RaftTrust => Ok(AdminRequest::Repair(Repair::Trust)),
+        Special::RaftSkip => {
+            let index = request.get(1).and_then(parse_i64).and_then(|index| u64::try_from(index).ok());
+            let index = index.ok_or("ERR the index of a log entry must be a positive integer")?;
+            Ok(AdminRequest::Repair(Repair::Skip(Index(index))))
+        }
         other => unreachable!("{other:?} is not about the members"),
     }
 }

@@ -467,19 +467,30 @@ impl Session {
                 self.reply(output, |writer| writer.simple("RESET"));
             }
             Special::Once => return self.once(request, batch, output),
-            Special::RaftAdd | Special::RaftPromote | Special::RaftRemove | Special::RaftTransfer => {
+            Special::RaftAdd
+            | Special::RaftPromote
+            | Special::RaftRemove
+            | Special::RaftSkip
+            | Special::RaftTransfer
+            | Special::RaftTrust => {
                 return self.admin(membership_commands::parse(special, request), batch, output);
             }
-            Special::RaftBackup => match membership_commands::parse_backup(request).transpose() {
-                // RAFT.BACKUP without arguments asks the leader which log entry the backup must include.
-                None => return self.admin(Ok(AdminRequest::ReadIndex), batch, output),
-                Some(_) if !batch.is_empty() => return Handled::Deferred,
-                Some(Ok(request)) => {
-                    batch.backup = Some(request);
-                    self.await_value();
-                }
-                Some(Err(error)) => self.reply(output, |writer| writer.error(&error)),
-            },
+            Special::RaftBackup => return self.back_up(request, batch, output),
+        }
+        Handled::Done
+    }
+
+    /// `RAFT.BACKUP`
+    fn back_up(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) -> Handled {
+        match membership_commands::parse_backup(request).transpose() {
+            // Without arguments, it asks the leader which log entry the backup must include.
+            None => return self.admin(Ok(AdminRequest::ReadIndex), batch, output),
+            Some(_) if !batch.is_empty() => return Handled::Deferred,
+            Some(Ok(request)) => {
+                batch.backup = Some(request);
+                self.await_value();
+            }
+            Some(Err(error)) => self.reply(output, |writer| writer.error(&error)),
         }
         Handled::Done
     }

@@ -259,6 +259,9 @@ pub(super) fn open_storage(
     };
     let (log, snapshots, options) =
         (open(LOG_DIRECTORY)?, open(SNAPSHOT_DIRECTORY)?, wal::LogSizes::default());
+    if cfg!(debug_assertions) && std::env::var_os("TEST_FAULTS").is_some() {
+        quorate_node::test_faults::enable(identity.node);
+    }
     let storage = Storage::open(log, snapshots, identity, options, versions).map_err(storage_failure)?;
     if let Some(cut) = &storage.findings.torn_tail {
         info!("removed an incomplete record from the end of the log: {}, byte {}", cut.file, cut.offset);
@@ -269,7 +272,7 @@ pub(super) fn open_storage(
     Ok(storage)
 }
 
-fn storage_failure(error: StorageError) -> Failure {
+pub(super) fn storage_failure(error: StorageError) -> Failure {
     match error {
         StorageError::Log(error) => wal_failure(&error),
         StorageError::Gap { .. } | StorageError::Read(ReadError::Damaged { .. }) => {

@@ -17,7 +17,7 @@ use std::io::{self};
 use std::path::{Path, PathBuf};
 
 use quorate_console::{Failure, lock_failure, ownership};
-use quorate_node::recovery::Storage;
+use quorate_node::recovery::{FailedEntry, Storage};
 use quorate_raft::{Membership, NodeId};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{IDENTITY, NodeFiles, NodeIdentity, PEERS};
@@ -79,8 +79,11 @@ fn prepare(
 ) -> Result<bool, Failure> {
     let mut storage = open_storage(data, node.identity, SupportedVersions::default())?;
     let uncommitted = storage.recovered.entries.len();
-    storage.apply_all();
-    if !confirm(&describe(data, node, &storage, uncommitted))? {
+    let left_out = storage.apply_all().map_err(super::storage_failure)?.into_iter().map(|failed| {
+        let FailedEntry { index, request, cause } = failed;
+        format!("Log entry {} ({request}) cannot be executed, and is left out: {cause}.\n", index.0)
+    });
+    if !confirm(&(left_out.collect::<String>() + &describe(data, node, &storage, uncommitted)))? {
         return Ok(false);
     }
     let recovery = data.join(RECOVERY);

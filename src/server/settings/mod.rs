@@ -206,7 +206,7 @@ static SETTINGS: &[Setting] = &[
         name: "maxmemory",
         value: Value::Number(Unit::Bytes, 0..=1 << 50, |settings| &mut settings.maxmemory),
         default: DefaultValue::Text("0"),
-        help: "limit for the memory of all keys; 0: no limit",
+        help: "limit for the memory of all keys; 0: what the smallest voter can hold",
     },
     Setting {
         name: "maxmemory-policy",

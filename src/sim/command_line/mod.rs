@@ -50,7 +50,12 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     let clock = Clock::start();
     let (mut sum, mut repeated) = (RunStatistics::default(), 0);
     let hook_options = options.clone();
-    panic::set_hook(Box::new(move |panic| report_panic(&hook_options, panic)));
+    panic::set_hook(Box::new(move |panic| {
+        // The node reports such a panic, and the oracle checks whether it was injected.
+        if !quorate_base::contain::is_contained() {
+            report_panic(&hook_options, panic);
+        }
+    }));
     for seed in first..first.saturating_add(seeds) {
         SEED.store(seed, Ordering::Relaxed);
         let outcome = run_seed(&options.run(seed));

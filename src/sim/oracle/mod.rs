@@ -174,6 +174,11 @@ impl Oracle {
         self.committed.len() as u64
     }
 
+    /// The right digest after this entry, if it is committed.
+    pub(super) fn digest_at(&self, index: Index) -> Option<u64> {
+        self.model.digest(index.0)
+    }
+
     /// The committed entry at this index.
     fn committed_at(&self, index: Index) -> Option<Committed> {
         self.committed.get(usize::try_from(index.0.checked_sub(1)?).ok()?).copied()
@@ -442,7 +447,8 @@ impl Oracle {
             if let Payload::Command(bytes) = &entry.payload {
                 let (clock, command) = (self.model.clock(), first_command(bytes));
                 // Renewals of leases intentionally get an earlier timestamp. They contain their own times.
-                if command != "_renewals" {
+                // So does `_skip`, and the entry that it names does not change the clock.
+                if !["_renewals", "_skip"].contains(&command) && !model::panics_on_all_nodes(entry) {
                     let sets_keys = command != "_clocks";
                     self.elapsed.check_timestamp(index, term, clock, *stamped, sets_keys)?;
                 }

@@ -68,6 +68,8 @@ pub(super) struct ReferenceModel {
     messages: Vec<Box<[u8]>>,
     /// The digest after each entry, beginning with that of the empty store.
     digests: Vec<u64>,
+    /// The entries that no node can execute.
+    unexecutable: Vec<u64>,
     /// The number of executed commands.
     pub(super) state: u64,
     /// All values of each key, with the state in which they were written. Keys that expire are not included.
@@ -80,6 +82,13 @@ pub(super) struct ReferenceModel {
     pub(super) waiting: Vec<Waiting>,
     /// What the scripts in a log entry have used, for all entries with scripts.
     pub(super) script_usage: BTreeMap<u64, ScriptUsage>,
+}
+
+/// Whether an injected bug makes this entry panic on all nodes, so that it will be skipped.
+pub(super) fn panics_on_all_nodes(entry: &Entry) -> bool {
+    let Payload::Command(bytes) = &entry.payload else { return false };
+    let first = Update::decode(bytes).ok().and_then(|mut update| update.commands.next());
+    first.is_some_and(|first| first.arguments().first().is_some_and(|key| key.starts_with(b"test:panic:all")))
 }
 
 impl ReferenceModel {
@@ -146,7 +155,14 @@ impl ReferenceModel {
 
     /// Executes a committed entry.
     pub(super) fn apply_entry(&mut self, index: u64, entry: &Entry) -> Checked {
-        if let Payload::Command(bytes) = &entry.payload {
+        if let Some(skipped) =
+            quorate_replica::skipped_by(entry).filter(|it| !self.unexecutable.contains(&it.0))
+        {
+            return fail("C22", format!("entry {index} skips entry {}", skipped.0));
+        }
+        if panics_on_all_nodes(entry) {
+            self.unexecutable.push(index);
+        } else if let Payload::Command(bytes) = &entry.payload {
             let update = Update::decode(bytes).expect("a leader encoded it");
             let (needed, active) = (Batch::from(update.commands).version(), self.store.version());
             if needed > active {

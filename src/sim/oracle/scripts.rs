@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use quorate_base::limits::SCRIPT_MEMORY_BYTES_MAX;
 use quorate_commands::{Batch, Commands, Invocation};
-use quorate_store::{DEFAULT_USER, Store, UserId, Value};
+use quorate_store::{ClusterVersion, DEFAULT_USER, Store, UserId, Value};
 
 use super::collections::{
     Effect, {self},
@@ -91,6 +92,13 @@ impl ReferenceModel {
         if invocation.is_memory_full && call.is_function() {
             return nothing(Value::Error(FUNCTION_OUT_OF_MEMORY.into()));
         }
+        // From cluster version 6 on, the error names the limit.
+        let stopped = |limit: &str, detail: String| match self.store.version() >= ClusterVersion::V6 {
+            true => call.stopped(&format!("{limit} (more than {detail})")),
+            false => call.stopped(limit),
+        };
+        let too_long =
+            stopped("many steps", format!("{}, setting script-steps-max", self.store.script_steps_max()));
         let (mut changes, mut replies) = (BTreeMap::new(), Vec::new());
         // After its first write, a script may finish.
         let mut has_written = false;
@@ -112,10 +120,12 @@ impl ReferenceModel {
         }
         match call.script.behaviour {
             Behaviour::Fails => done(changes, call.failure("ERR value is not an integer or out of range")),
-            Behaviour::ExceedsSteps => nothing(call.stopped("many steps")),
+            Behaviour::ExceedsSteps => nothing(too_long),
             // The model does not count steps, but either all or nothing must have happened.
-            Behaviour::NearsStepLimit if *actual == call.stopped("many steps") => nothing(actual.clone()),
-            Behaviour::ExceedsMemory => nothing(call.stopped("much memory")),
+            Behaviour::NearsStepLimit if *actual == too_long => nothing(actual.clone()),
+            Behaviour::ExceedsMemory => {
+                nothing(stopped("much memory", format!("{SCRIPT_MEMORY_BYTES_MAX} bytes")))
+            }
             _ => done(changes, Value::Array(replies)),
         }
     }
@@ -156,7 +166,9 @@ impl ReferenceModel {
         if steps == 0 || !self.checks_script_usage() {
             return;
         }
-        let is_call = commands.next().is_some_and(|first| ScriptCall::of(&first).is_some());
+        // Each library of functions has an interpreter of its own.
+        let is_call =
+            commands.next().is_some_and(|first| ScriptCall::of(&first).is_some_and(|it| !it.is_function()));
         let is_single = is_call && commands.next().is_none();
         let memory = memory_of_last_script(&self.store).filter(|_| is_single);
         self.script_usage.insert(index, ScriptUsage { steps, memory });

@@ -48,5 +48,5 @@ mod stream;
 
 pub use error::SnapshotError;
 pub use receive::Received;
-pub use snapshots::{Found, Snapshots};
+pub use snapshots::{DIVERGED_NAME, Found, Snapshots};
 pub use stream::{SnapshotStream, StreamError};

@@ -14,6 +14,9 @@ use super::reader::Reader;
 use super::receive::IncomingTransfer;
 use crate::disk::{Disk, During};
 
+/// The name of the copy of a store that has differed from the other nodes.
+pub const DIVERGED_NAME: &str = "diverged";
+
 /// A directory of snapshots.
 #[derive(Debug)]
 pub struct Snapshots<D: Disk> {
@@ -148,6 +151,21 @@ impl<D: Disk> Snapshots<D> {
         self.pinned = pinned.to_vec();
         self.add(id);
         Ok(id)
+    }
+
+    /// Completes the snapshot that is being created as the file [`DIVERGED_NAME`], which no node reads. It
+    /// replaces an earlier one.
+    ///
+    /// # Panics
+    ///
+    /// If no snapshot is being created.
+    pub fn finish_as_diverged(&mut self) -> Result<(), SnapshotError> {
+        self.continue_building(|building, disk| {
+            building.finish(disk)?;
+            building.output.publish(disk, DIVERGED_NAME)
+        })?;
+        self.building = None;
+        Ok(())
     }
 
     /// Whether a snapshot is being created.

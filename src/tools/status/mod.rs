@@ -20,6 +20,7 @@ use serde_json::json;
 use crate::options::{addresses, connect};
 use crate::table::aligned;
 
+mod data;
 mod discovery;
 mod query;
 mod ready;
@@ -37,7 +38,7 @@ any more, and can be stopped.
 Exit codes for monitoring, according to the nodes in --connect:
   0   the cluster works and survives as many failures as its number of voters allows
   1   there is no leader, writes are impossible, or the nodes belong to different clusters
-  2   the cluster works, but survives fewer failures: a voter is down, far behind or out of space
+  2   the cluster works, but survives fewer failures: a voter is down, far behind, out of space or in repair
   64  invalid arguments";
 
 /// The command line.
@@ -284,7 +285,8 @@ impl Health {
     fn describe(self) -> String {
         match self.tolerated {
             None if self.has_leader => {
-                "the cluster cannot store writes: too many voters are down, far behind or have full disks"
+                "the cluster cannot store writes: too many voters are down, far behind, in repair or \
+                 have full disks"
                     .into()
             }
             None => "the nodes do not form one working cluster".to_owned(),
@@ -325,6 +327,7 @@ fn to_json(rows: &[Row]) -> serde_json::Value {
             "lag": lag(rows, report),
             "keys": report.keys,
             "log_is_full": report.text("log_is_full") == "1",
+            "data_condition": report.fields.get("data_condition"),
             "memory": report.number("used_memory_rss"),
         }),
     };
@@ -441,14 +444,17 @@ fn warnings(rows: &[Row]) -> Vec<String> {
              data: before you replace it, see 'Which nodes have the data?' in docs/operations.md."
         ));
     }
+    let reports = rows.iter().filter_map(|(address, report)| Some((address, report.as_ref().ok()?)));
+    warnings.extend(reports.filter_map(|(address, report)| data::condition_warning(address, report)));
+    warnings.extend(best_report(rows).and_then(data::memory_warning));
     warnings
 }
 
-/// The color of a node's row: red if the node does not reply or has a full disk, yellow if it is no working
-/// member.
+/// The color of a node's row: red if the node does not reply, has a full disk or does not use its data,
+/// yellow if it is no working member.
 fn color_of(report: &Result<Report, Problem>) -> &'static str {
     match report {
-        Ok(report) if report.text("log_is_full") == "1" => RED,
+        Ok(report) if report.text("log_is_full") == "1" || data::is_unusable(report) => RED,
         Ok(report) if report.leader().is_none() || report.role() == "joining" => YELLOW,
         Ok(_) => PLAIN,
         Err(_) => RED,

@@ -4,15 +4,23 @@ const panel = id => element(id).lastElementChild
 const lastSample = report => report.history?.at(-1)
 // The share of the memory limit above which the page warns, unless keys are evicted.
 const MEMORY_WARNING = 0.9
+// Why a node does not use its data.
+const CONDITIONS = new Map([
+  ["diverged", "has other data than the majority, and waits for a snapshot"],
+  ["disputed", "has other data than another node, and no majority agrees"],
+  ["failed", "cannot execute a log entry"],
+])
 
 // Shows whether the cluster works, and how many more failures it survives.
 function showState({ reports, leader, members, memory }) {
   const spare = leader?.tolerated_failures, voters = members.filter(it => it.role != "learner").length
-  const isMemoryLow = memory?.limit && memory.policy == "noeviction"
-    && memory.used > memory.limit * MEMORY_WARNING
+  const refusedAt = memory?.limit ? memory.policy == "noeviction" && memory.limit : leader?.capacity
+  const isMemoryLow = refusedAt && memory?.used > refusedAt * MEMORY_WARNING
   const warnings = [
     ...members.filter(member => !member.report).map(member => `Node ${member.id} does not answer.`),
     ...reports.filter(report => report.is_disk_full).map(report => `The disk of node ${report.node} is full.`),
+    ...reports.filter(report => CONDITIONS.has(report.condition))
+      .map(report => `Node ${report.node} ${CONDITIONS.get(report.condition)}.`),
     ...isMemoryLow ? ["The keys are near the memory limit, at which writes are rejected."] : [],
   ]
   // Also a warning if fewer voters can fail than when all of them work.
@@ -23,7 +31,7 @@ function showState({ reports, leader, members, memory }) {
     : since ? `Node ${leader.node} has been the leader for ${duration((leader.time - since) / 1000)}`
     : `Node ${leader.node} is the leader`)
   const tolerated = spare == null
-    ? "Writes are impossible: too many voters are down, far behind or have full disks."
+    ? "Writes are impossible: too many voters are down, far behind, in repair or have full disks."
     : spare > 0 ? `The cluster survives ${spare} more ${spare == 1 ? "failure" : "failures"}.`
     : voters < 3 ? "The failure of a voter stops the cluster." : "The next failure stops the cluster."
   fill(element("details"), [tolerated, ...warnings].join(" "))

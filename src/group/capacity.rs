@@ -1,0 +1,121 @@
+//! How much data the memory of the voters can hold. Without `maxmemory`, the leader refuses writes above it.
+
+use std::collections::BTreeMap;
+
+use quorate_base::time::{Instant, Span};
+use quorate_commands::ProcessInfo;
+use quorate_raft::NodeId;
+
+use crate::{Group, Notice};
+
+/// The memory that a node needs beside its data, whatever their size: the program, buffers and log entries.
+const RESERVED_BYTES: u64 = 64 << 20;
+
+/// The share of the rest that keys and values may use, in percent. Snapshots, growing tables and the gaps
+/// between allocations need the remainder.
+const DATA_PERCENT: u64 = 75;
+
+/// The data stops growing while the process uses more than the first share of its memory, and until it uses
+/// less than the second one, in percent.
+const PRESSURE_PERCENT: (u64, u64) = (90, 80);
+
+/// Small values need up to this many times as much memory as space in a snapshot.
+const LOADED_FACTOR: u64 = 4;
+
+/// A warning is logged above the first share of the capacity, and again after the data was below the second.
+const WARNING_PERCENT: (u64, u64) = (80, 70);
+
+/// How often the memory of the process is measured, if there is much data, and if there is little.
+const INTERVALS: (Span, Span) = (Span::milliseconds(100), Span::milliseconds(10_000));
+
+/// What this node and the others can hold, in bytes of keys and values.
+#[derive(Debug, Default)]
+pub(crate) struct Capacity {
+    /// What follows from the size of this node's memory; 0 if that is unknown.
+    planned: u64,
+    /// The size of the data when the process came close to its limit.
+    under_pressure: Option<u64>,
+    /// What the other nodes have reported last. A node that is down will need to hold the data, too.
+    pub(crate) others: BTreeMap<NodeId, u64>,
+    measured_at: Option<Instant>,
+    has_warned: bool,
+}
+
+impl Capacity {
+    /// What this node can hold; 0 if that is unknown.
+    pub(crate) fn own(&self) -> u64 {
+        self.under_pressure.map_or(self.planned, |data| data.clamp(1, self.planned.max(1)))
+    }
+
+    fn measure(&mut self, process: &ProcessInfo, data: u64) {
+        let ProcessInfo { memory_max, memory_available, resident, .. } = *process;
+        self.planned = memory_max.saturating_sub(RESERVED_BYTES).max(memory_max / 3) / 100 * DATA_PERCENT;
+        // Other processes may use the memory of the machine. That only matters if the data has a part in it.
+        let percent = (resident * 100).checked_div(memory_max.min(resident + memory_available)).unwrap_or(0);
+        if percent < PRESSURE_PERCENT.1 || data < self.planned / 4 {
+            self.under_pressure = None;
+        } else if percent >= PRESSURE_PERCENT.0 {
+            self.under_pressure.get_or_insert(data);
+        }
+    }
+
+    /// Whether a snapshot of this size can be loaded while the present data is still in memory.
+    pub(crate) fn has_room_for_snapshot(&self, data: usize, snapshot: u64) -> bool {
+        // No snapshot has more data than the capacity, and the reserve has room for a little more.
+        let (data, capacity) = (data as u64, self.own());
+        capacity == 0 || data <= capacity / 16 || data + snapshot.saturating_mul(LOADED_FACTOR) <= capacity
+    }
+}
+
+impl Group {
+    /// Measures the memory of this process if that is due, and updates the limit for the data.
+    pub fn check_capacity(&mut self, now: Instant, read: fn() -> ProcessInfo, notices: &mut Vec<Notice>) {
+        let (data, id) = (self.replica.store().databases().memory() as u64, self.id());
+        let capacity = &mut self.capacity;
+        let interval = if data >= capacity.planned / 4 { INTERVALS.0 } else { INTERVALS.1 };
+        if capacity.measured_at.is_some_and(|at| now - at < interval) {
+            return;
+        }
+        capacity.measured_at = Some(now);
+        capacity.measure(&read(), data);
+        let membership = self.replica.membership();
+        capacity.others.retain(|node, _| membership.get(*node).is_some());
+        let all = capacity.others.iter().map(|(node, bytes)| (*bytes, *node)).chain([(capacity.own(), id)]);
+        let smallest = all.filter(|(bytes, node)| *bytes > 0 && membership.will_vote(*node)).min();
+        let (bytes, node) = smallest.unwrap_or((0, id));
+        self.replica.set_memory_capacity(bytes);
+        let threshold = if capacity.has_warned { WARNING_PERCENT.1 } else { WARNING_PERCENT.0 };
+        let is_low = bytes > 0 && data > bytes / 100 * threshold;
+        if !std::mem::replace(&mut capacity.has_warned, is_low) && is_low {
+            notices.push(Notice::MemoryLow { data, capacity: bytes, node });
+        }
+    }
+
+    /// Records what another node can hold.
+    pub(crate) fn set_capacity_of(&mut self, node: NodeId, bytes: u64) {
+        if self.capacity.others.insert(node, bytes) != Some(bytes) {
+            self.capacity.measured_at = None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_capacity_follows_the_limit_and_the_real_use_of_the_memory() {
+        let mut capacity = Capacity::default();
+        let mut measure = |memory_max: u64, resident: u64, data: u64| {
+            let (memory_max, resident) = (memory_max << 20, resident << 20);
+            let process =
+                ProcessInfo { memory_max, resident, memory_available: 1 << 40, ..Default::default() };
+            capacity.measure(&process, data << 20);
+            capacity.own().div_ceil(1 << 20)
+        };
+        assert_eq!([measure(0, 10, 1), measure(64, 10, 1), measure(256, 10, 1)], [0, 16, 144]);
+        assert_eq!(measure(256, 240, 100), 100, "the process needs more than was planned");
+        assert_eq!(measure(256, 240, 60), 100, "deleted keys make room, even if the process does not shrink");
+        assert_eq!(measure(256, 150, 60), 144);
+    }
+}

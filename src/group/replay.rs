@@ -1,0 +1,122 @@
+//! Applies the entries in the files of the log to the store of a snapshot.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_commands as commands;
+use quorate_commands::Update;
+use quorate_raft::{Entry, Index, Membership, Payload, Position};
+use quorate_replica::{describe, execute_entry, skipped_by};
+use quorate_storage::disk::Disk;
+use quorate_storage::wal::{ReadError, Writer};
+
+use crate::recovery::ReplicatedState;
+
+/// Maximum size of the log entries that are read at a time, in bytes.
+const REPLAY_BYTES: usize = 256 << 10;
+
+/// Number of commands whose keys are prefetched together.
+const PREFETCHED_COMMANDS: usize = 16;
+
+/// An entry that has caused a panic.
+#[derive(Clone, Debug)]
+pub struct FailedEntry {
+    /// The entry.
+    pub index: Index,
+    /// Its commands and their user.
+    pub request: String,
+    /// The message of the panic.
+    pub cause: String,
+}
+
+/// Which entries are read and applied.
+pub(crate) struct Plan {
+    /// The last entry of the snapshot.
+    pub(crate) snapshot: Position,
+    /// The last entry to apply.
+    pub(crate) applied: Index,
+    /// The last entry to read.
+    pub(crate) last: Index,
+    /// Entries that are not executed.
+    pub(crate) left_out: BTreeSet<Index>,
+}
+
+/// The result of applying entries.
+pub(crate) struct Replay {
+    /// The content of the snapshot, with the entries that were applied. Useless after a `failure`.
+    pub(crate) state: ReplicatedState,
+    /// The last entry that is in the store or in `commands`.
+    pub(crate) applied: Position,
+    /// Committed commands that were not applied yet. Their keys are prefetched together.
+    commands: Vec<(Index, Arc<[u8]>)>,
+    /// The entries after `applied`.
+    pub(crate) entries: Vec<Entry>,
+    /// The size of all entries that were read, in bytes.
+    pub(crate) bytes: u64,
+    /// The entries after the snapshot that other entries skip.
+    pub(crate) skipped: BTreeSet<Index>,
+    /// The entry that has ended the replay.
+    pub(crate) failure: Option<FailedEntry>,
+}
+
+impl Replay {
+    /// Reads and applies the entries after a snapshot, whose content is `state`.
+    pub(crate) fn run<D: Disk>(
+        state: ReplicatedState,
+        plan: &Plan,
+        writer: &mut Writer<D>,
+    ) -> Result<Replay, ReadError> {
+        let (commands, entries, skipped) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut replay =
+            Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, skipped, failure: None };
+        let mut next = plan.snapshot.index.next();
+        while next <= plan.last && replay.failure.is_none() {
+            for entry in writer.read(next, REPLAY_BYTES)?.entries {
+                replay.bytes += entry.size() as u64;
+                replay.skipped.extend(skipped_by(&entry).filter(|index| *index > plan.snapshot.index));
+                if next <= plan.applied {
+                    replay.apply(entry, plan.left_out.contains(&next));
+                } else {
+                    replay.entries.push(entry);
+                }
+                next = next.next();
+            }
+        }
+        replay.execute();
+        Ok(replay)
+    }
+
+    /// Applies the next entry. Commands are collected, and executed together.
+    fn apply(&mut self, entry: Entry, is_left_out: bool) {
+        self.applied = Position { index: self.applied.index.next(), term: entry.term };
+        match entry.payload {
+            Payload::Command(bytes) if !is_left_out => {
+                self.commands.push((self.applied.index, Update::upgrade(bytes)));
+                if self.commands.len() >= PREFETCHED_COMMANDS {
+                    self.execute();
+                }
+            }
+            Payload::Membership(membership) => self.state.membership = Some(Membership::clone(&membership)),
+            Payload::Noop | Payload::Command(_) => {}
+        }
+    }
+
+    /// Executes the collected commands, unless an earlier one has failed.
+    fn execute(&mut self) {
+        if self.failure.is_none() {
+            // A malformed entry has no effect (R27).
+            let updates = self
+                .commands
+                .iter()
+                .map(|(index, bytes)| (*index, Update::decode(bytes).unwrap_or_default()));
+            let updates: Vec<(Index, Update<'_>)> = updates.collect();
+            let store = &mut self.state.store;
+            commands::prefetch(store, updates.iter().map(|(_, update)| update.commands));
+            self.failure = updates.iter().find_map(|(index, update)| {
+                let cause = execute_entry(store, update).err()?;
+                Some(FailedEntry { index: *index, request: describe(update.commands), cause })
+            });
+        }
+        self.commands.clear();
+    }
+}

@@ -384,9 +384,12 @@ fn cli_prints_the_replies() {
     let mut child = command.spawn().expect("the program can be started");
     let mut input = child.stdin.take().expect("its input is a pipe");
     input.write_all(b"mset b 1 c \"2 3\"\n\nmget b c d\n").expect("it reads");
+    input.write_all(b"client reply skip\nincr b\nincr b\nclient reply off\nincr b\n").expect("it reads");
     drop(input);
     let output = child.wait_with_output().expect("it ends");
-    assert_eq!((output.status.code(), text(&output.stdout)), (Some(0), "OK\n1\n2 3\n\n".to_owned()));
+    assert_eq!((output.status.code(), text(&output.stdout)), (Some(0), "OK\n1\n2 3\n\n3\n".to_owned()));
+    assert_eq!(ask(&["get", "b"]), (Some(0), "4\n".to_owned()));
+    assert_eq!(ask(&["client", "reply", "off"]), (Some(0), String::new()));
 }
 
 #[test]

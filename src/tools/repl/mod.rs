@@ -5,6 +5,7 @@ mod bulk;
 mod input;
 mod line_editor;
 mod options;
+mod reply_mode;
 mod reply_text;
 mod syntax;
 mod url;
@@ -22,6 +23,7 @@ use quorate_client::{Access, Aggregate, Client, Reply, Value, encode};
 use quorate_console::{EXIT_FAILED, Failure, arguments, show, show_bytes, stdout_is_terminal};
 use quorate_net::Address;
 use quorate_wire::resp::words_of;
+use reply_mode::ReplyMode;
 
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
@@ -37,9 +39,18 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let is_formatted = options.is_formatted.unwrap_or_else(stdout_is_terminal);
     let access = options.access.read(&options.addresses)?;
     let ReplOptions { addresses, database, is_resp3, interval, mode, .. } = options;
-    let (client, transaction, has_failed) = (None, None, false);
-    let mut repl =
-        Repl { client, addresses, access, database, is_resp3, transaction, is_formatted, has_failed };
+    let (client, transaction, reply_mode, has_failed) = (None, None, ReplyMode::On, false);
+    let mut repl = Repl {
+        client,
+        addresses,
+        access,
+        database,
+        is_resp3,
+        transaction,
+        reply_mode,
+        is_formatted,
+        has_failed,
+    };
     match mode {
         Mode::Command { mut words, reads_stdin, count } => {
             words.extend(reads_stdin.then(input::read_all).transpose()?);
@@ -57,6 +68,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             repl.run_script()?;
         }
     }
+    repl.await_unanswered()?;
     Ok(if repl.has_failed { ExitCode::from(EXIT_FAILED) } else { ExitCode::SUCCESS })
 }
 
@@ -73,6 +85,7 @@ struct Repl {
     /// For each command since MULTI: the database that it selects, if it is SELECT. `None` outside of a
     /// transaction.
     transaction: Option<Vec<Option<String>>>,
+    reply_mode: ReplyMode,
     is_formatted: bool,
     /// Whether there was an error reply.
     has_failed: bool,
@@ -104,7 +117,7 @@ impl Repl {
     /// Connects to the first entry of `addresses` only, and selects the database. A transaction of the
     /// previous connection is forgotten.
     fn connect_to_first(&mut self) -> Result<(), Failure> {
-        self.transaction = None;
+        (self.transaction, self.reply_mode) = (None, ReplyMode::On);
         let address = &self.addresses[0];
         let failure = |error| Failure::io(format!("cannot connect to {address}: {error}"));
         let mut client = Client::connect(address, &self.access, None).map_err(failure)?;
@@ -143,6 +156,11 @@ impl Repl {
             self.has_failed |= text.is_none();
             return show_bytes(text.as_deref().unwrap_or("There is no such command or group.\n").as_bytes());
         }
+        self.client()?;
+        let was_off = self.reply_mode == ReplyMode::Off;
+        if !self.reply_mode.advance(command, self.transaction.is_some()) {
+            return self.send(command).map(|()| true);
+        }
         let reply = self.request(command)?;
         if command[0].eq_ignore_ascii_case(b"quit") {
             self.client = None;
@@ -150,6 +168,9 @@ impl Repl {
         self.note_reply(command, &reply);
         let is_error = reply.error().is_some();
         self.has_failed |= is_error;
+        if is_error && was_off {
+            self.reply_mode = ReplyMode::Off;
+        }
         let is_formatted = self.is_formatted && (!reply_text::is_report(command) || is_error);
         let to_text = if is_formatted { reply_text::formatted } else { reply_text::raw };
         let mut is_open = show_bytes(&to_text(&reply))?;
@@ -164,6 +185,24 @@ impl Repl {
             is_open = show_bytes(&to_text(&reply))?;
         }
         Ok(is_open)
+    }
+
+    /// Sends a command that gets no reply.
+    fn send(&mut self, command: &[Vec<u8>]) -> Result<(), Failure> {
+        let sent = self.client()?.send(&encode(command));
+        if sent.is_err() || command[0].eq_ignore_ascii_case(b"quit") {
+            self.client = None;
+        }
+        sent.map_err(|error| Failure::io(format!("lost the connection to {}: {error}", self.addresses[0])))
+    }
+
+    /// Waits until the node has executed the commands without replies, so that the program does not end
+    /// earlier.
+    fn await_unanswered(&mut self) -> Result<(), Failure> {
+        if self.client.is_some() && self.reply_mode != ReplyMode::On {
+            self.request(&[b"RESET".to_vec()])?;
+        }
+        Ok(())
     }
 
     /// Sends a command and returns its first reply. Messages of `CLIENT TRACKING` can arrive before it. As in
@@ -308,6 +347,7 @@ mod tests {
             database: None,
             is_resp3: false,
             transaction: None,
+            reply_mode: ReplyMode::On,
             is_formatted: false,
             has_failed: false,
         };

@@ -1,5 +1,6 @@
 //! The command line of `quorate cli`. It has the options of the other tools, and those of redis-cli.
 
+use std::env;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use quorate_client::AccessOptions;
 use quorate_console::arguments::{self, operand, option, parse_number, switch, value, values};
+use quorate_console::password::PASSWORD_VARIABLE;
 use quorate_net::Address;
 
 use super::url::RedisUrl;
@@ -21,6 +23,8 @@ Examples:
 
 const NOTES: &str = "\
 After SUBSCRIBE and MONITOR, messages are printed until you press Ctrl-C.
+
+Without another password, that in REDISCLI_AUTH is used.
 
 The prompt shows the syntax of commands, completes them with the tab key, and stores them in \
 ~/.quorate_history, except for those with passwords.
@@ -149,7 +153,8 @@ impl ReplOptions {
         Ok(ReplOptions {
             addresses,
             warns_of_password: password.is_some() && !matches.get_flag("no-auth-warning"),
-            access: AccessOptions::of(matches).with_login(user, password),
+            access: AccessOptions::of(matches)
+                .with_login(user, password.or_else(|| redis_cli_password(matches))),
             database: value(matches, "database").or(database),
             is_resp3: matches.get_flag("resp3"),
             is_formatted: matches
@@ -164,6 +169,12 @@ impl ReplOptions {
 
 fn bytes(matches: &ArgMatches, name: &str) -> Option<Vec<u8>> {
     value(matches, name).map(OsString::into_vec)
+}
+
+/// The password in the variable of redis-cli, unless there is one in a file or in our own variable.
+fn redis_cli_password(matches: &ArgMatches) -> Option<Vec<u8>> {
+    let has_other = matches.contains_id("password-file") || env::var_os(PASSWORD_VARIABLE).is_some();
+    env::var_os("REDISCLI_AUTH").filter(|password| !has_other && !password.is_empty()).map(OsString::into_vec)
 }
 
 /// The address that the options of redis-cli describe. `None` if there are no such options.

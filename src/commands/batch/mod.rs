@@ -567,6 +567,9 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
     if let Run::WriteStore(_) = command.run
         && command.name == "_config"
     {
+        if arguments.contains(&Setting::SCRIPT_STEPS_MAX.as_bytes()) {
+            return ClusterVersion::V6;
+        }
         let policies =
             arguments.iter().filter_map(|word| EvictionPolicy::named(std::str::from_utf8(word).ok()?));
         return policies.map(EvictionPolicy::version).fold(version, ClusterVersion::max);
@@ -576,12 +579,6 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
         && command.name == "acl|setuser"
     {
         return version.max(acl::version_of_rules(arguments));
-    }
-    if let Run::WriteStore(_) = command.run
-        && command.name == "_config"
-        && arguments.contains(&Setting::SCRIPT_STEPS_MAX.as_bytes())
-    {
-        return version.max(ClusterVersion::V6);
     }
     version
 }

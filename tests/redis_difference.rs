@@ -18,6 +18,7 @@
 //!   of the range in Redis;
 //! * a client that waits for several keys gets an element of the first one that a transaction names, even if
 //!   the transaction adds elements to another one earlier;
+//! * a client that waits for several streams gets the error about the type of one of them at another time;
 //! * the last digits of the distances that STOREDIST stores;
 //! * GEORADIUSBYMEMBER in Redis ignores an invalid radius if the key does not exist;
 //! * SORT in Redis can reject valid numbers (see `has_failed_to_sort`);
@@ -734,7 +735,7 @@ const ATTEMPTS: &[&str] = &[
     "get",
 ];
 
-/// Removes the flags from the reply to ACL LIST that newer servers show by default, and quorate does not.
+/// Removes the flags from the reply to ACL LIST that only some servers show by default.
 fn without_default_flags(reply: Value) -> Value {
     match reply {
         Value::Array(lines) => Value::Array(lines.into_iter().map(without_default_flags).collect()),
@@ -758,7 +759,8 @@ fn compare_permissions(server: Server) {
     let mut differences = std::collections::BTreeSet::new();
     let mut compare = |line: &str| {
         let words: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        let (theirs, ours) = (without_default_flags(redis.ask(&words)), store.ask(&words));
+        let (theirs, ours) =
+            (without_default_flags(redis.ask(&words)), without_default_flags(store.ask(&words)));
         if !server.agrees(&theirs, &ours) {
             differences.insert(format!("{line}\n   redis {theirs:?}\n   store {ours:?}"));
         }

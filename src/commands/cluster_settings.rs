@@ -41,6 +41,7 @@ pub fn cluster_settings(words: &[&[u8]], node: &NodeInfo) -> Result<Vec<Vec<u8>>
                 .map(|value| [setting.name.to_owned(), value]),
             None if settings::has_value(node, name, value) => continue,
             None => {
+                settings::check_change(node, name, value)?;
                 let reason = "this is not a cluster-wide setting, but another one is; use two commands";
                 Err(reason.to_owned())
             }

@@ -65,6 +65,14 @@ impl CommandError {
         CommandError(format!("{NO_STREAM_START} {advice}").into())
     }
 
+    /// Arguments that do not fit a subcommand. `container` is a name such as `ACL`.
+    pub(crate) fn subcommand_syntax(container: &str, subcommand: &[u8]) -> CommandError {
+        let subcommand = quote(subcommand);
+        CommandError::new(&format!(
+            "unknown subcommand or wrong number of arguments for '{subcommand}'. Try {container} HELP."
+        ))
+    }
+
     /// Too few or too many arguments.
     pub fn wrong_arity(name: &str) -> CommandError {
         CommandError::new(&format!("wrong number of arguments for '{name}' command"))

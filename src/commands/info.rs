@@ -149,12 +149,16 @@ fn stats(node: &NodeInfo) -> String {
     let statistics = node.statistics.borrow();
     let channels = |kind| node.subscriptions.borrow().all(kind).len();
     let (keys, (_, tracked_keys)) = (node.keyspace.key_counts, node.tracking.borrow().counts());
+    let (tracked_items, tracked_prefixes) = node.tracking.borrow().reader_counts();
+    let denied = |reason| node.denials.lock().counts.get(reason).copied().unwrap_or(0);
     format!(
         "total_connections_received:{}\r\ntotal_commands_processed:{}\r\ninstantaneous_ops_per_sec:{}\r\n\
          total_net_input_bytes:{}\r\ntotal_net_output_bytes:{}\r\nrejected_connections:{}\r\n\
          expired_keys:{}\r\nevicted_keys:{}\r\nkeyspace_hits:{}\r\nkeyspace_misses:{}\r\n\
          total_error_replies:{}\r\npubsub_channels:{}\r\npubsub_patterns:{}\r\npubsubshard_channels:{}\r\n\
-         tracking_total_keys:{tracked_keys}\r\nexpired_subkeys:{}\r\n",
+         tracking_total_keys:{tracked_keys}\r\ntracking_total_items:{tracked_items}\r\n\
+         tracking_total_prefixes:{tracked_prefixes}\r\nexpired_subkeys:{}\r\nacl_access_denied_auth:{}\r\n\
+         acl_access_denied_cmd:{}\r\nacl_access_denied_key:{}\r\nacl_access_denied_channel:{}\r\n",
         statistics.connections,
         statistics.total_commands,
         statistics.commands_per_second(node.now),
@@ -170,6 +174,10 @@ fn stats(node: &NodeInfo) -> String {
         channels(Kind::Pattern),
         channels(Kind::ShardChannel),
         node.keyspace.expired_fields,
+        denied("auth"),
+        denied("command"),
+        denied("key"),
+        denied("channel"),
     )
 }
 
@@ -246,7 +254,8 @@ fn keyspace(node: &NodeInfo) -> String {
     databases
         .map(|(number, (keys, expiring))| {
             let time_to_live = node.keyspace.times_to_live.get(number).unwrap_or(&0);
-            format!("db{number}:keys={keys},expires={expiring},avg_ttl={time_to_live}\r\n")
+            let hashes = node.keyspace.expiring_hashes.get(number).unwrap_or(&0);
+            format!("db{number}:keys={keys},expires={expiring},avg_ttl={time_to_live},subexpiry={hashes}\r\n")
         })
         .collect()
 }

@@ -65,7 +65,7 @@ mod tests;
 
 pub use acl::{
     Access, allows_on_some_keys, allows_request, allows_subscriptions, authentication, check_local,
-    hash_password,
+    check_queued, hash_password,
 };
 pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
@@ -77,10 +77,10 @@ pub use cluster_settings::{cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};
 pub use context::{
     AuthenticatedUser, Call, ClientState, ClientsInfo, ClockInfo, CommandCounts, Condition, DenialLog,
-    Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeHealth, NodeInfo,
-    NodeProcess, Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SharedModes,
-    SharedStatistics, SharedSubscriptions, SharedTracking, SlowCommand, Statistics, SubscriptionCounts,
-    SubscriptionKind, Subscriptions, SyncOptions, Tracking,
+    DenialSource, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeHealth,
+    NodeInfo, NodeProcess, Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode,
+    SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, SlowCommand, Statistics,
+    SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking,
 };
 pub use error::CommandError;
 pub use execute::{
@@ -91,6 +91,7 @@ pub use growth::Growth;
 pub use invocation::Invocation;
 pub use keyspace::blocking::{may_wait, timeout};
 pub use keyspace::payloads::{ObjectBuilder, visit};
+pub use keyspace::streams::message_of_fields;
 pub use keyspace::transactions::{WatchedKey, revision_of};
 pub use leader_state::{LeaderState, leader_states};
 pub use pubsub::write_message;

@@ -83,10 +83,44 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "2.2.12" "O(N) with N slow commands"
         "Deletes the slow log."
         => Run::Local(slowlog_reset);
+    "commandlog" -2 [CONTAINER VERSION_6] [] Keys::None,
+        "server" "8.1.0" "Depends on the subcommand"
+        "Container for the slow log commands of Valkey."
+        syntax "subcommand [argument ...]"
+        => Run::Local(container);
+    "commandlog|get" 4 [ADMIN LOADING STALE VERSION_6] [] Keys::None,
+        "server" "8.1.0" "O(N) with N answers"
+        "Returns the slow log."
+        syntax "count SLOW"
+        => Run::Local(|call| on_slow_log(call, slowlog_get));
+    "commandlog|help" 2 [LOADING STALE VERSION_6] [] Keys::None,
+        "server" "8.1.0" "O(1)"
+        "Lists the subcommands."
+        => Run::Local(|call| help(call, COMMANDS));
+    "commandlog|len" 3 [ADMIN LOADING STALE VERSION_6] [] Keys::None,
+        "server" "8.1.0" "O(1)"
+        "Returns the number of entries in the slow log."
+        syntax "SLOW"
+        => Run::Local(|call| on_slow_log(call, slowlog_len));
+    "commandlog|reset" 3 [ADMIN LOADING STALE VERSION_6] [] Keys::None,
+        "server" "8.1.0" "O(N) with N slow commands"
+        "Deletes the slow log."
+        syntax "SLOW"
+        => Run::Local(|call| on_slow_log(call, slowlog_reset));
 };
 
 fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+/// Executes a subcommand of COMMANDLOG as that of SLOWLOG, if its last argument names the slow log.
+fn on_slow_log(call: &mut Call<'_, '_>, run: fn(&mut Call<'_, '_>)) {
+    let last = call.words.len() - 1;
+    if !call.is_option(last, "slow") {
+        return call.reply.error("ERR type should be slow: large requests and replies are not recorded");
+    }
+    call.words = &call.words[..last];
+    run(call);
 }
 
 /// `SLOWLOG GET [count]`: returns the latest 10 entries, or `count`. A count of -1 means all.

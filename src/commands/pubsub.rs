@@ -10,7 +10,7 @@
 //! Differences from Redis:
 //!
 //! * PUBLISH returns the number of subscribers of the node that receives it, as in Redis Cluster; in a
-//!   transaction and in a request with a token (`ONCE`) it returns 0. PUBSUB also reports only the
+//!   script and in a request with a token (`ONCE`) it returns 0. PUBSUB also reports only the
 //!   subscribers of one node.
 //! * Subscriptions cannot be changed in a transaction.
 

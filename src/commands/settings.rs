@@ -35,6 +35,8 @@ enum Values {
     Integer(RangeInclusive<i64>),
     /// A number of bytes, which can have a unit: `64kb`.
     Bytes(RangeInclusive<i64>),
+    /// A number of bytes, or a percentage, which is stored as a negative number.
+    BytesOrPercent,
     /// `yes` or `no`, stored as 1 or 0.
     YesOrNo,
 }
@@ -128,7 +130,20 @@ struct Tunable {
 }
 
 /// The settings of a node that CONFIG SET changes until the node restarts.
-const TUNABLES: [Tunable; 6] = [
+const TUNABLES: [Tunable; 8] = [
+    Tunable {
+        name: "acllog-max-len",
+        // Each denial searches all entries.
+        values: Values::Integer(0..=10_000),
+        get: |node| to_i64(node.denials.lock().entries_max as u64),
+        set: |node, value| node.denials.lock().entries_max = usize::try_from(value).unwrap_or(0),
+    },
+    Tunable {
+        name: "maxmemory-clients",
+        values: Values::BytesOrPercent,
+        get: |node| node.modes.clients_limit.get(),
+        set: |node, value| node.modes.clients_limit.set(value),
+    },
     Tunable {
         name: "slowlog-log-slower-than",
         values: Values::Integer(-1..=i64::MAX),
@@ -191,6 +206,13 @@ impl Values {
                 let size = parse_size(&String::from_utf8_lossy(text), ShortSuffix::Decimal);
                 (i64::try_from(size.ok_or("argument must be a memory value")?).ok(), range)
             }
+            Values::BytesOrPercent => {
+                return match text.strip_suffix(b"%").and_then(parse_i64) {
+                    Some(percent @ 0..=100) => Ok(-percent),
+                    Some(101..) => Err("percentage argument must be less or equal to 100".into()),
+                    _ => Values::Bytes(0..=i64::MAX).parse(text),
+                };
+            }
             Values::YesOrNo if text.eq_ignore_ascii_case(b"yes") => return Ok(1),
             Values::YesOrNo if text.eq_ignore_ascii_case(b"no") => return Ok(0),
             Values::YesOrNo => return Err("argument must be 'yes' or 'no'".into()),
@@ -203,6 +225,7 @@ impl Values {
     fn show(&self, number: i64) -> String {
         match self {
             Values::YesOrNo => if number == 0 { "no" } else { "yes" }.to_owned(),
+            Values::BytesOrPercent if number < 0 => format!("{}%", -number),
             _ => number.to_string(),
         }
     }
@@ -218,6 +241,7 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
         ("cluster-enabled", "no"),
         ("io-threads", "1"),
         ("daemonize", "no"),
+        ("sanitize-dump-payload", "yes"),
         // Followers forward writes to the leader.
         ("replica-read-only", "no"),
         ("slave-read-only", "no"),
@@ -240,7 +264,7 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
 /// All settings with their values.
 fn all(node: &NodeInfo) -> Vec<(&'static str, String)> {
     let mut settings = fixed(node);
-    settings.extend(TUNABLES.iter().map(|it| (it.name, (it.get)(node).to_string())));
+    settings.extend(TUNABLES.iter().map(|it| (it.name, it.values.show((it.get)(node)))));
     let changed = node.modes.internals.borrow();
     for Internal { name, old_name, values, default } in &INTERNALS {
         let value = values.show(*changed.get(name).unwrap_or(default));
@@ -302,7 +326,7 @@ impl Change {
         if value.eq_ignore_ascii_case(present.as_bytes()) || size.as_ref() == Some(&present) {
             return Ok(Change::None);
         }
-        Err(failed(format!("it is '{present}' and cannot be changed while the node runs")))
+        Err(failed(format!("can't set immutable config; it is '{present}' while the node runs")))
     }
 
     fn apply(self, node: &NodeInfo) {
@@ -320,6 +344,11 @@ pub(super) fn has_value(node: &NodeInfo, name: &[u8], value: &[u8]) -> bool {
     let text = String::from_utf8_lossy(value);
     let present = all(node).into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));
     present.is_some_and(|(_, present)| present.eq_ignore_ascii_case(&text))
+}
+
+/// Checks a change of a setting of this node, without making it.
+pub(super) fn check_change(node: &NodeInfo, name: &[u8], value: &[u8]) -> Result<(), CommandError> {
+    Change::new(node, name, value).map(drop)
 }
 
 /// `CONFIG SET name value ...`, for settings of this node. Changes all of them, or none if there is an error.

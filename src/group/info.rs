@@ -126,6 +126,7 @@ impl ClusterView<'_> {
             keyspace: KeyspaceInfo {
                 databases: databases.stored().collect(),
                 times_to_live: databases.average_times_to_live().collect(),
+                expiring_hashes: databases.expiring_hashes().collect(),
                 expired_fields: databases.expired_fields(),
                 scripts: self.group.replica.store().scripts().usage().0,
                 memory: databases.memory(),

@@ -242,7 +242,7 @@ impl Machine {
     /// Compiles a text without making its strings permanent. So `load` and `loadstring` can call this while a
     /// script runs. `name` is the name of the text in errors.
     pub(super) fn compile_function(&mut self, name: &str, source: &[u8]) -> Result<Arc<Prototype>, String> {
-        let function = compiler::parse(&mut self.heap.strings, name, source);
+        let function = compiler::parse(&mut self.heap.strings, name, source, !self.is_version_5);
         self.heap.count_interned();
         compiler::compile(self.heap.strings.intern(b"?"), &name.into(), &function?)
     }

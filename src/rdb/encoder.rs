@@ -3,11 +3,17 @@
 use quorate_store::stream::StreamId;
 
 use super::encoding::{write_length, write_string};
-use super::stream::{Entry, Group, StreamInfo, UNKNOWN, id_bytes};
+use super::stream::{Entry, Group, Producers, StreamInfo, UNKNOWN, id_bytes};
 use super::value::{Dialect, Part};
 
 /// The type of a stream of Redis 7.0.
 const STREAM: u8 = 19;
+
+/// The type of a stream with the messages of its producers.
+const STREAM_WITH_PRODUCERS: u8 = 26;
+
+/// The first version of the format with that type, which Redis 8.6 writes.
+pub(super) const VERSION_WITH_PRODUCERS: u16 = 13;
 
 /// The type of a hash with fields that expire. Redis 7.0 cannot read it, but Redis 7.4 can.
 const EXPIRING_HASH: u8 = 24;
@@ -48,6 +54,7 @@ impl Outline {
                 if self.lowest_expiry.is_some() { EXPIRING_HASH } else { 4 }
             }
             Part::Entry(_) | Part::Stream(_) | Part::Group(_) => STREAM,
+            Part::Producers(_) => STREAM_WITH_PRODUCERS,
         };
         match part {
             Part::Entry(entry) => {
@@ -56,7 +63,7 @@ impl Outline {
                 self.listpack.count(entry);
             }
             Part::Group(_) => self.groups += 1,
-            Part::Stream(_) => {}
+            Part::Stream(_) | Part::Producers(_) => {}
             _ => self.count += 1,
         }
     }
@@ -119,10 +126,12 @@ pub(super) fn write_value_for(
             write_info(info, outline.entries, first, output);
             write_length(outline.groups, output);
         }
-        Part::Group(group) => write_group(group, output),
+        Part::Group(group) => write_group(group, outline.value_type, output),
+        Part::Producers(producers) => write_producers(producers, output),
     });
     match outline.value_type {
         EXPIRING_HASH => 12,
+        STREAM_WITH_PRODUCERS => VERSION_WITH_PRODUCERS,
         VALKEY_EXPIRING_HASH => 80,
         _ => 10,
     }
@@ -143,7 +152,7 @@ fn write_id(id: StreamId, output: &mut Vec<u8>) {
 }
 
 /// Writes a consumer group: all its pending entries, and then each consumer with the ids of its own ones.
-fn write_group(group: &Group, output: &mut Vec<u8>) {
+fn write_group(group: &Group, value_type: u8, output: &mut Vec<u8>) {
     write_string(&group.name, output);
     write_id(group.last_delivered_id, output);
     write_length(group.entries_read.unwrap_or(UNKNOWN), output);
@@ -157,9 +166,29 @@ fn write_group(group: &Group, output: &mut Vec<u8>) {
     for consumer in &group.consumers {
         write_string(&consumer.name, output);
         output.extend(consumer.seen_at.to_le_bytes());
+        if value_type == STREAM_WITH_PRODUCERS {
+            output.extend(consumer.active_at.map_or(-1, u64::cast_signed).to_le_bytes());
+        }
         write_length(consumer.pending.len() as u64, output);
         consumer.pending.iter().for_each(|entry| output.extend(id_bytes(entry.id)));
     }
+}
+
+fn write_producers(producers: &Producers, output: &mut Vec<u8>) {
+    let by_producer = producers.messages.chunk_by(|one, next| one.producer == next.producer);
+    write_length(producers.seconds, output);
+    write_length(producers.messages_max, output);
+    write_length(by_producer.clone().count() as u64, output);
+    for messages in by_producer {
+        write_string(&messages[0].producer, output);
+        write_length(messages.len() as u64, output);
+        for message in messages {
+            write_string(&message.name, output);
+            write_id(message.id, output);
+        }
+    }
+    write_length(producers.added, output);
+    write_length(producers.duplicates, output);
 }
 
 /// A listpack with entries of a stream that is being written.

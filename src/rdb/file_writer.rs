@@ -1,7 +1,7 @@
 //! Writes RDB files that Redis or Valkey reads.
 
 use super::OPCODE_FUNCTION;
-use super::encoder::write_value_for;
+use super::encoder::{VERSION_WITH_PRODUCERS, write_value_for};
 use super::encoding::{Checksum, write_length, write_string};
 use super::value::{Dialect, Part};
 
@@ -48,7 +48,7 @@ impl FileWriter {
 
     /// Adds a key. `visit` passes on the parts of the value (see [`write_value`](crate::write_value)), and
     /// `expires_at` is a Unix time in milliseconds. Returns `false` if this version of the format cannot
-    /// contain the value.
+    /// contain the value. For a server without `XADD IDMP`, the messages of producers are left out.
     pub fn key(
         &mut self,
         database: u8,
@@ -56,6 +56,14 @@ impl FileWriter {
         expires_at: Option<u64>,
         visit: impl Fn(&mut dyn FnMut(&Part<'_>)),
     ) -> bool {
+        let has_producers = self.dialect == Dialect::Redis && self.version >= VERSION_WITH_PRODUCERS;
+        let visit = |give: &mut dyn FnMut(&Part<'_>)| {
+            visit(&mut |part| {
+                if has_producers || !matches!(part, Part::Producers(_)) {
+                    give(part);
+                }
+            });
+        };
         let mut value = Vec::new();
         if write_value_for(self.dialect, visit, &mut value) > self.version {
             return false;

@@ -28,7 +28,7 @@ pub use encoding::{ReadError, Reader};
 pub use file::{FileReader, Record};
 pub use file_writer::FileWriter;
 pub use module::ModuleData;
-pub use stream::{Consumer, Entry, Group, PendingEntry, StreamInfo};
+pub use stream::{Consumer, Entry, Group, Message, PendingEntry, Producers, StreamInfo};
 pub use value::{Dialect, Part, read_payload, read_value, read_value_v5};
 
 /// The opcode before the text of a library of functions.

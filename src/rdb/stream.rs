@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::io::BufRead;
 
-use quorate_base::limits::VALUE_BYTES_MAX;
-use quorate_store::stream::StreamId;
+use quorate_base::limits::{RESTORED_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_store::stream::{Deduplication, StreamId};
 
 use super::encoding::{ReadError, Reader};
 use super::packed::{Damaged, Element, Form, Packed};
@@ -69,13 +69,72 @@ pub struct PendingEntry {
     pub deliveries: u64,
 }
 
+/// What a stream remembers to recognize messages that producers add twice (`XADD IDMP`).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Producers {
+    /// How long a message is remembered.
+    pub seconds: u64,
+    /// How many messages of each producer are remembered.
+    pub messages_max: u64,
+    /// The remembered messages. Those of a producer are adjacent, the oldest first.
+    pub messages: Vec<Message>,
+    /// The number of messages that were ever remembered.
+    pub added: u64,
+    /// The number of messages that were recognized as repeated.
+    pub duplicates: u64,
+}
+
+impl Producers {
+    /// The state with these settings and counters, and without messages.
+    pub fn of(state: &Deduplication) -> Producers {
+        Producers {
+            seconds: state.seconds.into(),
+            messages_max: state.messages_max.into(),
+            messages: Vec::new(),
+            added: state.added,
+            duplicates: state.duplicates,
+        }
+    }
+
+    /// Whether a new stream has the same settings, and there are no messages. Then the part is left out.
+    pub fn is_unused(&self) -> bool {
+        let Deduplication { seconds, messages_max, .. } = Deduplication::default();
+        self.messages.is_empty() && (self.seconds, self.messages_max) == (seconds.into(), messages_max.into())
+    }
+
+    /// The size of the names of producers and messages, and of the ids, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.messages.iter().map(Message::bytes).sum()
+    }
+}
+
+/// A message that a stream remembers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Message {
+    /// The name of its producer.
+    pub producer: Vec<u8>,
+    /// The name that the producer has given to it.
+    pub name: Vec<u8>,
+    /// The id of its entry, which may have been deleted.
+    pub id: StreamId,
+}
+
+impl Message {
+    fn bytes(&self) -> usize {
+        self.producer.len() + self.name.len() + MESSAGE_BYTES
+    }
+}
+
+/// A message counts as this many bytes in addition to its names.
+const MESSAGE_BYTES: usize = 32;
+
 /// The types of streams, which differ in what follows the entries.
 pub(super) const TYPES: [u8; 5] = [15, 19, 21, 26, 27];
 
-/// What a reader does with pending entries that have no consumer, because XNACK has released them.
+/// What a reader does with pending entries that XNACK has released, and with the messages of producers.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unowned {
-    /// Gives them to a consumer with an empty name, which is also how Redis shows them.
+pub(super) enum Additions {
+    /// Keeps both. The entries get a consumer with an empty name, which is also how Redis shows them.
     Keep,
     Drop,
 }
@@ -105,7 +164,7 @@ pub(super) fn id_bytes(id: StreamId) -> [u8; 16] {
 pub(super) fn read<R: BufRead>(
     reader: &mut Reader<R>,
     value_type: u8,
-    unowned: Unowned,
+    additions: Additions,
     give: Give<'_>,
 ) -> Result<Skipped, ReadError> {
     let (mut skipped, mut entries) = (None, 0);
@@ -133,12 +192,19 @@ pub(super) fn read<R: BufRead>(
     }
     give(Part::Stream(info));
     for _ in 0..reader.length()? {
-        if let Some(group) = read_group(reader, value_type, unowned, &mut skipped)? {
+        if let Some(group) = read_group(reader, value_type, additions, &mut skipped)? {
             give(Part::Group(group));
         }
     }
     if value_type >= 26 {
-        skip_producers(reader)?;
+        let mut too_large = None;
+        let producers = read_producers(reader, &mut too_large)?;
+        if additions == Additions::Keep {
+            skipped = skipped.or(too_large);
+            if skipped.is_none() && !producers.is_unused() {
+                give(Part::Producers(producers));
+            }
+        }
     }
     Ok(skipped)
 }
@@ -187,7 +253,7 @@ fn read_entries(first: StreamId, packed: &[u8], give: &mut dyn FnMut(Entry)) -> 
 fn read_group<R: BufRead>(
     reader: &mut Reader<R>,
     value_type: u8,
-    unowned: Unowned,
+    additions: Additions,
     skipped: &mut Skipped,
 ) -> Result<Option<Group>, ReadError> {
     let name = bounded_string(reader, skipped)?;
@@ -226,7 +292,7 @@ fn read_group<R: BufRead>(
             reader.skip(16)?;
         }
     }
-    if unowned == Unowned::Keep && !deliveries.is_empty() {
+    if additions == Additions::Keep && !deliveries.is_empty() {
         let named = consumers.iter().position(|consumer| consumer.name.is_empty());
         let new = || Consumer { name: Vec::new(), seen_at: 0, active_at: None, pending: Vec::new() };
         let mut consumer = named.map_or_else(new, |at| consumers.remove(at));
@@ -238,16 +304,23 @@ fn read_group<R: BufRead>(
     Ok(name.map(|name| Group { name, last_delivered_id, entries_read, consumers }))
 }
 
-/// Skips what Redis stores from version 8.6 on, to recognize entries that producers add twice.
-fn skip_producers<R: BufRead>(reader: &mut Reader<R>) -> Result<(), ReadError> {
-    reader.length()?;
-    reader.length()?;
+/// Reads what Redis stores from version 8.6 on, to recognize entries that producers add twice.
+fn read_producers<R: BufRead>(reader: &mut Reader<R>, skipped: &mut Skipped) -> Result<Producers, ReadError> {
+    let (seconds, messages_max) = (reader.length()?, reader.length()?);
+    let (mut messages, mut bytes) = (Vec::new(), 0);
     for _ in 0..reader.length()? {
-        reader.string(0)?;
+        let producer = bounded_string(reader, skipped)?.unwrap_or_default();
         for _ in 0..reader.length()? {
-            reader.string(0)?;
-            read_id(reader)?;
+            let (name, id) = (bounded_string(reader, skipped)?.unwrap_or_default(), read_id(reader)?);
+            if bytes > RESTORED_BYTES_MAX {
+                *skipped =
+                    Some(format!("the messages of producers have more than {RESTORED_BYTES_MAX} bytes"));
+                continue;
+            }
+            let message = Message { producer: producer.clone(), name, id };
+            bytes += message.bytes();
+            messages.push(message);
         }
     }
-    read_id(reader).map(drop)
+    Ok(Producers { seconds, messages_max, messages, added: reader.length()?, duplicates: reader.length()? })
 }

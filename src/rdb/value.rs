@@ -14,7 +14,7 @@ use super::encoding::{
 use super::module;
 use super::packed::{Damaged, Element, Form, Packed};
 use super::stream::{
-    Entry, Group, StreamInfo, Unowned, {self},
+    Additions, Entry, Group, Producers, StreamInfo, {self},
 };
 
 /// A part of a value. All parts of a value have the same type, but a stream consists of entries, its
@@ -37,6 +37,8 @@ pub enum Part<'a> {
     Stream(StreamInfo),
     /// A group of a stream. Groups follow the properties.
     Group(Group),
+    /// The last part of a stream that uses `XADD IDMP` or XCFGSET.
+    Producers(Producers),
 }
 
 impl Part<'_> {
@@ -52,6 +54,7 @@ impl Part<'_> {
             Part::Entry(entry) => Part::Entry(entry),
             Part::Stream(info) => Part::Stream(info),
             Part::Group(group) => Part::Group(group),
+            Part::Producers(producers) => Part::Producers(producers),
         }
     }
 }
@@ -121,15 +124,15 @@ pub fn read_value<R: BufRead>(
         (6, _) => return Err(reader.error(RELEASE_CANDIDATE)),
         (28, Dialect::Redis) => return skip_array(reader).map(Some),
         _ if stream::TYPES.contains(&value_type) => {
-            return stream::read(reader, value_type, Unowned::Keep, give);
+            return stream::read(reader, value_type, Additions::Keep, give);
         }
         _ => return Err(reader.error(format!("the type {value_type} of a value is unknown"))),
     }
     Ok(skipped)
 }
 
-/// Like [`read_value`], but drops the pending entries of a stream that have no consumer, as RESTORE does up
-/// to cluster version 5.
+/// Like [`read_value`], but drops the pending entries of a stream that have no consumer, and the messages of
+/// its producers, as RESTORE does up to cluster version 5.
 ///
 /// # Errors
 ///
@@ -141,7 +144,7 @@ pub fn read_value_v5<R: BufRead>(
     give: &mut dyn FnMut(Part<'_>),
 ) -> Result<Option<String>, ReadError> {
     if stream::TYPES.contains(&value_type) {
-        return stream::read(reader, value_type, Unowned::Drop, give);
+        return stream::read(reader, value_type, Additions::Drop, give);
     }
     read_value(reader, value_type, dialect, give)
 }

@@ -144,6 +144,22 @@ impl ClientRequest {
         }
     }
 
+    /// The reply as the store has returned it: the node adds its number of subscribers for `PUBLISH`.
+    fn without_receivers(&self, mut reply: Value) -> Value {
+        let first = self.batch.commands().next().expect("every request has a command");
+        let commands = first.transaction();
+        if let (Value::Array(values), Some(commands), RequestKind::Transaction) =
+            (&mut reply, commands, &self.kind)
+        {
+            for (value, invocation) in values.iter_mut().zip(commands) {
+                if invocation.command.name == "publish" && matches!(value, Value::Integer(_)) {
+                    *value = Value::Integer(0);
+                }
+            }
+        }
+        reply
+    }
+
     /// The number of replies that the request gets.
     fn reply_count(&self) -> usize {
         self.commands("").len()
@@ -490,7 +506,7 @@ impl World {
             _ => None,
         });
         // For a transaction, this is the reply to `EXEC`. For a watched key, it is the reply to `GET`.
-        let reply = replies.last().expect("every command has a reply").clone();
+        let reply = request.without_receivers(replies.last().expect("every command has a reply").clone());
         let is_denied = error.as_ref().is_some_and(|error| is_denial_text(error));
         self.sometimes.permissions_denied += u64::from(is_denied);
         let is_too_new = error.as_ref().is_some_and(|error| error.contains("a later cluster version"));
@@ -498,7 +514,7 @@ impl World {
         let is_out_of_memory = error.as_ref().is_some_and(|error| error.contains("OOM "));
         self.sometimes.out_of_memory += u64::from(is_out_of_memory);
         self.note_script_error(error.as_deref().unwrap_or_default());
-        let would_fail_again = is_too_new || is_out_of_memory;
+        let would_fail_again = is_too_new || is_out_of_memory || is_denied && is_discarded(&reply);
         match (error, request.kind.clone()) {
             // A retry would fail, too: the memory is full, a command needs a later version of the cluster, or
             // the client may not read the watched key.
@@ -674,6 +690,11 @@ impl World {
         self.continue_client(at);
         Ok(())
     }
+}
+
+/// Whether a node has rejected a queued command, so that the store has not seen the transaction.
+fn is_discarded(reply: &Value) -> bool {
+    matches!(reply, Value::Error(text) if text.ends_with("because of previous errors."))
 }
 
 /// Whether a command in a transaction had a reply beyond the limit.

@@ -103,7 +103,7 @@ fn action(invocation: &Invocation<'_>) -> Option<Action> {
         "set" if args.len() == 2 => Action::Set { key: key(0)?, value: Arc::from(args[1]) },
         "append" => Action::Append { key: key(0)?, value: Arc::from(args[1]) },
         "incrby" => Action::Add { key: key(0)?, delta: parse_i64(args[1])? },
-        // The checker does not know this command. In a transaction, `PUBLISH channel text` always returns 0.
+        // The checker does not know this command. In the store, `PUBLISH channel text` always returns 0.
         // `INCRBY text 0` does the same, because no key has this name.
         "publish" => Action::Add { key: Arc::from(args[1]), delta: 0 },
         "_exec" => {

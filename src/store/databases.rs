@@ -352,6 +352,11 @@ impl Databases {
         self.spaces.iter().map(Keyspace::average_time_to_live)
     }
 
+    /// The number of hashes with fields that expire, for each database.
+    pub fn expiring_hashes(&self) -> impl Iterator<Item = usize> {
+        self.spaces.iter().map(Keyspace::expiring_hashes)
+    }
+
     /// The number of fields of hashes that this node has deleted because they had expired.
     pub fn expired_fields(&self) -> u64 {
         self.spaces.iter().map(Keyspace::expired_fields).sum()

@@ -424,6 +424,11 @@ impl Keyspace {
         self.expirations.first().is_some_and(|(expires_at, _)| *expires_at <= self.clock)
     }
 
+    /// The number of hashes with fields that expire.
+    pub(super) fn expiring_hashes(&self) -> usize {
+        self.field_expirations.len()
+    }
+
     /// Whether fields of hashes have expired.
     pub(super) fn has_expired_fields(&self) -> bool {
         self.field_expirations.first().is_some_and(|(expires_at, _)| *expires_at <= self.clock)

@@ -157,7 +157,7 @@ fn pending_entries_without_a_consumer_are_copied() {
     let commands =
         [&commands[..], &["XREADGROUP GROUP g c STREAMS s >", "XNACK s g FAIL IDS 1 1-1"]].concat();
     let Some(mut moving) = Move::start(Release::Redis8, &APPEND_ONLY, &commands) else { return };
-    assert_eq!(reply(&mut moving.cluster, "XPENDING s g"), r#"[3, "1-1", "1-3", [["", "1"], ["c", "2"]]]"#);
+    assert_eq!(reply(&mut moving.cluster, "XPENDING s g"), reply(&mut moving.source, "XPENDING s g"));
     execute(&mut moving.source, &["XNACK s g SILENT IDS 1 1-2"]);
     let Reply::Bulk(payload) = moving.source.run(&["DUMP", "s"]) else { panic!("a payload") };
     check_all_ways(moving, &["appendonlydir", "dump.rdb"], |cluster| {
@@ -168,6 +168,29 @@ fn pending_entries_without_a_consumer_are_copied() {
             let claimed = reply(cluster, &format!("XAUTOCLAIM {key} g d 100000000 0 JUSTID"));
             assert_eq!(claimed, r#"["0-0", ["1-1", "1-2"], []]"#);
         }
+    });
+}
+
+#[test]
+fn streams_recognize_the_messages_that_the_source_has_seen() {
+    let commands =
+        ["XADD s 1-1 a b", "XCFGSET s IDMP-DURATION 5000 IDMP-MAXSIZE 7", "XADD s IDMP p old * a b"];
+    let Some(mut moving) = Move::start(Release::Redis8, &APPEND_ONLY, &commands) else { return };
+    execute(&mut moving.source, &["XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >"]);
+    let repeated = ["XADD s IDMP p old * a b", "XADD s IDMP q new MAXLEN 0 * a b"];
+    let ids = repeated.map(|command| reply(&mut moving.source, command));
+    await_copy(&moving.nodes, &mut moving.source);
+    let Reply::Bulk(payload) = moving.cluster.run(&["DUMP", "s"]) else { panic!("a payload") };
+    assert_eq!(moving.source.run(&[b"RESTORE", &b"s"[..], b"0", &payload, b"REPLACE"]), Reply::ok());
+    assert_eq!(repeated.map(|command| reply(&mut moving.source, command)), ids);
+    execute(&mut moving.source, &["XADD s IDMPAUTO p * c d"]);
+    await_copy(&moving.nodes, &mut moving.source);
+    let automatic = "XADD s IDMPAUTO p * c d";
+    assert_eq!(reply(&mut moving.cluster, automatic), reply(&mut moving.source, automatic));
+    check_all_ways(moving, &["appendonlydir", "dump.rdb"], |cluster| {
+        assert_eq!(repeated.map(|command| reply(cluster, command)), ids);
+        let stream = reply(cluster, "XINFO STREAM s");
+        assert!(stream.contains(r#""idmp-duration", 5000, "idmp-maxsize", 7"#), "{stream}");
     });
 }
 

@@ -21,20 +21,8 @@ use super::redis::{Redis, Release};
 const COMMANDS_PER_ROUND: usize = 1_000;
 
 /// Commands and options that quorate lacks and cannot translate. With `BY`, SORT can have another result.
-const NOT_COPIED: [&str; 12] = [
-    "ardel",
-    "ardelrange",
-    "arinsert",
-    "armset",
-    "arring",
-    "arseek",
-    "arset",
-    "xcfgset",
-    "xidmprecord",
-    "BYPOLYGON",
-    "AGGREGATE",
-    "BY",
-];
+const NOT_COPIED: [&str; 8] =
+    ["ardel", "ardelrange", "arinsert", "armset", "arring", "arseek", "arset", "BY"];
 
 /// A description of each key and library, by its database and name.
 type Content = BTreeMap<(&'static str, String), String>;

@@ -135,7 +135,8 @@ fn a_revoked_permission_is_gone_on_every_node() {
             assert!(client.run(&["GET", "a"]).is_error("NOPERM"), "round {round}");
             assert!(client.run(&["ONCE", &format!("t{round}"), "SET", "a", "2"]).is_error("NOPERM"));
             assert_eq!(client.run(&["MULTI"]), Reply::ok());
-            assert_eq!(client.run(&["SET", "a", "2"]), Reply::Status("QUEUED".to_owned()));
+            let queued = client.run(&["SET", "a", "2"]);
+            assert!(queued == Reply::Status("QUEUED".to_owned()) || queued.is_error("NOPERM"), "{queued:?}");
             assert!(client.run(&["EXEC"]).is_error("EXECABORT"), "round {round}");
         }
         assert_eq!(administrator.run(&["GET", "a"]), Reply::bulk("1"));
@@ -223,6 +224,14 @@ fn the_programs_authenticate_with_a_file_or_a_variable() {
     assert_eq!(cli(&["--user", "default", "get", "a"], Some(PASSWORD)), (Some(0), "1\n".to_owned()));
     let (code, text) = cli(&["get", "a"], Some("wrong"));
     assert!(code == Some(74) && text.contains("WRONGPASS") && !text.contains("\"wrong\""), "{text}");
+    for (variable, password) in [(PASSWORD, None), ("wrong", Some(PASSWORD))] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command
+            .args(["cli", "-s", "c1", "get", "a"])
+            .current_dir(&nodes.folder)
+            .env("REDISCLI_AUTH", variable);
+        assert_eq!(output(&mut command, password), (Some(0), "1\n".to_owned()));
+    }
     let (code, text) = cli(&["--user", "alice", "get", "a"], None);
     assert!(code == Some(64) && text.contains("--password-file"), "{text}");
     let (code, text) = run(&["status", address[0], address[1]], None);

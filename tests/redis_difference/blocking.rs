@@ -29,7 +29,7 @@ const WAITING: &[&str] = &[
     "bzpopmax Z 0",
     "bzmpop 0 2 Z K MIN COUNT 2",
     "xread BLOCK 0 STREAMS S $",
-    "xread COUNT 1 BLOCK 0 STREAMS S K $ 0-0",
+    "xread COUNT 1 BLOCK 0 STREAMS S S $ 0-0",
     "xread BLOCK 0 STREAMS S S $ 2-0",
     "xreadgroup GROUP g1 c1 BLOCK 0 STREAMS S >",
     "xreadgroup GROUP g1 c2 COUNT 1 BLOCK 0 STREAMS S >",
@@ -144,6 +144,16 @@ fn compare_with(server: Server) {
         let is_waiting = free.len() > 1 && prng.chance(500);
         let client = free[prng.place(free.len())];
         let mut log = format!("seed {seed}, step {step}, blocked {blocked:?}, client {client}: ");
+        // No key of a client that waits for several streams gets another type (see the known differences).
+        let keeps_types = blocked.iter().any(|id| reads_several_streams(&waiting[id]));
+        let may_change_type =
+            |text: &&str| ["set S", "rename S", "copy S"].iter().any(|it| text.starts_with(it));
+        // In Redis, XGROUP SETID does not serve the consumers that wait.
+        let has_consumers = blocked.iter().any(|id| waiting[id][0] == "xreadgroup");
+        let differs = |text: &&str| {
+            keeps_types && may_change_type(text) || has_consumers && text.starts_with("xgroup setid")
+        };
+        let filling: Vec<&str> = FILLING.iter().copied().filter(|text| !differs(text)).collect();
         let (reply, events) = if is_waiting {
             let text = command(&mut prng, WAITING);
             log += &text.join(" ");
@@ -152,7 +162,7 @@ fn compare_with(server: Server) {
             let id = BlockedId { node: 1, request: client };
             let (_, events) = store.apply(&commands::blocking(id, &batch(&text)));
             (None, events)
-        } else if let all = [(); 3].map(|()| command(&mut prng, FILLING))
+        } else if let all = [(); 3].map(|()| command(&mut prng, &filling))
             && prng.chance(500)
             && !blocked.iter().any(|id| has_several_keys_of(&waiting[id], &all))
         {
@@ -165,12 +175,14 @@ fn compare_with(server: Server) {
             let (ours, events) = store.apply(&commands::transaction(&[], &inner).expect("it is short"));
             (Some((theirs, ours)), events)
         } else {
-            let text = command(&mut prng, FILLING);
+            let text = command(&mut prng, &filling);
             log += &text.join(" ");
             let theirs = redis.ask(&words(&text));
             let (ours, events) = store.apply(&batch(&text));
             (Some((theirs, ours)), events)
         };
+        // Shown if the test fails: a difference can have its cause in an earlier step.
+        println!("{log}");
         if let Some((theirs, ours)) = reply {
             assert_eq!(simplified(theirs), simplified(ours), "{log}");
         }
@@ -195,6 +207,11 @@ fn has_several_keys_of(waiting: &[String], transaction: &[Vec<String>]) -> bool 
     let is_key = |word: &&String| ["a", "b", "c", "y", "z", "s", "t", "sorted"].contains(&word.as_str());
     let awaited: BTreeSet<&String> = waiting.iter().filter(is_key).collect();
     awaited.iter().filter(|key| transaction.iter().flatten().any(|word| word == **key)).count() > 1
+}
+
+/// Whether a command is XREAD or XREADGROUP with more than one key.
+fn reads_several_streams(command: &[String]) -> bool {
+    command.iter().skip_while(|word| *word != "STREAMS").count() > 3
 }
 
 /// The form of the reply in RESP2.

@@ -391,7 +391,7 @@ fn compare_with(server: Server) {
                 let delete = delete_result(&words);
                 redis.ask(&delete);
                 store.ask(&delete);
-            } else if !server.agrees(&theirs, &ours) {
+            } else if !server.agrees(&theirs, &ours) && !has_negative_offset(server, &words) {
                 differences.push(format!("step {step}: {words:?}\n   redis {theirs:?}\n   store {ours:?}"));
             }
             if step % 20 == 0 {
@@ -408,4 +408,12 @@ fn compare_with(server: Server) {
         }
         assert!(differences.is_empty(), "seed {seed}, RESP3: {is_resp3}\n{}", differences.join("\n"));
     }
+}
+
+/// Whether a read has a negative offset after LIMIT, for which Valkey can return members. Redis returns none.
+fn has_negative_offset(server: Server, words: &[String]) -> bool {
+    server == Server::Valkey91
+        && words[0].contains("range")
+        && words[0] != "zrangestore"
+        && words.windows(2).any(|pair| pair[0] == "LIMIT" && pair[1].starts_with('-'))
 }

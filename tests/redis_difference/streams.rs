@@ -216,6 +216,10 @@ fn compare_with(server: Server) {
                 replies.map(|reply| without_times(&words, simplified(reply, is_resp3)));
             if server == Server::Valkey91 {
                 [&mut theirs, &mut ours].into_iter().for_each(remove_fields_of_redis);
+                // Valkey finds no entry for `+` if the last one was deleted. Redis returns the one before.
+                if words[0] == "xread" && words.iter().any(|word| word == "+") {
+                    continue;
+                }
             }
             if !server.agrees(&theirs, &ours) {
                 differences.push(format!("step {step}: {words:?}\n   redis {theirs:?}\n   store {ours:?}"));

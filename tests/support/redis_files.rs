@@ -98,6 +98,8 @@ fn add(value: &mut Json, part: &Part<'_>) {
             });
         }
         Part::Group(part) => value["groups"].as_array_mut().expect("a list").push(group(part)),
+        // The descriptions of the files have only entries and groups.
+        Part::Producers(_) => {}
     }
 }
 

@@ -15,14 +15,15 @@
 //!
 //! # Known limitations
 //!
-//! * Rules for the first argument of a command, such as `+select|0`, are refused.
 //! * Names of users are UTF-8 text.
 
 mod missing;
 pub(crate) mod permissions;
 mod rules;
 
-pub use permissions::{Access, allows_on_some_keys, allows_request, allows_subscriptions, check_local};
+pub use permissions::{
+    Access, allows_on_some_keys, allows_request, allows_subscriptions, check_local, check_queued,
+};
 pub(super) use permissions::{Denial, check};
 use quorate_base::hexadecimal;
 use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, Store, User, Users, Value};
@@ -80,7 +81,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "acl|list" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(N) with N users"
         "Returns the rules of all users."
-        => Run::ReadUsers(list);
+        => Run::ReadStore(list);
     "acl|load" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
         "Returns an error: the users are stored with the other data."
@@ -214,9 +215,9 @@ fn get(store: &Store, args: &Arguments<'_>) -> Outcome {
 }
 
 /// `ACL LIST`: returns a line for each user, such as `user alice on ~* +get`.
-fn list(users: &Users, _: &Arguments<'_>) -> Outcome {
-    let line = |(name, user)| Value::bytes(format!("user {name} {}", rules::line(user)).as_bytes());
-    Ok(Value::Array(users.iter().map(line).collect()))
+fn list(store: &Store, _: &Arguments<'_>) -> Outcome {
+    let line = |(name, user)| format!("user {name} {}", rules::line(user, store.version()));
+    Ok(Value::Array(store.users().iter().map(|user| Value::bytes(line(user).as_bytes())).collect()))
 }
 
 /// `ACL USERS`
@@ -238,7 +239,9 @@ fn dry_run(store: &Store, args: &Arguments<'_>) -> Outcome {
     }
     let missing = match permissions::check_user(user, command, command.arguments(words)) {
         Ok(()) => return Ok(Value::Okay),
-        Err(Denial::Key(key)) => format!("access the '{}' key", shown(&key)),
+        Err(Denial::Key(key) | Denial::SortPattern { pattern: key, .. }) => {
+            format!("access the '{}' key", shown(&key))
+        }
         Err(Denial::Channel(channel)) => format!("access the '{}' channel", shown(&channel)),
         Err(_) => format!("run the '{}' command", command.name),
     };
@@ -257,7 +260,7 @@ fn cat(call: &mut Call<'_, '_>) {
         return CATEGORY_NAMES.iter().for_each(|(_, name)| call.reply.bulk(name.as_bytes()));
     };
     if call.words.len() > 3 {
-        return call.reply.error("ERR syntax error");
+        return call.reply.error(&CommandError::subcommand_syntax("ACL", call.words[1]).0);
     }
     let found = CATEGORY_NAMES.iter().find(|(_, category)| name.eq_ignore_ascii_case(category.as_bytes()));
     let Some((category, _)) = found else {
@@ -291,5 +294,8 @@ fn whoami(call: &mut Call<'_, '_>) {
 
 /// `ACL LOAD` and `ACL SAVE`, which would read or write a file with the users.
 fn no_file(call: &mut Call<'_, '_>) {
-    call.reply.error("ERR there is no ACL file: users are replicated and stored with the other data");
+    call.reply.error(
+        "ERR This Redis instance is not configured to use an ACL file: users are replicated and stored with \
+         the other data",
+    );
 }

@@ -28,6 +28,8 @@ pub(crate) enum Denial {
     Command(&'static str),
     /// The command reads or writes this key, and the user has no permission for that.
     Key(Vec<u8>),
+    /// SORT has a pattern after this option, and the user may not read all keys.
+    SortPattern { option: &'static str, pattern: Vec<u8> },
     /// The user may not use this channel, or subscribe to this pattern.
     Channel(Vec<u8>),
 }
@@ -40,7 +42,7 @@ impl fmt::Display for Denial {
             Denial::Command(name) => {
                 write!(formatter, "this user has no permissions to run the '{name}' command")
             }
-            Denial::Key(_) => formatter
+            Denial::Key(_) | Denial::SortPattern { .. } => formatter
                 .write_str("this user has no permissions to access one of the keys used as arguments"),
             Denial::Channel(_) => formatter
                 .write_str("this user has no permissions to access one of the channels used as arguments"),
@@ -55,7 +57,9 @@ impl From<Denial> for CommandError {
             Denial::Command(_) => format!("NOPERM {denial}").into(),
             // The client gets only the first line. The second, for ACL LOG, is the name of the key or
             // channel.
-            Denial::Key(name) | Denial::Channel(name) => format!("NOPERM {denial}\n{}", quote(name)).into(),
+            Denial::Key(name) | Denial::SortPattern { pattern: name, .. } | Denial::Channel(name) => {
+                format!("NOPERM {denial}\n{}", quote(name)).into()
+            }
         })
     }
 }
@@ -67,6 +71,9 @@ impl Denial {
             Denial::NotAuthenticated => self.to_string(),
             Denial::Command(name) => format!("User {user} has no permissions to run the '{name}' command"),
             Denial::Key(_) => "No permissions to access a key".to_owned(),
+            Denial::SortPattern { option, .. } => {
+                format!("{option} option of SORT denied due to insufficient ACL permissions.")
+            }
             Denial::Channel(_) => "No permissions to access a channel".to_owned(),
         }
     }
@@ -76,6 +83,7 @@ impl Denial {
         let text = self.describe(user.map_or(DEFAULT_USER, |user| user.name));
         match &self {
             Denial::NotAuthenticated => self.into(),
+            Denial::SortPattern { .. } => CommandError::new(&text),
             _ if is_in_script => CommandError::new(&format!("ACL failure in script: {text}")),
             Denial::Command(_) => CommandError(format!("NOPERM {text}").into()),
             Denial::Key(name) | Denial::Channel(name) => {
@@ -89,7 +97,9 @@ impl Denial {
         let denied = match self {
             Denial::NotAuthenticated => return self.into(),
             Denial::Command(_) => "run this command or subcommand",
-            Denial::Key(_) => "access at least one of the keys mentioned in the command arguments",
+            Denial::Key(_) | Denial::SortPattern { .. } => {
+                "access at least one of the keys mentioned in the command arguments"
+            }
             Denial::Channel(_) => "publish to the channel mentioned in the command",
         };
         CommandError::new(&format!("The user executing the script can't {denied}"))
@@ -183,6 +193,19 @@ pub fn check_local(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Re
     check_user(user, command, command.arguments(words)).map_err(|denial| denial.into_error(id, false))
 }
 
+/// Checks a command of a transaction when it is queued, also if the state machine checks it again. Only for
+/// the leader: with outdated users, a follower would reject a command whose permission was confirmed.
+///
+/// # Errors
+///
+/// The reply to the client if the command is not allowed.
+pub fn check_queued(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Result<(), CommandError> {
+    find_user(access.users, access.user).map_or(Ok(()), |user| {
+        let checked = check_user(user, command, command.arguments(words));
+        checked.map_err(|denial| denial.into_error(access.user, false))
+    })
+}
+
 /// Whether the user may execute a request, including its keys, as far as this node knows.
 pub fn allows_request(access: Access<'_>, command: &Command, words: &[&[u8]]) -> bool {
     find_user(access.users, access.user)
@@ -215,7 +238,7 @@ pub(crate) fn any_permits(
     let place = |name: &[u8]| arguments.iter().position(|argument| *argument == name);
     let rank = |denial: &Denial| match denial {
         Denial::NotAuthenticated | Denial::Command(_) => (0, None),
-        Denial::Key(name) => (1, place(name)),
+        Denial::Key(name) | Denial::SortPattern { pattern: name, .. } => (1, place(name)),
         Denial::Channel(name) => (2, place(name)),
     };
     let mut outcome = check(&user.permissions);
@@ -236,7 +259,7 @@ fn check_permissions(
     command: &Command,
     arguments: &[&[u8]],
 ) -> Result<(), Denial> {
-    if !allows_command(permissions, command) {
+    if !allows_call(permissions, command, arguments.first().copied()) {
         return Err(Denial::Command(command.name));
     }
     let (channels, are_patterns) = pubsub::channels(command, arguments);
@@ -251,7 +274,9 @@ fn check_permissions(
     if let Some(pattern) = sort::pattern_of(command, arguments)
         && !permissions.keys.iter().any(|keys| keys.is_readable && *keys.pattern == *b"*")
     {
-        return Err(Denial::Key(pattern.to_vec()));
+        let is_weight = |pair: &[&[u8]]| pair[0].eq_ignore_ascii_case(b"by") && pair[1] == pattern;
+        let option = if arguments[1..].windows(2).any(is_weight) { "BY" } else { "GET" };
+        return Err(Denial::SortPattern { option, pattern: pattern.to_vec() });
     }
     // If the argument with the number of keys is invalid, it is unknown which arguments are keys. The command
     // is denied, because it would fail anyway.
@@ -264,9 +289,19 @@ fn check_permissions(
     }
 }
 
-/// Whether the rules permit a command. As in Redis, the last rule about the command decides.
+/// Whether the rules permit a command with any arguments.
 pub(crate) fn allows_command(permissions: &Permissions, command: &Command) -> bool {
-    let rule = permissions.commands.iter().rev().find(|rule| concerns(&rule.subject, command));
+    allows_call(permissions, command, None)
+}
+
+/// Whether the rules permit a command with this first argument. As in Redis, the last rule about it decides.
+fn allows_call(permissions: &Permissions, command: &Command, argument: Option<&[u8]>) -> bool {
+    let names_argument = |subject: &str| {
+        let named = subject.strip_prefix(command.name).and_then(|rest| rest.strip_prefix('|'));
+        named.zip(argument).is_some_and(|(named, argument)| named.as_bytes().eq_ignore_ascii_case(argument))
+    };
+    let mut rules = permissions.commands.iter().rev();
+    let rule = rules.find(|rule| concerns(&rule.subject, command) || names_argument(&rule.subject));
     rule.map_or(permissions.allows_other_commands, |rule| rule.allows)
 }
 

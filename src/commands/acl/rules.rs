@@ -221,7 +221,7 @@ fn apply_word(user: &mut UserBuilder, word: &str) -> Option<Result<(), &'static 
         }
         "reset" => *user = UserBuilder::new(User { created: user.rest.created, ..User::default() }),
         "clearselectors" => user.rest.selectors.clear(),
-        // Accepted without effect: RESTORE is not supported.
+        // Accepted without effect: RESTORE always checks its payload.
         "sanitize-payload" | "skip-sanitize-payload" => {}
         _ => return None,
     }
@@ -325,17 +325,7 @@ fn add_command(
         None => is_command(&subject, version),
     };
     if !is_known {
-        // In Redis, `+select|0` allows SELECT only if its first argument is 0.
-        let (command, argument) = subject.split_once('|').unwrap_or((&subject, ""));
-        let is_container = |command: &Command| command.flags.has(Flags::CONTAINER);
-        let is_argument = !argument.is_empty()
-            && is_command(command, version)
-            && !find_name(command.as_bytes()).is_some_and(is_container);
-        return Err(if is_argument {
-            "rules for first arguments are not supported"
-        } else {
-            UNKNOWN_COMMAND
-        });
+        check_first_argument(&subject, allows, version)?;
     }
     // The new rule replaces older ones for the same subject or its subcommands.
     let is_replaced =
@@ -343,6 +333,23 @@ fn add_command(
     permissions.commands.retain(|rule| !is_replaced(&rule.subject));
     permissions.commands.push(CommandRule { allows, subject: subject.into() });
     Ok(())
+}
+
+/// Checks a subject that is no command or category. `+select|0` allows SELECT if its first argument is 0.
+fn check_first_argument(subject: &str, allows: bool, version: ClusterVersion) -> Result<(), &'static str> {
+    let is_version_5 = version < ClusterVersion::V6;
+    let parts = if is_version_5 { subject.split_once('|') } else { subject.rsplit_once('|') };
+    let (command, argument) = parts.unwrap_or((subject, ""));
+    let is_container = |command: &Command| command.flags.has(Flags::CONTAINER);
+    let is_argument = !argument.is_empty()
+        && is_command(command, version)
+        && !find_name(command.as_bytes()).is_some_and(is_container);
+    match is_argument {
+        true if is_version_5 => Err("rules for first arguments are not supported"),
+        true if allows && command.contains('|') => Err("Allowing first-arg of a subcommand is not supported"),
+        true if allows => check_pattern(argument.as_bytes()).map(drop),
+        _ => Err(UNKNOWN_COMMAND),
+    }
 }
 
 /// Whether rules can contain this name of a command. The result must be equal on all nodes of a cluster with
@@ -391,9 +398,14 @@ fn channels(permissions: &Permissions) -> Vec<String> {
     permissions.channels.iter().map(|pattern| format!("&{}", String::from_utf8_lossy(pattern))).collect()
 }
 
+/// The flags of a user, such as `on`. Redis 7.0 does not show that payloads are checked.
+fn flags(user: &User, version: ClusterVersion) -> impl Iterator<Item = &'static str> {
+    user.flags().into_iter().chain((version >= ClusterVersion::V6).then_some("sanitize-payload"))
+}
+
 /// The reply to ACL GETUSER.
 pub(super) fn describe(user: &User, version: ClusterVersion) -> Value {
-    let flags = user.flags().into_iter().map(text).collect();
+    let flags = flags(user, version).map(text).collect();
     let texts = |texts: Vec<&str>| Value::Array(texts.into_iter().map(text).collect());
     let passwords: Vec<String> = user.passwords.iter().map(|hash| hexadecimal::encode(&hash.0)).collect();
     let mut fields = vec![
@@ -424,9 +436,9 @@ fn text(text: &str) -> Value {
 }
 
 /// The rules in one line, as ACL LIST shows them.
-pub(super) fn line(user: &User) -> String {
+pub(super) fn line(user: &User, version: ClusterVersion) -> String {
     let passwords = user.passwords.iter().map(|hash| format!("#{}", hexadecimal::encode(&hash.0)));
-    let rules = user.flags().into_iter().map(str::to_owned).chain(passwords);
+    let rules = flags(user, version).map(str::to_owned).chain(passwords);
     let selectors = user.selectors.iter().map(|selector| format!("({})", permissions_line(selector)));
     let rules = rules.chain([permissions_line(&user.permissions)]).chain(selectors);
     rules.collect::<Vec<_>>().join(" ")

@@ -4,7 +4,7 @@
 //! own list. If the user may not access a key or channel, the error has a second line with the name of the
 //! key or channel, which is not sent to the client.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_base::time::WallClock;
@@ -12,8 +12,9 @@ use quorate_wire::resp::ReplyWriter;
 use quorate_wire::resp::number::parse_i64;
 
 use super::call::{Call, ClientState};
+use crate::spec::Command;
 
-/// The largest number of entries, as in Redis. A new entry then replaces the oldest.
+/// The default of the setting `acllog-max-len`, as in Redis.
 const ENTRIES_MAX: usize = 128;
 
 /// If the same denial occurs again within this time, the count of its entry grows, and no new entry is added.
@@ -26,7 +27,33 @@ const TEXT_BYTES_MAX: usize = 128;
 /// The latest denied requests, the newest first. Only one thread uses them, so it never waits for the lock.
 /// The lock only allows changes through a shared reference.
 #[derive(Debug, Default)]
-pub struct DenialLog(Mutex<VecDeque<Entry>>);
+pub struct DenialLog(Mutex<Denials>);
+
+#[derive(Debug)]
+pub(crate) struct Denials {
+    entries: VecDeque<Entry>,
+    /// The largest number of entries. A new entry then replaces the oldest.
+    pub(crate) entries_max: usize,
+    /// The number of denials for each reason.
+    pub(crate) counts: BTreeMap<&'static str, u64>,
+}
+
+impl Default for Denials {
+    fn default() -> Denials {
+        Denials { entries: VecDeque::new(), entries_max: ENTRIES_MAX, counts: BTreeMap::new() }
+    }
+}
+
+/// Where a denied request has come from.
+#[derive(Clone, Copy, Debug)]
+pub struct DenialSource<'a> {
+    /// The client.
+    pub client: &'a ClientState,
+    /// Its last command.
+    pub command: Option<&'static Command>,
+    /// Whether the request was denied between MULTI and EXEC.
+    pub is_in_transaction: bool,
+}
 
 #[derive(Clone, Debug)]
 struct Entry {
@@ -84,35 +111,41 @@ impl Denied {
 }
 
 impl DenialLog {
-    fn entries(&self) -> MutexGuard<'_, VecDeque<Entry>> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Denials> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records an error reply to a client, if it reports a missing permission or a wrong password. `user` is
     /// the client's user, or the one in the failed AUTH.
-    pub fn record(&self, error: &str, user: &str, client: &ClientState, now: WallClock) {
-        let Some(denied) = Denied::of(error, user) else { return };
-        let mut entries = self.entries();
+    pub fn record(&self, error: &str, user: &str, source: DenialSource<'_>, now: WallClock) {
+        let Some(mut denied) = Denied::of(error, user) else { return };
+        if source.is_in_transaction {
+            denied.context = "multi";
+        }
+        let Denials { entries, entries_max, counts } = &mut *self.lock();
+        *counts.entry(denied.reason).or_default() += 1;
+        let client =
+            format!("{} cmd={}", source.client.describe(), source.command.map_or("NULL", |it| it.name));
         let is_same =
             |entry: &Entry| entry.denied == denied && now.0.saturating_sub(entry.last.0) < SAME_ENTRY_MS;
         let next_id = entries.iter().map(|entry| entry.id + 1).max().unwrap_or(0);
         let previous = entries.iter().position(is_same).and_then(|place| entries.remove(place));
         let (count, first, id) = previous.map_or((1, now, next_id), |it| (it.count + 1, it.first, it.id));
-        entries.push_front(Entry { count, denied, client: client.describe(), last: now, first, id });
-        entries.truncate(ENTRIES_MAX);
+        entries.push_front(Entry { count, denied, client, last: now, first, id });
+        entries.truncate(*entries_max);
     }
 }
 
 /// `ACL LOG [count | RESET]`: returns the newest entries, by default 10, or deletes all.
 pub(crate) fn log(call: &mut Call<'_, '_>) {
     if call.words.len() == 3 && call.is_option(2, "reset") {
-        call.node.denials.entries().clear();
+        call.node.denials.lock().entries.clear();
         return call.reply.ok();
     }
     let Some(count) = call.word(2).map_or(Some(10), parse_i64).filter(|_| call.words.len() <= 3) else {
         return call.reply.error("ERR value is not an integer or out of range");
     };
-    let entries = call.node.denials.entries();
+    let entries = &call.node.denials.lock().entries;
     let count = entries.len().min(usize::try_from(count).unwrap_or(0));
     call.reply.array(count);
     entries.iter().take(count).for_each(|entry| entry.write(call.node.clock.time, call.reply));
@@ -157,11 +190,12 @@ mod tests {
     #[test]
     fn long_names_with_the_same_start_have_their_own_entries() {
         let (log, client) = (DenialLog::default(), ClientState::new(1, "unix:0"));
+        let source = DenialSource { client: &client, command: None, is_in_transaction: false };
         let start = "key:".repeat(30);
         for name in [format!("{start}1"), format!("{start}2"), "\u{20ac}".repeat(50)] {
-            log.record(&format!("NOPERM no\n{name}"), "reporting", &client, WallClock(0));
+            log.record(&format!("NOPERM no\n{name}"), "reporting", source, WallClock(0));
         }
-        let lengths: Vec<usize> = log.entries().iter().map(|entry| entry.denied.object.len()).collect();
+        let lengths: Vec<usize> = log.lock().entries.iter().map(|entry| entry.denied.object.len()).collect();
         assert_eq!(lengths, [126, 121, 121], "the last name was cut off after a whole character");
     }
 

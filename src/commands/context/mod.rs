@@ -20,7 +20,7 @@ pub(super) mod subscriptions;
 pub(super) mod tracking;
 
 pub use call::{AuthenticatedUser, Call, ClientState, SyncOptions};
-pub use denials::DenialLog;
+pub use denials::{DenialLog, DenialSource};
 pub use health::{Condition, NodeHealth};
 pub use modes::{Modes, Pause, ReplyMode, SharedModes};
 pub use node_info::{

@@ -43,6 +43,10 @@ pub struct Modes {
     pub timeout: Cell<Span>,
     /// Limit for the requests and replies of all clients that do not read at present, in bytes.
     pub unread_bytes_max: Cell<usize>,
+    /// The setting `maxmemory-clients`: bytes, or if it is negative, percent of `maxmemory`.
+    pub clients_limit: Cell<i64>,
+    /// The setting `maxmemory`, as of the latest requests.
+    pub memory_bytes_max: Cell<u64>,
     /// The settings without an effect that CONFIG SET has changed, by their names.
     pub internals: RefCell<BTreeMap<&'static str, i64>>,
     /// Whether a client has asked for a snapshot of this node.
@@ -55,6 +59,16 @@ pub struct Modes {
 pub type SharedModes = Rc<Modes>;
 
 impl Modes {
+    /// The limit for all clients that do not read at present, in bytes, and the setting that causes it.
+    pub fn unread_limit(&self) -> (usize, &'static str) {
+        let limit = self.clients_limit.get();
+        let bytes = limit.unsigned_abs() * if limit < 0 { self.memory_bytes_max.get() / 100 } else { 1 };
+        match usize::try_from(bytes) {
+            Ok(bytes @ 1..) if bytes < self.unread_bytes_max.get() => (bytes, "maxmemory-clients"),
+            _ => (self.unread_bytes_max.get(), "client-query-buffer-limit"),
+        }
+    }
+
     /// Whether there is no pause and no monitor, so that the node need not check whether to delay a command
     /// or to show it to monitors. This is the usual case.
     pub fn are_unused(&self) -> bool {

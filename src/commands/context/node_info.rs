@@ -105,6 +105,8 @@ pub struct KeyspaceInfo {
     pub databases: SmallVec<[(usize, usize); 1]>,
     /// For the same databases: the average time until their keys expire, in milliseconds.
     pub times_to_live: SmallVec<[u64; 1]>,
+    /// For the same databases: the number of hashes with fields that expire.
+    pub expiring_hashes: SmallVec<[usize; 1]>,
     /// How many fields of hashes have expired since the start.
     pub expired_fields: u64,
     /// The number of stored scripts.

@@ -56,6 +56,8 @@ pub struct Tracking {
     prefixes: BTreeMap<Box<[u8]>, BTreeSet<u64>>,
     /// The approximate size of `readers`, in bytes.
     reader_bytes: usize,
+    /// The number of readers of all keys in `readers`.
+    reader_count: usize,
     /// The approximate size of `prefixes`, in bytes.
     prefix_bytes: usize,
     /// The largest number of keys in `readers`. 0: only their size is limited.
@@ -146,6 +148,7 @@ impl Tracking {
             readers: BTreeMap::new(),
             prefixes: BTreeMap::new(),
             reader_bytes: 0,
+            reader_count: 0,
             prefix_bytes: 0,
             keys_max: KEYS_MAX,
             last_removed: None,
@@ -173,6 +176,11 @@ impl Tracking {
     /// The numbers of clients and of tracked keys.
     pub(crate) fn counts(&self) -> (usize, usize) {
         (self.clients.len(), self.readers.len())
+    }
+
+    /// The sum of the readers of all tracked keys, and the number of prefixes.
+    pub(crate) fn reader_counts(&self) -> (usize, usize) {
+        (self.reader_count, self.prefixes.len())
     }
 
     /// Changes the setting `tracking-table-max-keys`.
@@ -249,7 +257,7 @@ impl Tracking {
     /// Stops tracking all keys.
     fn forget_keys(&mut self) {
         self.readers.clear();
-        (self.reader_bytes, self.has_readers) = (0, false);
+        (self.reader_bytes, self.reader_count, self.has_readers) = (0, 0, false);
     }
 
     /// Ends the effect of CLIENT CACHING, which is for one command or transaction.
@@ -292,6 +300,7 @@ impl Tracking {
                 if !is_cached {
                     readers.push(Reader { client, read_at: Index(0) });
                     self.reader_bytes += size_of::<Reader>();
+                    self.reader_count += 1;
                 }
             }
             tracked.reading.entry(key).or_insert(ReadInProgress { is_cached, changed_at: Index(0) });
@@ -329,6 +338,7 @@ impl Tracking {
     fn take_readers(&mut self, key: &Key) -> SmallVec<[Reader; 2]> {
         let Some(mut readers) = self.readers.remove(key) else { return SmallVec::new() };
         self.reader_bytes -= key.as_bytes().len() + KEY_BYTES + readers.len() * size_of::<Reader>();
+        self.reader_count -= readers.len();
         // A client that has changed to BCAST since then gets a message for its prefix.
         let has_mode_read = |tracked: &TrackingClient| tracked.options.mode != Mode::Broadcast;
         readers.retain(|reader| self.clients.get(&reader.client).is_some_and(has_mode_read));
@@ -342,6 +352,7 @@ impl Tracking {
         readers.retain(|reader| is_kept(self, reader));
         if !readers.is_empty() {
             self.reader_bytes += key.as_bytes().len() + KEY_BYTES + readers.len() * size_of::<Reader>();
+            self.reader_count += readers.len();
             self.readers.insert(key.clone(), readers);
         }
     }

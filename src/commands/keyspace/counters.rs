@@ -133,10 +133,11 @@ fn increx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     }
     let overflow = || CommandError::new("applied increment would overflow");
     let reply = |new: i128| {
+        if is_infinite(new) {
+            return Err(CommandError::new("applied increment would be Infinity"));
+        }
         let both = kind.reply(new).zip(new.checked_sub(old).and_then(|applied| kind.reply(applied)));
-        both.filter(|_| !is_infinite(new))
-            .map(|both| Value::Array(<[Value; 2]>::from(both).into()))
-            .ok_or_else(overflow)
+        both.map(|both| Value::Array(<[Value; 2]>::from(both).into())).ok_or_else(overflow)
     };
     let sum =
         old.checked_add(by).ok_or_else(|| CommandError::new("increment would produce NaN or Infinity"))?;

@@ -1,6 +1,7 @@
 //! Commands for keys with values of any type: DEL, EXISTS, SCAN, RENAME, COPY and others.
 
 use quorate_store::{Database, Databases, Entry, Expiry, Key, Keyspace, Value};
+use quorate_wire::resp::hash_slot::SLOTS;
 
 use super::scan::{
     Filter, {self},
@@ -48,6 +49,11 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Iterates over the keys, some with each call."
         syntax "cursor [MATCH pattern] [COUNT count] [TYPE type]"
         => Run::Read(scan);
+    "clusterscan" -2 [READONLY VERSION_6] [KEYSPACE] Keys::None,
+        "generic" "9.1.0" "O(1) for a call, O(N) for all N keys"
+        "Like SCAN, because each node has all keys; can select those of a hash slot."
+        syntax "cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]"
+        => Run::Read(scan);
     "randomkey" 1 [READONLY] [KEYSPACE] Keys::None,
         "generic" "1.0.0" "O(1)"
         "Returns a random key."
@@ -93,7 +99,7 @@ fn list(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     scan::keys(store, to_pattern(args[0])?)
 }
 
-/// `SCAN cursor [MATCH pattern] [COUNT number] [TYPE type]`
+/// `SCAN cursor [MATCH pattern] [COUNT number] [TYPE type]`, and CLUSTERSCAN, which also has `[SLOT slot]`.
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let cursor = std::str::from_utf8(args[0]).ok().and_then(|text| text.parse().ok());
     let cursor = cursor.ok_or_else(|| CommandError::new("invalid cursor"))?;
@@ -104,6 +110,10 @@ fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         match &*to_option(option) {
             "match" => filter.pattern = Some(to_pattern(argument?)?),
             "type" => filter.value_type = Some(argument?),
+            "slot" if args.command == "clusterscan" => {
+                let slot = u16::try_from(to_integer(argument?)?).ok().filter(|slot| *slot < SLOTS);
+                filter.slot = Some(slot.ok_or_else(|| CommandError::new("Invalid or out of range slot"))?);
+            }
             "count" => {
                 count = u64::try_from(to_integer(argument?)?).unwrap_or(0);
                 if count == 0 {

@@ -11,6 +11,7 @@ use quorate_store::{
 };
 
 use super::expiry::{TimeBase, Unit, expiry_time};
+use super::streams::restore_producers;
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -93,7 +94,7 @@ fn visit_stream(stream: &Stream, give: &mut dyn FnMut(&Part<'_>)) {
             quorate_rdb::Consumer {
                 name: name.to_vec(),
                 seen_at: consumer.seen_at.0,
-                active_at: None,
+                active_at: consumer.active_at.map(|time| time.0),
                 pending,
             }
         });
@@ -105,6 +106,13 @@ fn visit_stream(stream: &Stream, give: &mut dyn FnMut(&Part<'_>)) {
             entries_read: group.entries_read,
             consumers,
         }));
+    }
+    let mut producers = quorate_rdb::Producers::of(&stream.deduplication());
+    producers.messages.extend(stream.remembered_messages().map(|(producer, name, id)| {
+        quorate_rdb::Message { producer: producer.to_vec(), name: name.to_vec(), id }
+    }));
+    if !producers.is_unused() {
+        give(&Part::Producers(producers));
     }
 }
 
@@ -287,6 +295,7 @@ impl<'a> ObjectBuilder<'a> {
             Part::Field(field, value, _) => size(&[field, value]),
             Part::Entry(entry) => entry.fields.iter().map(Vec::len).sum(),
             Part::Stream(_) => 0,
+            Part::Producers(producers) => producers.bytes(),
             Part::Group(group) => {
                 let consumer = |consumer: &quorate_rdb::Consumer| {
                     consumer.name.len()
@@ -339,7 +348,11 @@ impl<'a> ObjectBuilder<'a> {
                 (last_id >= stream.totals().last_id)
                     .then(|| stream.set_last_id(last_id, Some(added), Some(highest_deleted_id)))
             }
-            Part::Group(group) => add_group(self.collection()?, group),
+            Part::Group(group) => {
+                let version = self.store.version();
+                add_group(self.collection()?, group, version)
+            }
+            Part::Producers(producers) => restore_producers(self.collection()?, producers),
         }
     }
 
@@ -391,11 +404,18 @@ fn to_count(number: u64) -> Option<u64> {
 }
 
 /// Adds a consumer group to a stream. `None` if a name in it is not new, or if a number is not valid.
-fn add_group(stream: &mut Stream, group: &quorate_rdb::Group) -> Option<()> {
+fn add_group(stream: &mut Stream, group: &quorate_rdb::Group, version: ClusterVersion) -> Option<()> {
     group.entries_read.map_or(Some(0), to_count)?;
     stream.create_group(&group.name, group.last_delivered_id, group.entries_read).then_some(())?;
     stream.change_group(&group.name, |editor| {
         for consumer in &group.consumers {
+            // The consumer that stands for the entries that XNACK has released.
+            if version >= ClusterVersion::V6 && consumer.name.is_empty() && consumer.seen_at == 0 {
+                for entry in &consumer.pending {
+                    editor.release(entry.id, to_count(entry.deliveries)?);
+                }
+                continue;
+            }
             if editor.groups().consumer(&editor.group, &consumer.name).is_some() {
                 return None;
             }

@@ -11,6 +11,7 @@ use std::ops::Bound;
 
 use quorate_base::limits::{KEYS_VISITED_MAX, REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
 use quorate_store::{ClusterVersion, Entry, Key, Keyspace, Value};
+use quorate_wire::resp::hash_slot::hash_slot;
 use quorate_wire::resp::number::matches;
 
 use crate::error::CommandError;
@@ -21,6 +22,7 @@ use crate::spec::Outcome;
 pub(super) struct Filter<'a> {
     pub(super) pattern: Option<&'a [u8]>,
     pub(super) value_type: Option<&'a [u8]>,
+    pub(super) slot: Option<u16>,
 }
 
 impl Filter<'_> {
@@ -29,7 +31,8 @@ impl Filter<'_> {
             value_type.eq_ignore_ascii_case(entry.value().object_type().name().as_bytes())
         });
         let has_name = || self.pattern.is_none_or(|pattern| matches(pattern, key.as_bytes()));
-        has_type && !entry.is_expired(space.clock()) && has_name()
+        let has_slot = self.slot.is_none_or(|slot| slot == hash_slot(key.as_bytes()));
+        has_type && has_slot && !entry.is_expired(space.clock()) && has_name()
     }
 }
 
@@ -67,7 +70,7 @@ pub(crate) fn keys(space: &Keyspace, pattern: &[u8]) -> Outcome {
     if space.len() > KEYS_VISITED_MAX {
         return Err(too_many_keys());
     }
-    let filter = Filter { pattern: Some(pattern), value_type: None };
+    let filter = Filter { pattern: Some(pattern), ..Filter::default() };
     let (mut found, mut bytes) = (Vec::new(), 0);
     for (key, _) in space.walk(Bound::Unbounded).filter(|(key, entry)| filter.accepts(space, key, entry)) {
         let name = Value::bytes(key.as_bytes());
@@ -112,7 +115,7 @@ mod tests {
 
     /// The next cursor and the keys that one call of SCAN returns.
     fn scan_once(space: &Keyspace, cursor: u64, count: u64, pattern: Option<&[u8]>) -> (u64, Vec<Vec<u8>>) {
-        let Value::Array(parts) = scan(space, cursor, count, &Filter { pattern, value_type: None }) else {
+        let Value::Array(parts) = scan(space, cursor, count, &Filter { pattern, ..Filter::default() }) else {
             panic!("two parts")
         };
         let [Value::Bytes(cursor), Value::Array(keys)] = &parts[..] else { panic!("{parts:?}") };

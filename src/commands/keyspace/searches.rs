@@ -24,6 +24,12 @@ const REMOVAL: u64 = 200;
 /// One step is enough to count or skip this many bytes of a bitmap.
 const BITMAP_BYTES: u64 = 16;
 
+/// The steps to look for an entry of a stream in a consumer group, or to remove it there.
+const REFERENCE: u64 = 40;
+
+/// The steps to deliver a pending entry again, or to sort it by its time of delivery.
+const DELIVERY: u64 = 100;
+
 fn count(steps: u64) {
     STEPS.set(STEPS.get().wrapping_add(steps));
 }
@@ -42,6 +48,16 @@ pub(super) fn count_removals(removed: usize, length: usize, average_bytes: usize
 /// A command has read this many bytes of a bitmap.
 pub(super) fn count_bitmap(bytes: usize) {
     count(bytes as u64 / BITMAP_BYTES);
+}
+
+/// A command has checked this many entries of a stream against each of its consumer groups.
+pub(super) fn count_references(entries: usize, groups: usize) {
+    count((entries as u64).saturating_mul(1 + groups as u64).saturating_mul(REFERENCE));
+}
+
+/// A command has changed this many pending entries.
+pub(super) fn count_deliveries(entries: usize) {
+    count(entries as u64 * DELIVERY);
 }
 
 /// The steps on this thread since the last call.

@@ -2,7 +2,7 @@
 
 use quorate_rdb::{OPCODE_FUNCTION, encoding};
 use quorate_store::scripts::LibraryFunction;
-use quorate_store::{Store, Value};
+use quorate_store::{ClusterVersion, Store, Value};
 use quorate_wire::resp::number::matches;
 
 use super::{NOT_BUSY, shebang};
@@ -10,7 +10,7 @@ use crate::arguments::{Arguments, to_option};
 use crate::error::CommandError;
 use crate::server::check_flush_mode;
 use crate::spec::{Command, Keys, Outcome, Run, commands};
-use crate::subcommands::container;
+use crate::subcommands::{container, help};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "function" -2 [CONTAINER VERSION_5] [] Keys::None,
@@ -51,6 +51,10 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Adds the libraries in a payload of FUNCTION DUMP."
         syntax "payload [FLUSH | APPEND | REPLACE]"
         => Run::LoadScript;
+    "function|help" 2 [LOADING STALE VERSION_6] [SCRIPTING] Keys::None,
+        "scripting" "7.0.0" "O(1)"
+        "Lists the subcommands."
+        => Run::Local(|call| help(call, COMMANDS));
     "function|kill" 2 [NOSCRIPT ALLOW_BUSY VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"
         "Returns an error, because no function runs while a node receives commands."
@@ -79,6 +83,9 @@ fn delete(store: &mut Store, args: &Arguments<'_>) -> Outcome {
 
 /// `FUNCTION FLUSH [ASYNC|SYNC]`
 fn flush(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    if args.len() > 1 && store.version() >= ClusterVersion::V6 {
+        return Err(CommandError::subcommand_syntax("FUNCTION", b"flush"));
+    }
     check_flush_mode(args)
         .map_err(|_| CommandError::new("FUNCTION FLUSH only supports SYNC|ASYNC option"))?;
     store.scripts_mut().clear_functions();

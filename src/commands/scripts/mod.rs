@@ -12,7 +12,7 @@ use super::arguments::{Arguments, to_option};
 use super::error::CommandError;
 use super::server::check_flush_mode;
 use super::spec::{Command, Keys, Outcome, Run, commands, usage};
-use super::subcommands::container;
+use super::subcommands::{container, help};
 
 /// The keys of scripts that write.
 const WRITTEN: Keys = Keys::Script(usage::RW_VARIABLE);
@@ -75,6 +75,10 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Returns the text of a stored script."
         syntax "sha1"
         => Run::ReadStore(show);
+    "script|help" 2 [LOADING STALE VERSION_6] [SCRIPTING] Keys::None,
+        "scripting" "5.0.0" "O(1)"
+        "Lists the subcommands."
+        => Run::Local(|call| help(call, COMMANDS));
     "script|kill" 2 [NOSCRIPT ALLOW_BUSY VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "2.6.0" "O(1)"
         "Returns an error, because no script runs while a node receives commands."

@@ -1,6 +1,8 @@
 //! The first line of a script or of a library of functions, such as `#!lua name=mylib flags=no-writes`.
 
 use quorate_base::text::without_byte_order_mark;
+use quorate_store::ClusterVersion;
+use quorate_wire::resp::words_of;
 
 use crate::error::CommandError;
 
@@ -33,6 +35,15 @@ pub(crate) fn names(flags: u8) -> impl Iterator<Item = &'static str> {
 fn words(text: &[u8]) -> Option<Vec<String>> {
     let line = without_byte_order_mark(text).strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
     Some(String::from_utf8_lossy(line).split_whitespace().map(str::to_owned).collect())
+}
+
+/// Like [`words`], as Redis splits the first line of a library: values can be in quotes, and the engine must
+/// follow `#!` without a space.
+fn library_words(text: &[u8]) -> Option<Vec<String>> {
+    let line = text.split(|byte| *byte == b'\n').next().filter(|line| line.starts_with(b"#!"))?;
+    let mut words = words_of(line).unwrap_or_default();
+    words.iter_mut().take(1).for_each(|engine| drop(engine.drain(..2)));
+    Some(words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect())
 }
 
 /// The text without its first line, which remains empty, so that errors have the right line.
@@ -68,9 +79,10 @@ pub(crate) fn script_flags(text: &[u8]) -> Result<Option<u8>, CommandError> {
 }
 
 /// The name in the first line of a library.
-pub(crate) fn library_name(text: &[u8]) -> Result<String, CommandError> {
+pub(crate) fn library_name(text: &[u8], version: ClusterVersion) -> Result<String, CommandError> {
     let error = |text: String| Err(CommandError::new(&text));
-    let Some(words) = words(text) else { return error("Missing library metadata".into()) };
+    let words = if version < ClusterVersion::V6 { words(text) } else { library_words(text) };
+    let Some(words) = words else { return error("Missing library metadata".into()) };
     let Some((engine, options)) = words.split_first() else {
         return error("Invalid library metadata".into());
     };

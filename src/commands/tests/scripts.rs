@@ -319,7 +319,7 @@ fn functions_are_dumped_and_restored() {
         batch.add(&[b"function|restore", &payload[..], policy.as_bytes()]);
         format_reply(&shell.apply(&batch))
     };
-    assert_eq!(restore("append"), "-ERR Library 'a' already exists");
+    assert_eq!(restore("append"), "-ERR Library a already exists");
     assert_eq!(restore("replace"), "OK");
     assert_eq!(restore("flush"), "OK");
     assert_eq!(shell.log(&["fcall", "b", "0"]), "\"b\"");

@@ -29,8 +29,14 @@ const UNARY_PRIORITY: u8 = 8;
 /// The source text is not a valid script. The text has the position and the cause.
 type SyntaxError = String;
 
-/// Parses a script. Its names and strings are added to `strings`.
-pub(crate) fn parse(strings: &mut Strings, name: &str, source: &[u8]) -> Result<Function, SyntaxError> {
+/// Parses a script. Its names and strings are added to `strings`. With `has_arg`, functions with `...` have
+/// the variable `arg` of Lua 5.0.
+pub(crate) fn parse(
+    strings: &mut Strings,
+    name: &str,
+    source: &[u8],
+    has_arg: bool,
+) -> Result<Function, SyntaxError> {
     let mut parser = Parser {
         lexer: Lexer::new(source),
         strings,
@@ -44,6 +50,7 @@ pub(crate) fn parse(strings: &mut Strings, name: &str, source: &[u8]) -> Result<
         }],
         visible: HashMap::new(),
         depth: 0,
+        has_arg,
     };
     parser.advance()?;
     let body = parser.block()?;
@@ -70,6 +77,7 @@ struct Parser<'a> {
     /// search.
     visible: HashMap<u32, usize>,
     depth: usize,
+    has_arg: bool,
 }
 
 /// A token that was read, but not used yet.
@@ -95,6 +103,12 @@ struct Scope {
     visible: Vec<LocalId>,
     /// The number of loops around the present place.
     loops: usize,
+    /// The variable `arg` of a function with `...`.
+    arg: Option<LocalId>,
+    /// Whether the function itself names this variable.
+    uses_arg: bool,
+    /// Whether the body contains `...`.
+    uses_varargs: bool,
 }
 
 type Parsed<T> = Result<T, SyntaxError>;
@@ -247,6 +261,7 @@ impl Parser<'_> {
             return Ok(Expression::Global(name));
         }
         if let Some(local) = self.find_local(self.functions.len() - 1, name) {
+            self.scope().uses_arg |= self.scope().arg == Some(local);
             return Ok(Expression::Local(local));
         }
         let upvalue = self.find_upvalue(self.functions.len() - 1, name)?;
@@ -542,6 +557,7 @@ impl Parser<'_> {
                     return Err(self.error("cannot use '...' outside a vararg function"));
                 }
                 self.advance()?;
+                self.scope().uses_varargs = true;
                 return Ok(Expression::VarArgs);
             }
             Token::Symbol("{") => return self.table(),
@@ -673,13 +689,35 @@ impl Parser<'_> {
             }
         }
         self.expect_symbol(")")?;
-        let body = self.with_locals(&parameters, Self::block)?;
+        if self.has_arg && self.scope().function.has_varargs {
+            let name = self.strings.intern(b"arg");
+            self.scope().arg = Some(self.new_local(name));
+        }
+        let visible: Vec<LocalId> = parameters.iter().copied().chain(self.scope().arg).collect();
+        let mut body = self.with_locals(&visible, Self::block)?;
+        body.splice(..0, self.declare_arg(line));
         let last_line = self.next.line;
         self.expect_block_end(Keyword::End, Keyword::Function, line)?;
         let Scope { mut function, .. } = self.functions.pop().expect("it was added above");
         function.parameters = u8::try_from(parameters.len()).expect("the number of variables is limited");
         (function.body, function.last_line) = (body, last_line);
         Ok(function)
+    }
+
+    /// The statement that gives `arg` its value, if the present function needs one. As in Lua 5.1, that is a
+    /// table with the further arguments and their number `n`, or nil if the body contains `...`.
+    fn declare_arg(&mut self, line: u32) -> Option<Statement> {
+        let Scope { function, arg, uses_arg, uses_varargs, .. } = &*self.scope();
+        let (arg, is_nil) = (arg.filter(|arg| *uses_arg || function.locals[*arg].is_shared)?, *uses_varargs);
+        let [select, hash, key] = ["select", "#", "n"].map(|text| self.strings.intern(text.as_bytes()));
+        let arguments = vec![Expression::Constant(Value::String(hash)), Expression::VarArgs];
+        let count = Call { function: Expression::Global(select), method: None, arguments, line };
+        let count = Field::Named(Expression::Constant(Value::String(key)), Expression::Call(Box::new(count)));
+        let value = match is_nil {
+            true => Expression::Constant(Value::Nil),
+            false => Expression::Table(vec![count, Field::Value(Expression::VarArgs)], line),
+        };
+        Some(Statement { kind: StatementKind::Local(vec![arg], vec![value]), line })
     }
 }
 

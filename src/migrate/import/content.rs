@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_rdb::{Part, read_payload};
+use quorate_rdb::{Part, Producers, read_payload};
 use quorate_store::stream::StreamId;
 
 use super::expiry::{Expiries, without_delay};
@@ -91,6 +91,11 @@ impl Content {
                         .for_each(|entry| (entry.delivered_at, entry.deliveries) = (0, 0));
                 }
                 self.sequence.push(Part::Group(group));
+            }
+            // Each side removes expired messages at its own time, so only the settings are compared.
+            Part::Producers(producers) => {
+                let settings = Producers { messages: Vec::new(), added: 0, duplicates: 0, ..producers };
+                self.sequence.extend((!settings.is_unused()).then_some(Part::Producers(settings)));
             }
             other => self.sequence.push(other.into_owned()),
         }

@@ -440,7 +440,7 @@ impl Loader {
 
 /// Whether a command for the temporary key changes nothing when it is executed again.
 fn is_repeatable(words: &[&[u8]]) -> bool {
-    matches!(words[0], b"XADD" | b"XCLAIM" | b"HPEXPIREAT")
+    matches!(words[0], b"XADD" | b"XCLAIM" | b"XIDMPRECORD" | b"HPEXPIREAT")
 }
 
 /// Writes batches until there are no more.
@@ -476,6 +476,7 @@ impl KeySink for Loader {
                     |consumer: &Consumer| OVERHEAD_BYTES * (1 + consumer.pending.len()) + consumer.name.len();
                 OVERHEAD_BYTES + group.name.len() + group.consumers.iter().map(bytes).sum::<usize>()
             }
+            Part::Producers(producers) => producers.bytes(),
             Part::String(_) | Part::Stream(_) => 0,
         };
         self.key.parts.push(self.expiries.part(part).into_owned());
@@ -485,7 +486,9 @@ impl KeySink for Loader {
                     self.key.error = Some(format!("cannot write a temporary file: {error}"));
                 }
             }
-            Some(Part::String(_) | Part::Entry(_) | Part::Stream(_) | Part::Group(_)) => {}
+            Some(
+                Part::String(_) | Part::Entry(_) | Part::Stream(_) | Part::Group(_) | Part::Producers(_),
+            ) => {}
             _ if self.key.parts.len() < ELEMENTS_PER_COMMAND_MAX && self.key.bytes < PAYLOAD_BYTES_MAX => {}
             _ => self.write_parts(),
         }

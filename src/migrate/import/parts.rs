@@ -2,7 +2,9 @@
 
 use std::iter;
 
-use quorate_rdb::{Consumer, Group, Part, PendingEntry, StreamInfo, encoding, write_value};
+use quorate_rdb::{
+    Consumer, Group, Message, Part, PendingEntry, Producers, StreamInfo, encoding, write_value,
+};
 
 use super::requests::{Words, words};
 
@@ -40,7 +42,7 @@ fn add_elements(parts: &[Part<'_>], key: &[u8]) -> Option<Words> {
                 Some("HSET")
             }
             // A string is written with another command.
-            Part::String(_) | Part::Entry(_) | Part::Stream(_) | Part::Group(_) => None,
+            Part::String(_) | Part::Entry(_) | Part::Stream(_) | Part::Group(_) | Part::Producers(_) => None,
         };
     }
     words[0] = name?.as_bytes().to_vec();
@@ -48,7 +50,7 @@ fn add_elements(parts: &[Part<'_>], key: &[u8]) -> Option<Words> {
 }
 
 /// The commands for a part that `add_elements` does not cover: the expiry time of a hash field, or an entry,
-/// the metadata or a consumer group of a stream.
+/// the metadata, a consumer group or the producers of a stream.
 fn more_commands<'a>(part: &'a Part<'_>, key: &'a [u8]) -> Box<dyn Iterator<Item = Words> + 'a> {
     let words = match part {
         Part::Field(field, _, Some(time)) => {
@@ -62,6 +64,14 @@ fn more_commands<'a>(part: &'a Part<'_>, key: &'a [u8]) -> Box<dyn Iterator<Item
             command("XSETID", key, &options)
         }
         Part::Group(group) => return Box::new(group_commands(group, key)),
+        Part::Producers(Producers { seconds, messages_max, messages, .. }) => {
+            let settings =
+                command("XCFGSET", key, &[&"IDMP-DURATION", seconds, &"IDMP-MAXSIZE", messages_max]);
+            let record = move |Message { producer, name, id }: &Message| {
+                words(&[b"XIDMPRECORD", key, producer, name, id.to_string().as_bytes()])
+            };
+            return Box::new(iter::once(settings).chain(messages.iter().map(record)));
+        }
         _ => return Box::new(iter::empty()),
     };
     Box::new(iter::once(words))

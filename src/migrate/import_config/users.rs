@@ -11,13 +11,12 @@ use super::source::{Directive, Source};
 
 type Rule = Vec<u8>;
 
-/// Commands and categories of Redis 8.8 and Valkey 9.1 that ACL SETUSER may not know. Rules for them are not
+/// Commands and categories of Redis 8.8 and Valkey 9.1 that ACL SETUSER does not know. Rules for them are not
 /// misspelt, so they can be left out.
 const NEWER_COMMANDS: &str = "@array arcount ardel ardelrange arget argetrange argrep arinfo arinsert \
-    arlastitems arlen armget armset arnext arop arring arscan arseek arset client|capa client|import-source \
-    clusterscan cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations \
-    cluster|migrateslots cluster|migration cluster|slot-stats cluster|syncslots commandlog hgetdel hgetex \
-    hotkeys hsetex increx trimslots xidmprecord xnack";
+    arlastitems arlen armget armset arnext arop arring arscan arseek arset client|import-source \
+    cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots \
+    cluster|migration cluster|slot-stats cluster|syncslots hotkeys trimslots";
 
 /// The rules that forbid what a command of Redis does here: copying all data, or changing the members.
 fn counterpart_denials(command: &[u8]) -> Vec<Rule> {

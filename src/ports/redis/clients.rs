@@ -242,6 +242,7 @@ impl Clients {
         node: &NodeInfo,
         submit: &mut impl FnMut(ConnectionId, ClientBatch) -> RequestNumber,
     ) {
+        self.modes.memory_bytes_max.set(node.keyspace.memory_limit.bytes);
         let (mut clients_requests, mut tls_node) = (Vec::new(), None);
         for connection in &self.busy {
             let Some(client) = self.connections.get_mut(connection) else { continue };

@@ -7,7 +7,7 @@ use quorate_commands::{
     Access, AuthenticatedUser, ClientState, Command, CommandError, Credentials, Flags, Handshake, Hello,
     NodeInfo,
 };
-use quorate_store::{DEFAULT_USER, Value};
+use quorate_store::{ClusterVersion, DEFAULT_USER, Value};
 use quorate_wire::resp::ReplyWriter;
 
 /// An AUTH or HELLO in progress.
@@ -101,10 +101,18 @@ pub(super) fn check(
     command: &Command,
     words: &[&[u8]],
     node: &NodeInfo,
+    is_in_transaction: bool,
 ) -> Result<(), CommandError> {
     if node.awaits_password && !command.flags.has(Flags::NO_AUTH) {
         return Err(awaits_password());
     }
     let user = client.user.as_ref().map(AuthenticatedUser::id);
-    quorate_commands::check_local(Access { users: &node.users, user }, command, words)
+    let access = Access { users: &node.users, user };
+    quorate_commands::check_local(access, command, words)?;
+    // EXEC must end the transaction in any case.
+    let is_queued = is_in_transaction && command.uses_store();
+    if is_queued && node.is_leader() && node.version >= ClusterVersion::V6 {
+        quorate_commands::check_queued(access, command, words)?;
+    }
+    Ok(())
 }

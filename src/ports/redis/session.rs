@@ -12,8 +12,8 @@ use quorate_base::limits::{BLOCKING_COMMAND_BYTES_MAX, KEY_BYTES_MAX, TOKEN_BYTE
 use quorate_base::time::{Instant, WallClock};
 use quorate_commands as commands;
 use quorate_commands::{
-    AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, Flags, NodeInfo,
-    Rejection, Run, Special, WatchedKey, Words,
+    AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, DenialSource,
+    Flags, NodeInfo, Rejection, Run, Special, WatchedKey, Words,
 };
 use quorate_group::{AdminRequest, Administration, ClientBatch};
 use quorate_store::{ClusterVersion, DEFAULT_USER, RequestId, Token, Users, Value};
@@ -239,13 +239,7 @@ impl Session {
             Run::Publish { is_sharded } if self.transaction.is_none() => {
                 match self.add_to_batch(command, command.arguments(words), batch) {
                     Ok(()) => {
-                        // The store rejects PUBLISH to a longer name, so its receivers need not be counted.
-                        // Comparing a long name with patterns could take long.
-                        let channel = Some(words[1]).filter(|channel| channel.len() <= KEY_BYTES_MAX);
-                        let subscriptions = node.subscriptions.borrow();
-                        let receivers =
-                            channel.map_or(0, |channel| subscriptions.count_receivers(is_sharded, channel));
-                        self.queue.push(QueuedReply::Published(receivers));
+                        self.queue.push(QueuedReply::Published(count_receivers(node, is_sharded, words[1])));
                     }
                     Err(error) => self.reject(&error, output),
                 }
@@ -359,9 +353,11 @@ impl Session {
             QueuedReply::Login(login) => login.user(),
             _ => None,
         });
+        let source =
+            DenialSource { client: &self.state, command: self.last_command, is_in_transaction: false };
         for reply in replies {
             if let Value::Error(error) = reply {
-                denials.record(error, requested_user.unwrap_or(self.state.user_name()), &self.state, now);
+                denials.record(error, requested_user.unwrap_or(self.state.user_name()), source, now);
             }
         }
     }
@@ -373,16 +369,20 @@ impl Session {
 
     /// Whether the client may send this command. For commands that the store executes, the store checks the
     /// permissions of the user.
-    fn check(&self, command: &Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
+    fn check(&self, command: &'static Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
         self.state.check_subscriptions(command)?;
         // The usual case, in which no permission is needed.
         if self.state.user.is_none() && node.is_open() {
             return Ok(());
         }
-        login::check(&self.state, command, words, node).inspect_err(|CommandError(error)| {
-            node.statistics.borrow_mut().reject(Rejection::of(error));
-            node.denials.record(error, self.state.user_name(), &self.state, node.clock.time);
-        })
+        let is_in_transaction = self.transaction.is_some();
+        login::check(&self.state, command, words, node, is_in_transaction).inspect_err(
+            |CommandError(error)| {
+                node.statistics.borrow_mut().reject(Rejection::of(error));
+                let source = DenialSource { client: &self.state, command: Some(command), is_in_transaction };
+                node.denials.record(error, self.state.user_name(), source, node.clock.time);
+            },
+        )
     }
 
     /// AUTH and HELLO change the user or the protocol version of later commands, so they wait for the replies
@@ -648,6 +648,15 @@ impl Session {
         }
         Handled::Done
     }
+}
+
+/// The number of this node's subscribers that get a message on this channel.
+fn count_receivers(node: &NodeInfo, is_sharded: bool, channel: &[u8]) -> usize {
+    // The store rejects PUBLISH to a longer name, and comparing it with patterns could take long.
+    if channel.len() > KEY_BYTES_MAX {
+        return 0;
+    }
+    node.subscriptions.borrow().count_receivers(is_sharded, channel)
 }
 
 /// Whether a command is `CONFIG SET requirepass password`.

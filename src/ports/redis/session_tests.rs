@@ -8,7 +8,7 @@ use quorate_base::time::{Span, WallClock};
 use quorate_commands::{Link, Member, NodeInfo, ProcessInfo, Update};
 use quorate_group::ClientBatch;
 use quorate_raft::{Index, MemberRole, NodeId, Position, Status, Term};
-use quorate_store::{ClusterTime, Store, Value};
+use quorate_store::{ClusterTime, ClusterVersion, Store, Value};
 use quorate_wire::resp::OwnedRequest;
 
 use super::session::{Handled, Session};
@@ -349,7 +349,7 @@ fn settings_of_the_slow_log_and_of_latencies_can_be_changed() {
         (
             "CONFIG SET slowlog-log-slower-than 7 databases 1",
             "-ERR CONFIG SET failed (possibly related to \
-            argument 'databases') - it is '16' and cannot be changed while the node runs",
+            argument 'databases') - can't set immutable config; it is '16' while the node runs",
         ),
         (
             "CONFIG SET slowlog-max-len 9999",
@@ -756,4 +756,79 @@ fn generated_passwords_have_the_wanted_length() {
              up to 4096",
         ),
     ]);
+}
+
+impl TestClient {
+    /// A client of node 2 in a cluster with version 6.
+    fn of_version_6(leader: u16) -> TestClient {
+        let mut client = TestClient::new(Some(leader));
+        client.store.activate(ClusterVersion::V6);
+        client.node.version = ClusterVersion::V6;
+        client
+    }
+}
+
+#[test]
+fn only_the_leader_rejects_a_forbidden_command_when_it_is_queued() {
+    let denial = "NOPERM User default has no permissions to run the 'incr' command";
+    let mut leader = TestClient::of_version_6(2);
+    leader.check(&[
+        ("ACL SETUSER default -incr", "+OK"),
+        ("MULTI", "+OK"),
+        ("INCR a", &format!("-{denial}")),
+    ]);
+    leader.check(&[("EXEC", "-EXECABORT Transaction discarded because of previous errors.")]);
+    let log = leader.ask("ACL LOG");
+    assert!(log.contains("context $5 multi") && log.contains(" cmd=incr"), "{log}");
+    assert!(leader.ask("INFO stats").contains("acl_access_denied_cmd:1 "));
+    let mut follower = TestClient::of_version_6(1);
+    follower.check(&[("ACL SETUSER default -incr", "+OK"), ("MULTI", "+OK"), ("INCR a", "+QUEUED")]);
+    follower.check(&[("EXEC", &format!("-EXECABORT Transaction discarded because of: {denial}"))]);
+}
+
+#[test]
+fn a_rule_for_a_first_argument_restricts_select_also_in_scripts() {
+    let mut client = TestClient::of_version_6(1);
+    client.check(&[("ACL SETUSER default -select +select|1", "+OK"), ("SELECT 1", "+OK")]);
+    assert!(client.ask("SELECT 10").starts_with("-NOPERM"));
+    client.check(&[("EVAL return(redis.call('select',1)) 0", "+OK")]);
+    assert!(client.ask("EVAL return(redis.call('select',2)) 0").starts_with("-ERR ACL failure in script"));
+    assert!(client.ask("ACL SETUSER default -select|1").contains("Unknown command"));
+}
+
+#[test]
+fn publish_in_a_transaction_counts_the_subscribers_of_the_node() {
+    let mut client = TestClient::of_version_6(1);
+    client.ask("HELLO 3");
+    client.ask("SUBSCRIBE a");
+    let replies = client.ask_together(&["MULTI", "PUBLISH b x", "PING", "DEL a", "PUBLISH a x", "EXEC"]);
+    assert!(replies.ends_with("*4 :0 +PONG :0 :1 "), "{replies}");
+}
+
+#[test]
+fn the_commands_of_valkey_select_a_hash_slot_and_the_slow_log() {
+    TestClient::of_version_6(1).check(&[
+        ("MSET foo 1 bar 2", "+OK"),
+        ("CLUSTERSCAN 0 SLOT 12182", "*2 $1 0 *1 $3 foo"),
+        ("CLUSTERSCAN 0 SLOT 16384", "-ERR Invalid or out of range slot"),
+        ("SCAN 0 SLOT 12182", "-ERR syntax error"),
+        ("COMMANDLOG GET -1 slow", "*0"),
+        (
+            "COMMANDLOG LEN large-reply",
+            "-ERR type should be slow: large requests and replies are not recorded",
+        ),
+    ]);
+}
+
+#[test]
+fn maxmemory_clients_lowers_the_limit_for_clients_that_do_not_read() {
+    let mut client = TestClient::of_version_6(1);
+    client.node.modes.memory_bytes_max.set(100 << 20);
+    client.check(&[("CONFIG SET client-query-buffer-limit 8mb maxmemory-clients 5%", "+OK")]);
+    client.check(&[("CONFIG GET maxmemory-clients", "*2 $17 maxmemory-clients $2 5%")]);
+    assert_eq!(client.node.modes.unread_limit(), (5 << 20, "maxmemory-clients"));
+    for higher in ["0", "9mb"] {
+        client.check(&[(&format!("CONFIG SET maxmemory-clients {higher}"), "+OK")]);
+        assert_eq!(client.node.modes.unread_limit(), (8 << 20, "client-query-buffer-limit"));
+    }
 }

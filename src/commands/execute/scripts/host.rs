@@ -211,6 +211,11 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
                 return Ok(arguments.first().map_or(Value::Text("PONG".into()), |text| Value::bytes(text)));
             }
             "select" => {
+                // A rule such as `+select|0` restricts a user to some databases.
+                if !is_version_5 {
+                    let invocation = Invocation::in_script(self.script, command, self.database, arguments);
+                    check_permission(self.access.store(), &invocation)?;
+                }
                 self.database = to_database(arguments[0])?;
                 return Ok(Value::Okay);
             }

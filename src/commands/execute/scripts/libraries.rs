@@ -9,7 +9,7 @@ use quorate_base::text::without_byte_order_mark;
 use quorate_lua::{Failure, Machine, Script, Thrown};
 use quorate_rdb::{OPCODE_FUNCTION, encoding};
 use quorate_store::scripts::{CompiledScripts, KnownScript, Library, LibraryFunction, ScriptHash};
-use quorate_store::{Store, Value};
+use quorate_store::{ClusterVersion, Store, Value};
 
 use super::host::{Access, ScriptHost};
 use super::machine::{Call, FunctionCall};
@@ -115,7 +115,7 @@ fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, Command
     check_text(code)?;
     // With the mark, Redis would not load an exported file that contains the library.
     let code = without_byte_order_mark(code);
-    let name = shebang::library_name(code)?;
+    let name = shebang::library_name(code, store.version())?;
     if !replaces && store.scripts().libraries().contains_key(&*name) {
         return Err(CommandError::new(&format!("Library '{name}' already exists")));
     }
@@ -133,6 +133,10 @@ fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, Command
 /// `FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]`. If a library cannot be added, nothing changes.
 pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let policy = args.get(1).map_or("append".to_owned(), |policy| to_option(policy));
+    let is_version_5 = store.version() < ClusterVersion::V6;
+    if args.len() > 2 && !is_version_5 {
+        return Err(CommandError::subcommand_syntax("FUNCTION", b"restore"));
+    }
     if args.len() > 2 || !["flush", "append", "replace"].contains(&&*policy) {
         let text = "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.";
         return Err(CommandError::new(text));
@@ -154,6 +158,13 @@ pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
             let is_function = reader.byte().is_ok_and(|opcode| opcode == OPCODE_FUNCTION);
             let code = reader.string(SCRIPT_BYTES_MAX).ok().flatten().filter(|_| is_function);
             let code = code.ok_or_else(|| CommandError::new("given type is not a function"))?;
+            if !is_version_5
+                && policy != "replace"
+                && let Ok(name) = shebang::library_name(&code, store.version())
+                && store.scripts().libraries().contains_key(&*name)
+            {
+                return Err(CommandError::new(&format!("Library {name} already exists")));
+            }
             add(store, &code, policy == "replace")?;
         }
         Ok(Value::Okay)

@@ -11,6 +11,7 @@ use super::{stream_of, wall_time};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::keyspace::collections::reply;
+use crate::keyspace::searches;
 use crate::spec::Outcome;
 
 /// `MAXLEN ~` and `MINID ~` remove at most this number of entries, unless `LIMIT` says otherwise.
@@ -139,7 +140,12 @@ impl Trim {
     fn apply(&self, store: &mut Keyspace, key: &Key) -> Result<usize, CommandError> {
         let Trim { excess, is_exact, count_max, references } = *self;
         if references != References::Keep {
-            let trim = |stream: &mut Stream| stream.trim_each(excess, count_max, references);
+            let trim = |stream: &mut Stream| {
+                let (count, visited) = stream.trim_each(excess, count_max, references);
+                // One more for the search of the group that has read least.
+                searches::count_references(visited + 1, stream.groups().len());
+                count
+            };
             return Ok(store.change(key, trim)?);
         }
         let trim = |stream: &mut Stream| stream.trim(excess, is_exact, count_max);

@@ -30,6 +30,8 @@ mod read;
 mod references;
 mod work;
 
+pub use producers::message_of_fields;
+pub(super) use producers::restore_producers;
 pub(crate) use read::{StreamRead, reading_group, wait_time, waits_in_version_5};
 pub(super) use work::returned_entries;
 

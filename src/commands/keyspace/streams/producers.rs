@@ -1,5 +1,7 @@
 //! `XADD IDMP`, XCFGSET and XIDMPRECORD: a producer can repeat a message without adding it twice.
 
+use quorate_base::time::WallClock;
+use quorate_rdb::Producers;
 use quorate_store::stream::Stream;
 use quorate_store::{Keyspace, Value};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
@@ -35,12 +37,30 @@ impl<'a> Producer<'a> {
         Err(CommandError::new(&format!("syntax error, {problem}")))
     }
 
-    /// The name of the message with these fields and values. Their order does not matter.
+    /// The name of the message with these fields and values.
     pub(super) fn message(&self, fields: &[&[u8]]) -> Vec<u8> {
-        let hashes =
-            fields.as_chunks().0.iter().map(|[field, value]| xxh3_128_with_seed(value, xxh3_64(field)));
-        self.message.map_or_else(|| hashes.fold(0, u128::wrapping_add).to_be_bytes().into(), Vec::from)
+        self.message.map_or_else(|| message_of_fields(fields), Vec::from)
     }
+}
+
+/// The name that `XADD IDMPAUTO` gives to the message with these fields and values. Their order does not
+/// matter.
+pub fn message_of_fields(fields: &[&[u8]]) -> Vec<u8> {
+    let hashes = fields.as_chunks().0.iter().map(|[field, value]| xxh3_128_with_seed(value, xxh3_64(field)));
+    hashes.fold(0, u128::wrapping_add).to_be_bytes().into()
+}
+
+/// Adds the settings and messages in a payload to a new stream. `None` if they are not valid.
+pub(in crate::keyspace) fn restore_producers(stream: &mut Stream, producers: &Producers) -> Option<()> {
+    let setting = |number: u64, limit: u32| u32::try_from(number).ok().filter(|it| (1..=limit).contains(it));
+    let seconds = setting(producers.seconds, SECONDS_MAX)?;
+    drop(stream.set_deduplication(seconds, setting(producers.messages_max, MESSAGES_MAX)?));
+    for message in &producers.messages {
+        // With this time, no message counts as expired.
+        stream.remember_message(&message.producer, &message.name, message.id, WallClock(0));
+    }
+    stream.set_message_counts(producers.added, producers.duplicates);
+    Some(())
 }
 
 /// `XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]`
@@ -76,7 +96,9 @@ pub(super) fn configure(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 pub(super) fn record(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let stream = stream_of(store, args)?.ok_or_else(CommandError::no_such_key)?;
     let (producer, message, id, now) = (args.value(1)?, args.value(2)?, to_id(args[3], 0)?, wall_time(store));
-    let problem = match stream.find_message(producer, message, now) {
+    // The entry can come from a server whose clock is ahead, and on which an earlier message has expired.
+    let added_at = now.max(WallClock(id.milliseconds.saturating_add(1)));
+    let problem = match stream.find_message(producer, message, added_at) {
         _ if producer.is_empty() => "producer ID must be non-empty",
         _ if message.is_empty() => "idempotent ID must be non-empty",
         _ if stream.get(id).is_none() => "No such message in stream",

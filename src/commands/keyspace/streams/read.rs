@@ -15,6 +15,7 @@ use super::{add_consumer, no_group, see_idle_consumer, wall_time};
 use crate::arguments::{Arguments, to_integer, to_key, to_option};
 use crate::error::CommandError;
 use crate::keyspace::collections::reply_within;
+use crate::keyspace::searches;
 use crate::spec::{Command, Outcome};
 
 /// A client that has waited without `COUNT` gets at most this number of entries.
@@ -362,9 +363,7 @@ fn deliver_new(
     let (key, now, version) = (Key::new(key), wall_time(store), store.version());
     if reader.min_idle.is_some() {
         store.change(&key, |stream: &mut Stream| {
-            stream.change_group(reader.group, |group| {
-                group.order_by_time();
-            })
+            stream.change_group(reader.group, |group| searches::count_deliveries(group.order_by_time()))
         })?;
     }
     let stream = store.collection::<Stream>(&key)?.expect("the key was checked");
@@ -384,6 +383,7 @@ fn deliver_new(
             .take_while(move |(_, pending)| is_idle(now, pending, min_idle))
     });
     let claimable = claimable.filter_map(|(id, pending)| {
+        searches::count_deliveries(1);
         let entry = stream.get(id)?;
         claimed.push((id, count_delivery(pending.deliveries, version)));
         Some(reply(&entry, idle(now, pending.delivered_at), pending.deliveries))

@@ -8,6 +8,7 @@ use super::ids::to_id;
 use super::{no_group, stream_of};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::{CommandError, quote};
+use crate::keyspace::searches;
 use crate::spec::Outcome;
 
 /// The reply for an entry that does not exist, or for XACKDEL, that is not pending.
@@ -90,6 +91,8 @@ fn delete_entries(store: &mut Keyspace, args: &Arguments<'_>, group: Option<&[u8
         }
     };
     let (replies, len) = store.change(&key, |stream: &mut Stream| {
+        let is_kept = references.unwrap_or_default() == References::Keep;
+        searches::count_references(ids.len(), if is_kept { 0 } else { stream.groups().len() });
         (ids.iter().map(|id| Value::Integer(delete(stream, *id))).collect(), stream.len())
     })?;
     if len < len_before {
@@ -125,6 +128,7 @@ pub(super) fn release(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         }
     }
     let ids = to_ids(ids.ok_or_else(|| CommandError::new("syntax error, expected IDS keyword"))?)?;
+    searches::count_deliveries(ids.len());
     let release = |stream: &mut Stream, id: StreamId| {
         let is_added = is_forced && stream.get(id).is_some();
         let released = stream.change_group(args[1], |group| {

@@ -1,10 +1,9 @@
 //! Translates the commands that a server sends to its replicas, and writes to its append-only files, into
-//! commands that quorate has and that are short enough for it.
+//! commands that quorate accepts from a client, with converted expiry times, and short enough for it.
 //!
 //! A server only passes on commands that have had an effect, so their conditions need no check. A command
 //! that is not understood stays as it is: then it fails, and is reported.
 
-mod bitmaps;
 mod hashes;
 mod long_commands;
 mod streams;
@@ -42,9 +41,6 @@ impl Translator {
             b"hgetdel" => hashes::get_and_delete(&command),
             b"hpexpireat" | b"hpersist" => hashes::change_expiry(&command),
             b"xadd" | b"xtrim" => streams::add_or_trim(&command),
-            b"xackdel" | b"xdelex" => streams::delete(&command),
-            b"xnack" => streams::release(&command),
-            b"bitop" => bitmaps::combine(&command),
             _ => None,
         };
         let commands = translated.unwrap_or_else(|| vec![command]);
@@ -147,9 +143,13 @@ mod tests {
             ("HGETEX h PERSIST FIELDS 1 a", "HPERSIST h FIELDS 1 a"),
             ("HGETEX h PX 5 FIELDS 1 a", "HPEXPIREAT h 1005 FIELDS 1 a"),
             ("HPEXPIREAT h 5 FIELDS 1 a NX", "HPEXPIREAT h 5 NX FIELDS 1 a"),
-            ("XADD s KEEPREF IDMP p m MAXLEN = 6 LIMIT 9 1-1 limit 1", "XADD s MAXLEN = 6 1-1 limit 1"),
+            (
+                "XADD s KEEPREF IDMP p m MAXLEN = 6 LIMIT 9 1-1 limit 1",
+                "XADD s 1-1 limit 1; XIDMPRECORD s p m 1-1; XTRIM s MAXLEN = 6",
+            ),
+            ("XADD s MAXLEN = 6 LIMIT 9 ACKED 1-1 a b", "XADD s ACKED MAXLEN = 6 1-1 a b"),
+            ("XADD s IDMP p repeated * a b", ""),
             ("XTRIM s MINID ~ 6 LIMIT 9", "XTRIM s MINID ~ 6 LIMIT 9"),
-            ("XDELEX s IDS 2 1-1 1-2", "XDEL s 1-1 1-2"),
             ("PUBLISH channel text", ""),
         ] {
             let commands = translator.translate(from_text(command)).expect("it has no payload");

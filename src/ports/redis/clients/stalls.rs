@@ -5,8 +5,9 @@
 //! requests, and keeps them in a [`Backlog`](crate::backlog::Backlog). A stalled connection must not delay
 //! others either: if they wait for a permit, it gives up its own, and is *parked*.
 //!
-//! Backlogs and parked connections have a common limit, the setting `client-query-buffer-limit`. If that
-//! makes a client wait, the largest connection that has read nothing for a while is ended.
+//! Backlogs and parked connections have a common limit, the lower one of the settings
+//! `client-query-buffer-limit` and `maxmemory-clients`. If that makes a client wait, the largest connection
+//! that has read nothing for a while is ended.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +67,7 @@ impl Stalls {
 impl Clients {
     /// How many more bytes backlogs and parked connections may use.
     pub(super) fn unread_room(&self) -> usize {
-        self.modes.unread_bytes_max.get().saturating_sub(self.stalls.bytes)
+        self.modes.unread_limit().0.saturating_sub(self.stalls.bytes)
     }
 
     /// A stalled connection with a permit for which another one waits, if there is room to park it.
@@ -126,10 +127,10 @@ impl Clients {
         if !client.has_more_input() {
             return self.killed.push(connection);
         }
+        let (bytes, setting) = self.modes.unread_limit();
         client.refuse_rest(&format!(
             "ERR this command and all later ones were not executed: clients that do not read their replies \
-             have exceeded the limit of {} bytes (setting client-query-buffer-limit)",
-            self.modes.unread_bytes_max.get()
+             have exceeded the limit of {bytes} bytes (setting {setting})"
         ));
         // It needs some time to send the rest.
         client.stall.since = None;

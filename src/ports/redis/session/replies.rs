@@ -32,6 +32,8 @@ pub(super) enum QueuedReply {
 pub(super) enum ExecReply {
     /// The next of the store's replies.
     Value,
+    /// The reply to PUBLISH: this number of receivers, unless the next of the store's replies is an error.
+    Published(usize),
     /// From a command that this node has answered by itself.
     Encoded(Vec<u8>),
 }
@@ -267,8 +269,11 @@ fn write_transaction(protocol: Protocol, value: Value, replies: Vec<ExecReply>, 
     for reply in replies {
         match reply {
             ExecReply::Encoded(encoded) => output.extend_from_slice(&encoded),
-            ExecReply::Value => {
-                let value = values.next().unwrap_or_else(|| Value::Error(MISSING_REPLY.into()));
+            ExecReply::Value | ExecReply::Published(_) => {
+                let value = match (values.next(), reply) {
+                    (Some(Value::Integer(_)), ExecReply::Published(count)) => Value::count(count),
+                    (value, _) => value.unwrap_or_else(|| Value::Error(MISSING_REPLY.into())),
+                };
                 write_value(&mut ReplyWriter::new(output, protocol), &value);
             }
         }

@@ -14,8 +14,8 @@ use quorate_wire::resp::{OwnedRequest, ReplyWriter, Request};
 
 use crate::client::bounds;
 use crate::encoding::write_value;
-use crate::session::Session;
 use crate::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected};
+use crate::session::{Session, count_receivers};
 
 /// A WATCH whose keys have no revisions yet.
 #[derive(Debug)]
@@ -201,8 +201,14 @@ impl Session {
         let changes_database = transaction.database != self.state.database;
         batch.is_complete |= changes_database;
         let mut local_bytes = 0;
+        let mut stored = transaction.batch.commands();
         let reply = |command| match command {
-            TransactionCommand::Store => ExecReply::Value,
+            TransactionCommand::Store => match stored.next().map(|it| (it.command.run, it)) {
+                Some((Run::Publish { is_sharded }, publish)) => {
+                    ExecReply::Published(count_receivers(node, is_sharded, publish.arguments()[0]))
+                }
+                _ => ExecReply::Value,
+            },
             TransactionCommand::Local(request) => {
                 let is_too_long = local_bytes > LOCAL_REPLIES_BYTES_MAX;
                 let encoded = self.call_queued(request.view(), node, is_too_long);

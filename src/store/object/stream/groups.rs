@@ -451,15 +451,18 @@ impl GroupEditor<'_> {
         *self.is_ordered.get_or_insert_with(|| self.groups.is_ordered_by_time(&self.group))
     }
 
-    /// From now on, keeps the pending entries in the order of their deliveries, too.
-    pub fn order_by_time(&mut self) {
-        if !self.is_ordered() {
-            let pending = self.groups.pending(&self.group, StreamId::MIN, StreamId::MAX);
-            let keys: Vec<RecordKey> = pending.map(|(id, it)| time_key(self.group.number, id, &it)).collect();
-            keys.iter().for_each(|key| self.insert(key, &[]));
-            self.insert(&key(BY_TIME, &[&self.number()]), &[]);
-            self.is_ordered = Some(true);
+    /// From now on, keeps the pending entries in the order of their deliveries, too. Returns how many had to
+    /// be sorted.
+    pub fn order_by_time(&mut self) -> usize {
+        if self.is_ordered() {
+            return 0;
         }
+        let pending = self.groups.pending(&self.group, StreamId::MIN, StreamId::MAX);
+        let keys: Vec<RecordKey> = pending.map(|(id, it)| time_key(self.group.number, id, &it)).collect();
+        keys.iter().for_each(|key| self.insert(key, &[]));
+        self.insert(&key(BY_TIME, &[&self.number()]), &[]);
+        self.is_ordered = Some(true);
+        keys.len()
     }
 
     /// Records that a consumer has sent a command, and has got entries. `None` if it does not exist.

@@ -102,6 +102,23 @@ impl Stream {
         (self.groups.positions(&[PRODUCER]).len(), self.groups.positions(&[MESSAGE]).len())
     }
 
+    /// The stored messages, including expired ones: the producer, the name, and the id of the entry. Those of
+    /// a producer are adjacent, the oldest first.
+    pub fn remembered_messages(&self) -> impl Iterator<Item = (&[u8], &[u8], StreamId)> {
+        self.groups.records(&[OF_PRODUCER]).filter_map(|record| {
+            let (length, rest) = record.key.get(1..)?.split_first_chunk()?;
+            let (producer, rest) =
+                rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)?;
+            let (id, message) = rest.split_first_chunk()?;
+            Some((producer, message, StreamId::of_bytes(*id)))
+        })
+    }
+
+    /// Sets the numbers of messages that were ever remembered, and that were recognized as repeated.
+    pub fn set_message_counts(&mut self, added: u64, duplicates: u64) {
+        self.groups.save_deduplication(&Deduplication { added, duplicates, ..self.deduplication() });
+    }
+
     /// The id of the entry that a producer has added with this message, unless it has expired.
     pub fn find_message(&self, producer: &[u8], message: &[u8], now: WallClock) -> Option<StreamId> {
         let id = self.groups.entry_of(&with_length(producer), message)?;

@@ -33,9 +33,9 @@ impl Stream {
         }
     }
 
-    /// Like an exact [`Stream::trim`], but applies a policy to each entry. Returns the number of removed
-    /// entries.
-    pub fn trim_each(&mut self, excess: Excess, count_max: usize, references: References) -> usize {
+    /// Like an exact [`Stream::trim`], but applies a policy to each entry. Returns the numbers of removed
+    /// and of visited entries.
+    pub fn trim_each(&mut self, excess: Excess, count_max: usize, references: References) -> (usize, usize) {
         // With `ACKED`, no entry can be deleted that some group has not read.
         let all_read = self.groups.iter().map(|(_, group)| group.last_id).min();
         let end = all_read.filter(|_| references == References::Respect).unwrap_or(StreamId::MAX);
@@ -43,7 +43,7 @@ impl Stream {
             Excess::Beyond(len_max) => len > len_max,
             Excess::Below(first) => id < first,
         };
-        let (mut at, mut count) = (0, 0);
+        let (mut at, mut count, mut visited) = (0, 0, 0);
         while at < self.blocks.len() && self.block(at).first() <= end {
             let ids: Vec<StreamId> = self.block(at).entries().map(|entry| entry.id).collect();
             let is_whole = is_excess(self.block(at).last(), self.len() + 1 - ids.len());
@@ -52,7 +52,11 @@ impl Stream {
             }
             let mut removed = Vec::new();
             for id in &ids {
-                if is_excess(*id, self.len() - removed.len()) && self.release_references(*id, references) {
+                if !is_excess(*id, self.len() - removed.len()) {
+                    break;
+                }
+                visited += 1;
+                if self.release_references(*id, references) {
                     removed.push(*id);
                 }
             }
@@ -62,6 +66,6 @@ impl Stream {
                 break;
             }
         }
-        count
+        (count, visited)
     }
 }

@@ -561,7 +561,7 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
     let uses_databases =
         database != Database::default() || is_copy && keys::copies_to_database(&arguments[2..]);
     let version = match uses_databases || exceeds_version_3_limits(command, arguments) {
-        true => ClusterVersion::V4,
+        true => command.version().max(ClusterVersion::V4),
         false => command.version(),
     };
     if let Run::WriteStore(_) = command.run
@@ -688,5 +688,20 @@ impl<'de> Deserialize<'de> for Batch {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Batch, D::Error> {
         let bytes = <&[u8]>::deserialize(deserializer)?;
         Batch::try_from(bytes.to_vec()).map_err(|Malformed| D::Error::custom("not the commands of a batch"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_needs_its_version_in_every_database() {
+        for database in Database::all().take(2) {
+            let mut batch = Batch::default();
+            batch.select(database);
+            batch.add(&["hgetdel", "key", "fields", "1", "field"]);
+            assert_eq!(batch.version(), ClusterVersion::V6);
+        }
     }
 }

@@ -15,9 +15,9 @@ const RESERVED_BYTES: u64 = 64 << 20;
 /// between allocations need the remainder.
 const DATA_PERCENT: u64 = 75;
 
-/// The data stops growing while the process uses more than the first share of its memory, and until it uses
-/// less than the second one, in percent.
-const PRESSURE_PERCENT: (u64, u64) = (90, 80);
+/// The data stops growing while the process can get less memory than this, or than a tenth of what it may
+/// use. Clients can write so much before the leader knows.
+const HEADROOM_BYTES: u64 = 48 << 20;
 
 /// Small values need up to this many times as much memory as space in a snapshot.
 const LOADED_FACTOR: u64 = 4;
@@ -26,7 +26,7 @@ const LOADED_FACTOR: u64 = 4;
 const WARNING_PERCENT: (u64, u64) = (80, 70);
 
 /// How often the memory of the process is measured, if there is much data, and if there is little.
-const INTERVALS: (Span, Span) = (Span::milliseconds(100), Span::milliseconds(10_000));
+const INTERVALS: (Span, Span) = (Span::milliseconds(50), Span::milliseconds(10_000));
 
 /// What this node and the others can hold, in bytes of keys and values.
 #[derive(Debug, Default)]
@@ -51,10 +51,11 @@ impl Capacity {
         let ProcessInfo { memory_max, memory_available, resident, .. } = *process;
         self.planned = memory_max.saturating_sub(RESERVED_BYTES).max(memory_max / 3) / 100 * DATA_PERCENT;
         // Other processes may use the memory of the machine. That only matters if the data has a part in it.
-        let percent = (resident * 100).checked_div(memory_max.min(resident + memory_available)).unwrap_or(0);
-        if percent < PRESSURE_PERCENT.1 || data < self.planned / 4 {
+        let free = memory_max.saturating_sub(resident).min(memory_available);
+        let headroom = HEADROOM_BYTES.clamp(memory_max / 10, memory_max / 4);
+        if free > headroom + headroom / 4 || data < self.planned / 8 {
             self.under_pressure = None;
-        } else if percent >= PRESSURE_PERCENT.0 {
+        } else if free < headroom {
             self.under_pressure.get_or_insert(data);
         }
     }
@@ -72,12 +73,14 @@ impl Group {
     pub fn check_capacity(&mut self, now: Instant, read: fn() -> ProcessInfo, notices: &mut Vec<Notice>) {
         let (data, id) = (self.replica.store().databases().memory() as u64, self.id());
         let capacity = &mut self.capacity;
-        let interval = if data >= capacity.planned / 4 { INTERVALS.0 } else { INTERVALS.1 };
+        let interval = if data >= capacity.planned / 8 { INTERVALS.0 } else { INTERVALS.1 };
         if capacity.measured_at.is_some_and(|at| now - at < interval) {
             return;
         }
         capacity.measured_at = Some(now);
+        let before = capacity.own();
         capacity.measure(&read(), data);
+        self.integrity.must_report |= capacity.own() != before;
         let membership = self.replica.membership();
         capacity.others.retain(|node, _| membership.get(*node).is_some());
         let all = capacity.others.iter().map(|(node, bytes)| (*bytes, *node)).chain([(capacity.own(), id)]);

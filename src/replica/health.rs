@@ -163,8 +163,16 @@ impl Replica {
         }
     }
 
+    /// Reports that the entry after the last applied one has caused a panic during recovery. If it is to be
+    /// skipped, this replica must not claim a failure: it may have executed later entries before its restart.
+    pub fn fail_at_start(&mut self, cause: String) {
+        if self.decision(self.raft.status().applied.next()) == Decision::Execute {
+            self.fail(cause);
+        }
+    }
+
     /// Halts this replica, because the entry after the last applied one has caused a panic.
-    pub fn fail(&mut self, cause: String) {
+    pub(super) fn fail(&mut self, cause: String) {
         let index = self.raft.status().applied.next();
         let request =
             self.command_at(index).map(|bytes| describe(decode(&bytes).commands)).unwrap_or_default();

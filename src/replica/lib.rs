@@ -543,13 +543,13 @@ impl Replica {
         if !self.raft.is_leader() || !self.is_serving() {
             return self.reply(reply_to, Response::NotLeader(request));
         }
-        if let Some(errors) = self.refusal(now, &request.batch) {
-            return self.reply(reply_to, Response::Done(errors));
-        }
         // If an earlier attempt of the same request has taken effect, its reply is sent again.
         if let Some(values) = request.once.as_ref().and_then(|id| self.store.recorded_replies(id)) {
             let response = Response::Done(values.to_vec());
             return self.reply(reply_to, response);
+        }
+        if let Some(errors) = self.refusal(now, &request.batch) {
+            return self.reply(reply_to, Response::Done(errors));
         }
         let delayed = self.large.request_count() + self.held.requests.len();
         if self.pending_writes.len() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {

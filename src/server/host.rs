@@ -19,6 +19,9 @@ use quorate_runtime::MailboxSender;
 use super::report::Report;
 use super::service_manager::{self, ServiceState};
 
+/// The environment variable that is set when a node restarts by itself.
+const RESTARTED: &str = "NODE_HAS_RESTARTED_ITSELF";
+
 /// The program in which a node runs.
 #[derive(Clone)]
 pub(super) enum Host {
@@ -53,8 +56,13 @@ impl Host {
             env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| running.to_owned());
         let mut arguments = env::args_os();
         let name = arguments.next().unwrap_or_default();
-        let error = Command::new(program).arg0(name).args(arguments).exec();
+        let error = Command::new(program).arg0(name).args(arguments).env(RESTARTED, "1").exec();
         io::Error::other(format!("{failure}: {error}"))
+    }
+
+    /// Whether [`Host::restart`] has started this process, and not an administrator.
+    pub(super) fn has_restarted(&self) -> bool {
+        matches!(self, Host::Process) && env::var_os(RESTARTED).is_some()
     }
 
     /// Reports a state to the service manager, if the process belongs to the node.

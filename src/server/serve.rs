@@ -122,7 +122,7 @@ fn serve_in(
         placement: settings.placement,
         is_protected: settings.protected_mode,
         first_password,
-        resets_password: settings.reset_password,
+        resets_password: settings.reset_password && !host.has_restarted(),
         versions,
         signals,
         on_ready: Box::new(move || announce_ready(owns_process, id)),

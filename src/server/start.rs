@@ -163,7 +163,7 @@ pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
         seed,
     };
     let mut node = Node::new(node, clock.present());
-    findings.failure.into_iter().for_each(|failed| node.group.replica.fail(failed.cause));
+    findings.failure.into_iter().for_each(|failed| node.group.replica.fail_at_start(failed.cause));
     let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
     EventLoop {
         host,

@@ -241,7 +241,6 @@ pub(crate) fn inject_into_report(bug: Bug, message: &mut PeerMessage) -> bool {
     let PeerMessage::State(report) = message else { return true };
     match bug {
         Bug::LoseStateReports => return false,
-        Bug::CompareOnlyUnderLoad => (report.confirmed, _) = (None, report.checkpoints.pop()),
         Bug::CompareOtherEntries => report.checkpoints.iter_mut().for_each(|it| it.index = it.index.next()),
         Bug::ConfirmOwnDigest => report.confirmed = report.checkpoints.last().copied(),
         Bug::TrustOtherNode => report.is_trusted = true,

@@ -316,8 +316,6 @@ named! {
     FailReplacedWrite = "fail-replaced-write",
     /// Nodes do not get the digests of the others.
     LoseStateReports = "lose-state-reports",
-    /// Nodes do not compare their present states, so an idle cluster compares nothing.
-    CompareOnlyUnderLoad = "compare-only-under-load",
     /// Nodes compare digests that belong to different entries.
     CompareOtherEntries = "compare-other-entries",
     /// A node claims that a majority has its digest.

@@ -188,7 +188,7 @@ impl World {
             seed: if self.bug == Some(Bug::ReuseRequestNumbers) { 0 } else { seed },
         };
         let mut node = Node::new(setup, self.local_time(at));
-        findings.failure.into_iter().for_each(|failed| node.group.replica.fail(failed.cause));
+        findings.failure.into_iter().for_each(|failed| node.group.replica.fail_at_start(failed.cause));
         Process { node, workers }
     }
 }

@@ -154,6 +154,20 @@ fn if_a_voter_is_down_an_administrator_skips_the_entry() {
 }
 
 #[test]
+fn the_restart_after_a_skip_does_not_reset_the_password() {
+    let mut nodes = Nodes::new("skip-single", 1).with_test_faults();
+    std::fs::write(nodes.folder.join("password"), "old").expect("the folder exists");
+    nodes.start(1, &["--bootstrap", "--password-file", "password", "--reset-password"]);
+    nodes.await_log(1, "now has the password");
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["AUTH", "old"]), Reply::ok());
+    assert_eq!(client.run(&["ACL", "SETUSER", "default", "resetpass", ">new"]), Reply::ok());
+    assert!(client.run_once(&["INCR", "test:panic:all"]).is_error("ERR nothing was done: internal"));
+    nodes.await_log(1, "ignored the configured password");
+    assert_eq!(nodes.client(1).run(&["AUTH", "new"]), Reply::ok());
+}
+
+#[test]
 fn recover_leaves_out_an_entry_that_cannot_be_executed() {
     let mut nodes = cluster("recover-panic");
     let (running, _, entry) = fail_while_a_voter_is_down(&mut nodes);

@@ -48,7 +48,7 @@ pub struct Integrity {
     next_check: Instant,
     /// Whether the next turn must check, and whether it must send a report.
     has_news: bool,
-    must_report: bool,
+    pub(crate) must_report: bool,
     /// The last applied entry when an administrator chose the state of this node.
     trusted_at: Option<Index>,
     /// The entry that an administrator has decided to skip.

@@ -323,7 +323,13 @@ mod tests {
 
     #[test]
     fn the_leader_lists_the_members_to_which_it_is_not_connected() {
-        let link = |id| Link { to: NodeId(id), is_connected: id == 2, has_full_disk: false, matched: None };
+        let link = |id| Link {
+            to: NodeId(id),
+            is_connected: id == 2,
+            has_full_disk: false,
+            condition: Condition::Serving,
+            matched: None,
+        };
         let mut node = NodeInfo { links: (2..=4).map(link).collect(), ..NodeInfo::default() };
         assert!(!raft(&node).contains("disconnected_members"), "only the leader knows it");
         node.status = Status { leader: Some(node.id), ..Status::default() };

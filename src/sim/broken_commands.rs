@@ -17,6 +17,7 @@ use quorate_store::{ClusterVersion, Store};
 use crate::bug::Bug;
 use crate::events::Event;
 use crate::fault::Fault;
+use crate::machine::Process;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, fail};
 use crate::settings::{ELECTION_TIMEOUT, Settings};
@@ -135,7 +136,7 @@ impl World {
     }
 
     fn has_right_state(&self, at: usize) -> bool {
-        let replica = self.machines[at].process.as_ref().map(|process| process.replica());
+        let replica = self.machines[at].process.as_ref().map(Process::replica);
         replica.is_some_and(|it| self.oracle.digest_at(it.status().applied) == Some(it.store().digest()))
     }
 

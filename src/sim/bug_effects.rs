@@ -172,7 +172,7 @@ impl World {
                 serve_another(node, bug == Bug::ServeTwoClients);
             }
             Bug::ServeAfterDiverging => {
-                node.group.replica.set_condition(quorate_commands::Condition::Serving)
+                node.group.replica.set_condition(quorate_commands::Condition::Serving);
             }
             Bug::IgnoreMessageGap => node.group.output.has_message_gap = false,
             Bug::SwapMessages => node.group.output.messages.reverse(),

@@ -80,7 +80,7 @@ impl World {
             Some(Fault::JumpClock) => self.jump_clock(at),
             Some(Fault::ChangeRelease) => self.change_release(at)?,
             Some(fault @ (Fault::ChangeState | Fault::PanicOnSome | Fault::PanicOnAll)) => {
-                self.break_command(fault, at)
+                self.break_command(fault, at);
             }
             // `CrashAll` is skipped in most cases, because it affects all nodes.
             Some(_) => {}

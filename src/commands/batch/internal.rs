@@ -154,7 +154,6 @@ pub fn password_reset(hash: &PasswordHash) -> Batch {
 
 #[cfg(test)]
 mod tests {
-    use quorate_raft::Index;
     use quorate_store::{BlockedId, Key, Keyspace, Store, Value};
 
     use super::*;

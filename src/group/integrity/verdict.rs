@@ -132,18 +132,19 @@ mod tests {
     }
 
     /// Asks the first of these voters. `None` is one that it does not hear.
-    fn ask<R>(nodes: &[Option<StateReport>], question: impl Fn(&Reports<'_>) -> R) -> R {
+    fn ask(nodes: &[Option<StateReport>]) -> (Condition, Result<Index, NoSkip>) {
         let ids: Vec<NodeId> = (1..).map(NodeId).take(nodes.len()).collect();
         let others = ids.iter().zip(nodes).skip(1).filter_map(|(id, report)| Some((*id, report.clone()?)));
         let (mut own, others, membership) =
             (nodes[0].clone().unwrap(), others.collect(), Membership::of_voters(&ids));
         own.confirmed =
             Reports { me: ids[0], own: &own, others: &others, membership: &membership }.majority();
-        question(&Reports { me: ids[0], own: &own, others: &others, membership: &membership })
+        let reports = Reports { me: ids[0], own: &own, others: &others, membership: &membership };
+        (reports.compare(), reports.entry_to_skip())
     }
 
     fn compare(nodes: &[Option<StateReport>]) -> Condition {
-        ask(nodes, |reports| reports.compare())
+        ask(nodes).0
     }
 
     #[test]
@@ -173,7 +174,7 @@ mod tests {
 
     #[test]
     fn an_entry_is_skipped_only_if_no_voter_can_have_executed_it() {
-        let skip = |nodes: &[Option<StateReport>]| ask(nodes, |reports| reports.entry_to_skip());
+        let skip = |nodes: &[Option<StateReport>]| ask(nodes).1;
         let (failed, diverged) = (|at| halted(Condition::Failed, at), |at| halted(Condition::Diverged, at));
         assert_eq!(skip(&[failed(4), failed(4), failed(4)]), Ok(Index(5)));
         assert_eq!(skip(&[failed(2), failed(4), failed(4)]), Err(NoSkip::MayExecute(NodeId(1))));

@@ -42,8 +42,13 @@ impl TestClient {
 
     /// Replaces the links to the other nodes: only these nodes respond.
     fn set_responsive(&mut self, nodes: &[u16]) {
-        let link =
-            |id: &u16| Link { to: NodeId(*id), is_connected: true, has_full_disk: false, matched: None };
+        let link = |id: &u16| Link {
+            to: NodeId(*id),
+            is_connected: true,
+            has_full_disk: false,
+            condition: quorate_commands::Condition::Serving,
+            matched: None,
+        };
         self.node.links = nodes.iter().map(link).collect();
     }
 

@@ -9,6 +9,7 @@ use quorate_raft::NodeId;
 use crate::{Group, Notice};
 
 /// The memory that a node needs beside its data, whatever their size: the program, buffers and log entries.
+/// A very small machine has fewer clients, and reserves a quarter of its memory.
 const RESERVED_BYTES: u64 = 64 << 20;
 
 /// The share of the rest that keys and values may use, in percent. Snapshots, growing tables and the gaps
@@ -49,10 +50,10 @@ impl Capacity {
 
     fn measure(&mut self, process: &ProcessInfo, data: u64) {
         let ProcessInfo { memory_max, memory_available, resident, .. } = *process;
-        self.planned = memory_max.saturating_sub(RESERVED_BYTES).max(memory_max / 3) / 100 * DATA_PERCENT;
+        self.planned = (memory_max - RESERVED_BYTES.min(memory_max / 4)) / 100 * DATA_PERCENT;
         // Other processes may use the memory of the machine. That only matters if the data has a part in it.
         let free = memory_max.saturating_sub(resident).min(memory_available);
-        let headroom = HEADROOM_BYTES.clamp(memory_max / 10, memory_max / 4);
+        let headroom = HEADROOM_BYTES.clamp(memory_max / 10, memory_max / 5);
         if free > headroom + headroom / 4 || data < self.planned / 8 {
             self.under_pressure = None;
         } else if free < headroom {
@@ -116,7 +117,7 @@ mod tests {
             capacity.measure(&process, data << 20);
             capacity.own().div_ceil(1 << 20)
         };
-        assert_eq!([measure(0, 10, 1), measure(64, 10, 1), measure(256, 10, 1)], [0, 16, 144]);
+        assert_eq!([measure(0, 10, 1), measure(64, 10, 1), measure(256, 10, 1)], [0, 36, 144]);
         assert_eq!(measure(256, 240, 100), 100, "the process needs more than was planned");
         assert_eq!(measure(256, 240, 60), 100, "deleted keys make room, even if the process does not shrink");
         assert_eq!(measure(256, 150, 60), 144);

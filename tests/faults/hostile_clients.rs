@@ -94,7 +94,7 @@ fn an_oversized_request_gets_an_error_with_the_limit_and_the_connection_stays_us
     let grown = figures::resident(process).saturating_sub(before);
     assert!(grown < 3 << 20, "the node buffers none of it: {grown} bytes");
     let million = "x".repeat(1_000_000);
-    let pairs: Vec<&str> = std::iter::once("MSET").chain([million.as_str(); 30]).collect();
+    let pairs: Vec<&str> = std::iter::once("MSET").chain([million.as_str(); 80]).collect();
     let answer = client.run(&pairs);
     assert!(answer.is_error("ERR nothing was done: a request of"), "{answer:?}");
     // Replies keep their order in a pipeline and in a transaction.

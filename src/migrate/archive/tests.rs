@@ -120,8 +120,11 @@ fn an_entry_that_the_cluster_has_skipped_is_not_restored() {
     let skip = Update::encode(ClusterTime(35_000), None, &quorate_commands::skipping(Index(35)));
     let bytes = [&u32::try_from(skip.len()).unwrap().to_le_bytes(), &*skip].concat();
     writer.append(&Record { first: 41, count: 1, term: 1, bytes, ..Record::default() }).unwrap();
-    let counts = [34, 35, 41].map(|index| count(&folder, Some(Point::Position(index))).unwrap());
-    assert_eq!(counts, [34, 34, 39]);
+    for (index, count) in [(34, "34"), (35, "34"), (41, "39")] {
+        let store = replay::load(folder.path(), Some(Point::Position(index)), "restore").unwrap().store;
+        let found = store.databases().get(Database::default()).string(&Key::from("count")).unwrap();
+        assert_eq!(found, Some(count.as_bytes()), "{index}");
+    }
 }
 
 #[test]

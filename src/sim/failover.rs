@@ -63,11 +63,13 @@ impl World {
         }
     }
 
-    /// Whether every node can send to all others. Long scripts delay the repair of a broken link.
+    /// Whether every node can send to all others, and knows the leader. Long scripts delay the repair of a
+    /// broken link.
     fn are_all_connected(&self) -> bool {
         self.machines.iter().all(|machine| {
             let mut others = self.machines.iter().map(Machine::id).filter(|id| *id != machine.id());
-            let peers = machine.process.as_ref().map(|process| &process.node.peers);
+            let process = machine.process.as_ref().filter(|it| it.replica().status().leader.is_some());
+            let peers = process.map(|process| &process.node.peers);
             peers.is_some_and(|peers| others.all(|id| peers.is_connected(NodeId(id))))
         })
     }

@@ -447,8 +447,8 @@ impl Oracle {
             if let Payload::Command(bytes) = &entry.payload {
                 let (clock, command) = (self.model.clock(), first_command(bytes));
                 // Renewals of leases intentionally get an earlier timestamp. They contain their own times.
-                // So does `_skip`, and the entry that it names does not change the clock.
-                if !["_renewals", "_skip"].contains(&command) && !model::panics_on_all_nodes(entry) {
+                // So does `_skip`, and the requests of injected bugs get theirs between two turns.
+                if !["_renewals", "_skip"].contains(&command) && !model::has_key_prefix(entry, b"test:") {
                     let sets_keys = command != "_clocks";
                     self.elapsed.check_timestamp(index, term, clock, *stamped, sets_keys)?;
                 }

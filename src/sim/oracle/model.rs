@@ -84,11 +84,11 @@ pub(super) struct ReferenceModel {
     pub(super) script_usage: BTreeMap<u64, ScriptUsage>,
 }
 
-/// Whether an injected bug makes this entry panic on all nodes, so that it will be skipped.
-pub(super) fn panics_on_all_nodes(entry: &Entry) -> bool {
+/// Whether the first key of an entry begins like this. Such keys select injected bugs.
+pub(super) fn has_key_prefix(entry: &Entry, prefix: &[u8]) -> bool {
     let Payload::Command(bytes) = &entry.payload else { return false };
     let first = Update::decode(bytes).ok().and_then(|mut update| update.commands.next());
-    first.is_some_and(|first| first.arguments().first().is_some_and(|key| key.starts_with(b"test:panic:all")))
+    first.is_some_and(|first| first.arguments().first().is_some_and(|key| key.starts_with(prefix)))
 }
 
 impl ReferenceModel {
@@ -160,7 +160,7 @@ impl ReferenceModel {
         {
             return fail("C22", format!("entry {index} skips entry {}", skipped.0));
         }
-        if panics_on_all_nodes(entry) {
+        if has_key_prefix(entry, b"test:panic:all") {
             self.unexecutable.push(index);
         } else if let Payload::Command(bytes) = &entry.payload {
             let update = Update::decode(bytes).expect("a leader encoded it");

@@ -87,7 +87,7 @@ def too_large(endpoint: Endpoint) -> None:
         expect("SET of the longest value", node.ask("SET", key, b"x" * VALUE_MAX), b"OK")
         expect("GET of the longest value", node.ask("GET", key), b"x" * VALUE_MAX)
         node.ask("MULTI")
-        for _ in range(2):
+        for _ in range(5):
             node.send("SET", key, b"y" * VALUE_MAX)
             node.receive()
         node.send("EXEC")

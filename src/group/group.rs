@@ -226,7 +226,7 @@ impl Group {
                 self.pending.wait_for_busy_leader(now.monotonic, from);
             }
             Message::HeartbeatReply { stamp } if stamp.is_copy => {
-                self.pending.extend_timeouts(now.monotonic, self.id)
+                self.pending.extend_timeouts(now.monotonic, self.id);
             }
             _ => {}
         }

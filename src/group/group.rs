@@ -220,16 +220,6 @@ impl Group {
         if matches!(envelope.message, Message::PreVote { .. }) {
             self.removed_candidates.extend(self.replica.removed_at(from).map(|index| (from, index)));
         }
-        // These come from a node that executes a long script (R30). Followers do that after their leader.
-        match envelope.message {
-            Message::Heartbeat { header, commit: Index(0), reply: false } if header.stamp.is_copy => {
-                self.pending.wait_for_busy_leader(now.monotonic, from);
-            }
-            Message::HeartbeatReply { stamp } if stamp.is_copy => {
-                self.pending.extend_timeouts(now.monotonic, self.id);
-            }
-            _ => {}
-        }
         // A leader that serves will send a snapshot. Any other may have to commit `_skip`.
         if self.integrity.is_full
             && matches!(envelope.message, Message::Append { .. })

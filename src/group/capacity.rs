@@ -17,7 +17,7 @@ const RESERVED_BYTES: u64 = 64 << 20;
 const DATA_PERCENT: u64 = 75;
 
 /// The data stops growing while the process can get less memory than this, or than a tenth of what it may
-/// use. Clients can write so much before the leader knows.
+/// use. This leaves room for the writes that are accepted until the leader knows.
 const HEADROOM_BYTES: u64 = 48 << 20;
 
 /// Small values need up to this many times as much memory as space in a snapshot.

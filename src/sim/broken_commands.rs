@@ -26,7 +26,7 @@ use crate::world::World;
 /// Together with the seed of a run, this decides whether it has these faults.
 const BROKEN_COMMANDS_SEED: u64 = 0xB406;
 
-/// A run has at most so many of these faults. Each stops the cluster for a while.
+/// The maximum number of these faults in a run. Each stops the cluster for a while.
 const INJECTIONS_MAX: u64 = 4;
 
 /// After the faults have stopped, an administrator looks at the cluster in these intervals.

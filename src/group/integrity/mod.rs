@@ -22,7 +22,7 @@ use crate::peers::{PeerMessage, Peers};
 use crate::request::check_administration;
 use crate::{Administration, ClientBatch, Group, Notice};
 
-/// A node checks its store after so many heartbeats.
+/// The time between two checks of the store, in heartbeat intervals.
 const HEARTBEATS_PER_CHECK: u64 = 3;
 
 /// The longest time between two checks under load. The checkpoints of a report cover more than twice as long.
@@ -31,7 +31,7 @@ const CHECK_INTERVAL_MAX: Span = Span::milliseconds(300);
 /// The number of checkpoints in a report.
 const REPORTED_CHECKPOINTS: usize = 16;
 
-/// A report counts for so many election timeouts. It is repeated after one.
+/// How long a report is valid, in election timeouts. Nodes repeat theirs after one.
 const REPORT_LIFETIME: u64 = 4;
 
 /// What a node knows about the stores of its cluster.

@@ -126,7 +126,7 @@ impl Listing {
         Listing { after, until, command, key, text: String::new(), has_found: false }
     }
 
-    /// Writes the lines that were added. Returns `false` if nobody reads them any more.
+    /// Writes the lines that were added. Returns `false` if the output was closed.
     fn flush(&mut self) -> Result<bool, Failure> {
         show_bytes(std::mem::take(&mut self.text).as_bytes())
     }

@@ -1,6 +1,6 @@
 //! Clients that do not read their replies at present.
 //!
-//! A connection is *stalled* while so many replies are unsent that its requests are not executed. Many
+//! A connection is *stalled* while too many of its replies are unsent: its requests are not executed. Many
 //! libraries send a whole pipeline before they read. So if a stall lasts, the node continues to receive
 //! requests, and keeps them in a [`Backlog`](crate::backlog::Backlog). A stalled connection must not delay
 //! others either: if they wait for a permit, it gives up its own, and is *parked*.

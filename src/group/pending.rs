@@ -160,6 +160,14 @@ pub struct PendingRequests {
     timeout: Span,
 }
 
+impl Pending {
+    /// Lets the request wait longer by this time.
+    fn postpone(&mut self, span: Span) {
+        (self.deadline, self.deadline_max) = (self.deadline + span, self.deadline_max + span);
+        self.is_large = true;
+    }
+}
+
 impl PendingRequests {
     /// The numbers of requests begin at a random place, which depends on `seed`. So the reply to a request of
     /// an earlier process is not taken for that to a new one.
@@ -466,6 +474,20 @@ impl PendingRequests {
             pending.deadline = pending.deadline.max(now + self.timeout);
             pending.deadline_max = pending.deadline + additional_timeout(REPLY_BYTES_MAX);
             pending.is_large = true;
+        }
+    }
+
+    /// The leader `node` executes a long script (R30). The timeouts of the requests there begin again.
+    pub(super) fn wait_for_busy_leader(&mut self, now: Instant, node: NodeId) {
+        for pending in self.requests.values_mut().filter(|pending| pending.sent_to == Some(node)) {
+            pending.postpone(pending.deadline.max(now + self.timeout) - pending.deadline);
+        }
+    }
+
+    /// This node has executed commands for this time. If that was long, it does not count for timeouts.
+    pub fn record_busy_time(&mut self, busy: Span) {
+        if busy >= self.restart_interval() {
+            self.requests.values_mut().for_each(|pending| pending.postpone(busy));
         }
     }
 

@@ -8,6 +8,7 @@ use quorate_group::pending::{Pending, additional_timeout};
 use quorate_raft::{Envelope, Message, NodeId};
 use quorate_store::Database;
 
+use super::fault::Fault;
 use super::machine::Process;
 use super::oracle::{Checked, fail};
 use super::settings::ELECTION_TIMEOUT;
@@ -68,8 +69,10 @@ impl World {
         machine.requests.retain(|number, _| requests.contains_key(number) && !was_paused);
         for (number, request) in requests {
             let since = machine.requests.entry(*number).or_insert(now.monotonic);
-            // While a request waits for a large command or for eviction, its timeout begins again and again.
-            let may_wait = self.settings.work_max.is_some() || self.settings.memory_limit.bytes > 0;
+            // While a request waits for a large command, a long script or eviction, its timeout begins again.
+            let may_wait = self.settings.work_max.is_some()
+                || self.settings.memory_limit.bytes > 0
+                || self.settings.injected_faults.contains(&Fault::LongScript);
             if request.is_large && may_wait && now.monotonic <= request.deadline {
                 *since = now.monotonic;
             }

@@ -47,6 +47,28 @@ fn long_scripts_in_a_row_cause_no_election() {
 }
 
 #[test]
+fn a_script_that_takes_longer_than_a_request_may_wait_gets_its_reply() {
+    let _alone = heavy_test();
+    let nodes = cluster("slow-script", 3);
+    let (leader, followers) = nodes.roles();
+    let mut client = nodes.client(followers[0]);
+    // Requests wait for 2 s. Steps are added until a script takes longer, however fast the machine is.
+    for steps in (0..6).map(|doublings| (50_000_000_u64 << doublings).to_string()) {
+        assert_eq!(client.run(&["CONFIG", "SET", "script-steps-max", &steps]), Reply::ok());
+        await_execution(&nodes);
+        let start = Instant::now();
+        let reply = client.run_once(&["EVAL", ENDLESS, "0"]);
+        assert!(reply.is_error("ERR nothing was done: the script was stopped"), "{reply:?}");
+        let took = start.elapsed();
+        // The followers execute the script now, so the leader has to wait for them.
+        assert!(matches!(nodes.client(leader).run_once(&["INCR", "after"]), Reply::Integer(_)));
+        if took > Duration::from_millis(2_200) {
+            break;
+        }
+    }
+}
+
+#[test]
 fn a_leader_that_is_frozen_during_a_script_is_replaced() {
     let _alone = heavy_test();
     let mut nodes = cluster("frozen-script", 3);

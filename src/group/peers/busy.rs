@@ -94,8 +94,12 @@ impl BusyHeartbeats {
         }
         let time = clocks.time.map(|(term, time)| (term, ClusterTime(time.0 + elapsed.0 / 1_000)));
         for Link { version, buffers, heartbeat, .. } in &mut self.links {
-            if buffers.unsent().len() < PEER_OUTPUT_BYTES_MAX {
-                let message = PeerMessage::Raft(heartbeat.clone(), ClockReading { time, wall: now.wall });
+            if buffers.unsent().len() >= PEER_OUTPUT_BYTES_MAX {
+                continue;
+            }
+            let heartbeat = PeerMessage::Raft(heartbeat.clone(), ClockReading { time, wall: now.wall });
+            let reason = (*version >= ClusterVersion::V6).then_some(PeerMessage::Executing);
+            for message in std::iter::once(heartbeat).chain(reason) {
                 let encode = |buffer: &mut Vec<u8>| codec::encode_into(&message, buffer);
                 append_frame_of(version.0, buffers.output(), self.cluster, encode);
             }

@@ -58,6 +58,7 @@ mod faults {
     mod long_scripts;
     mod members;
     mod memory_limit;
+    mod migrate;
     mod millions_of_keys;
     mod packet_loss;
     mod pauses;

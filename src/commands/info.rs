@@ -12,6 +12,7 @@ use super::connection::REDIS_VERSION;
 use super::context::statistics::UnsuccessfulCalls;
 use super::context::subscriptions::Kind;
 use super::context::{Call, Condition, Member, NodeHealth, NodeInfo, ProcessInfo};
+use super::spec::Command;
 
 /// A section of the reply.
 struct Section {
@@ -215,8 +216,11 @@ fn cpu(process: ProcessInfo) -> String {
 }
 
 fn command_stats(node: &NodeInfo) -> String {
-    let line = |name: &str, latencies: &Histogram, UnsuccessfulCalls { rejected, failed }| {
-        let (calls, sum) = (latencies.count(), latencies.sum());
+    let statistics = node.statistics.borrow();
+    let line = |command: &Command, latencies: &Histogram, UnsuccessfulCalls { rejected, failed }| {
+        let executed = latencies.count().saturating_sub(rejected);
+        let (name, calls) = (command.name, executed + statistics.script_calls(command));
+        let sum = if executed == 0 { 0 } else { latencies.sum() };
         // The mean latency in hundredths of a microsecond, because Redis shows two decimals.
         let mean = sum.saturating_mul(100) / calls.max(1);
         let (whole, hundredths) = (mean / 100, mean % 100);
@@ -225,8 +229,7 @@ fn command_stats(node: &NodeInfo) -> String {
              rejected_calls={rejected},failed_calls={failed}\r\n"
         )
     };
-    let statistics = node.statistics.borrow();
-    statistics.calls().map(|(command, latencies, errors)| line(command.name, latencies, errors)).collect()
+    statistics.calls().map(|(command, latencies, errors)| line(command, latencies, errors)).collect()
 }
 
 /// The number of error replies for each code.

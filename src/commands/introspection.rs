@@ -110,7 +110,7 @@ fn info(call: &mut Call<'_, '_>) {
 const ONE_KEY: [(&str, i64); 3] = [("lastkey", 0), ("keystep", 1), ("limit", 0)];
 
 /// For GEORADIUS and GEORADIUSBYMEMBER: the first position at which the option `STORE` can be.
-fn store_option_start(command: &Command) -> Option<usize> {
+fn store_option_start(command: &Command) -> Option<i64> {
     match command.name {
         "georadius" => Some(6),
         "georadiusbymember" => Some(5),
@@ -191,8 +191,16 @@ fn write_key_specs(keys: Keys, first: i64, reply: &mut ReplyWriter<'_>) {
         }
         Keys::Streams(usage, from) => {
             reply.set(1);
+            let from = i64::try_from(from).expect("a request has few options");
             write_keyword_spec_head(usage, "STREAMS", from, reply);
             write_search("range", &[("lastkey", -1), ("keystep", 1), ("limit", 2)], reply);
+        }
+        Keys::Migrated => {
+            reply.set(2);
+            write_key_spec_head(usage::RW_ACCESS_DELETE, 3, reply);
+            write_search("range", &ONE_KEY, reply);
+            write_keyword_spec_head(&["RW", "access", "delete", "incomplete"], "KEYS", -2, reply);
+            write_search("range", &[("lastkey", -1), ("keystep", 1), ("limit", 0)], reply);
         }
         Keys::DestinationAndNumbered(destination, sources) => {
             reply.set(2);
@@ -234,7 +242,7 @@ fn write_key_spec_head(usage: KeyUse, index: i64, reply: &mut ReplyWriter<'_>) {
 }
 
 /// Like [`write_key_spec_head`], for keys after a word that is at position `from` or later.
-fn write_keyword_spec_head(usage: KeyUse, keyword: &str, from: usize, reply: &mut ReplyWriter<'_>) {
+fn write_keyword_spec_head(usage: KeyUse, keyword: &str, from: i64, reply: &mut ReplyWriter<'_>) {
     reply.map(3);
     reply.bulk(b"flags");
     write_usage(usage, reply);
@@ -247,7 +255,7 @@ fn write_keyword_spec_head(usage: KeyUse, keyword: &str, from: usize, reply: &mu
     reply.bulk(b"keyword");
     reply.bulk(keyword.as_bytes());
     reply.bulk(b"startfrom");
-    reply.integer(i64::try_from(from).expect("a request has few options"));
+    reply.integer(from);
     reply.bulk(b"find_keys");
 }
 

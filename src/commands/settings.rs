@@ -241,6 +241,8 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
         ("cluster-enabled", "no"),
         ("io-threads", "1"),
         ("daemonize", "no"),
+        ("replicaof", ""),
+        ("slaveof", ""),
         ("sanitize-dump-payload", "yes"),
         // Followers forward writes to the leader.
         ("replica-read-only", "no"),

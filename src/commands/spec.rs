@@ -139,6 +139,7 @@ pub enum Special {
     Exec,
     Expect,
     Hello,
+    Migrate,
     Multi,
     Once,
     Quit,
@@ -401,6 +402,8 @@ pub enum Keys {
     DestinationAndNumbered(KeyUse, KeyUse),
     /// The first half of the words after the option STREAMS, which is at this position or after it: XREAD.
     Streams(KeyUse, usize),
+    /// The third argument, or all after the option KEYS: MIGRATE.
+    Migrated,
 }
 
 impl Keys {
@@ -417,6 +420,7 @@ impl Keys {
             | Keys::Streams(..) => (0, 0, 0),
             Keys::One(_) | Keys::Sorted | Keys::DestinationAndNumbered(..) => (1, 1, 1),
             Keys::AfterOperation(..) => (2, -1, 1),
+            Keys::Migrated => (3, 3, 1),
             Keys::Two(..) => (1, 2, 1),
             Keys::All(_) | Keys::DestinationAndAll(..) => (1, -1, 1),
             Keys::AllButLast(_) => (1, -2, 1),
@@ -449,6 +453,11 @@ impl Keys {
             }
             Keys::AfterOperation(destination, usage) => {
                 return Keys::DestinationAndAll(destination, usage).find(words.get(1..)?);
+            }
+            Keys::Migrated => {
+                return Some(
+                    crate::migrate::keys(words)?.iter().map(|key| (*key, usage::RW_ACCESS_DELETE)).collect(),
+                );
             }
             Keys::Sorted => {
                 let destination = sort_destination(words.get(2..)?).map(|key| (key, usage::OW_UPDATE));

@@ -7,10 +7,10 @@ const TIPS: [(&str, &str); 12] = [
         "nondeterministic_output",
         "client|info client|list cluster|getkeysinslot cluster|info cluster|links cluster|myshardid \
          cluster|nodes cluster|replicas cluster|shards cluster|slots dump function|stats hpttl hrandfield \
-         hscan httl info lastsave latency|doctor latency|graph latency|histogram latency|history \
-         latency|latest memory|doctor memory|malloc-stats memory|stats object|encoding object|freq \
-         object|idletime object|refcount pttl randomkey scan slowlog|get slowlog|len spop srandmember sscan \
-         time ttl xadd xautoclaim xclaim xinfo|consumers xpending xtrim zrandmember zscan",
+         hotkeys|get hscan httl info lastsave migrate latency|doctor latency|graph latency|histogram \
+         latency|history latency|latest memory|doctor memory|malloc-stats memory|stats object|encoding \
+         object|freq object|idletime object|refcount pttl randomkey scan slowlog|get slowlog|len spop \
+         srandmember sscan time ttl xadd xautoclaim xclaim xinfo|consumers xpending xtrim zrandmember zscan",
     ),
     (
         "request_policy:all_shards",
@@ -25,7 +25,7 @@ const TIPS: [(&str, &str); 12] = [
          latency|reset script|flush script|load slowlog|get slowlog|len slowlog|reset",
     ),
     ("request_policy:multi_shard", "del exists mget mset msetex touch unlink"),
-    ("request_policy:special", "scan"),
+    ("request_policy:special", "hotkeys|get hotkeys|reset hotkeys|start hotkeys|stop scan"),
     (
         "response_policy:all_succeeded",
         "acl|deluser acl|save acl|setuser client|setinfo client|setname config|resetstat config|rewrite \
@@ -38,8 +38,8 @@ const TIPS: [(&str, &str); 12] = [
     ("response_policy:agg_logical_and", "script|exists"),
     (
         "response_policy:special",
-        "function|stats info latency|doctor latency|graph latency|histogram latency|history latency|latest \
-         memory|doctor memory|malloc-stats memory|stats randomkey scan",
+        "function|stats hotkeys|get info latency|doctor latency|graph latency|histogram latency|history \
+         latency|latest memory|doctor memory|malloc-stats memory|stats randomkey scan",
     ),
     (
         "nondeterministic_output_order",

@@ -275,11 +275,7 @@ impl Group {
                     }
                 }
             }
-            PeerMessage::Executing => {
-                self.pending.wait_for_busy_leader(now.monotonic, from);
-                // Followers execute a script after their leader, whose next entries have to wait for them.
-                self.pending.extend_timeouts(now.monotonic, self.id);
-            }
+            PeerMessage::Executing => self.pending.wait_for_busy_node(now.monotonic, from, self.id),
             PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
             PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
             PeerMessage::HasCaches(true) => drop(self.peers_with_caches.insert(from)),

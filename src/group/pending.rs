@@ -477,11 +477,13 @@ impl PendingRequests {
         }
     }
 
-    /// The leader `node` executes a long script (R30). The timeouts of the requests there begin again.
-    pub(super) fn wait_for_busy_leader(&mut self, now: Instant, node: NodeId) {
-        for pending in self.requests.values_mut().filter(|pending| pending.sent_to == Some(node)) {
+    /// The node `busy` executes a long script (R30). The timeouts of the requests there begin again. So do
+    /// those at this node, `own`: followers execute a script after their leader, which then waits for them.
+    pub(super) fn wait_for_busy_node(&mut self, now: Instant, busy: NodeId, own: NodeId) {
+        for pending in self.requests.values_mut().filter(|pending| pending.sent_to == Some(busy)) {
             pending.postpone(pending.deadline.max(now + self.timeout) - pending.deadline);
         }
+        self.extend_timeouts(now, own);
     }
 
     /// This node has executed commands for this time. If that was long, it does not count for timeouts.

@@ -32,6 +32,14 @@ pub trait Port {
     /// dropped.
     fn remove(&mut self, id: ConnectionId, cluster: &mut ClusterView<'_>);
 
+    /// A connection that the port has requested with `Action::Connect` is open.
+    fn opened(&mut self, _: ConnectionId) {}
+
+    /// A connection has failed, or could not be opened.
+    fn fail(&mut self, id: ConnectionId, _cause: &str, cluster: &mut ClusterView<'_>) {
+        self.remove(id, cluster);
+    }
+
     /// Whether a connection is open.
     fn contains(&self, id: ConnectionId) -> bool;
 

@@ -32,7 +32,7 @@ Exit codes: 0 success, 1 some keys could not be exported, or the archive lacks t
 
 /// The command line.
 pub fn command() -> Command {
-    let redis = "the version of Redis that loads the file. Hashes with fields that expire need 7.4";
+    let redis = "the version of Redis that loads the file. Fields that expire need 7.4, XADD IDMP 8.6";
     let valkey = "the version of Valkey that loads the file. Hashes with fields that expire need 9.0";
     let backup = "export this file or archive of 'quorate backup' instead of a running cluster";
     arguments::command("export", "write all keys to an RDB file that Redis or Valkey loads")
@@ -58,7 +58,8 @@ fn parse_version(text: &str) -> Option<(u16, u16)> {
 fn format_version(redis: &str) -> Result<u16, &'static str> {
     match parse_version(redis) {
         Some((7, ..4)) => Ok(10),
-        Some((7.., _)) => Ok(12),
+        Some((7, _) | (8, ..6)) => Ok(12),
+        Some((8.., _)) => Ok(13),
         _ => Err("--redis must be 7.0 or 7.4, or a later version"),
     }
 }
@@ -148,6 +149,10 @@ fn convert(
                 report.copied += 1;
             } else {
                 report.skip("some fields expire, which needs --redis 7.4 or --valkey 9.0", 1, Some(name));
+            }
+            if writer.take_omitted_producers() {
+                let name = name.escape_ascii();
+                report.omit(&format!("what XADD IDMP remembers needs --redis 8.6; it is missing in {name}"));
             }
         });
         read.map_err(|_| Failure::damaged("the data is not valid; is this program as new as the nodes?"))?;

@@ -60,7 +60,10 @@ impl Node {
 
     /// A connection that was requested with `Action::Connect` is open.
     pub fn connected(&mut self, now: Now, connection: ConnectionId) {
-        self.peers.opened(now.monotonic, connection);
+        match self.ports.of(connection) {
+            Some(port) => port.opened(connection),
+            None => self.peers.opened(now.monotonic, connection),
+        }
     }
 
     /// A connection has failed, or could not be opened. If a request of its client is in progress, it may
@@ -68,7 +71,7 @@ impl Node {
     pub fn disconnected(&mut self, now: Now, connection: ConnectionId, cause: &str) {
         let (ports, mut cluster) = self.parts();
         match ports.of(connection) {
-            Some(port) => port.remove(connection, &mut cluster),
+            Some(port) => port.fail(connection, cause, &mut cluster),
             None => self.peers.disconnected(now.monotonic, connection, cause),
         }
     }

@@ -1,5 +1,7 @@
 //! Writes RDB files that Redis or Valkey reads.
 
+use std::cell::Cell;
+
 use super::OPCODE_FUNCTION;
 use super::encoder::{VERSION_WITH_PRODUCERS, write_value_for};
 use super::encoding::{Checksum, write_length, write_string};
@@ -16,6 +18,7 @@ pub struct FileWriter {
     database: Option<u8>,
     pending: Vec<u8>,
     checksum: Checksum,
+    has_omitted_producers: Cell<bool>,
 }
 
 impl FileWriter {
@@ -37,7 +40,14 @@ impl FileWriter {
             database: None,
             pending: header.into_bytes(),
             checksum: Checksum::default(),
+            has_omitted_producers: Cell::new(false),
         }
+    }
+
+    /// Whether [`FileWriter::key`] has left out the messages of producers since the last call of this
+    /// function.
+    pub fn take_omitted_producers(&mut self) -> bool {
+        self.has_omitted_producers.take()
     }
 
     /// Adds a library of functions.
@@ -61,6 +71,8 @@ impl FileWriter {
             visit(&mut |part| {
                 if has_producers || !matches!(part, Part::Producers(_)) {
                     give(part);
+                } else {
+                    self.has_omitted_producers.set(true);
                 }
             });
         };

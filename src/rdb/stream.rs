@@ -167,13 +167,14 @@ pub(super) fn read<R: BufRead>(
     additions: Additions,
     give: Give<'_>,
 ) -> Result<Skipped, ReadError> {
-    let (mut skipped, mut entries) = (None, 0);
+    let (mut skipped, mut entries, mut first_id) = (None, 0, None);
     for _ in 0..reader.length()? {
         let first = reader.string(16)?.and_then(|id| id.try_into().ok());
         let first = to_id(first.ok_or_else(|| reader.error("the id of an entry has a wrong size"))?);
         let Some(packed) = bounded_string(reader, &mut skipped)? else { continue };
         let read = read_entries(first, &packed, &mut |entry| {
             entries += 1;
+            first_id.get_or_insert(entry.id);
             if skipped.is_none() {
                 give(Part::Entry(entry));
             }
@@ -192,7 +193,10 @@ pub(super) fn read<R: BufRead>(
     }
     give(Part::Stream(info));
     for _ in 0..reader.length()? {
-        if let Some(group) = read_group(reader, value_type, additions, &mut skipped)? {
+        if let Some(mut group) = read_group(reader, value_type, additions, &mut skipped)? {
+            if value_type < 19 && additions == Additions::Keep {
+                group.entries_read = entries_up_to(group.last_delivered_id, first_id, info);
+            }
             give(Part::Group(group));
         }
     }
@@ -207,6 +211,16 @@ pub(super) fn read<R: BufRead>(
         }
     }
     Ok(skipped)
+}
+
+/// For a stream of Redis 6, which does not count the entries that a group has read: how many of its entries
+/// have at most this id, if its two ends tell that.
+fn entries_up_to(id: StreamId, first_id: Option<StreamId>, info: StreamInfo) -> Option<u64> {
+    match first_id {
+        None => Some(0),
+        Some(_) if id == info.last_id => Some(info.entries_added),
+        Some(first_id) => (id <= first_id).then_some(u64::from(id == first_id)),
+    }
 }
 
 /// An id as two numbers.

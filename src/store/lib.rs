@@ -73,7 +73,8 @@ pub use snapshot::{KeyReader, Restorer};
 pub use state_machine::Store;
 pub use types::{ClientId, ClusterTime, Database, Origin, RequestId, Token, WallOffset};
 pub use users::{
-    CommandRule, DEFAULT_USER, KeyPattern, PasswordHash, Permissions, TooManyUsers, User, UserId, Users,
+    CommandRule, DEFAULT_USER, DatabaseSet, KeyPattern, PasswordHash, Permissions, TooManyUsers, User,
+    UserId, Users,
 };
 pub use value::Value;
 pub use version::{ClusterVersion, NodeVersions, SupportedVersions, UnsupportedVersion};

@@ -1,5 +1,5 @@
-//! The commands that scripts have called, for MONITOR. They are not part of the replicated state: a node
-//! records them only while one of its clients has sent MONITOR.
+//! The commands that scripts have called, for INFO and MONITOR. They are not part of the replicated state: a
+//! node records their words only while one of its clients has sent MONITOR.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,6 +16,8 @@ pub struct ScriptCalls {
     /// How many more bytes are recorded.
     room: AtomicUsize,
     calls: Mutex<Vec<ScriptCall>>,
+    /// Rows of the table of commands, and how often each was called.
+    counts: Mutex<Vec<(usize, u64)>>,
 }
 
 impl ScriptCalls {
@@ -33,6 +35,20 @@ impl ScriptCalls {
     pub fn take(&self, room: usize) -> Vec<ScriptCall> {
         self.room.store(room, Ordering::Relaxed);
         std::mem::take(&mut self.lock())
+    }
+
+    /// Counts a call of the command in this row of the table.
+    pub fn count(&self, row: usize) {
+        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        match counts.iter_mut().find(|(known, _)| *known == row) {
+            Some((_, count)) => *count += 1,
+            None => counts.push((row, 1)),
+        }
+    }
+
+    /// Returns the counts since the last call of this function.
+    pub fn take_counts(&self) -> Vec<(usize, u64)> {
+        std::mem::take(&mut self.counts.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<ScriptCall>> {

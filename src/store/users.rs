@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::bytes::Bytes;
+use super::types::Database;
 
 /// The user of clients that have not authenticated. It cannot be deleted.
 pub const DEFAULT_USER: &str = "default";
@@ -77,6 +78,22 @@ pub struct Permissions {
     /// The channels that it may use.
     #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub channels: Vec<Bytes>,
+    /// The databases that it may not use. They need cluster version 6, so the encoding of [`Users`] contains
+    /// them only if there are any.
+    #[serde(skip)]
+    pub forbidden_databases: DatabaseSet,
+}
+
+/// Some of the databases. The default is none.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DatabaseSet(u16);
+
+const _: () = assert!(Database::COUNT == u16::BITS as usize, "each database has a bit");
+
+impl FromIterator<Database> for DatabaseSet {
+    fn from_iter<T: IntoIterator<Item = Database>>(databases: T) -> DatabaseSet {
+        DatabaseSet(databases.into_iter().fold(0, |bits, database| bits | 1 << database.number()))
+    }
 }
 
 /// Allows or forbids commands.
@@ -139,6 +156,11 @@ impl User {
 }
 
 impl Permissions {
+    /// Whether they include a database.
+    pub fn allows_database(&self, database: Database) -> bool {
+        self.forbidden_databases.0 & 1 << database.number() == 0
+    }
+
     /// Whether they include all keys.
     pub fn allows_all_keys(&self) -> bool {
         let all = |keys: &KeyPattern| keys.is_readable && keys.is_writable && *keys.pattern == *b"*";
@@ -230,8 +252,14 @@ impl Users {
         let mut bytes = codec::encode(&(self.revision, self.users.iter().collect::<Vec<_>>()));
         let selectors = self.users.iter().map(|(name, user)| (name, &user.selectors));
         let selectors: Vec<_> = selectors.filter(|(_, selectors)| !selectors.is_empty()).collect();
-        if !selectors.is_empty() {
+        let permissions = self.users.values().flat_map(User::all_permissions);
+        let databases: Vec<DatabaseSet> = permissions.map(|it| it.forbidden_databases).collect();
+        let has_databases = databases.iter().any(|set| *set != DatabaseSet::default());
+        if !selectors.is_empty() || has_databases {
             codec::encode_into(&selectors, &mut bytes);
+        }
+        if has_databases {
+            codec::encode_into(&databases, &mut bytes);
         }
         bytes
     }
@@ -239,8 +267,10 @@ impl Users {
     /// Decodes users from a snapshot.
     pub(super) fn decode(bytes: &[u8]) -> Result<Users, DecodeError> {
         let decoded = codec::decode(bytes).map(|users| EncodedUsersV5 { users, selectors: Vec::new() });
-        let EncodedUsersV5 { users: EncodedUsers { revision, users }, selectors } =
-            decoded.or_else(|_| codec::decode(bytes))?;
+        let decoded = decoded.or_else(|_| codec::decode(bytes));
+        let decoded = decoded.map(|users| EncodedUsersV6 { users, databases: Vec::new() });
+        let EncodedUsersV6 { users, databases } = decoded.or_else(|_| codec::decode(bytes))?;
+        let EncodedUsersV5 { users: EncodedUsers { revision, users }, selectors } = users;
         let count = users.len();
         let users = users.into_iter().map(|NamedUser { name, user }| (name, user));
         let mut users: BTreeMap<Box<str>, User> = users.into_iter().collect();
@@ -251,6 +281,10 @@ impl Users {
         for UserSelectors { name, selectors } in selectors {
             users.get_mut(&name).ok_or(DecodeError)?.selectors = selectors;
         }
+        let permissions = users
+            .values_mut()
+            .flat_map(|user| std::iter::once(&mut user.permissions).chain(&mut user.selectors));
+        permissions.zip(databases).for_each(|(permissions, set)| permissions.forbidden_databases = set);
         let users = Users::of(users, revision).ok_or(DecodeError)?;
         // Reject an encoding that `encode` would not produce, for example with two lists for one user.
         if users.encode() == bytes { Ok(users) } else { Err(DecodeError) }
@@ -271,6 +305,15 @@ struct EncodedUsersV5 {
     users: EncodedUsers,
     #[serde(deserialize_with = "quorate_base::bounded::list")]
     selectors: Vec<UserSelectors>,
+}
+
+/// The users in a snapshot, if one of them may not use all databases.
+#[derive(Deserialize)]
+struct EncodedUsersV6 {
+    users: EncodedUsersV5,
+    /// The forbidden databases of each user and of each of its selectors, in the order of the users.
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
+    databases: Vec<DatabaseSet>,
 }
 
 /// The selectors of the user with this name.
@@ -316,6 +359,21 @@ impl User {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_encoding_keeps_the_databases_of_users_and_selectors() {
+        let forbidding = |number| Permissions {
+            forbidden_databases: Database::new(number).into_iter().collect(),
+            ..Permissions::default()
+        };
+        let mut users = Users::default();
+        for (name, selectors) in [("z", vec![]), ("a", vec![Permissions::default(), forbidding(15)])] {
+            users
+                .put(name, User { permissions: forbidding(2), selectors, ..User::default() })
+                .expect("small");
+            assert_eq!(Users::decode(&users.encode()).as_ref(), Ok(&users));
+        }
+    }
 
     #[test]
     fn a_user_that_is_created_again_is_another_one() {

@@ -410,6 +410,19 @@ fn redis_8_and_valkey_9_load_an_export_with_fields_that_expire() {
     }
 }
 
+#[test]
+fn an_export_keeps_the_messages_of_producers_or_names_their_stream() {
+    let nodes = Nodes::new("export-producers", 1).started();
+    wait_until("IDMP is active", || nodes.info(1, "cluster_version") == "6");
+    let add = ["XADD", "orders", "IDMP", "p", "m", "*", "a", "b"];
+    let id = nodes.client(1).run(&add);
+    let (code, text) = program(&nodes, &["export", "dump.rdb", "--redis=7.4", "--connect", "unix:c1"]);
+    assert!(code == Some(1) && text.contains("--redis 8.6; it is missing in orders"), "{text}");
+    succeed(&nodes, &["export", "dump.rdb", "--redis=8.8", "--connect", "unix:c1"]);
+    let Some(redis) = Redis::start_release(Release::Redis8, &nodes.folder, &[]) else { return };
+    assert_eq!(redis.loaded_client().run(&add), id);
+}
+
 /// Like those of `openssl req -x509`, the certificate says that it belongs to a CA, and has no host names.
 #[test]
 fn a_source_with_a_self_signed_certificate_is_trusted_only_with_that_certificate() {

@@ -108,3 +108,20 @@ fn the_deepest_reply_reaches_a_client_of_a_follower_and_survives_a_restart() {
     nodes.restart(follower);
     assert_eq!(nodes.client(follower).run(&["ONCE", "token", "EVAL", script, "0"]), nested(2));
 }
+
+#[test]
+fn statistics_count_the_commands_and_the_keys_of_scripts() {
+    let nodes = cluster("script-statistics");
+    let mut client = nodes.client(nodes.leader());
+    assert_eq!(client.run(&["HOTKEYS", "START", "METRICS", "1", "NET", "COUNT", "1"]), Reply::ok());
+    assert_eq!(client.run(&["SET", "cold", "1"]), Reply::ok());
+    let script = "redis.call('set', KEYS[1], 1) return redis.call('incr', KEYS[1])";
+    assert_eq!(client.run(&["EVAL", script, "1", "hot"]), Reply::Integer(2));
+    assert!(client.run(&["SET", "cold"]).is_error("ERR wrong number"));
+    let statistics = format!("{:?}", client.run(&["INFO", "commandstats"]));
+    for row in ["cmdstat_set:calls=2,", "cmdstat_incr:calls=1,"] {
+        assert!(statistics.contains(row), "{statistics}");
+    }
+    let hot_keys = format!("{:?}", client.run(&["HOTKEYS", "GET"]));
+    assert!(hot_keys.contains(r#""by-net-bytes", ["hot", "#) && !hot_keys.contains("cold"), "{hot_keys}");
+}

@@ -5,7 +5,7 @@
 //! command that it should forbid.
 
 /// Whether a command, or the container of a subcommand, is in the list.
-pub(super) fn is_missing(name: &str) -> bool {
+pub(crate) fn is_missing(name: &str) -> bool {
     let container = name.split('|').next().unwrap_or(name);
     [name, container].iter().any(|name| MISSING.binary_search(name).is_ok())
 }

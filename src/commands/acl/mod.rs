@@ -17,7 +17,8 @@
 //!
 //! * Names of users are UTF-8 text.
 
-mod missing;
+mod databases;
+pub(crate) mod missing;
 pub(crate) mod permissions;
 mod rules;
 
@@ -237,11 +238,12 @@ fn dry_run(store: &Store, args: &Arguments<'_>) -> Outcome {
     if !command.accepts(words.len()) {
         return Err(CommandError::wrong_arity(command.name));
     }
-    let missing = match permissions::check_user(user, command, command.arguments(words)) {
+    let missing = match permissions::check_user(user, command, command.arguments(words), None) {
         Ok(()) => return Ok(Value::Okay),
         Err(Denial::Key(key) | Denial::SortPattern { pattern: key, .. }) => {
             format!("access the '{}' key", shown(&key))
         }
+        Err(Denial::Database) => "access the database".to_owned(),
         Err(Denial::Channel(channel)) => format!("access the '{}' channel", shown(&channel)),
         Err(_) => format!("run the '{}' command", command.name),
     };

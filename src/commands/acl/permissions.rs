@@ -7,10 +7,11 @@ use std::fmt;
 
 use quorate_base::limits::KEY_BYTES_MAX;
 use quorate_store::{
-    Bytes, ClusterVersion, DEFAULT_USER, KeyPattern, Permissions, Store, User, UserId, Users,
+    Bytes, ClusterVersion, DEFAULT_USER, Database, KeyPattern, Permissions, Store, User, UserId, Users,
 };
 use quorate_wire::resp::number::matches;
 
+use super::databases;
 use crate::context::subscriptions::{Kind, Subscriptions};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
@@ -24,6 +25,8 @@ use crate::table::find_name;
 pub(crate) enum Denial {
     /// The client has not authenticated, or its user was deleted or disabled.
     NotAuthenticated,
+    /// The command uses a database that the user may not use.
+    Database,
     /// The user may not use this command.
     Command(&'static str),
     /// The command reads or writes this key, and the user has no permission for that.
@@ -39,6 +42,7 @@ impl fmt::Display for Denial {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Denial::NotAuthenticated => formatter.write_str("Authentication required."),
+            Denial::Database => formatter.write_str("No permissions to access database"),
             Denial::Command(name) => {
                 write!(formatter, "this user has no permissions to run the '{name}' command")
             }
@@ -54,7 +58,7 @@ impl From<Denial> for CommandError {
     fn from(denial: Denial) -> CommandError {
         CommandError(match &denial {
             Denial::NotAuthenticated => format!("NOAUTH {denial}").into(),
-            Denial::Command(_) => format!("NOPERM {denial}").into(),
+            Denial::Command(_) | Denial::Database => format!("NOPERM {denial}").into(),
             // The client gets only the first line. The second, for ACL LOG, is the name of the key or
             // channel.
             Denial::Key(name) | Denial::SortPattern { pattern: name, .. } | Denial::Channel(name) => {
@@ -68,7 +72,7 @@ impl Denial {
     /// The text of Redis 7.2 and later, for the user with this name.
     fn describe(&self, user: &str) -> String {
         match self {
-            Denial::NotAuthenticated => self.to_string(),
+            Denial::NotAuthenticated | Denial::Database => self.to_string(),
             Denial::Command(name) => format!("User {user} has no permissions to run the '{name}' command"),
             Denial::Key(_) => "No permissions to access a key".to_owned(),
             Denial::SortPattern { option, .. } => {
@@ -85,7 +89,7 @@ impl Denial {
             Denial::NotAuthenticated => self.into(),
             Denial::SortPattern { .. } => CommandError::new(&text),
             _ if is_in_script => CommandError::new(&format!("ACL failure in script: {text}")),
-            Denial::Command(_) => CommandError(format!("NOPERM {text}").into()),
+            Denial::Command(_) | Denial::Database => CommandError(format!("NOPERM {text}").into()),
             Denial::Key(name) | Denial::Channel(name) => {
                 CommandError(format!("NOPERM {text}\n{}", quote(name)).into())
             }
@@ -95,7 +99,7 @@ impl Denial {
     /// The error for a command of a script in cluster version 5.
     fn in_script(self) -> CommandError {
         let denied = match self {
-            Denial::NotAuthenticated => return self.into(),
+            Denial::NotAuthenticated | Denial::Database => return self.into(),
             Denial::Command(_) => "run this command or subcommand",
             Denial::Key(_) | Denial::SortPattern { .. } => {
                 "access at least one of the keys mentioned in the command arguments"
@@ -144,7 +148,7 @@ fn find_denial(store: &Store, invocation: &Invocation<'_>) -> Result<(), Denial>
     let user = find_user(users, invocation.user).ok_or(Denial::NotAuthenticated)?;
     for name in names {
         let command = find_name(name).expect("it is in the table");
-        check_user(user, command, &invocation.arguments())?;
+        check_user(user, command, &invocation.arguments(), Some(invocation.database))?;
     }
     Ok(())
 }
@@ -190,7 +194,7 @@ pub fn check_local(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Re
     if command.is_checked_by_store() {
         return Ok(());
     }
-    check_user(user, command, command.arguments(words)).map_err(|denial| denial.into_error(id, false))
+    check_user(user, command, command.arguments(words), None).map_err(|denial| denial.into_error(id, false))
 }
 
 /// Checks a command of a transaction when it is queued, also if the state machine checks it again. Only for
@@ -201,15 +205,15 @@ pub fn check_local(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Re
 /// The reply to the client if the command is not allowed.
 pub fn check_queued(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Result<(), CommandError> {
     find_user(access.users, access.user).map_or(Ok(()), |user| {
-        let checked = check_user(user, command, command.arguments(words));
+        let checked = check_user(user, command, command.arguments(words), None);
         checked.map_err(|denial| denial.into_error(access.user, false))
     })
 }
 
 /// Whether the user may execute a request, including its keys, as far as this node knows.
-pub fn allows_request(access: Access<'_>, command: &Command, words: &[&[u8]]) -> bool {
+pub fn allows_request(access: Access<'_>, database: Database, command: &Command, words: &[&[u8]]) -> bool {
     find_user(access.users, access.user)
-        .is_some_and(|user| check_user(user, command, command.arguments(words)).is_ok())
+        .is_some_and(|user| check_user(user, command, command.arguments(words), Some(database)).is_ok())
 }
 
 /// Whether the user may use a command, regardless of its keys, as far as this node knows.
@@ -220,12 +224,23 @@ pub fn allows_on_some_keys(access: Access<'_>, command: &Command) -> bool {
 }
 
 /// Checks a command against the rules of a user. One of its sets of permissions must permit the whole
-/// command. If none does, returns the denial that is closest to a permission, as Redis does.
-pub(super) fn check_user(user: &User, command: &Command, arguments: &[&[u8]]) -> Result<(), Denial> {
+/// command. If none does, returns the denial that is closest to a permission, as Redis does. `selected` is
+/// the database of the connection, if it is to be checked.
+pub(super) fn check_user(
+    user: &User,
+    command: &Command,
+    arguments: &[&[u8]],
+    selected: Option<Database>,
+) -> Result<(), Denial> {
     if command.flags.has(Flags::NO_AUTH) {
         return Ok(());
     }
-    any_permits(user, arguments, |permissions| check_permissions(permissions, command, arguments))
+    any_permits(user, arguments, |permissions| {
+        if !databases::are_allowed(permissions, command, arguments, selected) {
+            return Err(Denial::Database);
+        }
+        check_permissions(permissions, command, arguments)
+    })
 }
 
 /// Whether `check` succeeds for one of the user's sets of permissions. If not, returns the error that was
@@ -237,9 +252,10 @@ pub(crate) fn any_permits(
 ) -> Result<(), Denial> {
     let place = |name: &[u8]| arguments.iter().position(|argument| *argument == name);
     let rank = |denial: &Denial| match denial {
-        Denial::NotAuthenticated | Denial::Command(_) => (0, None),
-        Denial::Key(name) | Denial::SortPattern { pattern: name, .. } => (1, place(name)),
-        Denial::Channel(name) => (2, place(name)),
+        Denial::Database => (0, None),
+        Denial::NotAuthenticated | Denial::Command(_) => (1, None),
+        Denial::Key(name) | Denial::SortPattern { pattern: name, .. } => (2, place(name)),
+        Denial::Channel(name) => (3, place(name)),
     };
     let mut outcome = check(&user.permissions);
     for selector in &user.selectors {

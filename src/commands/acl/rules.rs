@@ -8,8 +8,8 @@ use quorate_base::hexadecimal;
 use quorate_base::limits::PATTERN_BYTES_MAX;
 use quorate_store::{Bytes, ClusterVersion, CommandRule, KeyPattern, PasswordHash, Permissions, User, Value};
 
-use super::hash_password;
 use super::missing::is_missing;
+use super::{databases, hash_password};
 use crate::error::CommandError;
 use crate::spec::{CATEGORY_NAMES, Command, Flags};
 use crate::table::find_name;
@@ -228,7 +228,7 @@ fn apply_word(user: &mut UserBuilder, word: &str) -> Option<Result<(), &'static 
     Some(Ok(()))
 }
 
-/// Applies a rule for commands, keys or channels to a user or a selector.
+/// Applies a rule for commands, keys, channels or databases to a user or a selector.
 fn apply_permission(
     user: &mut UserBuilder,
     rule: &[u8],
@@ -253,7 +253,11 @@ fn apply_permission(
             }
             "allcommands" => add_command(user, true, b"@all", version),
             "nocommands" => add_command(user, false, b"@all", version),
-            _ => Err(SYNTAX),
+            word => {
+                let rule = databases::parse_rule(word).filter(|_| version >= ClusterVersion::V6);
+                user.rest.permissions.forbidden_databases = rule.ok_or(SYNTAX)??;
+                Ok(())
+            }
         },
     }
 }
@@ -415,20 +419,22 @@ pub(super) fn describe(user: &User, version: ClusterVersion) -> Value {
         texts(passwords.iter().map(String::as_str).collect()),
     ];
     fields.extend(describe_permissions(&user.permissions));
-    let selectors = user.selectors.iter().map(|selector| Value::Map(describe_permissions(selector).into()));
+    let selectors = user.selectors.iter().map(|selector| Value::Map(describe_permissions(selector)));
     fields.extend([text("selectors"), Value::Array(selectors.collect())]);
     Value::Map(fields)
 }
 
-fn describe_permissions(permissions: &Permissions) -> [Value; 6] {
-    [
+fn describe_permissions(permissions: &Permissions) -> Vec<Value> {
+    let mut fields = vec![
         text("commands"),
         text(&commands(permissions)),
         text("keys"),
         text(&keys(permissions).join(" ")),
         text("channels"),
         text(&channels(permissions).join(" ")),
-    ]
+    ];
+    fields.extend(databases::rule(permissions).iter().flat_map(|rule| [text("databases"), text(rule)]));
+    fields
 }
 
 fn text(text: &str) -> Value {
@@ -450,5 +456,5 @@ fn permissions_line(permissions: &Permissions) -> String {
     let has_all_channels = permissions.channels.iter().any(|pattern| **pattern == *b"*");
     let reset = (!has_all_channels).then(|| "resetchannels".to_owned());
     let rules = keys(permissions).into_iter().chain(reset).chain(channels(permissions));
-    rules.chain([commands(permissions)]).collect::<Vec<_>>().join(" ")
+    rules.chain(databases::rule(permissions)).chain([commands(permissions)]).collect::<Vec<_>>().join(" ")
 }

@@ -73,7 +73,7 @@ struct Entry {
 /// A denied request, as ACL LOG shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Denied {
-    /// What the user may not use (`command`, `key` or `channel`), or `auth` for a wrong password.
+    /// What the user may not use (`command`, `key`, `channel`, `database`), or `auth` for a wrong password.
     reason: &'static str,
     /// `multi` for a transaction, `lua` for a script, otherwise `toplevel`.
     context: &'static str,
@@ -102,6 +102,7 @@ impl Denied {
             _ if !line.starts_with("NOPERM") && context != "lua" => return None,
             // The error contains the name of the command in quotes.
             None if line.ends_with("' command") => ("command", line.rsplit('\'').nth(1).unwrap_or_default()),
+            None if line.contains("to access database") => ("database", ""),
             // The error of a script does not name the key or channel.
             name => (if line.contains("channel") { "channel" } else { "key" }, name.unwrap_or_default()),
         };

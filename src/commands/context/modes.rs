@@ -7,6 +7,8 @@ use std::rc::Rc;
 
 use quorate_base::time::{Instant, Span};
 
+use crate::hot_keys::HotKeys;
+
 /// Whether a client gets replies, as chosen with CLIENT REPLY.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub enum ReplyMode {
@@ -39,6 +41,8 @@ pub struct Modes {
     pub lines: RefCell<Vec<u8>>,
     /// Limit for `lines`, in bytes.
     pub bytes_max: usize,
+    /// The counts of HOTKEYS, from their start until they are reset.
+    pub hot_keys: RefCell<Option<HotKeys>>,
     /// After this time, idle clients are disconnected; 0: never.
     pub timeout: Cell<Span>,
     /// Limit for the requests and replies of all clients that do not read at present, in bytes.
@@ -69,9 +73,11 @@ impl Modes {
         }
     }
 
-    /// Whether there is no pause and no monitor, so that the node need not check whether to delay a command
-    /// or to show it to monitors. This is the usual case.
-    pub fn are_unused(&self) -> bool {
-        self.pause.get().is_none() && self.monitors.borrow().is_empty()
+    /// Whether no command has to be delayed, shown to monitors or counted for HOTKEYS. This is the usual
+    /// case.
+    pub fn are_unused(&self, now: Instant) -> bool {
+        self.pause.get().is_none()
+            && self.monitors.borrow().is_empty()
+            && !self.hot_keys.borrow().as_ref().is_some_and(|hot_keys| hot_keys.is_active(now))
     }
 }

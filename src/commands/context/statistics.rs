@@ -106,6 +106,8 @@ struct CommandCalls {
     command: &'static Command,
     latencies: Histogram,
     unsuccessful: UnsuccessfulCalls,
+    /// Calls by scripts, which have no latency of their own.
+    in_scripts: u64,
 }
 
 /// Maximum number of error codes that are counted.
@@ -283,6 +285,16 @@ impl Statistics {
         }
     }
 
+    /// Records that scripts have called a command.
+    pub fn record_script_calls(&mut self, command: &'static Command, count: u64) {
+        self.calls_of(command).in_scripts += count;
+    }
+
+    /// How often scripts have called a command.
+    pub(crate) fn script_calls(&self, command: &Command) -> u64 {
+        self.calls.get(command.row).and_then(Option::as_ref).map_or(0, |calls| calls.in_scripts)
+    }
+
     fn calls_of(&mut self, command: &'static Command) -> &mut CommandCalls {
         if command.row >= self.calls.len() {
             self.calls.resize_with(command.row + 1, || None);
@@ -291,6 +303,7 @@ impl Statistics {
             command,
             latencies: Histogram::default(),
             unsuccessful: UnsuccessfulCalls::default(),
+            in_scripts: 0,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use quorate_base::work;
 use quorate_store::etcd::{EtcdKeys, KeyRange, LeaseId, RangeEnd};
-use quorate_store::{Store, User};
+use quorate_store::{Database, Store, User};
 
 use super::requests::{Accesses, EtcdRequest};
 use crate::acl::Access;
@@ -35,7 +35,9 @@ fn check_lease(user: &User, name: &str, etcd: &EtcdKeys, lease: LeaseId) -> Resu
     let mut next = etcd.keys_of(lease).next();
     while let Some(key) = next {
         check_range(user, name, &KeyRange::single(key.clone()))?;
-        let permissions = user.all_permissions().filter(|permissions| allows_command(permissions, command));
+        let permissions = user.all_permissions().filter(|permissions| {
+            permissions.allows_database(Database::ETCD) && allows_command(permissions, command)
+        });
         let patterns =
             permissions.flat_map(|permissions| &permissions.keys).filter(|it| needs.are_met_by(it));
         let prefixes = patterns.filter_map(|keys| prefix(&keys.pattern));
@@ -61,6 +63,9 @@ fn check_range(user: &User, name: &str, range: &KeyRange) -> Result<(), Denial> 
     work::count_visit();
     let (command, needs) = command_and_needs(name);
     any_permits(user, &[], |permissions| {
+        if !permissions.allows_database(Database::ETCD) {
+            return Err(Denial::Database);
+        }
         if !allows_command(permissions, command) {
             return Err(Denial::Command(command.name));
         }

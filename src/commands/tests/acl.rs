@@ -288,3 +288,45 @@ fn a_reset_gives_the_default_user_a_password_and_all_permissions() {
     assert_eq!(execute_as(&mut shell, "alice", rules), "OK");
     assert_eq!(execute_as(&mut shell, "alice", "acl list"), list);
 }
+
+#[test]
+fn a_user_can_be_restricted_to_some_databases() {
+    const DENIED: &str = "-NOPERM No permissions to access database";
+    let mut shell = Shell::new();
+    shell.run_script(&[("acl setuser a db=1", "-ERR Error in ACL SETUSER modifier 'db=1': Syntax error")]);
+    shell.apply(&crate::new_version(quorate_store::ClusterVersion::V6));
+    shell.run_script(&[
+        ("acl setuser a db=1,", "-ERR Error in ACL SETUSER modifier 'db=1,': Syntax error"),
+        ("acl setuser a on ~* +@all db=3,0,16", "OK"),
+        ("acl setuser b on ~* +@all DB=1 (+get ~public db=0) (+set ~* resetdbs)", "OK"),
+        (
+            "acl list",
+            "[\"user a on sanitize-payload ~* resetchannels db=0,3 +@all\" \
+             \"user b on sanitize-payload ~* resetchannels db=1 +@all \
+             (~public resetchannels db=0 -@all +get) (~* resetchannels resetdbs -@all +set)\" \
+             \"user default on nopass sanitize-payload ~* &* +@all\"]",
+        ),
+    ]);
+    for (user, command, reply) in [
+        ("a", "set k v", "OK"),
+        ("a", "copy k 7 db 3", "1"),
+        ("a", "copy k l replace db 1", DENIED),
+        ("a", "move k 1", DENIED),
+        ("a", "swapdb 0 1", DENIED),
+        ("a", "flushall", DENIED),
+        ("b", "get public", "nil"),
+        ("b", "get k", "-NOPERM No permissions to access a key"),
+    ] {
+        assert_eq!(execute_as(&mut shell, user, command), reply, "{user}: {command}");
+    }
+    let selected = execute_as(&mut shell, "a", "eval redis.call('select',1) 0");
+    assert!(
+        selected.starts_with("-ERR ACL failure in script: No permissions to access database"),
+        "{selected}"
+    );
+    for command in ["set k w", "keys *", "dbsize", "scan 0", "randomkey", "flushdb", "eval return(1) 0"] {
+        assert!(execute_as(&mut shell, "b", command).starts_with("-NOPERM"), "{command}");
+    }
+    shell.run_script(&[("acl setuser b alldbs", "OK")]);
+    assert_eq!(execute_as(&mut shell, "b", "get k"), "\"v\"");
+}

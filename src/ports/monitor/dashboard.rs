@@ -155,8 +155,9 @@ impl Dashboard {
         if !quorate_commands::allows_on_some_keys(access, command) {
             return None;
         }
-        let may_see =
-            |key: &[u8]| quorate_commands::allows_request(access, command, &[b"xinfo", b"groups", key]);
+        let may_see = |database, key: &[u8]| {
+            quorate_commands::allows_request(access, database, command, &[b"xinfo", b"groups", key])
+        };
         Some(self.streams.get_or_insert_default().report(now, cluster.store().databases(), may_see))
     }
 

@@ -171,13 +171,15 @@ impl StreamSearch {
         &mut self,
         now: Instant,
         databases: &Databases,
-        may_see: impl Fn(&[u8]) -> bool,
+        may_see: impl Fn(Database, &[u8]) -> bool,
     ) -> StreamsReport {
         self.reported_at = now;
         self.step(now, databases);
         let candidates = self.previous.iter().flatten().chain(&self.found);
         let keys: BTreeSet<(u8, &Key)> = candidates.map(|(_, database, key)| (*database, key)).collect();
-        let visible = keys.into_iter().filter(|(_, key)| may_see(key.as_bytes()));
+        let visible = keys
+            .into_iter()
+            .filter(|(database, key)| Database::new(*database).is_some_and(|it| may_see(it, key.as_bytes())));
         let mut streams: Vec<(u8, &Key, &Stream)> = visible
             .filter_map(|(database, key)| Some((database, key, find(databases, database, key)?)))
             .collect();
@@ -219,7 +221,7 @@ mod tests {
     fn the_streams_with_most_lag_are_found_in_bounded_steps() {
         let (databases, mut search) = (databases(), StreamSearch::default());
         // Requests do not speed the search up.
-        assert!((0..20).all(|_| !search.report(Instant(0), &databases, |_| true).is_complete));
+        assert!((0..20).all(|_| !search.report(Instant(0), &databases, |_, _| true).is_complete));
         let mut steps = 1;
         while search.previous.is_none() {
             search.step(search.deadline(), &databases);
@@ -227,7 +229,7 @@ mod tests {
         }
         assert_eq!(steps, (10_000 + 100 * (1 + 2 * GROUP_WORK)).div_ceil(STEP_WORK));
         assert_eq!(search.previous.as_ref().map(Candidates::len), Some(KEPT_MAX));
-        let report = search.report(Instant(0), &databases, |key| key != b"s99");
+        let report = search.report(Instant(0), &databases, |_, key| key != b"s99");
         let first: Vec<_> =
             report.streams[..2].iter().map(|it| (it.database, &*it.key, it.groups[0].lag)).collect();
         assert_eq!(first, [(3, "s100", Some(100)), (3, "s98", Some(98))]);

@@ -277,6 +277,7 @@ impl Client {
         self.session.is_closing()
             && self.in_progress.is_none()
             && self.remaining.is_none()
+            && self.session.migration.is_none()
             && self.buffers.unsent().is_empty()
             && (self.has_ended || self.bytes_to_discard.is_none_or(|bytes| bytes == 0))
     }
@@ -488,6 +489,19 @@ impl Client {
         None
     }
 
+    /// The next batch of a MIGRATE is submitted in the next turn.
+    pub(super) fn submit_next(&mut self, batch: ClientBatch, is_reply_large: bool) {
+        self.end();
+        (self.remaining, self.is_reply_large) = (Some(Box::new(batch)), is_reply_large);
+    }
+
+    /// A MIGRATE begins to wait for the other server.
+    pub(super) fn await_target(&mut self, now: Instant) {
+        self.end();
+        self.is_blocked = true;
+        self.session.migration.iter_mut().for_each(|migration| migration.restart_timeout(now));
+    }
+
     /// When the last command of the client was handled.
     pub(super) fn last_active(&self) -> Instant {
         self.last_active
@@ -511,7 +525,7 @@ impl Client {
     /// The pause of WAIT, or that of CLIENT PAUSE, is over. A client with a command in progress (BLPOP)
     /// remains blocked.
     pub(super) fn resume(&mut self) {
-        self.is_blocked &= self.in_progress.is_some();
+        self.is_blocked &= self.in_progress.is_some() || self.session.migration.is_some();
     }
 
     /// Lets a WAIT end with the next answer of the leader. Returns whether the client has a WAIT.
@@ -520,11 +534,12 @@ impl Client {
         wait.map(|wait| wait.until = Instant(0)).is_some()
     }
 
-    /// Whether the client has disconnected while it was blocked. A WAIT with a timeout continues: the client
-    /// may have closed only its side, and the commands after WAIT have to be executed.
+    /// Whether the client has disconnected while it was blocked. MIGRATE, and a WAIT with a timeout,
+    /// continue: the client may have closed only its side, and the commands after them have to be executed.
     pub(super) fn has_left(&self) -> bool {
         let wait = self.session.next_wait.as_ref();
-        let will_end = wait.is_some_and(|wait| wait.until < Instant(u64::MAX));
+        let will_end =
+            wait.is_some_and(|wait| wait.until < Instant(u64::MAX)) || self.session.migration.is_some();
         self.is_blocked && !will_end && (self.has_ended || self.is_closed)
     }
 
@@ -709,7 +724,7 @@ impl Client {
         let has_password = |command: &Command| {
             command.flags.has(Flags::NO_AUTH)
                 || command.name.starts_with("acl|")
-                || command.name == "config|set"
+                || matches!(command.name, "config|set" | "migrate")
         };
         let is_secret = first.is_none_or(has_password);
         let input = start.filter(|_| !is_secret && self.bytes_to_discard.is_none());

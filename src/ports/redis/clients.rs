@@ -1,9 +1,10 @@
 //! All client connections: which of them are read from, the requests that they send, and the replies.
 
 mod stalls;
+mod targets;
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use quorate_base::id_map::IdMap;
@@ -20,6 +21,7 @@ use quorate_store::Users;
 use quorate_wire::resp::{Bounds, OwnedRequest};
 
 use self::stalls::Stalls;
+use self::targets::Target;
 use super::client::{Client, Permit, bounds};
 use super::client_commands::ClientsRequest;
 use super::client_memory::ClientMemory;
@@ -74,6 +76,10 @@ pub(super) struct Clients {
     pub(super) subscriber_bytes_max: usize,
     /// The size of all messages that wait for subscribers, in bytes.
     pub(super) waiting: WaitingBytes,
+    /// The connections that MIGRATE has opened.
+    targets: BTreeMap<ConnectionId, Target>,
+    /// The clients whose MIGRATE has begun to wait for another server in this turn.
+    exchanging: Vec<ConnectionId>,
 }
 
 impl Clients {
@@ -111,6 +117,8 @@ impl Clients {
             no_password_at: None,
             subscriber_bytes_max,
             waiting: WaitingBytes::default(),
+            targets: BTreeMap::new(),
+            exchanging: Vec::new(),
         }
     }
 
@@ -153,7 +161,9 @@ impl Clients {
 
     /// The connection may be readable.
     pub(super) fn mark_readable(&mut self, connection: ConnectionId) {
-        let Some(client) = self.connections.get_mut(&connection) else { return };
+        let Some(client) = self.connections.get_mut(&connection) else {
+            return self.target(connection).into_iter().for_each(Target::mark_readable);
+        };
         client.mark_readable();
         enqueue(&mut self.busy, connection, client);
     }
@@ -170,7 +180,9 @@ impl Clients {
 
     /// Appends received bytes to the input.
     pub(super) fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
-        let Some(client) = self.connections.get_mut(&connection) else { return };
+        let Some(client) = self.connections.get_mut(&connection) else {
+            return self.target(connection).into_iter().for_each(|target| target.receive(bytes, received));
+        };
         client.receive(bytes, received);
         self.statistics.borrow_mut().input_bytes += bytes.len() as u64;
     }
@@ -199,6 +211,7 @@ impl Clients {
     /// Assigns free permits, and decides how much to read from each connection.
     pub(super) fn reads(&mut self, now: Instant, reads: &mut Vec<Read>) {
         self.handle_stalls(now);
+        self.target_reads(reads);
         while let Some(connection) = self.memory.assign_next_permit(now) {
             if let Some(client) = self.connections.get_mut(&connection) {
                 client.permit = Permit::Assigned;
@@ -284,29 +297,31 @@ impl Clients {
             clients_requests.extend(request.map(|request| (*connection, request)));
         }
         for (connection, request) in clients_requests {
-            self.answer_clients_request(now.monotonic, connection, &request);
+            self.answer_clients_request(now, connection, &request);
         }
     }
 
     /// Answers a command about client connections, such as CLIENT LIST.
-    fn answer_clients_request(&mut self, now: Instant, caller: ConnectionId, request: &ClientsRequest) {
+    fn answer_clients_request(&mut self, now: Now, caller: ConnectionId, request: &ClientsRequest) {
         let caller_id = caller.0 as u64;
         let mut found: Vec<ConnectionId> = match request {
-            ClientsRequest::Unblock(client, end) => return self.unblock(caller, *client, *end),
+            ClientsRequest::Unblock(client, end) => return self.unblock(now, caller, *client, *end),
             ClientsRequest::Track(words) => return self.track(caller, words),
             ClientsRequest::Info => vec![caller],
             ClientsRequest::List(filter)
             | ClientsRequest::Kill(filter)
             | ClientsRequest::KillAddress(filter) => {
                 let all = self.connections.iter();
-                all.filter(|(_, client)| filter.matches(now, client, caller_id)).map(|(id, _)| *id).collect()
+                all.filter(|(_, client)| filter.matches(now.monotonic, client, caller_id))
+                    .map(|(id, _)| *id)
+                    .collect()
             }
         };
         found.sort_unstable();
         let is_kill = matches!(request, ClientsRequest::Kill(_) | ClientsRequest::KillAddress(_));
         let listed = if is_kill { &[] } else { &found[..] };
         let describe = |id: &ConnectionId| {
-            self.connections[id].describe(now, self.tracking.borrow().redirect(id.0 as u64))
+            self.connections[id].describe(now.monotonic, self.tracking.borrow().redirect(id.0 as u64))
         };
         let lines: String = listed.iter().map(describe).collect();
         let Some(client) = self.connections.get_mut(&caller) else { return };
@@ -342,10 +357,12 @@ impl Clients {
     }
 
     /// Answers CLIENT UNBLOCK. The blocked client gets its reply once it has been removed from the queue.
-    fn unblock(&mut self, caller: ConnectionId, client: u64, end: End) {
+    fn unblock(&mut self, now: Now, caller: ConnectionId, client: u64, end: End) {
         let target = usize::try_from(client).ok().and_then(|id| self.connections.get_mut(&ConnectionId(id)));
         let blocked = target.filter(|client| client.may_block).and_then(|client| {
             client.early_end = Some(end);
+            // The command has ended now, although its reply needs a log entry.
+            client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
             client.in_progress.map(|number| (number, client.is_blocked))
         });
         self.unblocked.extend(blocked.filter(|(_, is_queued)| *is_queued).map(|(number, _)| (number, end)));
@@ -412,6 +429,10 @@ impl Clients {
     /// are any.
     pub(super) fn reply(&mut self, now: Now, connection: ConnectionId, mut outcome: Outcome) {
         let Some(client) = self.connections.get_mut(&connection) else { return };
+        if let Some(migration) = &mut client.session.migration {
+            let next = migration.handle_outcome(outcome);
+            return self.continue_migration(now, connection, next);
+        }
         if let Some(transfer) = client.session.transfer.take() {
             let pause = client.continue_transfer(transfer, &outcome);
             self.paused.extend(pause.map(|pause| (now.monotonic + pause, connection)));
@@ -440,6 +461,7 @@ impl Clients {
             }
         }
         let is_complete = !matches!(outcome, Outcome::Partial(..) | Outcome::Blocked);
+        let (began, output_before) = (client.began_at(), client.buffers.unsent().len());
         if is_complete {
             let mut statistics = self.statistics.borrow_mut();
             client.record(now, &self.bounds, &mut statistics);
@@ -460,6 +482,11 @@ impl Clients {
                 client.block();
                 self.unblocked.extend(client.in_progress.zip(client.early_end));
             }
+        }
+        if is_complete && client.session.has_samples() {
+            let latency = began.map_or(Span(0), |began| now.monotonic - began);
+            let reply_bytes = client.buffers.unsent().len().saturating_sub(output_before);
+            client.session.count_samples(&self.modes, latency, reply_bytes);
         }
         enqueue(&mut self.busy, connection, client);
     }
@@ -551,7 +578,9 @@ impl Clients {
 
     /// The first `count` bytes of a connection's output were sent.
     pub(super) fn mark_sent(&mut self, connection: ConnectionId, count: usize, actions: &mut Vec<Action>) {
-        let Some(client) = self.connections.get_mut(&connection) else { return };
+        let Some(client) = self.connections.get_mut(&connection) else {
+            return self.mark_target_sent(connection, count);
+        };
         client.mark_sent(count);
         self.statistics.borrow_mut().output_bytes += count as u64;
         self.update(connection, actions);
@@ -576,6 +605,7 @@ impl Clients {
             .chain(delayed)
             .chain(idle)
             .chain(self.stall_deadline(now))
+            .chain(self.target_deadline(now))
             .min()
     }
 

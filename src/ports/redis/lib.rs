@@ -14,6 +14,7 @@ mod invalidation;
 mod login;
 mod long_replies;
 mod membership_commands;
+mod migration;
 mod monitors;
 mod port;
 mod push_queue;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use quorate_base::time::{Instant, Now};
-use quorate_commands::{ClientsInfo, DenialLog, Rejection};
+use quorate_commands::{COMMANDS, ClientsInfo, DenialLog, Rejection};
 use quorate_group::{
     Action, Caller, Changes, ClientPort, ClientsState, ClusterView, ConnectionId, ConnectionKind, Notice,
     Outcome, Port, Read, Received, RequestNumber,
@@ -136,6 +136,13 @@ impl RedisPort {
         cluster.close(id, last_output.to_vec());
     }
 
+    /// Adds the commands that scripts have called to the statistics.
+    fn count_script_calls(&self, cluster: &ClusterView<'_>) {
+        for (row, count) in cluster.store().interpreter().calls.take_counts() {
+            self.clients.statistics.borrow_mut().record_script_calls(&COMMANDS[row], count);
+        }
+    }
+
     /// Submits the next batch of each client that has one.
     fn submit_batches(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         cluster.update_clock(now);
@@ -173,6 +180,19 @@ impl Port for RedisPort {
         }
     }
 
+    fn opened(&mut self, id: ConnectionId) {
+        if let Some(target) = self.clients.target(id) {
+            target.mark_open();
+        }
+    }
+
+    fn fail(&mut self, id: ConnectionId, cause: &str, cluster: &mut ClusterView<'_>) {
+        match self.clients.target(id) {
+            Some(target) => target.fail(cause),
+            None => self.remove(id, cluster),
+        }
+    }
+
     fn contains(&self, id: ConnectionId) -> bool {
         self.clients.get(id).is_some()
     }
@@ -190,6 +210,9 @@ impl Port for RedisPort {
     }
 
     fn output(&mut self, id: ConnectionId) -> Option<&[u8]> {
+        if self.clients.target(id).is_some() {
+            return self.clients.target_output(id);
+        }
         self.clients.get_mut(id).map(Client::output)
     }
 
@@ -240,12 +263,14 @@ impl ClientPort for RedisPort {
         self.reply_to_client(now, client, outcome, cluster);
     }
 
-    fn end_answers(&mut self, now: Now, _: &mut ClusterView<'_>) {
+    fn end_answers(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         self.deliver_encoded(now);
+        self.clients.serve_targets(now, cluster);
     }
 
     fn deliver_changes(&mut self, now: Now, changes: &Changes, cluster: &mut ClusterView<'_>) {
         self.deliver_monitored(now, cluster);
+        self.count_script_calls(cluster);
         self.deliver_invalidations(changes, cluster);
         self.deliver_messages(changes, cluster);
         cluster.count_clients(self.counts());

@@ -16,12 +16,13 @@ use quorate_commands::{
     Flags, NodeInfo, Rejection, Run, Special, WatchedKey, Words,
 };
 use quorate_group::{AdminRequest, Administration, ClientBatch};
-use quorate_store::{ClusterVersion, DEFAULT_USER, RequestId, Token, Users, Value};
+use quorate_store::{ClusterVersion, DEFAULT_USER, Key, RequestId, Token, Users, Value};
 use quorate_wire::resp::{ReplyWriter, Request};
 
 use crate::client_commands::ClientsRequest;
 use crate::encoding::write_value;
 use crate::login::Login;
+use crate::migration::{Migration, Next};
 use crate::rdb_transfer::RdbTransfer;
 use crate::replica_wait::ReplicaWait;
 use crate::session::errors::Errors;
@@ -44,6 +45,11 @@ pub(super) struct Session {
     pub(super) next_wait: Option<Box<ReplicaWait>>,
     /// The SYNC in progress.
     pub(super) transfer: Option<Box<RdbTransfer>>,
+    /// The MIGRATE in progress.
+    pub(super) migration: Option<Box<Migration>>,
+    /// For HOTKEYS: the keys of the commands that have no reply yet, each with its part of the request's
+    /// size.
+    samples: Vec<(Key, usize)>,
     /// Replies that cannot be written yet, because an earlier reply needs a value from the store.
     queue: Vec<QueuedReply>,
     /// The size of the encoded replies in `queue`, in bytes.
@@ -86,6 +92,8 @@ impl Session {
             clients_request: None,
             next_wait: None,
             transfer: None,
+            migration: None,
+            samples: Vec::new(),
             queue: Vec::new(),
             queued_bytes: 0,
             transaction: None,
@@ -142,7 +150,8 @@ impl Session {
     /// MULTI, and watched keys.
     pub(super) fn held_bytes(&self) -> usize {
         let transaction = self.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
-        self.queued_bytes + transaction + self.watched_bytes
+        let migration = self.migration.as_ref().map_or(0, |migration| migration.bytes());
+        self.queued_bytes + transaction + self.watched_bytes + migration
     }
 
     /// Closes the connection as soon as all replies are sent.
@@ -180,6 +189,7 @@ impl Session {
             Err(_) if is_http(request.name()) => return Handled::Http,
             Err(error) => {
                 self.last_command = commands::find_named(&words);
+                self.last_command.into_iter().for_each(|command| self.counts.add(command));
                 self.reject(&error, output);
                 return Handled::Done;
             }
@@ -218,8 +228,7 @@ impl Session {
             _ if self.transaction.is_some() && command.flags.has(Flags::NO_MULTI) => {
                 self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
             }
-            // Unlike the other modes, ON cannot remove a part of the reply to EXEC.
-            Run::Subscription(_) if self.transaction.is_some() && self.keeps_replies_on(command, words) => {
+            Run::Subscription(_) if self.transaction.is_some() && self.has_one_reply(command, words) => {
                 self.queue_request(request, LOCAL_REPLY_BYTES, output);
             }
             Run::Subscription(run) => return self.subscribe(run, words, node, output),
@@ -454,7 +463,10 @@ impl Session {
                 self.close();
                 self.reply_ok(output);
             }
-            Special::Shutdown | Special::Sync if !batch.is_empty() => return Handled::Deferred,
+            Special::Migrate | Special::Shutdown | Special::Sync if !batch.is_empty() => {
+                return Handled::Deferred;
+            }
+            Special::Migrate => self.migrate(request, batch, output),
             Special::Shutdown => self.shut_down(request, node, output),
             Special::Sync => self.begin_transfer(node, batch, output),
             Special::Select => self.select(request, output),
@@ -500,6 +512,20 @@ impl Session {
         match RdbTransfer::new(self.state.sync_options, node) {
             Ok(transfer) => *batch = self.transfer.insert(Box::new(transfer)).batch(),
             Err(error) => self.reject(&error, output),
+        }
+    }
+
+    /// `MIGRATE host port key database timeout [option ...]`
+    fn migrate(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) {
+        let mut migration = match Migration::new(&Words::new(request.iter()), &self.state) {
+            Ok(migration) => migration,
+            Err(error) => return self.reject(&error, output),
+        };
+        if let Next::Submit(first) = migration.read() {
+            (*batch, self.migration) = (first, Some(Box::new(migration)));
+            self.await_value();
+        } else {
+            self.reply(output, |writer| writer.simple("NOKEY"));
         }
     }
 

@@ -12,7 +12,8 @@ use smallvec::SmallVec;
 use super::registry::{Registered, Registry};
 use super::values::{error_table, to_argument, to_script, with_field};
 use super::{hash_of, work};
-use crate::arguments::{Words, to_database};
+use crate::acl::missing::is_missing;
+use crate::arguments::{Words, to_database, to_option};
 use crate::error::CommandError;
 use crate::execute;
 use crate::execute::checks::{check_permission, check_version, unknown_in_script};
@@ -191,7 +192,9 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         self.work = 0;
         let command = find(self.access.store(), words)?;
         if !command.flags.has(Flags::ADMIN) && !command.flags.has(Flags::NOSCRIPT) {
-            self.access.store().interpreter().calls.record(self.database, words);
+            let calls = &self.access.store().interpreter().calls;
+            calls.count(command.row);
+            calls.record(self.database, words);
         }
         let arguments = command.arguments(words);
         let storing = geo::storing(command, arguments);
@@ -224,7 +227,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         // Commands such as BLPOP do not wait in a script. Cluster version 5 rejects most of them.
         let was_forbidden = is_version_5 && BLOCKING_WITHOUT_SCRIPTS.contains(&command.name);
         if command.flags.has(Flags::NOSCRIPT) || was_forbidden || !command.uses_store() {
-            return Err(CommandError::new("This Redis command is not allowed from script"));
+            return Err(not_allowed());
         }
         if is_version_5 && waits_in_version_5(command, arguments) {
             let name = String::from_utf8_lossy(words[0]);
@@ -346,12 +349,25 @@ fn find_active(store: &Store, words: &[&[u8]]) -> Result<&'static Command, Comma
 
 /// Finds a command for a script. The texts of errors are those of Redis.
 fn find(store: &Store, words: &[&[u8]]) -> Result<&'static Command, CommandError> {
-    let command = find_active(store, words)?;
+    let command = find_active(store, words).map_err(|error| {
+        let is_known = store.version() >= ClusterVersion::V6 && administers_redis_cluster(words);
+        if is_known { not_allowed() } else { error }
+    })?;
     if command.accepts(words.len()) {
         Ok(command)
     } else {
         Err(CommandError::new("Wrong number of args calling Redis command from script"))
     }
+}
+
+/// Whether a request is one of the subcommands of CLUSTER that only Redis has, such as CLUSTER RESET.
+fn administers_redis_cluster(words: &[&[u8]]) -> bool {
+    matches!(words, [name, subcommand, ..]
+        if to_option(name) == "cluster" && is_missing(&format!("cluster|{}", to_option(subcommand))))
+}
+
+fn not_allowed() -> CommandError {
+    CommandError::new("This Redis command is not allowed from script")
 }
 
 /// The words of a command. In cluster version 5, numbers are converted with 17 digits.

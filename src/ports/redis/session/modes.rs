@@ -1,13 +1,19 @@
-//! CLIENT PAUSE, CLIENT REPLY and MONITOR, applied to the requests and replies of one client.
+//! CLIENT PAUSE, CLIENT REPLY, MONITOR and HOTKEYS, applied to the requests and replies of one client.
 
-use quorate_base::time::Instant;
+use quorate_base::time::{Instant, Span};
 use quorate_commands as commands;
-use quorate_commands::{ClientState, Command, Flags, NodeInfo, Pause, ReplyMode, Run, Words};
+use quorate_commands::{ClientState, Command, Flags, Modes, NodeInfo, Pause, ReplyMode, Run, Words};
 use quorate_group::ClientBatch;
 use quorate_wire::resp::Request;
 
 use super::{Handled, Session};
 use crate::monitors::write_line;
+
+/// The most keys of one batch or transaction that HOTKEYS counts.
+const SAMPLES_MAX: usize = 1_024;
+
+/// What RESP adds to a short word of a request, in bytes.
+const WORD_FRAME_BYTES: usize = 7;
 
 impl Session {
     /// Handles a command with [`Session::handle`]. During a pause, the command is deferred. Its reply is
@@ -20,7 +26,7 @@ impl Session {
         output: &mut Vec<u8>,
     ) -> Handled {
         let (mode, start) = (self.state.reply_mode, output.len());
-        if node.modes.are_unused() && mode == ReplyMode::On {
+        if node.modes.are_unused(node.now) && mode == ReplyMode::On {
             return self.handle(request, node, batch, output);
         }
         let words = Words::new(request.iter());
@@ -44,6 +50,9 @@ impl Session {
         if !node.modes.monitors.borrow().is_empty() && self.is_authenticated(node) {
             show(&words, &self.state, node);
         }
+        if let Some(command) = command.filter(|command| command.uses_store() && self.is_authenticated(node)) {
+            self.sample(command, &words, node);
+        }
         if mode != ReplyMode::On && !command.is_some_and(|command| always_replies(command, &words)) {
             output.truncate(start);
             if mode == ReplyMode::SkipNext && self.awaits_reply() {
@@ -65,11 +74,42 @@ impl Session {
         !self.queue.is_empty() || self.clients_request.is_some()
     }
 
-    /// Whether the command is CLIENT REPLY ON, and replies are already on.
-    pub(super) fn keeps_replies_on(&self, command: &Command, words: &[&[u8]]) -> bool {
-        command.name == "client|reply"
-            && words[2].eq_ignore_ascii_case(b"on")
-            && self.state.reply_mode == ReplyMode::On
+    /// Whether a command that changes what the connection receives has exactly one reply, and can therefore
+    /// be part of a transaction: CLIENT REPLY ON while replies are on, or the end of one subscription.
+    pub(super) fn has_one_reply(&self, command: &Command, words: &[&[u8]]) -> bool {
+        match command.name {
+            "client|reply" => words[2].eq_ignore_ascii_case(b"on") && self.state.reply_mode == ReplyMode::On,
+            name => name.ends_with("unsubscribe") && words.len() == 2,
+        }
+    }
+
+    /// Remembers the keys of a command, if HOTKEYS counts it.
+    fn sample(&mut self, command: &Command, words: &[&[u8]], node: &NodeInfo) {
+        let mut hot_keys = node.modes.hot_keys.borrow_mut();
+        if !hot_keys.as_mut().is_some_and(|hot_keys| hot_keys.samples_next(node.now)) {
+            return;
+        }
+        let keys = command.find_keys(words).unwrap_or_default();
+        let bytes = words.iter().map(|word| word.len() + WORD_FRAME_BYTES).sum::<usize>() / keys.len().max(1);
+        let valid = keys.iter().filter_map(|(key, _)| commands::to_key(key).ok());
+        let room = SAMPLES_MAX.saturating_sub(self.samples.len());
+        self.samples.extend(valid.take(room).map(|key| (key, bytes)));
+    }
+
+    /// Whether HOTKEYS counts a command that has had no reply so far.
+    pub(crate) fn has_samples(&self) -> bool {
+        !self.samples.is_empty()
+    }
+
+    /// Divides the latency of a batch and the size of its replies equally among its keys.
+    pub(crate) fn count_samples(&mut self, modes: &Modes, latency: Span, reply_bytes: usize) {
+        let samples = std::mem::take(&mut self.samples);
+        let count = samples.len();
+        if let Some(hot_keys) = &mut *modes.hot_keys.borrow_mut() {
+            for (key, bytes) in samples {
+                hot_keys.add(key, [latency.0 / count as u64, (bytes + reply_bytes / count) as u64]);
+            }
+        }
     }
 
     /// Calls `write`, which appends replies to the output. Drops them if the client wants none.
@@ -105,7 +145,7 @@ fn always_replies(command: &Command, words: &[&[u8]]) -> bool {
 fn delays(pause: Pause, now: Instant, command: &Command, words: &[&[u8]], writes_at_end: bool) -> bool {
     // As in Redis, users and stored scripts do not count as data.
     let is_write = |command: &Command| {
-        command.is_write()
+        (command.is_write() || command.name == "migrate")
             && !matches!(command.run, Run::WriteUsers(_))
             && !command.name.starts_with("script|")
     };
@@ -114,7 +154,7 @@ fn delays(pause: Pause, now: Instant, command: &Command, words: &[&[u8]], writes
 }
 
 /// Adds the line for MONITOR about a command that a client has sent. Administrative commands are not shown,
-/// because they can contain passwords, and the arguments of AUTH and HELLO are hidden.
+/// because they can contain passwords, and the passwords of AUTH, HELLO and MIGRATE are hidden.
 ///
 /// In one turn, the lines can exceed `bytes_max` by one line. Then the node disconnects the clients that have
 /// sent MONITOR.
@@ -126,6 +166,7 @@ fn show(words: &[&[u8]], client: &ClientState, node: &NodeInfo) {
     let Some(inner) = inner.filter(is_shown) else { return };
     let first_secret = match inner.name {
         "auth" => Some(1),
+        "migrate" => commands::first_migrate_secret(words),
         "hello" => words.iter().position(|word| word.eq_ignore_ascii_case(b"auth")).map(|at| at + 1),
         _ => None,
     };

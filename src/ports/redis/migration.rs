@@ -1,0 +1,307 @@
+//! MIGRATE: copies keys to another server, and deletes them here.
+//!
+//! A log entry cannot wait for another server. So the node works in rounds, on behalf of the client: it reads
+//! some keys with their revisions, sends RESTORE for them, and then deletes each key that still has that
+//! revision. Other clients continue meanwhile. A key that one of them changes remains here, and MIGRATE
+//! reports that. So no write is lost, whichever step fails.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use quorate_base::limits::RESP_LINE_BYTES_MAX;
+use quorate_base::time::Instant;
+use quorate_commands as commands;
+use quorate_commands::{Batch, ClientState, CommandError, MigrateRequest, WatchedKey};
+use quorate_group::{Buffers, ClientBatch, Outcome};
+use quorate_net::{Address, Url};
+use quorate_store::{Database, Key, Revision, Value};
+use quorate_wire::resp::{Protocol, ReplyView, ReplyWriter};
+
+/// The most keys of a round. The limit for a reply can make it shorter.
+const ROUND_KEYS_MAX: usize = 256;
+
+/// The number of commands that read one key.
+const READS: usize = 3;
+
+/// The most bytes of a key that an error quotes.
+const NAME_BYTES_MAX: usize = 128;
+
+/// The state of a MIGRATE.
+#[derive(Debug)]
+pub(super) struct Migration {
+    request: MigrateRequest,
+    /// The other server.
+    pub(super) address: Address,
+    /// A batch without commands that has the user and the database of the client.
+    empty: Batch,
+    database: Database,
+    /// The keys that were not read yet.
+    waiting: VecDeque<Key>,
+    step: Step,
+    /// The keys of this round that were sent, and have no reply yet.
+    sent: VecDeque<WatchedKey>,
+    /// The keys of this round that the other server has accepted.
+    restored: Vec<WatchedKey>,
+    /// The bytes from and for the other server.
+    pub(super) buffers: Buffers,
+    /// The first keys, until the other server has answered AUTH and SELECT.
+    held: Vec<u8>,
+    /// When the other server has taken too long.
+    pub(super) deadline: Instant,
+    has_found_key: bool,
+    /// The first error. No round begins after it.
+    error: Option<String>,
+}
+
+#[derive(Debug)]
+enum Step {
+    /// The keys are read. These replies have arrived.
+    Reading(Vec<Value>),
+    /// The other server has to answer this many commands, such as AUTH, before it gets the first key.
+    Greeting(usize),
+    Sending,
+    Deleting,
+}
+
+/// What a migration needs next.
+#[derive(Debug)]
+pub(super) enum Next {
+    /// This batch is submitted.
+    Submit(ClientBatch),
+    /// The same, but its first reply needs a permit.
+    SubmitLarge(ClientBatch),
+    /// The output is sent to the other server, until it has replied.
+    Exchange,
+    /// The client gets this reply.
+    Reply(Value),
+}
+
+impl Migration {
+    /// Begins a migration. Its first step is [`Migration::read`].
+    ///
+    /// # Errors
+    ///
+    /// The reply to invalid arguments.
+    pub(super) fn new(words: &[&[u8]], client: &ClientState) -> Result<Migration, CommandError> {
+        let mut request = MigrateRequest::parse(words)?;
+        let address = Address::parse_only(&format!("tcp:{}", request.target), Url::Redis);
+        let address = address.map_err(|reason| CommandError::new(&format!("invalid target: {reason}")))?;
+        let mut empty = Batch::default();
+        empty.set_user(client.user.as_ref().map(commands::AuthenticatedUser::id));
+        let (mut keys, mut seen) = (std::mem::take(&mut request.keys), BTreeSet::new());
+        keys.retain(|key| seen.insert(key.clone()));
+        Ok(Migration {
+            request,
+            address,
+            empty,
+            database: client.database,
+            waiting: keys.into(),
+            step: Step::Reading(Vec::new()),
+            sent: VecDeque::new(),
+            restored: Vec::new(),
+            buffers: Buffers::default(),
+            held: Vec::new(),
+            deadline: Instant(u64::MAX),
+            has_found_key: false,
+            error: None,
+        })
+    }
+
+    /// Begins a round. The revision is read first, so that it is outdated if the key changes before DUMP.
+    pub(super) fn read(&mut self) -> Next {
+        if let Some(error) = self.error.take() {
+            return Next::Reply(Value::Error(error.into()));
+        }
+        if self.waiting.is_empty() {
+            return Next::Reply(if self.has_found_key { Value::Okay } else { Value::Text("NOKEY".into()) });
+        }
+        self.step = Step::Reading(Vec::new());
+        let mut batch = self.empty.clone();
+        batch.select(self.database);
+        for key in self.waiting.iter().take(ROUND_KEYS_MAX).map(Key::as_bytes) {
+            batch.add(&commands::revision_of(key));
+            batch.add(&[b"pttl", key]);
+            batch.add(&[b"dump", key]);
+        }
+        Next::Submit(complete(batch))
+    }
+
+    /// The memory that it uses, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.buffers.unsent().len() + self.buffers.input().len() + self.held.len()
+    }
+
+    /// Whether it waits for the other server.
+    pub(super) fn is_exchanging(&self) -> bool {
+        matches!(self.step, Step::Greeting(_) | Step::Sending)
+    }
+
+    /// The other server has received or sent something.
+    pub(super) fn restart_timeout(&mut self, now: Instant) {
+        self.deadline = now + self.request.timeout;
+    }
+
+    /// Handles the outcome of a batch.
+    pub(super) fn handle_outcome(&mut self, outcome: Outcome) -> Next {
+        let (values, rest) = match outcome {
+            Outcome::Done(values) => (values, None),
+            Outcome::Partial(values, rest) => (values, Some(*rest)),
+            Outcome::Failed(error) => return self.fail_request(&error),
+            Outcome::Blocked => unreachable!("these commands do not wait"),
+        };
+        let Step::Reading(read) = &mut self.step else {
+            self.check_deletions(&values);
+            return rest.map_or_else(|| self.read(), Next::Submit);
+        };
+        let needs_permit = values.is_empty();
+        read.extend(values);
+        match rest.filter(|_| read.len() < READS) {
+            Some(rest) if needs_permit => Next::SubmitLarge(rest),
+            Some(rest) => Next::Submit(rest),
+            None => {
+                let read = std::mem::take(read);
+                self.send(&read)
+            }
+        }
+    }
+
+    /// Ends with the error of a request to the cluster.
+    fn fail_request(&mut self, error: &str) -> Next {
+        let error = match self.has_found_key {
+            true => format!("UNCERTAIN the target may have some keys, and these may remain here: {error}"),
+            false => error.to_owned(),
+        };
+        Next::Reply(Value::Error(error.into()))
+    }
+
+    /// Writes RESTORE for the keys that were read completely.
+    fn send(&mut self, read: &[Value]) -> Next {
+        let (keys, _) = read.as_chunks::<READS>();
+        let is_first = !self.has_found_key;
+        if keys.is_empty() {
+            return self.fail_request("ERR the leader has sent an invalid reply");
+        }
+        let mut restores = Vec::new();
+        for (values, key) in keys.iter().zip(self.waiting.drain(..keys.len().min(self.waiting.len()))) {
+            match values {
+                [Value::Integer(revision), Value::Integer(ttl @ -1..), Value::Bytes(payload)] => {
+                    // For RESTORE, 0 means that the key does not expire.
+                    let ttl = if *ttl < 0 { 0 } else { (*ttl).max(1) }.to_string();
+                    let words = [b"RESTORE", key.as_bytes(), ttl.as_bytes(), payload, b"REPLACE"];
+                    write_request(&words[..4 + usize::from(self.request.replaces)], &mut restores);
+                    let revision = Revision(revision.unsigned_abs());
+                    self.sent.push_back(WatchedKey { database: self.database, key, revision });
+                }
+                _ => {
+                    let error = |value: &Value| {
+                        if let Value::Error(it) = value { Some(it.to_string()) } else { None }
+                    };
+                    self.error = self.error.take().or_else(|| values.iter().find_map(error));
+                }
+            }
+        }
+        if self.sent.is_empty() {
+            return self.read();
+        }
+        (self.has_found_key, self.step) = (true, Step::Sending);
+        if is_first {
+            self.greet();
+            self.held = restores;
+        } else {
+            self.buffers.output().append(&mut restores);
+        }
+        Next::Exchange
+    }
+
+    /// Writes AUTH and SELECT. The keys wait for their replies, so that none gets into a wrong database.
+    fn greet(&mut self) {
+        let (MigrateRequest { credentials, database, .. }, output) = (&self.request, self.buffers.output());
+        if !credentials.is_empty() {
+            let words = std::iter::once(&b"AUTH"[..]).chain(credentials.iter().map(Vec::as_slice));
+            write_request(&words.collect::<Vec<_>>(), output);
+        }
+        write_request(&[b"SELECT", database.to_string().as_bytes()], output);
+        self.step = Step::Greeting(1 + usize::from(!credentials.is_empty()));
+    }
+
+    /// Handles bytes from the other server.
+    pub(super) fn receive(&mut self, bytes: &[u8]) -> Next {
+        self.buffers.receive(bytes);
+        while !self.sent.is_empty() {
+            let (error, length) = match ReplyView::parse(self.buffers.input()) {
+                Ok(None) if self.buffers.input().len() <= RESP_LINE_BYTES_MAX => return Next::Exchange,
+                Ok(Some((ReplyView::Simple(b"OK"), length))) => (None, length),
+                Ok(Some((ReplyView::Error(error), length))) => {
+                    let error = String::from_utf8_lossy(error);
+                    (Some(format!("ERR Target instance replied with error: {error}")), length)
+                }
+                _ => return self.abort("the target has sent an invalid reply"),
+            };
+            self.buffers.consume(length);
+            match &mut self.step {
+                Step::Greeting(_) if error.is_some() => self.sent.clear(),
+                Step::Greeting(missing @ 2..) => *missing -= 1,
+                Step::Greeting(_) => {
+                    self.buffers.output().append(&mut self.held);
+                    self.step = Step::Sending;
+                }
+                _ => self.restored.extend(self.sent.pop_front().filter(|_| error.is_none())),
+            }
+            self.error = self.error.take().or(error);
+        }
+        self.buffers.free_parsed();
+        self.delete()
+    }
+
+    /// The connection to the other server has failed. The keys that it has confirmed are still deleted.
+    pub(super) fn abort(&mut self, cause: &str) -> Next {
+        self.error.get_or_insert_with(|| format!("IOERR error or timeout with the target instance: {cause}"));
+        self.sent.clear();
+        self.delete()
+    }
+
+    /// Deletes the keys that the other server has accepted, each in a transaction of its own.
+    fn delete(&mut self) -> Next {
+        if self.request.copies || self.restored.is_empty() {
+            self.restored.clear();
+            return self.read();
+        }
+        let mut batch = self.empty.clone();
+        for watched in &self.restored {
+            let mut deletion = Batch::default();
+            deletion.select(self.database);
+            deletion.add(&[b"del", watched.key.as_bytes()]);
+            let transaction = commands::transaction(std::slice::from_ref(watched), &deletion);
+            batch.append(&transaction.expect("one key is small"));
+        }
+        self.step = Step::Deleting;
+        Next::Submit(complete(batch))
+    }
+
+    /// Handles the replies to the first deletions that have none yet.
+    fn check_deletions(&mut self, replies: &[Value]) {
+        let count = replies.len().min(self.restored.len());
+        for (reply, watched) in replies.iter().zip(self.restored.drain(..count)) {
+            let cause = match reply.elements().and_then(<[Value]>::first).unwrap_or(reply) {
+                Value::Integer(_) => continue,
+                Value::Error(error) => error.lines().next().unwrap_or_default(),
+                _ => "it has changed or expired since it was copied",
+            };
+            let name = watched.key.as_bytes();
+            let name = name[..name.len().min(NAME_BYTES_MAX)].escape_ascii();
+            self.error.get_or_insert_with(|| {
+                format!("ERR the target has a copy of the key '{name}', which was not deleted here: {cause}")
+            });
+        }
+    }
+}
+
+/// A batch to which no further command of the client is added.
+fn complete(batch: Batch) -> ClientBatch {
+    ClientBatch { is_complete: true, ..ClientBatch::new(batch) }
+}
+
+fn write_request(words: &[&[u8]], output: &mut Vec<u8>) {
+    let mut writer = ReplyWriter::new(output, Protocol::default());
+    writer.array(words.len());
+    words.iter().for_each(|word| writer.bulk(word));
+}

@@ -218,9 +218,9 @@ fn cpu(process: ProcessInfo) -> String {
 fn command_stats(node: &NodeInfo) -> String {
     let statistics = node.statistics.borrow();
     let line = |command: &Command, latencies: &Histogram, UnsuccessfulCalls { rejected, failed }| {
-        let executed = latencies.count().saturating_sub(rejected);
-        let (name, calls) = (command.name, executed + statistics.script_calls(command));
-        let sum = if executed == 0 { 0 } else { latencies.sum() };
+        let (for_clients, for_scripts) = statistics.executions(command);
+        let (name, calls) = (command.name, for_clients + for_scripts);
+        let sum = if for_clients == 0 { 0 } else { latencies.sum() };
         // The mean latency in hundredths of a microsecond, because Redis shows two decimals.
         let mean = sum.saturating_mul(100) / calls.max(1);
         let (whole, hundredths) = (mean / 100, mean % 100);

@@ -22,6 +22,9 @@ const FIRST_OPTION: usize = 6;
 /// The timeout, in milliseconds, if the request has none above zero.
 const DEFAULT_TIMEOUT: u64 = 1_000;
 
+/// The longest timeout, in milliseconds. The command continues even if its client has gone.
+const TIMEOUT_MAX: u64 = 600_000;
+
 /// The arguments of MIGRATE.
 #[derive(Debug)]
 pub struct MigrateRequest {
@@ -73,7 +76,7 @@ impl MigrateRequest {
         Ok(MigrateRequest {
             target: if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") },
             database: to_integer(words[4])?,
-            timeout: Span::milliseconds(1).times(milliseconds.unwrap_or(DEFAULT_TIMEOUT)),
+            timeout: Span::milliseconds(1).times(milliseconds.unwrap_or(DEFAULT_TIMEOUT).min(TIMEOUT_MAX)),
             copies,
             replaces,
             credentials: credentials.iter().map(|word| word.to_vec()).collect(),

@@ -99,7 +99,8 @@ pub fn find(words: &[&[u8]]) -> Result<&'static Command, CommandError> {
         Ok(command) if command.accepts(words.len()) => Ok(command),
         Ok(command) => Err(CommandError::wrong_arity(command.name)),
         Err(NotFound::Command) => {
-            let (name, arguments) = (quote(words[0], QUOTED_BYTES_MAX), quote_all(&words[1..]));
+            let name = quote(words.first().copied().unwrap_or_default(), QUOTED_BYTES_MAX);
+            let arguments = quote_all(words.get(1..).unwrap_or_default());
             let text = format!("unknown command '{name}', with args beginning with: {arguments}");
             Err(CommandError::new(&text))
         }
@@ -153,7 +154,9 @@ pub fn find_named(words: &[&[u8]]) -> Option<&'static Command> {
 
 /// Like [`find`], but accepts any number of arguments.
 pub(super) fn find_any_arity(words: &[&[u8]]) -> Result<&'static Command, NotFound> {
-    let command = find_row(words[0], None)
+    let command = words
+        .first()
+        .and_then(|name| find_row(name, None))
         .filter(|command| !command.is_subcommand() && !command.flags.has(Flags::INTERNAL));
     let command = command.ok_or(NotFound::Command)?;
     match words.get(1) {

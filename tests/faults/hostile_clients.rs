@@ -357,3 +357,19 @@ fn garbage_on_the_peer_port_does_not_keep_peers_from_connecting() {
     assert_eq!(nodes.leader(), leader, "the leader is the same");
     drop(strangers);
 }
+
+#[test]
+fn the_slow_log_describes_batches_that_begin_with_too_few_arguments() {
+    let nodes = Nodes::new("slow-log-arity", 1).started();
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]), Reply::ok());
+    for row in &quorate::commands::COMMANDS {
+        let mut words: Vec<&str> = row.name.split('|').collect();
+        while !row.accepts(words.len()) {
+            client.send(&[command(&words), command(&["SET", "a", "1"])].concat()).expect("the node runs");
+            assert!(client.read_reply().expect("the node runs").is_error("ERR "), "{words:?}");
+            assert_eq!(client.read_reply().expect("the node runs"), Reply::ok(), "{words:?}");
+            words.push("x");
+        }
+    }
+}

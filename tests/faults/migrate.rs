@@ -102,3 +102,25 @@ fn no_key_is_lost_if_it_changes_or_the_target_fails() {
     assert!(run(&mut client, &silent).is_error("IOERR"));
     assert_eq!(run(&mut client, "GET a"), Reply::bulk("1"));
 }
+
+#[test]
+fn targets_that_do_not_answer_delay_no_other_client_and_no_shutdown() {
+    let mut nodes = cluster("migrate-silent");
+    let ((listener, port), value) = (listener(), "v".repeat(1_000_000));
+    let mut other = nodes.client(1);
+    assert_eq!(other.run(&["SET", "large", &value]), Reply::ok());
+    // Each of them needs a permit for a large reply, and there are fewer permits.
+    let migrate = |_| {
+        let mut client = nodes.client(1);
+        client
+            .send(&command(&["MIGRATE", "127.0.0.1", &port, "large", "0", "600000"]))
+            .expect("the node runs");
+        (client, listener.accept().expect("the node connects"))
+    };
+    let waiting: Vec<_> = (0..20).map(migrate).collect();
+    assert_eq!(other.run(&["GET", "large"]), Reply::bulk(&value));
+    nodes.signal(1, "TERM");
+    for (mut client, _target) in waiting {
+        assert!(client.read_reply().expect("the node replies before it ends").is_error("UNCERTAIN"));
+    }
+}

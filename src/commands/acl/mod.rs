@@ -233,8 +233,10 @@ fn dry_run(store: &Store, args: &Arguments<'_>) -> Outcome {
     let user = std::str::from_utf8(args[0]).ok().and_then(|name| users.get(name));
     let user = user.ok_or_else(|| CommandError::new(&format!("User '{}' not found", shown(args[0]))))?;
     let words = &args[1..];
-    let not_found = |_| CommandError::new(&format!("Command '{}' not found", shown(words[0])));
-    let command = find_any_arity(words).map_err(not_found)?;
+    let not_found = || CommandError::new(&format!("Command '{}' not found", shown(words[0])));
+    // Build 06f8c339 knows the commands of cluster version 5 in every cluster.
+    let is_active = |command: &&Command| command.version() <= store.version().max(ClusterVersion::V5);
+    let command = find_any_arity(words).ok().filter(is_active).ok_or_else(not_found)?;
     if !command.accepts(words.len()) {
         return Err(CommandError::wrong_arity(command.name));
     }

@@ -108,6 +108,8 @@ struct CommandCalls {
     unsuccessful: UnsuccessfulCalls,
     /// Calls by scripts, which have no latency of their own.
     in_scripts: u64,
+    /// Rejected requests with a wrong number of arguments, which have no latency either.
+    wrong_arity: u64,
 }
 
 /// Maximum number of error codes that are counted.
@@ -290,9 +292,17 @@ impl Statistics {
         self.calls_of(command).in_scripts += count;
     }
 
-    /// How often scripts have called a command.
-    pub(crate) fn script_calls(&self, command: &Command) -> u64 {
-        self.calls.get(command.row).and_then(Option::as_ref).map_or(0, |calls| calls.in_scripts)
+    /// Records a request with a wrong number of arguments.
+    pub fn record_wrong_arity(&mut self, command: &'static Command) {
+        self.calls_of(command).wrong_arity += 1;
+    }
+
+    /// How often a command was executed for clients, and how often for scripts.
+    pub(crate) fn executions(&self, command: &Command) -> (u64, u64) {
+        self.calls.get(command.row).and_then(Option::as_ref).map_or((0, 0), |calls| {
+            let received = calls.latencies.count() + calls.wrong_arity;
+            (received.saturating_sub(calls.unsuccessful.rejected), calls.in_scripts)
+        })
     }
 
     fn calls_of(&mut self, command: &'static Command) -> &mut CommandCalls {
@@ -304,6 +314,7 @@ impl Statistics {
             latencies: Histogram::default(),
             unsuccessful: UnsuccessfulCalls::default(),
             in_scripts: 0,
+            wrong_arity: 0,
         })
     }
 

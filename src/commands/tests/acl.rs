@@ -294,8 +294,10 @@ fn a_user_can_be_restricted_to_some_databases() {
     const DENIED: &str = "-NOPERM No permissions to access database";
     let mut shell = Shell::new();
     shell.run_script(&[("acl setuser a db=1", "-ERR Error in ACL SETUSER modifier 'db=1': Syntax error")]);
+    shell.run_script(&[("acl dryrun default hotkeys get", "-ERR Command 'hotkeys' not found")]);
     shell.apply(&crate::new_version(quorate_store::ClusterVersion::V6));
     shell.run_script(&[
+        ("acl dryrun default hotkeys get", "OK"),
         ("acl setuser a db=1,", "-ERR Error in ACL SETUSER modifier 'db=1,': Syntax error"),
         ("acl setuser a on ~* +@all db=3,0,16", "OK"),
         ("acl setuser b on ~* +@all DB=1 (+get ~public db=0) (+set ~* resetdbs)", "OK"),
@@ -314,6 +316,7 @@ fn a_user_can_be_restricted_to_some_databases() {
         ("a", "move k 1", DENIED),
         ("a", "swapdb 0 1", DENIED),
         ("a", "flushall", DENIED),
+        ("a", "eval return(redis.acl_check_cmd('select',1)) 0", "nil"),
         ("b", "get public", "nil"),
         ("b", "get k", "-NOPERM No permissions to access a key"),
     ] {

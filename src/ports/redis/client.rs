@@ -204,11 +204,13 @@ impl Client {
         self.needs_input = false;
     }
 
-    /// Whether requests have to wait until the client has read more.
+    /// Whether requests have to wait until the client has read more, or the target of its MIGRATE has
+    /// replied.
     pub(super) fn is_stalled(&self) -> bool {
-        (self.buffers.unsent().len() >= self.share.memory_bytes || !self.pushes.is_empty())
-            && self.in_progress.is_none()
-            && !self.is_blocked
+        self.session.migration.as_ref().is_some_and(|migration| migration.is_exchanging())
+            || (self.buffers.unsent().len() >= self.share.memory_bytes || !self.pushes.is_empty())
+                && self.in_progress.is_none()
+                && !self.is_blocked
     }
 
     /// Whether it matters how long a stall lasts.
@@ -513,7 +515,8 @@ impl Client {
         let waits = self.state().is_subscriber()
             || self.state().is_monitor
             || self.is_blocked
-            || self.session.transfer.is_some();
+            || self.session.transfer.is_some()
+            || self.session.migration.is_some();
         self.in_progress.is_none() && !waits
     }
 

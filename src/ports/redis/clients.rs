@@ -611,7 +611,9 @@ impl Clients {
 
     /// Whether every reply was sent.
     pub(super) fn is_flushed(&self) -> bool {
-        self.connections.values().all(|client| client.buffers.unsent().is_empty())
+        self.connections
+            .values()
+            .all(|client| client.buffers.unsent().is_empty() && client.session.migration.is_none())
     }
 }
 

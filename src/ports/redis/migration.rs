@@ -145,7 +145,7 @@ impl Migration {
         let (values, rest) = match outcome {
             Outcome::Done(values) => (values, None),
             Outcome::Partial(values, rest) => (values, Some(*rest)),
-            Outcome::Failed(error) => return self.fail_request(&error),
+            Outcome::Failed(error) => return self.end_early(&error),
             Outcome::Blocked => unreachable!("these commands do not wait"),
         };
         let Step::Reading(read) = &mut self.step else {
@@ -164,8 +164,8 @@ impl Migration {
         }
     }
 
-    /// Ends with the error of a request to the cluster.
-    fn fail_request(&mut self, error: &str) -> Next {
+    /// Ends with an error of this node or its cluster.
+    pub(super) fn end_early(&self, error: &str) -> Next {
         let error = match self.has_found_key {
             true => format!("UNCERTAIN the target may have some keys, and these may remain here: {error}"),
             false => error.to_owned(),
@@ -178,7 +178,7 @@ impl Migration {
         let (keys, _) = read.as_chunks::<READS>();
         let is_first = !self.has_found_key;
         if keys.is_empty() {
-            return self.fail_request("ERR the leader has sent an invalid reply");
+            return self.end_early("ERR the leader has sent an invalid reply");
         }
         let mut restores = Vec::new();
         for (values, key) in keys.iter().zip(self.waiting.drain(..keys.len().min(self.waiting.len()))) {

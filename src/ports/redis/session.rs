@@ -189,7 +189,9 @@ impl Session {
             Err(_) if is_http(request.name()) => return Handled::Http,
             Err(error) => {
                 self.last_command = commands::find_named(&words);
-                self.last_command.into_iter().for_each(|command| self.counts.add(command));
+                self.last_command
+                    .into_iter()
+                    .for_each(|it| node.statistics.borrow_mut().record_wrong_arity(it));
                 self.reject(&error, output);
                 return Handled::Done;
             }
@@ -228,7 +230,8 @@ impl Session {
             _ if self.transaction.is_some() && command.flags.has(Flags::NO_MULTI) => {
                 self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
             }
-            Run::Subscription(_) if self.transaction.is_some() && self.has_one_reply(command, words) => {
+            // Unlike the other modes, ON cannot remove a part of the reply to EXEC.
+            Run::Subscription(_) if self.transaction.is_some() && self.keeps_replies_on(command, words) => {
                 self.queue_request(request, LOCAL_REPLY_BYTES, output);
             }
             Run::Subscription(run) => return self.subscribe(run, words, node, output),

@@ -331,7 +331,8 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         let words = Words::new(words.iter().map(|word| &**word));
         let command = find_active(self.access.store(), &words);
         let command = command.map_err(|_| Error::new("Invalid command passed to redis.acl_check_cmd()"))?;
-        if !command.uses_store() {
+        let is_checked = command.name == "select" && self.access.store().version() >= ClusterVersion::V6;
+        if !command.uses_store() && !is_checked {
             return Ok(true);
         }
         let invocation =

@@ -56,7 +56,11 @@ impl Clients {
         }
         for (id, mut target) in std::mem::take(&mut self.targets) {
             let migration = self.migration_of(target.client).filter(|migration| migration.is_exchanging());
-            match migration.map(|migration| target.advance(now.monotonic, migration)) {
+            let advance = |migration: &mut Migration| match cluster.is_shutting_down() {
+                true => migration.end_early("this node shuts down"),
+                false => target.advance(now.monotonic, migration),
+            };
+            match migration.map(advance) {
                 Some(Next::Exchange) if target.is_open => cluster.sockets().1.push(id),
                 Some(Next::Exchange) | None => {}
                 Some(next) => self.continue_migration(now, target.client, next),

@@ -74,13 +74,11 @@ impl Session {
         !self.queue.is_empty() || self.clients_request.is_some()
     }
 
-    /// Whether a command that changes what the connection receives has exactly one reply, and can therefore
-    /// be part of a transaction: CLIENT REPLY ON while replies are on, or the end of one subscription.
-    pub(super) fn has_one_reply(&self, command: &Command, words: &[&[u8]]) -> bool {
-        match command.name {
-            "client|reply" => words[2].eq_ignore_ascii_case(b"on") && self.state.reply_mode == ReplyMode::On,
-            name => name.ends_with("unsubscribe") && words.len() == 2,
-        }
+    /// Whether the command is CLIENT REPLY ON, and replies are already on.
+    pub(super) fn keeps_replies_on(&self, command: &Command, words: &[&[u8]]) -> bool {
+        command.name == "client|reply"
+            && words[2].eq_ignore_ascii_case(b"on")
+            && self.state.reply_mode == ReplyMode::On
     }
 
     /// Remembers the keys of a command, if HOTKEYS counts it.

@@ -238,7 +238,7 @@ impl Session {
             Ok((_, Run::Local(_))) if is_too_long => {
                 self.encode(|writer| writer.error(LOCAL_REPLIES_TOO_LONG))
             }
-            Ok((_, Run::Local(run) | Run::Subscription(run))) => self.call(run, &words, node),
+            Ok((_, Run::Local(run))) => self.call(run, &words, node),
             Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
             Ok((_, Run::Special(Special::Select))) => {
                 self.encode(|writer| write_selected(writer, commands::to_database(words[1])))
@@ -250,6 +250,7 @@ impl Session {
                 Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
             },
             // EXPECT: the reply is only sent if the transaction was executed, so the revision was right.
+            // CLIENT REPLY ON: it is only queued if replies are on.
             // UNWATCH: EXEC has already removed the watched keys.
             _ => b"+OK\r\n".to_vec(),
         }

@@ -36,6 +36,8 @@ mod connections;
 mod files;
 #[path = "redis_difference/notifications.rs"]
 mod notifications;
+#[path = "redis_difference/order.rs"]
+mod order;
 #[path = "redis_difference/scripts.rs"]
 mod scripts;
 #[path = "redis_difference/servers.rs"]

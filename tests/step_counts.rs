@@ -2,7 +2,7 @@
 //!
 //! Step counts decide whether a script takes effect. So they must be equal on all processors, and in all
 //! builds that support a version. Each file in `tests/step_counts` is the log of one store. A line has a
-//! command, `-->`, the steps, the memory of all keys, and the reply:
+//! command, `-->`, the steps, the counted size of all keys, and the reply:
 //!
 //! | command | what is executed |
 //! |---|---|
@@ -60,7 +60,7 @@ fn run(store: &mut Store, time: u64, line: &str) -> String {
         reply = format!("{}... {:016x}", &reply[..SHOWN_BYTES_MAX], xxh3_64(reply.as_bytes()));
     }
     let steps = store.interpreter().steps() - steps_before;
-    format!("{command} --> {steps} {} {reply}", store.databases().memory())
+    format!("{command} --> {steps} {} {reply}", store.databases().counted_bytes())
 }
 
 /// A reply in ASCII.

@@ -4,7 +4,8 @@
 //!   called. A node can be idle after FLUSHALL, so a thread calls it regularly.
 //! * **Huge pages.** The store is read at random, and with pages of 4 KiB most lookups miss the TLB. So the
 //!   allocator requests pages of 2 MiB, and only returns whole ones. With little data they would be mostly
-//!   empty, so the process uses them only while the store is large.
+//!   empty, so the process uses them only while the store is large. Buffers for writes leave gaps in them. So
+//!   when writes pause, the allocator returns the gaps, too; full huge pages remain.
 
 use std::ffi::c_long;
 use std::os::unix::process::CommandExt;
@@ -15,6 +16,7 @@ use std::{env, io, thread};
 
 use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_purge_delay};
 use quorate_base::time::{Instant, Span};
+use quorate_store::ClusterTime;
 
 /// How often the allocator is asked to return memory.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -27,6 +29,12 @@ pub(super) const IDLE_AFTER: Span = Span::milliseconds(5_000);
 
 /// With more data than this, in bytes, the process uses huge pages.
 const HUGE_PAGES_FROM_BYTES: usize = 2 << 20;
+
+/// After this time without a write, the process gets no new huge pages, and returns the gaps in them.
+const QUIET_AFTER: Span = Span::milliseconds(3_000);
+
+/// With more data than this, in bytes, the thread of the node would need long to return its own memory.
+const COLLECTED_BYTES_MAX: usize = 256 << 20;
 
 /// The allocator returns memory that was unused for four times as long, in milliseconds.
 const PURGE_DELAY_MS: c_long = 500;
@@ -69,6 +77,11 @@ pub struct Pages {
     /// Whether the process may use huge pages. An administrator can forbid them.
     may_be_huge: bool,
     is_store_large: bool,
+    /// Whether the store is large, and was written recently.
+    wants_huge: bool,
+    /// The clock of the store, which every write advances, and when writes count as paused if it stays.
+    written: ClusterTime,
+    quiet_at: Instant,
     /// When the thread of the node returns its own unused memory next.
     next_collection: Instant,
 }
@@ -84,7 +97,7 @@ impl Pages {
         mimalloc::option_set(mi_option_purge_delay, PURGE_DELAY_MS);
         let may_be_huge = has_huge_pages() || env::var_os(IS_RESTARTED).is_some();
         let mut pages = Pages { is_managed: true, may_be_huge, ..Pages::unmanaged() };
-        pages.choose_size(data_bytes);
+        pages.choose_size(data_bytes > HUGE_PAGES_FROM_BYTES);
         quorate_runtime::spawn("memory", || -> io::Result<()> {
             loop {
                 thread::sleep(INTERVAL);
@@ -96,16 +109,33 @@ impl Pages {
 
     /// Leaves the allocator and the page size as they are.
     pub(super) fn unmanaged() -> Pages {
-        Pages { is_managed: false, may_be_huge: false, is_store_large: true, next_collection: Instant(0) }
+        Pages {
+            is_managed: false,
+            may_be_huge: false,
+            is_store_large: true,
+            wants_huge: true,
+            written: ClusterTime(0),
+            quiet_at: Instant(0),
+            next_collection: Instant(0),
+        }
     }
 
     /// Chooses the page size for the store, and regularly returns the node thread's unused memory while the
-    /// store is small. To be called after each turn, with the size of the keys and values, in bytes.
-    pub(super) fn adapt(&mut self, now: Instant, data_bytes: usize) {
+    /// store is small. To be called after each turn, with the size of the keys and values, in bytes, and the
+    /// clock of the store.
+    pub(super) fn adapt(&mut self, now: Instant, data_bytes: usize, clock: ClusterTime) {
         if !self.is_managed {
             return;
         }
-        self.choose_size(data_bytes);
+        if std::mem::replace(&mut self.written, clock) != clock {
+            self.quiet_at = now + QUIET_AFTER;
+        }
+        self.is_store_large = data_bytes > HUGE_PAGES_FROM_BYTES;
+        let wanted_huge = self.wants_huge;
+        self.choose_size(self.is_store_large && now < self.quiet_at);
+        if wanted_huge && !self.wants_huge && data_bytes <= COLLECTED_BYTES_MAX {
+            return_own_memory();
+        }
         // Each thread keeps some memory that only it can return. With a large store, that would take long.
         if !self.is_store_large && self.next_collection <= now {
             self.next_collection = now + OWN_INTERVAL;
@@ -116,14 +146,17 @@ impl Pages {
     /// When [`Pages::adapt`] must be called next, even if the node is idle. Without followers, an idle node
     /// has no other turns, and would keep what it has freed last.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        (!self.is_store_large).then_some(self.next_collection)
+        if self.is_store_large {
+            (self.is_managed && self.wants_huge).then_some(self.quiet_at)
+        } else {
+            Some(self.next_collection)
+        }
     }
 
-    /// Chooses the size of new pages for a store with this much data, in bytes.
-    fn choose_size(&mut self, data_bytes: usize) {
-        let is_large = data_bytes > HUGE_PAGES_FROM_BYTES;
-        if std::mem::replace(&mut self.is_store_large, is_large) != is_large {
-            let are_huge = self.may_be_huge && allow_huge_pages(is_large) && is_large;
+    /// Chooses the size of new pages and of those that are returned.
+    fn choose_size(&mut self, wants_huge: bool) {
+        if std::mem::replace(&mut self.wants_huge, wants_huge) != wants_huge {
+            let are_huge = self.may_be_huge && allow_huge_pages(wants_huge) && wants_huge;
             let purge_kib = if are_huge { HUGE_PURGE_KIB } else { SMALL_PURGE_KIB };
             mimalloc::option_set(mi_option_arena_purge_min_size, purge_kib);
         }
@@ -157,14 +190,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_asks_for_a_turn_after_its_store_has_become_small() {
+    fn a_node_asks_for_a_turn_when_writes_pause_and_after_its_store_has_become_small() {
         let mut pages = Pages { is_managed: true, ..Pages::unmanaged() };
-        pages.adapt(Instant(1), HUGE_PAGES_FROM_BYTES + 1);
+        pages.adapt(Instant(1), HUGE_PAGES_FROM_BYTES + 1, ClusterTime(1));
+        let quiet_at = Instant(1) + QUIET_AFTER;
+        assert_eq!(pages.deadline(), Some(quiet_at));
+        pages.adapt(quiet_at, HUGE_PAGES_FROM_BYTES + 1, ClusterTime(1));
         assert_eq!(pages.deadline(), None);
-        pages.adapt(Instant(2), 0);
-        let deadline = Instant(2) + OWN_INTERVAL;
+        pages.adapt(quiet_at, 0, ClusterTime(2));
+        let deadline = quiet_at + OWN_INTERVAL;
         assert_eq!(pages.deadline(), Some(deadline));
-        pages.adapt(deadline, 0);
+        pages.adapt(deadline, 0, ClusterTime(2));
         assert_eq!(pages.deadline(), Some(deadline + OWN_INTERVAL), "a past deadline would be a busy loop");
     }
 }

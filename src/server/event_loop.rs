@@ -204,7 +204,8 @@ impl EventLoop {
         self.continue_handshakes(now);
         turn::run(self, now)?;
         self.note_readiness();
-        self.pages.adapt(now.monotonic, self.node.group.replica.store().databases().memory());
+        let databases = self.node.group.replica.store().databases();
+        self.pages.adapt(now.monotonic, databases.memory(), databases.clock());
         // Writes the Raft log, if that is this thread's task.
         let reports = self.log.work()?;
         self.state.has_log_reports = !reports.is_empty();

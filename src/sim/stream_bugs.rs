@@ -109,7 +109,7 @@ fn alter(bug: Bug, invocation: &Invocation<'_>) -> Option<Batch> {
 /// Changes all streams of a store.
 pub(super) fn change_streams(store: &mut Store, change: impl Fn(&mut Stream)) {
     store.databases_mut().change(Database::default(), |space| {
-        let keys: Vec<Key> = space.walk(std::ops::Bound::Unbounded).map(|(key, _)| key.clone()).collect();
+        let keys: Vec<Key> = space.walk(std::ops::Bound::Unbounded).map(|(key, _)| key.to_key()).collect();
         for key in keys {
             if space.collection::<Stream>(&key).is_ok() {
                 space.change(&key, &change).expect("the type was checked");

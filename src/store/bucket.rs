@@ -1,49 +1,43 @@
-//! A bucket of the hash table: a few entries whose hashes start with the same bits, in order.
+//! A bucket of the hash table: the slots of a few keys whose hashes start with the same bits, in order.
 //!
-//! The hashes are in one 64-byte cache line. The number of smaller hashes gives the position of the entry.
-//! This search has no unpredictable branches, so lookups in several buckets can wait for memory at the same
-//! time.
+//! The hashes are in one 64-byte cache line, and the slots in the next one. The number of smaller hashes
+//! gives the position of the slot. This search has no unpredictable branches, so lookups in several buckets
+//! can wait for memory at the same time.
 //!
-//! A bucket is a sorted list of up to nine entries. If there are more, because their hashes are too similar
-//! for a split, it becomes a tree.
+//! If a bucket has too many keys for that, because their hashes are too similar for a split, it uses a tree.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::entry::Entry;
-use super::key::Key;
+use super::key::{Key, KeyRef};
+use super::slots::{Slot, Slots};
 
-/// Maximum number of entries in a list. Their hashes and the other fields of a bucket fill a cache line of 64
-/// bytes.
-const KEYS_MAX: usize = 9;
+/// Maximum number of keys without a tree. They fill the two cache lines.
+const KEYS_MAX: usize = 14;
 
 /// Siblings are the two halves of a bucket that was split. They are merged if each has at most this many
-/// entries. The result is only half full, so it is not split again soon.
-const SMALL: usize = 2;
+/// keys. The result is less than half full, so it is not split again soon.
+const SMALL: usize = 3;
 
 /// The hash of unused positions. It is the highest value, so they are last.
 const UNUSED: u32 = u32::MAX;
 
-/// Entries sorted by key.
+/// Slots sorted by key.
 #[derive(Clone, Debug)]
-#[repr(align(64))]
+#[repr(C, align(128))]
 pub(super) struct Bucket {
     /// The middle of the range of hashes that belong to this bucket. The length of the range is a power of
     /// two: twice the lowest bit that is set here.
     middle: u32,
-    /// The hashes of the entries in a list, sorted. Not used for a tree.
+    /// The number of positions that are used in `hashes` and `slots`. 0 if there is a tree.
+    used: u8,
     hashes: [u32; KEYS_MAX],
-    entries: Entries,
+    slots: [Slot; KEYS_MAX],
+    #[expect(clippy::box_collection, reason = "the cache line has no room for a tree")]
+    tree: Option<Box<BTreeMap<Key, Slot>>>,
 }
 
-const _: () = assert!(size_of::<Bucket>() == 64, "one cache line");
-
-#[derive(Clone, Debug)]
-enum Entries {
-    List(Vec<(Key, Entry)>),
-    #[expect(clippy::box_collection, reason = "a tree is larger than a list, and the cache line is full")]
-    Tree(Box<BTreeMap<Key, Entry>>),
-}
+const _: () = assert!(size_of::<Bucket>() == 128, "two cache lines");
 
 /// An empty bucket for all hashes.
 impl Default for Bucket {
@@ -55,7 +49,7 @@ impl Default for Bucket {
 impl Bucket {
     /// An empty bucket for the range of hashes with this middle.
     fn new(middle: u32) -> Bucket {
-        Bucket { middle, hashes: [UNUSED; KEYS_MAX], entries: Entries::List(Vec::new()) }
+        Bucket { middle, used: 0, hashes: [UNUSED; KEYS_MAX], slots: [Slot::default(); KEYS_MAX], tree: None }
     }
 
     /// The number of leading bits that all hashes in this bucket share.
@@ -80,13 +74,10 @@ impl Bucket {
     }
 
     pub(super) fn len(&self) -> usize {
-        match &self.entries {
-            Entries::List(list) => list.len(),
-            Entries::Tree(tree) => tree.len(),
-        }
+        self.tree.as_ref().map_or(self.used.into(), |tree| tree.len())
     }
 
-    /// Whether the bucket must be split before another entry is added.
+    /// Whether the bucket must be split before another key is added.
     pub(super) fn is_full(&self) -> bool {
         self.len() >= KEYS_MAX
     }
@@ -96,188 +87,165 @@ impl Bucket {
         self.len() <= SMALL
     }
 
-    /// Whether the bucket has too many entries for a list, and should be split if possible.
+    /// Whether the bucket needs a tree, and should be split if possible.
     pub(super) fn is_too_large(&self) -> bool {
         self.len() > KEYS_MAX
     }
 
-    /// The number of entries with a lower hash.
+    /// The number of keys with a lower hash.
+    #[inline]
     fn count_below(&self, hash: u32) -> usize {
-        // The compiler would not unroll a loop. Without one, more lookups wait for memory at the same time.
-        let below = |at: usize| usize::from(self.hashes[at] < hash);
-        const { assert!(KEYS_MAX == 9) };
-        below(0) + below(1) + below(2) + below(3) + below(4) + below(5) + below(6) + below(7) + below(8)
+        self.hashes.iter().map(|other| u32::from(*other < hash)).sum::<u32>() as usize
     }
 
-    /// Reads the memory that `get` would read for a key with this hash, to load it into the CPU caches.
-    /// Returns a value that depends on it, so that the compiler cannot remove the reads. Does nothing for a
-    /// tree, because trees are rare.
-    pub(super) fn prefetch(&self, hash: u32) -> u64 {
-        match &self.entries {
-            Entries::List(list) => list.get(self.count_below(hash)).map_or(0, |(other, entry)| {
-                u64::from(other.hash()) ^ entry.revision().0 ^ entry.expires_at().map_or(0, |at| at.0)
-            }),
-            Entries::Tree(_) => 0,
-        }
+    /// Reads both cache lines. Returns a value that depends on them, so that the compiler cannot remove the
+    /// reads.
+    #[inline]
+    pub(super) fn prefetch(&self) -> u32 {
+        self.middle ^ u32::from(self.tree.is_some())
     }
 
-    /// Like `prefetch`, for all entries.
-    pub(super) fn prefetch_all(&self) -> u64 {
-        match &self.entries {
-            Entries::List(list) => list.iter().fold(0, |sum, (_, entry)| sum ^ entry.revision().0),
-            Entries::Tree(_) => 0,
-        }
+    /// The slots that are not in a tree.
+    pub(super) fn listed_slots(&self) -> &[Slot] {
+        &self.slots[..self.used.into()]
     }
 
-    pub(super) fn get(&self, key: &Key) -> Option<&Entry> {
-        match &self.entries {
-            Entries::List(list) => find(list, self.count_below(key.hash()), key).ok().map(|at| &list[at].1),
-            Entries::Tree(tree) => tree.get(key),
-        }
+    /// The slot that [`Bucket::get`] would read first for a key with this hash. `None` for a tree, because
+    /// trees are rare.
+    #[inline]
+    pub(super) fn likely_slot(&self, hash: u32) -> Option<Slot> {
+        let at = self.count_below(hash);
+        self.listed_slots().get(at).copied().filter(|_| self.hashes[at] == hash)
     }
 
-    pub(super) fn get_mut(&mut self, key: &Key) -> Option<&mut Entry> {
-        let below = self.count_below(key.hash());
-        match &mut self.entries {
-            Entries::List(list) => find(list, below, key).ok().map(|at| &mut list[at].1),
-            Entries::Tree(tree) => tree.get_mut(key),
-        }
-    }
-
-    /// Adds an entry whose key does not exist.
-    pub(super) fn insert(&mut self, key: Key, entry: Entry) {
-        if self.is_full() {
-            self.convert_to_tree();
-        }
-        let below = self.count_below(key.hash());
-        match &mut self.entries {
-            Entries::List(list) => {
-                let at = find(list, below, &key).expect_err("the key does not exist");
-                if list.len() == list.capacity() {
-                    // A larger step would save 5 % of the CPU time of adding keys, but small keys would need
-                    // 11 % more memory.
-                    list.reserve_exact(1);
-                }
-                self.hashes.copy_within(at..KEYS_MAX - 1, at + 1);
-                self.hashes[at] = key.hash();
-                list.insert(at, (key, entry));
+    /// The position of a key that is not in a tree, or as an error the position at which it can be inserted.
+    #[inline]
+    fn position(&self, key: KeyRef<'_>, slots: &Slots) -> Result<usize, usize> {
+        let mut at = self.count_below(key.hash());
+        while at < self.used.into() && self.hashes[at] == key.hash() {
+            match slots.get(self.slots[at]).0.cmp(key.as_bytes()) {
+                std::cmp::Ordering::Less => at += 1,
+                std::cmp::Ordering::Equal => return Ok(at),
+                std::cmp::Ordering::Greater => break,
             }
-            Entries::Tree(tree) => drop(tree.insert(key, entry)),
+        }
+        Err(at)
+    }
+
+    #[inline]
+    pub(super) fn get(&self, key: &Key, slots: &Slots) -> Option<Slot> {
+        match &self.tree {
+            None => self.position(key.view(), slots).ok().map(|at| self.slots[at]),
+            Some(tree) => tree.get(key).copied(),
         }
     }
 
-    pub(super) fn remove(&mut self, key: &Key) -> Option<(Key, Entry)> {
-        let below = self.count_below(key.hash());
-        match &mut self.entries {
-            Entries::List(list) => {
-                let at = find(list, below, key).ok()?;
-                self.hashes.copy_within(at + 1.., at);
-                self.hashes[KEYS_MAX - 1] = UNUSED;
-                let removed = list.remove(at);
-                if list.is_empty() {
-                    *list = Vec::new();
-                }
-                Some(removed)
-            }
-            Entries::Tree(tree) => tree.remove_entry(key),
+    /// Whether several keys have this hash.
+    pub(super) fn is_shared(&self, hash: u32) -> bool {
+        let second = match &self.tree {
+            None => self.hashes[..self.used.into()].get(self.count_below(hash) + 1).copied(),
+            Some(tree) => tree.range(Key::first_of(hash)..).nth(1).map(|(key, _)| key.hash()),
+        };
+        second == Some(hash)
+    }
+
+    /// Records that the entry of a key has moved from one slot to another.
+    pub(super) fn relocate(&mut self, key: KeyRef<'_>, from: Slot, to: Slot) {
+        let slot = match &mut self.tree {
+            None => self.slots[..self.used.into()].iter_mut().find(|slot| **slot == from),
+            Some(tree) => tree.get_mut(&key.to_key()),
+        };
+        *slot.expect("the key is in this bucket") = to;
+    }
+
+    /// Adds a key that does not exist.
+    pub(super) fn insert(&mut self, key: KeyRef<'_>, slot: Slot, slots: &Slots) {
+        if self.tree.is_none() && self.is_full() {
+            let keys = self
+                .range(Bound::Unbounded, slots)
+                .map(|(hash, slot)| (KeyRef::new(hash, slots.get(slot).0).to_key(), slot));
+            *self = Bucket { tree: Some(Box::new(keys.collect())), ..Bucket::new(self.middle) };
         }
+        if let Some(tree) = &mut self.tree {
+            tree.insert(key.to_key(), slot);
+            return;
+        }
+        let at = self.position(key, slots).expect_err("the key does not exist");
+        self.hashes.copy_within(at..KEYS_MAX - 1, at + 1);
+        self.slots.copy_within(at..KEYS_MAX - 1, at + 1);
+        (self.hashes[at], self.slots[at], self.used) = (key.hash(), slot, self.used + 1);
     }
 
-    /// Drops all entries. The bucket keeps its range of hashes.
-    pub(super) fn clear(&mut self) {
-        *self = Bucket::new(self.middle);
+    /// Removes a key, which has this slot.
+    pub(super) fn remove(&mut self, key: &Key, slot: Slot) {
+        if let Some(tree) = &mut self.tree {
+            tree.remove(key);
+            return;
+        }
+        let at =
+            self.listed_slots().iter().position(|other| *other == slot).expect("the key is in this bucket");
+        self.hashes.copy_within(at + 1.., at);
+        self.slots.copy_within(at + 1.., at);
+        (self.hashes[KEYS_MAX - 1], self.used) = (UNUSED, self.used - 1);
     }
 
-    /// Iterates over the entries from a key on.
+    /// Iterates over the hashes and slots from a key on.
     pub(super) fn range<'a>(
         &'a self,
         from: Bound<&Key>,
-    ) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
-        let (list, tree) = match &self.entries {
-            Entries::List(list) => (&list[list.partition_point(|(key, _)| is_before(key, from))..], None),
-            Entries::Tree(tree) => (&[][..], Some(tree.range((from, Bound::Unbounded)))),
+        slots: &Slots,
+    ) -> impl Iterator<Item = (u32, Slot)> + use<'a> {
+        let start = match from {
+            Bound::Unbounded => 0,
+            Bound::Included(key) => self.position(key.view(), slots).unwrap_or_else(|at| at),
+            Bound::Excluded(key) => self.position(key.view(), slots).map_or_else(|at| at, |at| at + 1),
         };
-        list.iter().map(|(key, entry)| (key, entry)).chain(tree.into_iter().flatten())
+        let tree = self.tree.as_ref().map(|tree| tree.range((from, Bound::Unbounded)));
+        let listed = (start..self.used.into()).map(|at| (self.hashes[at], self.slots[at]));
+        listed.chain(tree.into_iter().flatten().map(|(key, slot)| (key.hash(), *slot)))
     }
 
-    /// Moves the upper half of the range, with its entries, to a new bucket.
+    /// Moves the upper half of the range, with its keys, to a new bucket.
     pub(super) fn split_off(&mut self) -> Bucket {
         let (boundary, quarter) = (self.middle, self.half() / 2);
-        let (lower, upper) = match &mut self.entries {
-            Entries::List(list) => {
-                let upper = list.split_off(list.partition_point(|(key, _)| key.hash() < boundary));
-                // Half of all buckets are created like this, so do not keep the capacity of a full one.
-                list.shrink_to_fit();
-                (Entries::List(std::mem::take(list)), Entries::List(upper))
-            }
-            Entries::Tree(tree) => {
-                let upper = tree.split_off(&Key::first_of(boundary));
-                (Entries::of(std::mem::take(tree)), Entries::of(upper))
-            }
-        };
-        *self = Bucket::with_entries(boundary - quarter, lower);
-        Bucket::with_entries(boundary + quarter, upper)
-    }
-
-    /// Adds the range and the entries of the sibling.
-    pub(super) fn merge(&mut self, sibling: Bucket) {
-        self.middle = self.middle.midpoint(sibling.middle);
-        match sibling.entries {
-            Entries::List(list) => list.into_iter().for_each(|(key, entry)| self.insert(key, entry)),
-            Entries::Tree(tree) => tree.into_iter().for_each(|(key, entry)| self.insert(key, entry)),
-        }
-    }
-
-    /// A bucket with these entries, for the range of hashes with this middle.
-    fn with_entries(middle: u32, entries: Entries) -> Bucket {
-        let mut bucket = Bucket { entries, ..Bucket::new(middle) };
-        if let Entries::List(list) = &bucket.entries {
-            for (hash, (key, _)) in bucket.hashes.iter_mut().zip(list) {
-                *hash = key.hash();
+        let mut halves = [boundary - quarter, boundary + quarter].map(Bucket::new);
+        if let Some(mut lower) = self.tree.take() {
+            let upper = lower.split_off(&Key::first_of(boundary));
+            for (half, tree) in halves.iter_mut().zip([*lower, upper]) {
+                if tree.len() > KEYS_MAX {
+                    half.tree = Some(Box::new(tree));
+                } else {
+                    tree.iter().for_each(|(key, slot)| half.push(key.hash(), *slot));
+                }
             }
         }
-        bucket
+        for (hash, slot) in self.hashes.iter().zip(self.listed_slots()) {
+            halves[usize::from(*hash >= boundary)].push(*hash, *slot);
+        }
+        let [lower, upper] = halves;
+        *self = lower;
+        upper
     }
 
-    fn convert_to_tree(&mut self) {
-        if let Entries::List(list) = &mut self.entries {
-            let tree = std::mem::take(list).into_iter().collect();
-            self.entries = Entries::Tree(Box::new(tree));
-            self.hashes = [UNUSED; KEYS_MAX];
-        }
+    /// Adds a key after all others. There must be room for it without a tree.
+    fn push(&mut self, hash: u32, slot: Slot) {
+        let at = usize::from(self.used);
+        (self.hashes[at], self.slots[at], self.used) = (hash, slot, self.used + 1);
     }
-}
 
-impl Entries {
-    /// Uses a list if there are few entries.
-    fn of(tree: BTreeMap<Key, Entry>) -> Entries {
-        if tree.len() > KEYS_MAX {
-            Entries::Tree(Box::new(tree))
-        } else {
-            Entries::List(tree.into_iter().collect())
+    /// Adds the range and the keys of the sibling.
+    pub(super) fn merge(&mut self, mut sibling: Bucket, slots: &Slots) {
+        let middle = self.middle.midpoint(sibling.middle);
+        if sibling.middle < self.middle {
+            std::mem::swap(self, &mut sibling);
         }
-    }
-}
-
-/// Finds a key from position `from` on; all earlier keys are lower. Returns its position, or as an error the
-/// position at which it can be inserted.
-fn find(list: &[(Key, Entry)], from: usize, key: &Key) -> Result<usize, usize> {
-    for (at, (other, _)) in list.iter().enumerate().skip(from) {
-        if other == key {
-            return Ok(at);
+        self.middle = middle;
+        for (hash, slot) in sibling.range(Bound::Unbounded, slots) {
+            if self.tree.is_none() && !self.is_full() {
+                self.push(hash, slot);
+            } else {
+                self.insert(KeyRef::new(hash, slots.get(slot).0), slot, slots);
+            }
         }
-        if other > key {
-            return Err(at);
-        }
-    }
-    Err(list.len())
-}
-
-/// Whether a key precedes the range that starts at `from`.
-fn is_before(key: &Key, from: Bound<&Key>) -> bool {
-    match from {
-        Bound::Unbounded => false,
-        Bound::Included(first) => key < first,
-        Bound::Excluded(last) => key <= last,
     }
 }

@@ -42,7 +42,7 @@ enum Form {
 }
 
 /// Data up to this size is stored inline.
-const INLINE_BYTES_MAX: usize = 38;
+pub(super) const INLINE_BYTES_MAX: usize = 38;
 
 /// The size of the chunks that are hashed for the digest.
 const CHUNK_BYTES: usize = 4 << 10;
@@ -59,10 +59,9 @@ impl Bytes {
         Bytes(Form::Shared { bytes: bytes.into(), digest: 0 })
     }
 
-    /// The size of the data outside of this value, in bytes; 0 if it is stored inline. Unused capacity does
-    /// not count, because it can differ between nodes, and all nodes must calculate the same memory usage.
-    pub(super) fn heap_bytes(&self) -> usize {
-        if let Form::Inline { .. } = &self.0 { 0 } else { self.len() }
+    /// Whether clones share the data.
+    pub(super) fn is_shared(&self) -> bool {
+        matches!(self.0, Form::Shared { .. })
     }
 
     /// Whether the data has more than 1 MiB, so that its digest is the sum of the hashes of its chunks.

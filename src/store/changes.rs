@@ -5,7 +5,7 @@
 //! invalidation messages for clients that cache values. Like published messages, the changes are not part of
 //! the replicated state: a node records changes only while one of its clients needs them.
 
-use super::entry::Entry;
+use super::entry::EntryRef;
 use super::key::Key;
 use super::keyspace::Expiry;
 use super::types::{ClusterTime, Origin};
@@ -66,7 +66,13 @@ impl Changes {
 
     /// Records that a key gets a new value, with this expiry time. If the old entry has expired, but was not
     /// deleted yet, first records that the key has expired.
-    pub(super) fn add_written(&mut self, key: &Key, old: Option<&Entry>, clock: ClusterTime, expiry: Expiry) {
+    pub(super) fn add_written(
+        &mut self,
+        key: &Key,
+        old: Option<EntryRef<'_>>,
+        clock: ClusterTime,
+        expiry: Expiry,
+    ) {
         if self.are_recorded {
             let had_expired = old.is_some_and(|entry| entry.is_expired(clock));
             if had_expired {

@@ -273,6 +273,11 @@ impl Databases {
         self.spaces.iter().map(Keyspace::memory).sum()
     }
 
+    /// The size of all keys for the steps of scripts, in bytes. It is equal in all releases.
+    pub fn counted_bytes(&self) -> usize {
+        self.spaces.iter().map(Keyspace::counted_bytes).sum()
+    }
+
     /// Sets the active version of the cluster.
     pub(super) fn set_version(&mut self, version: ClusterVersion) {
         self.version = version;
@@ -386,10 +391,9 @@ impl Databases {
         digest.wrapping_add(self.settings.digest())
     }
 
-    /// Recalculates the digests of all databases, to check the snapshot of an earlier build. `digest_of`
-    /// returns the digest of an entry.
-    pub(super) fn sum_digests(&mut self, digest_of: fn(&Entry, &Key) -> u64) {
-        self.spaces.iter_mut().for_each(|space| space.sum_digests(digest_of));
+    /// Recalculates the digests of all databases, to check the snapshot of an earlier build.
+    pub(super) fn sum_digests(&mut self, as_old_build: bool) {
+        self.spaces.iter_mut().for_each(|space| space.sum_digests(as_old_build));
     }
 
     /// Starts a snapshot in blocks of about this size.
@@ -420,7 +424,7 @@ impl Databases {
 
     /// Adds an entry of a snapshot. Returns `None` if the snapshot is invalid: the revision is too high or
     /// the key already exists.
-    pub(super) fn restore(&mut self, database: Database, key: Key, entry: Entry) -> Option<()> {
+    pub(super) fn restore(&mut self, database: Database, key: &Key, entry: Entry) -> Option<()> {
         self.create_up_to(index_of(database));
         self.spaces[index_of(database)].restore(key, entry)
     }

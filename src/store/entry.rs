@@ -1,16 +1,18 @@
-//! The value and metadata of a key, in a compact form.
+//! The value and metadata of a key.
 //!
-//! Most strings are short and stored inline (see `bytes`). Most keys never expire, so only those that do need
-//! space for an expiry time: it is stored in a box together with the value.
+//! The table packs small entries into [records](super::record), and stores the others whole. An [`EntryRef`]
+//! reads both. An [`Entry`] is what is written, changed or removed.
 
-use quorate_base::portable::counted_size;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::bytes::Bytes;
-use super::key::Key;
-use super::object::{Collection, Object, WrongType};
+use super::key::{Key, KeyRef};
+use super::object::{Collection, Object, ObjectRef, WrongType};
+use super::record::{NewRecord, Record};
+use super::sizes::Sizes;
 use super::types::ClusterTime;
+use super::version::ClusterVersion;
 
 /// The number of a change. A key has the revision of its last change. WATCH remembers this revision, and EXEC
 /// compares it.
@@ -24,65 +26,81 @@ impl Revision {
 }
 
 /// A value with its expiry time, and the revision of its last change.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Entry {
-    content: Content,
+    value: Object,
+    /// 0 if the key does not expire.
+    expires_at: ClusterTime,
     revision: Revision,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Content {
-    Persistent(Object),
-    Expiring(Box<Expiring>),
+/// An [`Entry`] for reading.
+#[derive(Clone, Copy, Debug)]
+pub struct EntryRef<'a>(Form<'a>);
+
+#[derive(Clone, Copy, Debug)]
+enum Form<'a> {
+    Packed(Record<'a>),
+    Whole(&'a Entry),
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Expiring {
-    expires_at: ClusterTime,
-    value: Object,
-}
+/// The average memory for an entry besides its slot: its part of a bucket and of the directory. Release 0.3.0
+/// counts the entry, too.
+const TABLE_SIZES: Sizes = Sizes { counted: 80, real: 15 };
 
-/// The average memory that the table needs for a key besides the key and the entry: its part of a bucket and
-/// of the directory, and unused room.
-const TABLE_BYTES: usize = 32;
+/// The average memory for an expiry time in the index. Release 0.3.0 has a copy of the key in addition.
+const INDEX_SIZES: Sizes = Sizes { counted: 72, real: 25 };
 
-/// The average memory that the index of expiry times needs for a key that expires, besides the key itself.
-const INDEX_BYTES: usize = 24;
-
-// The sizes of these types without their allocations.
-const ENTRY_BYTES: usize = counted_size::<Entry>(48);
-const EXPIRING_BYTES: usize = counted_size::<Expiring>(48);
+/// The size of an entry that is stored whole, without its key and its allocations.
+const ENTRY_BYTES: usize = quorate_base::portable::counted_size::<Entry>(56);
 
 impl Entry {
     /// An entry for this key. The key is not stored: it is only needed for the digest of a string.
+    #[inline]
     pub(super) fn new(
         key: &Key,
-        mut value: Object,
+        value: Object,
         expires_at: Option<ClusterTime>,
         revision: Revision,
     ) -> Entry {
-        update_digest(key, &mut value, expires_at, revision);
-        let content = match expires_at {
-            Some(expires_at) => Content::Expiring(Box::new(Expiring { expires_at, value })),
-            None => Content::Persistent(value),
-        };
-        Entry { content, revision }
+        let mut entry = Entry { value, expires_at: expires_at.unwrap_or_default(), revision };
+        entry.update_digest(key.view());
+        entry
+    }
+
+    /// The entry, for reading.
+    #[inline]
+    pub fn view(&self) -> EntryRef<'_> {
+        EntryRef(Form::Whole(self))
     }
 
     /// The value.
     pub fn value(&self) -> &Object {
-        match &self.content {
-            Content::Persistent(value) => value,
-            Content::Expiring(expiring) => &expiring.value,
-        }
+        &self.value
     }
 
     /// The value, without copying it.
     pub fn into_value(self) -> Object {
-        match self.content {
-            Content::Persistent(value) => value,
-            Content::Expiring(expiring) => expiring.value,
+        self.value
+    }
+
+    /// The expiry time, if the key expires.
+    pub fn expires_at(&self) -> Option<ClusterTime> {
+        Some(self.expires_at).filter(|time| time.0 > 0)
+    }
+
+    /// The revision of the last change.
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// The record for this entry. `None` if it is stored whole.
+    #[inline]
+    pub(super) fn to_record<'a>(&'a self, key: &'a Key) -> Option<NewRecord<'a>> {
+        if matches!(&self.value, Object::String(bytes) if bytes.is_shared()) {
+            return None;
         }
+        NewRecord::new(key.as_bytes(), self.value.view(), self.expires_at(), self.revision)
     }
 
     /// Changes a collection in place. If it is different afterwards, it gets this revision.
@@ -91,18 +109,18 @@ impl Entry {
         revision: Revision,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<R, WrongType> {
-        let value = self.value_mut();
-        T::of(value).ok_or(WrongType)?;
-        let before = (value.len(), value.collection_digest());
-        let result = change(T::of_mut(value).expect("the type was checked"));
-        if before != (value.len(), value.collection_digest()) {
+        T::of(self.value.view()).ok_or(WrongType)?;
+        let state = |value: ObjectRef<'_>| (value.len(), value.collection_digest());
+        let before = state(self.value.view());
+        let result = change(T::of_mut(&mut self.value).expect("the type was checked"));
+        if before != state(self.value.view()) {
             self.revision = revision;
         }
         Ok(result)
     }
 
     /// Changes a string in place. It gets this revision even if it is the same afterwards. It may be
-    /// [unhashed](Entry::is_unhashed) then.
+    /// [unhashed](EntryRef::is_unhashed) then.
     ///
     /// # Panics
     ///
@@ -114,77 +132,120 @@ impl Entry {
         change: impl FnOnce(&mut Bytes) -> R,
     ) -> R {
         self.revision = revision;
-        let Object::String(bytes) = self.value_mut() else { panic!("the value is not a string") };
+        let Object::String(bytes) = &mut self.value else { panic!("the value is not a string") };
         let result = change(bytes);
         if !bytes.postpone_digest() {
-            self.update_digest(key);
+            self.update_digest(key.view());
         }
         result
     }
 
-    /// Whether this is a string that was not hashed after its last change. Then [`Entry::digest`] is 0.
-    pub(super) fn is_unhashed(&self) -> bool {
-        matches!(self.value(), Object::String(bytes) if bytes.is_digest_postponed())
-    }
-
-    /// The digest of a string that is not hashed; `None` for all other entries.
-    pub(super) fn missing_digest(&self, key: &Key) -> Option<u64> {
-        // These strings are hashed as a whole, like all strings in old builds.
-        self.is_unhashed().then(|| self.old_digest(key))
-    }
-
-    /// Hashes a string.
-    pub(super) fn update_digest(&mut self, key: &Key) {
+    /// Stores the digest of a new or changed string with its bytes, so that [`EntryRef::digest`] does not
+    /// read them.
+    #[inline]
+    pub(super) fn update_digest(&mut self, key: KeyRef<'_>) {
         let (expires_at, revision) = (self.expires_at(), self.revision);
-        update_digest(key, self.value_mut(), expires_at, revision);
-    }
-
-    /// This entry's digest in builds before release 0.2.0, which hash long strings differently. It is needed
-    /// to check their snapshots.
-    pub(super) fn old_digest(&self, key: &Key) -> u64 {
-        match self.value() {
-            Object::String(bytes) => {
-                xxh3_64_with_seed(bytes, digest_seed(key, self.expires_at(), self.revision))
-            }
-            _ => self.digest(key),
+        if let Object::String(bytes) = &mut self.value {
+            bytes.update_digest(|bytes| xxh3_64_with_seed(bytes, digest_seed(key, expires_at, revision)));
         }
     }
+}
 
-    fn value_mut(&mut self) -> &mut Object {
-        match &mut self.content {
-            Content::Persistent(value) => value,
-            Content::Expiring(expiring) => &mut expiring.value,
-        }
+impl<'a> From<Record<'a>> for EntryRef<'a> {
+    fn from(record: Record<'a>) -> EntryRef<'a> {
+        EntryRef(Form::Packed(record))
     }
+}
 
-    /// The memory that the entry and its key use, in bytes. It only depends on their content, so it is equal
-    /// on all nodes.
-    pub fn memory(&self, key: &Key) -> usize {
-        // The index of expiry times has a copy of the key.
-        let expiring =
-            if self.expires_at().is_some() { EXPIRING_BYTES + INDEX_BYTES + key.memory() } else { 0 };
-        key.memory() + ENTRY_BYTES + TABLE_BYTES + expiring + self.value().heap_bytes()
+impl<'a> EntryRef<'a> {
+    /// The value.
+    #[inline]
+    pub fn value(self) -> ObjectRef<'a> {
+        match self.0 {
+            Form::Packed(record) => record.value(),
+            Form::Whole(entry) => entry.value.view(),
+        }
     }
 
     /// The expiry time, if the key expires.
-    pub fn expires_at(&self) -> Option<ClusterTime> {
-        match &self.content {
-            Content::Persistent(_) => None,
-            Content::Expiring(expiring) => Some(expiring.expires_at),
-        }
-    }
-
-    /// When the next field expires, if the value is a hash with fields that expire.
-    pub fn next_field_expiry(&self) -> Option<ClusterTime> {
-        match self.value() {
-            Object::ExpiringHash(hash) => hash.next_expiry(),
-            _ => None,
+    #[inline]
+    pub fn expires_at(self) -> Option<ClusterTime> {
+        match self.0 {
+            Form::Packed(record) => record.expires_at(),
+            Form::Whole(entry) => entry.expires_at(),
         }
     }
 
     /// The revision of the last change.
-    pub fn revision(&self) -> Revision {
-        self.revision
+    #[inline]
+    pub fn revision(self) -> Revision {
+        match self.0 {
+            Form::Packed(record) => record.revision(),
+            Form::Whole(entry) => entry.revision,
+        }
+    }
+
+    /// Whether the key has expired. It may still exist in memory.
+    #[inline]
+    pub fn is_expired(self, clock: ClusterTime) -> bool {
+        self.expires_at().is_some_and(|expires_at| expires_at <= clock)
+    }
+
+    /// When the next field expires, if the value is a hash with fields that expire.
+    #[inline]
+    pub fn next_field_expiry(self) -> Option<ClusterTime> {
+        match self.0 {
+            Form::Whole(Entry { value: Object::ExpiringHash(hash), .. }) => hash.next_expiry(),
+            _ => None,
+        }
+    }
+
+    /// A copy of the entry of this key.
+    #[inline]
+    pub(super) fn to_entry(self, key: KeyRef<'_>) -> Entry {
+        let Form::Whole(entry) = self.0 else {
+            let expires_at = self.expires_at().unwrap_or_default();
+            let mut entry = Entry { value: self.value().to_object(), expires_at, revision: self.revision() };
+            entry.update_digest(key);
+            return entry;
+        };
+        entry.clone()
+    }
+
+    /// A copy of the value. It shares memory with the original where that is possible.
+    pub fn to_object(self) -> Object {
+        match self.0 {
+            Form::Packed(record) => record.value().to_object(),
+            Form::Whole(entry) => entry.value.clone(),
+        }
+    }
+
+    /// A string that is not in a record.
+    #[inline]
+    fn whole_string(self) -> Option<&'a Bytes> {
+        if let Form::Whole(Entry { value: Object::String(bytes), .. }) = self.0 { Some(bytes) } else { None }
+    }
+
+    /// Whether this is a string that was not hashed after its last change. Then [`EntryRef::digest`] is 0.
+    pub(super) fn is_unhashed(self) -> bool {
+        self.whole_string().is_some_and(Bytes::is_digest_postponed)
+    }
+
+    /// The digest of a string that is not hashed; `None` for all other entries.
+    pub(super) fn missing_digest(self, key: KeyRef<'_>) -> Option<u64> {
+        // These strings are hashed as a whole, like all strings in old builds.
+        self.is_unhashed().then(|| self.old_digest(key))
+    }
+
+    /// This entry's digest in builds before release 0.2.0, which hash long strings differently. It is needed
+    /// to check their snapshots.
+    pub(super) fn old_digest(self, key: KeyRef<'_>) -> u64 {
+        match self.value() {
+            ObjectRef::String(bytes) => {
+                xxh3_64_with_seed(bytes, digest_seed(key, self.expires_at(), self.revision()))
+            }
+            _ => self.digest(key),
+        }
     }
 
     /// This entry's part of the store's digest. Fast even if the value is large.
@@ -195,14 +256,13 @@ impl Entry {
     /// Strings up to the maximum length in version 3 of the cluster are hashed as a whole, because that
     /// version does so, and its snapshots contain the digest. Longer strings and collections have a digest of
     /// their own, which is updated with each change.
-    pub(super) fn digest(&self, key: &Key) -> u64 {
-        let value = self.value();
-        let seed = digest_seed(key, self.expires_at(), self.revision);
+    pub(super) fn digest(self, key: KeyRef<'_>) -> u64 {
+        let (value, seed) = (self.value(), digest_seed(key, self.expires_at(), self.revision()));
         let content = match value {
-            Object::String(bytes) => match bytes.digest() {
+            ObjectRef::String(bytes) => match self.whole_string().and_then(|it| Some((it, it.digest()?))) {
                 None => return xxh3_64_with_seed(bytes, seed),
-                Some(digest) if !bytes.is_hashed_in_chunks() => return digest,
-                Some(digest) => digest,
+                Some((string, digest)) if !string.is_hashed_in_chunks() => return digest,
+                Some((_, digest)) => digest,
             },
             _ => value.collection_digest(),
         };
@@ -210,21 +270,51 @@ impl Entry {
         xxh3_64_with_seed(parts.as_flattened(), seed)
     }
 
-    /// Whether the key has expired. It may still exist in memory.
-    pub fn is_expired(&self, clock: ClusterTime) -> bool {
-        self.expires_at().is_some_and(|expires_at| expires_at <= clock)
+    /// The sizes of the entry with its key.
+    pub(super) fn sizes(self, key: KeyRef<'_>) -> Sizes {
+        let (value, expires_at) = (self.value(), self.expires_at());
+        let mut sizes = value.sizes();
+        let record_size = match self.0 {
+            Form::Packed(Record(bytes)) => Some(bytes.len()),
+            Form::Whole(entry) => {
+                NewRecord::new(key.as_bytes(), value, expires_at, entry.revision).map(|it| it.size)
+            }
+        };
+        sizes.real = record_size.unwrap_or(key.memory() + ENTRY_BYTES + sizes.real);
+        sizes.counted += key.memory();
+        sizes += TABLE_SIZES;
+        if expires_at.is_some() {
+            sizes.counted += key.memory();
+            sizes += INDEX_SIZES;
+        }
+        sizes
+    }
+
+    /// About the memory that the entry and its key use, in bytes. It is equal on all nodes.
+    pub fn memory(self, key: &Key, version: ClusterVersion) -> usize {
+        self.sizes(key.view()).memory(version)
+    }
+
+    /// The size of the entry and its key for steps and limits, in bytes. It is equal in all releases.
+    pub fn counted_bytes(self, key: &Key) -> usize {
+        self.sizes(key.view()).counted
     }
 }
 
-/// Stores the digest of a new or changed string with its bytes, so that [`Entry::digest`] does not read them.
-fn update_digest(key: &Key, value: &mut Object, expires_at: Option<ClusterTime>, revision: Revision) {
-    if let Object::String(bytes) = value {
-        bytes.update_digest(|bytes| xxh3_64_with_seed(bytes, digest_seed(key, expires_at, revision)));
+/// Compares the content, however it is stored.
+impl PartialEq for EntryRef<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        let have_equal_values = || match (self.0, other.0) {
+            (Form::Whole(one), Form::Whole(other)) => one.value == other.value,
+            _ => self.to_object() == other.to_object(),
+        };
+        (self.expires_at(), self.revision()) == (other.expires_at(), other.revision()) && have_equal_values()
     }
 }
 
 /// The seed for hashing a value. It contains everything else that the digest of an entry depends on.
-fn digest_seed(key: &Key, expires_at: Option<ClusterTime>, revision: Revision) -> u64 {
+#[inline]
+fn digest_seed(key: KeyRef<'_>, expires_at: Option<ClusterTime>, revision: Revision) -> u64 {
     let expires_at = expires_at.map_or(0, |expires_at| expires_at.0);
     // The rotation and the multiplication spread the numbers over all bits. Otherwise different entries could
     // easily have the same sum.

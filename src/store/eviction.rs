@@ -15,7 +15,7 @@ use quorate_base::limits::{EVICTED_KEY_BYTES_MAX, EVICTED_PER_COMMAND_MAX};
 use quorate_base::prng::Prng;
 
 use super::databases::Databases;
-use super::key::Key;
+use super::key::{Key, KeyRef};
 use super::keyspace::Keyspace;
 use super::settings::EvictionPolicy;
 use super::types::Database;
@@ -77,7 +77,7 @@ impl Databases {
             .evictable()
             .flat_map(|database| {
                 let keys = self.get(database).expirations().take(EVICTED_PER_COMMAND_MAX);
-                keys.map(move |(expires_at, key)| (*expires_at, database, key))
+                keys.map(move |(expires_at, key)| (expires_at, database, key))
             })
             .collect();
         next.sort_unstable();
@@ -85,7 +85,7 @@ impl Databases {
             if selection.is_complete() {
                 return;
             }
-            selection.add(self, database, key);
+            selection.add(self, database, &key.to_key());
         }
     }
 
@@ -109,10 +109,11 @@ impl Databases {
                 neighbours.filter(|(_, entry)| !policy.is_volatile() || entry.expires_at().is_some());
             let expiring =
                 policy.is_volatile().then(|| space.expiring_from_random(&mut prng).take(4 * SAMPLES));
-            let neighbours = neighbours.map(|(key, _)| key).chain(expiring.into_iter().flatten());
-            let is_new = |key: &&Key| !selection.victims.contains(&(database, Key::clone(key)));
+            let neighbours =
+                neighbours.map(|(key, _)| key).chain(expiring.into_iter().flatten()).map(KeyRef::to_key);
+            let is_new = |key: &Key| !selection.victims.contains(&(database, key.clone()));
             let sample = neighbours.filter(is_new).take(samples);
-            if let Some(key) = sample.max_by_key(|key| dispensability(space, key, policy)).cloned() {
+            if let Some(key) = sample.max_by_key(|key| dispensability(space, key, policy)) {
                 selection.add(self, database, &key);
             }
         }
@@ -255,8 +256,8 @@ mod tests {
         databases.advance(ClusterTime(100_000));
         let is_read = |key: &Key| key.hash().is_multiple_of(5);
         let read = |space: &Keyspace| {
-            let keys = space.walk(Bound::Unbounded).map(|(key, _)| key);
-            keys.filter(|key| is_read(key)).for_each(|key| assert!(space.contains(key)));
+            let keys = space.walk(Bound::Unbounded).map(|(key, _)| key.to_key());
+            keys.filter(is_read).for_each(|key| assert!(space.contains(&key)));
         };
         Database::all().for_each(|database| read(databases.get(database)));
         let victims = databases.choose_victims(policy, 500 * VALUE_BYTES);

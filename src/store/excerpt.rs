@@ -7,10 +7,10 @@
 use std::mem;
 
 use super::bytes::Bytes;
-use super::entry::{Entry, Revision};
+use super::entry::{Entry, EntryRef, Revision};
 use super::key::Key;
 use super::keyspace::{Keyspace, Write};
-use super::object::Object;
+use super::object::{Object, ObjectRef};
 use super::types::WallOffset;
 use super::value::Value;
 use super::version::ClusterVersion;
@@ -56,12 +56,12 @@ impl Excerpt {
         let revisions = keys.into_iter().map(|key| {
             let Some(entry) = space.get(&key) else { return (key, None) };
             let value = match entry.value() {
-                Object::String(_) => Object::String(Bytes::default()),
-                collection => collection.clone(),
+                ObjectRef::String(_) => Object::String(Bytes::default()),
+                collection => collection.to_object(),
             };
             let entry = Entry::new(&key, value, entry.expires_at(), entry.revision());
             let revision = entry.revision();
-            copy.restore(key.clone(), entry).expect("each key is added once");
+            copy.restore(&key, entry).expect("each key is added once");
             (key, Some(revision))
         });
         let inputs = Inputs {
@@ -90,7 +90,7 @@ impl Precomputed {
     pub fn is_current(&self, space: &Keyspace) -> bool {
         let Inputs { revisions, version, wall_offset } = &self.inputs;
         (space.version(), space.wall_offset()) == (*version, *wall_offset)
-            && revisions.iter().all(|(key, revision)| space.get(key).map(Entry::revision) == *revision)
+            && revisions.iter().all(|(key, revision)| space.get(key).map(EntryRef::revision) == *revision)
     }
 
     /// How many keys of the command existed, and how many did not.
@@ -103,7 +103,7 @@ impl Precomputed {
     /// The size of the reply and of the written values, in bytes.
     pub fn bytes(&self) -> usize {
         let written = self.writes.iter().map(|write| match write {
-            Write::Put(_, value, _) | Write::Change(_, value) => value.heap_bytes(),
+            Write::Put(_, value, _) | Write::Change(_, value) => value.view().sizes().counted,
             Write::Take(_) => 0,
         });
         self.reply.size() + written.sum::<usize>()
@@ -128,7 +128,8 @@ impl Precomputed {
                 Write::Put(key, value, expiry) => space.put(key, value, expiry),
                 Write::Take(key) => drop(space.take(&key)),
                 Write::Change(key, value) => {
-                    let replaced = space.change(&key, |old: &mut Object| mem::replace(old, value).garbage());
+                    let replaced =
+                        space.change(&key, |old: &mut Object| mem::replace(old, value).view().garbage());
                     space.discard(replaced.expect("every value is an object"));
                 }
             }

@@ -6,7 +6,7 @@
 use std::any::Any;
 use std::fmt::Debug;
 
-use super::entry::Entry;
+use super::entry::EntryRef;
 use super::key::Key;
 use super::table::Table;
 use super::types::{ClusterTime, Database};
@@ -15,7 +15,7 @@ use super::version::ClusterVersion;
 /// The replicated state of an extension.
 pub(crate) trait Extension: Any + Debug + Send + Sync {
     /// A key is about to change. `old` is its present entry.
-    fn before_change(&mut self, key: &Key, old: Option<&Entry>);
+    fn before_change(&mut self, key: &Key, old: Option<EntryRef<'_>>);
 
     /// The changes since the last command are undone.
     fn forget_changes(&mut self);

@@ -8,16 +8,11 @@
 //!
 //! * The metadata of the etcd API are still freed at once.
 
-use std::collections::BTreeSet;
-use std::ops::Bound;
-
-use super::bucket::Bucket;
-use super::key::Key;
-use super::object::Removed;
+use super::expirations::Expirations;
+use super::object::{ObjectRef, Removed};
 use super::table::Table;
-use super::types::ClusterTime;
 
-/// The number of buckets, with up to nine keys each, that are freed in a turn. That takes about 0.1 ms.
+/// The number of buckets, with about ten keys each, that are freed in a turn. That takes about 0.1 ms.
 pub(super) const FREED_PER_TURN: usize = 256;
 
 /// The number of buckets that are freed together with one inner node of a collection, which has up to 32
@@ -30,10 +25,10 @@ const BUCKET_BYTES_MIN: usize = 256;
 /// Memory that is not used any more.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Garbage {
-    /// The buckets of each deleted table.
-    tables: Vec<Vec<Bucket>>,
+    /// Deleted tables.
+    tables: Vec<Table>,
     /// Indexes of expiry times.
-    expirations: Vec<BTreeSet<(ClusterTime, Key)>>,
+    expirations: Vec<Expirations>,
     /// The elements of large collections.
     elements: Removed,
 }
@@ -44,17 +39,14 @@ impl Garbage {
     }
 
     /// Adds a table. A small one is freed at once.
-    pub(super) fn add_table(&mut self, table: Table) {
-        let buckets = table.into_buckets();
-        if buckets.len() > FREED_PER_TURN {
-            self.tables.push(buckets);
-        } else {
-            free_buckets(buckets.into_iter(), &mut self.elements);
+    pub(super) fn add_table(&mut self, mut table: Table) {
+        if !table.free_some(FREED_PER_TURN, &mut self.elements) {
+            self.tables.push(table);
         }
     }
 
     /// Adds an index of expiry times. A small one is freed at once.
-    pub(super) fn add_expirations(&mut self, expirations: BTreeSet<(ClusterTime, Key)>) {
+    pub(super) fn add_expirations(&mut self, expirations: Expirations) {
         if expirations.len() > FREED_PER_TURN {
             self.expirations.push(expirations);
         }
@@ -64,6 +56,14 @@ impl Garbage {
     pub(super) fn add_elements(&mut self, elements: Removed) {
         if !elements.is_free() {
             self.elements.append(elements);
+        }
+    }
+
+    /// Adds the elements of a value that is about to be dropped, if it is a large collection.
+    #[inline]
+    pub(super) fn add_value(&mut self, value: ObjectRef<'_>) {
+        if value.is_collection() {
+            self.add_elements(value.garbage());
         }
     }
 
@@ -92,23 +92,12 @@ impl Garbage {
 
     /// The part of [`Garbage::free`] that is only needed if there is garbage. It is not inlined.
     fn free_last(&mut self, count: usize) {
-        if let Some(buckets) = self.tables.last_mut() {
-            free_buckets(buckets.drain(buckets.len().saturating_sub(count)..), &mut self.elements);
-        }
-        self.tables.pop_if(|buckets| buckets.is_empty());
+        self.tables.pop_if(|table| table.free_some(count, &mut self.elements));
         if let Some(expirations) = self.expirations.last_mut() {
-            (0..count).for_each(|_| drop(expirations.pop_first()));
+            expirations.free(count);
         }
-        self.expirations.pop_if(|expirations| expirations.is_empty());
+        self.expirations.pop_if(|expirations| expirations.len() == 0);
         self.elements.free(count.div_ceil(BUCKETS_PER_NODE));
-    }
-}
-
-/// Frees buckets with their keys. Adds the elements of large collections to `elements`.
-fn free_buckets(buckets: impl Iterator<Item = Bucket>, elements: &mut Removed) {
-    for bucket in buckets {
-        let values = bucket.range(Bound::Unbounded).map(|(_, entry)| entry.value());
-        values.for_each(|value| elements.append(value.garbage()));
     }
 }
 
@@ -116,7 +105,7 @@ fn free_buckets(buckets: impl Iterator<Item = Bucket>, elements: &mut Removed) {
 mod tests {
     use crate::{ClusterTime, Database, Databases, Expiry, Key, Keyspace, List};
 
-    const KEYS: u64 = 10_000;
+    const KEYS: u64 = 12_000;
 
     /// Writes many keys that expire at different times.
     fn fill(databases: &mut Databases) {
@@ -138,7 +127,7 @@ mod tests {
         assert_eq!(turns(&mut databases), 0);
         databases.clear();
         assert_eq!((databases.entries(), databases.memory()), (0, 0));
-        assert!((20..50).contains(&turns(&mut databases)), "10,000 expiry times, 256 in a turn");
+        assert!((20..50).contains(&turns(&mut databases)), "12,000 expiry times, 256 in a turn");
         fill(&mut databases);
         let mut new = Databases::default();
         new.take_over(&mut databases);

@@ -42,11 +42,13 @@ const KEY_BYTES: usize = counted_size::<Key>(24);
 impl Key {
     /// Copies the bytes and computes the hash.
     pub fn new(bytes: &[u8]) -> Key {
-        let hash = Key::hash_of(bytes);
-        Key(match inline(bytes) {
-            Some((length, bytes)) => Form::Inline { hash, length, bytes },
-            None => Form::Heap { hash, bytes: bytes.into() },
-        })
+        KeyRef::new(Key::hash_of(bytes), bytes).to_key()
+    }
+
+    /// The key, without a copy.
+    #[inline]
+    pub fn view(&self) -> KeyRef<'_> {
+        KeyRef::new(self.hash(), self.as_bytes())
     }
 
     /// The hash of a key with these bytes: the upper half of a 64-bit hash. This can never change, because
@@ -56,6 +58,7 @@ impl Key {
     }
 
     /// The key as the client sent it.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Form::Inline { length, bytes, .. } => &bytes[..usize::from(*length)],
@@ -64,12 +67,13 @@ impl Key {
     }
 
     /// The memory that the key uses, in bytes, without the overhead of the allocator.
+    #[inline]
     pub fn memory(&self) -> usize {
-        let heap = if let Form::Heap { bytes, .. } = &self.0 { bytes.len() } else { 0 };
-        KEY_BYTES + heap
+        self.view().memory()
     }
 
     /// The hash, which determines the order of keys.
+    #[inline]
     pub fn hash(&self) -> u32 {
         match self.0 {
             Form::Inline { hash, .. } | Form::Heap { hash, .. } => hash,
@@ -79,6 +83,48 @@ impl Key {
     /// The lowest possible key with this hash, to start an iteration.
     pub fn first_of(hash: u32) -> Key {
         Key(Form::Inline { hash, length: 0, bytes: [0; INLINE_BYTES_MAX] })
+    }
+}
+
+/// A [`Key`] whose bytes are borrowed, for example from the table. It has the same order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct KeyRef<'a> {
+    hash: u32,
+    bytes: &'a [u8],
+}
+
+impl<'a> KeyRef<'a> {
+    /// `hash` must be the hash of the bytes.
+    pub(super) fn new(hash: u32, bytes: &'a [u8]) -> KeyRef<'a> {
+        KeyRef { hash, bytes }
+    }
+
+    /// The key as the client sent it.
+    #[inline]
+    pub fn as_bytes(self) -> &'a [u8] {
+        self.bytes
+    }
+
+    /// The hash, which determines the order of keys.
+    #[inline]
+    pub fn hash(self) -> u32 {
+        self.hash
+    }
+
+    /// A copy.
+    #[inline]
+    pub fn to_key(self) -> Key {
+        let KeyRef { hash, bytes } = self;
+        Key(match inline(bytes) {
+            Some((length, bytes)) => Form::Inline { hash, length, bytes },
+            None => Form::Heap { hash, bytes: bytes.into() },
+        })
+    }
+
+    /// See [`Key::memory`].
+    #[inline]
+    pub(super) fn memory(self) -> usize {
+        KEY_BYTES + if self.bytes.len() > INLINE_BYTES_MAX { self.bytes.len() } else { 0 }
     }
 }
 

@@ -19,11 +19,14 @@ use super::access_times::{AccessTimes, Usage};
 use super::bytes::Bytes;
 use super::changes::{Change, Changes, Effect};
 use super::deleted::DeletedKeys;
-use super::entry::{Entry, Revision};
+use super::entry::{Entry, EntryRef, Revision};
+use super::expirations::Expirations;
 use super::extension::{Extension, Load};
 use super::garbage::{FREED_PER_TURN, Garbage};
-use super::key::Key;
-use super::object::{Collection, ExpiringHash, Object, Removed, WrongType};
+use super::key::{Key, KeyRef};
+use super::object::{Collection, ExpiringHash, Object, ObjectRef, Removed, WrongType};
+use super::sizes::Sizes;
+use super::slots::Slot;
 use super::snapshot::{Block, KeySnapshot};
 use super::table::Table;
 use super::types::{ClusterTime, Database, WallOffset};
@@ -42,9 +45,7 @@ const UNHASHED_MAX: usize = 64;
 pub struct Keyspace {
     pub(super) entries: Table,
     /// The keys that expire, by expiry time.
-    expirations: BTreeSet<(ClusterTime, Key)>,
-    /// The sum of the times in `expirations`.
-    expiry_sum: u128,
+    expirations: Expirations,
     /// The hashes with fields that expire, by the expiry time of the next field.
     field_expirations: BTreeSet<(ClusterTime, Key)>,
     clock: ClusterTime,
@@ -71,8 +72,8 @@ pub struct Keyspace {
     expired: u64,
     /// The same for fields of hashes.
     expired_fields: u64,
-    /// The memory that all entries use, in bytes.
-    memory: usize,
+    /// The sum of the sizes of all entries.
+    sizes: Sizes,
     /// The memory of deleted entries that is not free yet.
     garbage: Garbage,
     /// When or how often keys were accessed. Only recorded for eviction policies that need it.
@@ -234,14 +235,18 @@ impl Keyspace {
 
     /// The sum of the digests of all entries.
     fn digest_of_entries(&self) -> u64 {
-        let missing = self.unhashed.iter().filter_map(|key| self.entries.get(key)?.missing_digest(key));
+        let missing =
+            self.unhashed.iter().filter_map(|key| self.entries.get(key)?.missing_digest(key.view()));
         missing.fold(self.digest, u64::wrapping_add)
     }
 
-    /// Recalculates the sum of the digests of all entries. `digest_of` returns the digest of an entry:
-    /// earlier builds hash entries differently, and this is needed to check their snapshots.
-    pub(super) fn sum_digests(&mut self, digest_of: fn(&Entry, &Key) -> u64) {
-        let digests = self.entries.iter().map(|(key, entry)| digest_of(entry, key));
+    /// Recalculates the sum of the digests of all entries. Builds before release 0.2.0 hash entries
+    /// differently, and `as_old_build` is needed to check their snapshots.
+    pub(super) fn sum_digests(&mut self, as_old_build: bool) {
+        let digests = self
+            .entries
+            .iter()
+            .map(|(key, entry)| if as_old_build { entry.old_digest(key) } else { entry.digest(key) });
         self.digest = digests.fold(0, u64::wrapping_add);
     }
 
@@ -252,26 +257,31 @@ impl Keyspace {
 
     /// The memory that all entries use, in bytes.
     pub(super) fn memory(&self) -> usize {
-        self.memory
+        self.sizes.memory(self.version)
+    }
+
+    /// The size of all entries for the steps of scripts, in bytes.
+    pub(super) fn counted_bytes(&self) -> usize {
+        self.sizes.counted
     }
 
     /// The memory that a key uses, in bytes.
     pub(super) fn memory_of(&self, key: &Key) -> usize {
-        self.entries.get(key).map_or(0, |entry| entry.memory(key))
+        self.entries.get(key).map_or(0, |entry| entry.memory(key, self.version))
     }
 
     /// The keys that expire, beginning at a random time. After the last key, continues with the first one.
-    pub(super) fn expiring_from_random(&self, prng: &mut Prng) -> impl Iterator<Item = &Key> + use<'_> {
-        let [first, last] =
-            [self.expirations.first(), self.expirations.last()].map(|it| it.map_or(0, |(time, _)| time.0));
-        let start = (ClusterTime(first + prng.below((last - first).max(1))), Key::first_of(0));
-        self.expirations.range(&start..).chain(self.expirations.range(..&start)).map(|(_, key)| key)
+    pub(super) fn expiring_from_random(&self, prng: &mut Prng) -> impl Iterator<Item = KeyRef<'_>> + use<'_> {
+        let [first, last] = [self.expirations.first_time(), self.expirations.last_time()]
+            .map(|time| time.unwrap_or_default().0);
+        let start = ClusterTime(first + prng.below((last - first).max(1)));
+        let earlier = self.expirations().take_while(move |(time, _)| *time < start);
+        self.expirations.iter_from(start, &self.entries).chain(earlier).map(|(_, key)| key)
     }
 
     /// The average time until the keys with an expiry time expire, in milliseconds.
     pub(super) fn average_time_to_live(&self) -> u64 {
-        let average = self.expiry_sum.checked_div(self.expirations.len() as u128).unwrap_or(0);
-        u64::try_from(average).unwrap_or(u64::MAX).saturating_sub(self.now.0)
+        self.expirations.average_time().0.saturating_sub(self.now.0)
     }
 
     /// The number of fields of hashes that were deleted because they had expired.
@@ -280,8 +290,8 @@ impl Keyspace {
     }
 
     /// The keys that expire, beginning with the next one.
-    pub(super) fn expirations(&self) -> impl Iterator<Item = &(ClusterTime, Key)> {
-        self.expirations.iter()
+    pub(super) fn expirations(&self) -> impl Iterator<Item = (ClusterTime, KeyRef<'_>)> {
+        self.expirations.iter_from(ClusterTime(0), &self.entries)
     }
 
     /// Sets what is recorded about the accesses to keys.
@@ -307,13 +317,20 @@ impl Keyspace {
     }
 
     /// Like [`Keyspace::get`], but does not count as an access.
-    pub fn peek(&self, key: &Key) -> Option<&Entry> {
+    pub fn peek(&self, key: &Key) -> Option<EntryRef<'_>> {
         self.entries.get(key).filter(|entry| !entry.is_expired(self.clock))
     }
 
     /// The entry of a key; `None` if the key has expired. Counts as an access for the eviction policies.
-    pub fn get(&self, key: &Key) -> Option<&Entry> {
-        let found = self.peek(key);
+    #[inline]
+    pub fn get(&self, key: &Key) -> Option<EntryRef<'_>> {
+        self.access(key).map(|(_, entry)| entry)
+    }
+
+    /// Like [`Keyspace::get`], with the slot of the entry.
+    fn access(&self, key: &Key) -> Option<(Slot, EntryRef<'_>)> {
+        let found = self.entries.find(key).map(|slot| (slot, self.entries.at(slot)));
+        let found = found.filter(|(_, entry)| !entry.is_expired(self.clock));
         if let Some(times) = &self.access_times
             && found.is_some()
         {
@@ -339,8 +356,8 @@ impl Keyspace {
     ///
     /// [`WrongType`] if the value is not a string.
     pub fn string(&self, key: &Key) -> Result<Option<&[u8]>, WrongType> {
-        match self.get(key).map(Entry::value) {
-            Some(Object::String(bytes)) => Ok(Some(bytes)),
+        match self.get(key).map(EntryRef::value) {
+            Some(ObjectRef::String(bytes)) => Ok(Some(bytes)),
             Some(_) => Err(WrongType),
             None => Ok(None),
         }
@@ -351,7 +368,7 @@ impl Keyspace {
     /// # Errors
     ///
     /// [`WrongType`] if the value has another type.
-    pub fn collection<T: Collection>(&self, key: &Key) -> Result<Option<&T>, WrongType> {
+    pub fn collection<T: Collection>(&self, key: &Key) -> Result<Option<T::Ref<'_>>, WrongType> {
         self.get(key).map(|entry| T::of(entry.value()).ok_or(WrongType)).transpose()
     }
 
@@ -370,15 +387,14 @@ impl Keyspace {
     pub fn is_missing_since(&self, key: &Key, revision: Revision) -> bool {
         // An expired key may still be stored. If its entry is older than the WATCH, the key was not created
         // again since.
-        let was_expired = |entry: &Entry| entry.is_expired(self.clock) && entry.revision() <= revision;
+        let was_expired = |entry: EntryRef<'_>| entry.is_expired(self.clock) && entry.revision() <= revision;
         self.entries.get(key).is_none_or(was_expired) && self.deleted.latest(key.hash()) <= revision
     }
 
     /// The number of keys. Takes time proportional to the number of expired keys that were not deleted yet.
     #[expect(clippy::len_without_is_empty, reason = "not needed")]
     pub fn len(&self) -> usize {
-        self.entries.len()
-            - self.expirations.iter().take_while(|(expires_at, _)| *expires_at <= self.clock).count()
+        self.entries.len() - self.expirations.count_expired(self.clock)
     }
 
     /// The number of keys, and how many of them expire. Both include expired keys that were not deleted yet.
@@ -387,15 +403,14 @@ impl Keyspace {
     }
 
     /// Iterates over the entries in order, including expired ones.
-    pub fn walk(&self, from: Bound<&Key>) -> impl Iterator<Item = (&Key, &Entry)> {
+    pub fn walk(&self, from: Bound<&Key>) -> impl Iterator<Item = (KeyRef<'_>, EntryRef<'_>)> {
         self.entries.range(from)
     }
 
     /// When the next key, field of a hash, or part of the extension expires.
     pub(super) fn next_expiry(&self) -> Option<ClusterTime> {
-        let first = [&self.expirations, &self.field_expirations].map(BTreeSet::first);
-        let keys = first.into_iter().flatten().map(|(expires_at, _)| *expires_at);
-        keys.chain(self.extension_expiry()).min()
+        let field = self.field_expirations.first().map(|(expires_at, _)| *expires_at);
+        [self.expirations.first_time(), field, self.extension_expiry()].into_iter().flatten().min()
     }
 
     /// When the next part of the extension expires.
@@ -421,7 +436,7 @@ impl Keyspace {
 
     /// Whether keys have expired, and are not deleted yet.
     pub(super) fn has_expired_keys(&self) -> bool {
-        self.expirations.first().is_some_and(|(expires_at, _)| *expires_at <= self.clock)
+        self.expirations.first_time().is_some_and(|expires_at| expires_at <= self.clock)
     }
 
     /// The number of hashes with fields that expire.
@@ -456,6 +471,7 @@ impl Keyspace {
     }
 
     /// Sets the value of a key. If the expiry time has already passed, the key is deleted instead.
+    #[expect(clippy::needless_pass_by_value, reason = "callers have no further use for the key")]
     pub fn put(&mut self, key: Key, value: Object, expiry: Expiry) {
         if expiry.has_passed(self.clock) {
             self.take(&key);
@@ -473,50 +489,36 @@ impl Keyspace {
             times.record(key.hash(), clock, self.revision.0);
             times.grow(self.entries.len());
         }
-        let Keyspace {
-            entries,
-            expirations,
-            expiry_sum,
-            field_expirations,
-            digest,
-            memory,
-            snapshot,
-            changes,
-            old_entries,
-            extension,
-            garbage,
-            ..
-        } = self;
-        entries.update(key, |key, found| {
-            old_entries.save(key, found.as_deref());
-            before_change(extension, key, found.as_deref());
-            changes.add_written(key, found.as_deref(), clock, expiry);
-            let old_expiry = found.as_ref().and_then(|entry| entry.expires_at());
-            // If the old value has expired, the key counts as new and does not keep the old expiry time.
-            let expires_at = expiry.expires_at(old_expiry.filter(|expires_at| *expires_at > clock));
-            update_expirations(expirations, key, old_expiry, expires_at);
-            *expiry_sum = *expiry_sum + summand(expires_at) - summand(old_expiry);
-            let entry = Entry::new(key, value, expires_at, revision);
-            let old_field_expiry = found.as_ref().and_then(|entry| entry.next_field_expiry());
-            update_expirations(field_expirations, key, old_field_expiry, entry.next_field_expiry());
-            *digest = digest.wrapping_add(entry.digest(key));
-            *memory += entry.memory(key);
-            // The table inserts the returned entry if the key is new. Otherwise, replace the old one here.
-            let Some(found) = found else { return Some(entry) };
-            *digest = digest.wrapping_sub(found.digest(key));
-            *memory -= found.memory(key);
-            if let Some(snapshot) = snapshot {
-                snapshot.save(key, found);
+        let slot = self.entries.find(&key);
+        let (view, found) = (key.view(), slot.map(|slot| self.entries.at(slot)));
+        self.old_entries.save(&key, found);
+        before_change(&mut self.extension, &key, found);
+        self.changes.add_written(&key, found, clock, expiry);
+        let old_expiry = found.and_then(EntryRef::expires_at);
+        // If the old value has expired, the key counts as new and does not keep the old expiry time.
+        let expires_at = expiry.expires_at(old_expiry.filter(|expires_at| *expires_at > clock));
+        let entry = Entry::new(&key, value, expires_at, revision);
+        let field_expiries = (found.and_then(EntryRef::next_field_expiry), entry.view().next_field_expiry());
+        update_expirations(&mut self.field_expirations, &key, field_expiries.0, field_expiries.1);
+        self.digest = self.digest.wrapping_add(entry.view().digest(view));
+        self.sizes += entry.view().sizes(view);
+        if let Some((slot, found)) = slot.zip(found) {
+            self.digest = self.digest.wrapping_sub(found.digest(view));
+            self.sizes -= found.sizes(view);
+            if let Some(snapshot) = &mut self.snapshot {
+                snapshot.save(view, found);
             }
-            garbage.add_elements(found.value().garbage());
-            *found = entry;
-            None
-        });
+            self.garbage.add_value(found.value());
+            self.entries.replace(&key, slot, entry);
+        } else {
+            self.entries.insert(&key, entry);
+        }
+        self.expirations.update(&key, old_expiry, expires_at, &self.entries);
     }
 
     /// Gives a key the entry that it had before a script that is undone.
     pub(super) fn put_back(&mut self, key: Key, old: OldEntry) {
-        match old.restore(self.entries.get(&key)) {
+        match old.restore(&key, self.entries.get(&key)) {
             Some((value, expires_at)) => self.put(key, value, expires_at.map_or(Expiry::Never, Expiry::At)),
             None => drop(self.take(&key)),
         }
@@ -536,53 +538,42 @@ impl Keyspace {
         key: &Key,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<R, WrongType> {
-        if !self.contains(key) {
+        let Some((slot, _)) = self.access(key) else {
             let mut new = T::default();
             let result = change(&mut new);
             if new != T::default() {
                 self.put(key.clone(), new.into_object(), Expiry::Never);
             }
             return Ok(result);
-        }
+        };
         // The collection gets this revision if it is different after the call of `change`.
         let revision = Revision(self.revision.0 + 1);
-        let (mut result, mut is_empty) = (Err(WrongType), false);
-        let Keyspace {
-            entries,
-            field_expirations,
-            digest,
-            memory,
-            snapshot,
-            changes,
-            old_entries,
-            garbage,
-            ..
-        } = self;
-        entries.update(key.clone(), |key, entry| {
-            let entry = entry.expect("it was found above");
-            old_entries.save(key, Some(entry));
-            let (old_digest, old_field_expiry) = (entry.digest(key), entry.next_field_expiry());
+        let (result, is_empty) = self.entries.change(key, slot, |entry| {
+            let (view, before) = (key.view(), entry.view());
+            self.old_entries.save(key, Some(before));
+            let (old_digest, old_sizes) = (before.digest(view), before.sizes(view));
+            let old_field_expiry = before.next_field_expiry();
             // This copy is cheap: it shares its memory with the collection, except for what changes.
-            let old = snapshot.as_ref().filter(|snapshot| snapshot.needs(key, entry)).map(|_| entry.clone());
-            let old_memory = entry.memory(key);
-            result = entry.change(revision, change);
-            *memory = *memory - old_memory + entry.memory(key);
-            garbage.free_for(entry.memory(key).saturating_sub(old_memory));
+            let old =
+                self.snapshot.as_ref().filter(|snapshot| snapshot.needs(view, before)).map(|_| entry.clone());
+            let result = entry.change(revision, change);
+            let (after, is_changed) = (entry.view(), entry.revision() == revision);
             if result.is_ok() {
                 let written = Effect::Written { is_new: false, expires: false };
-                changes.add(key, if entry.revision() == revision { written } else { Effect::Unchanged });
+                self.changes.add(key, if is_changed { written } else { Effect::Unchanged });
             }
-            *digest = digest.wrapping_sub(old_digest).wrapping_add(entry.digest(key));
-            update_expirations(field_expirations, key, old_field_expiry, entry.next_field_expiry());
-            if let (Some(snapshot), Some(old)) = (snapshot, old)
-                && entry.revision() == revision
-            {
-                snapshot.save(key, &old);
+            let sizes = after.sizes(view);
+            self.sizes += sizes;
+            self.sizes -= old_sizes;
+            self.garbage.free_for(sizes.counted.saturating_sub(old_sizes.counted));
+            update_expirations(&mut self.field_expirations, key, old_field_expiry, after.next_field_expiry());
+            self.digest = self.digest.wrapping_sub(old_digest).wrapping_add(after.digest(view));
+            if let (Some(snapshot), Some(old), true) = (&mut self.snapshot, old, is_changed) {
+                snapshot.save(view, old.view());
             }
             // An unchanged collection keeps its old revision.
             self.revision = entry.revision().max(self.revision);
-            is_empty = entry.value().is_empty();
-            None
+            (result, after.value().is_empty())
         });
         if self.writes.is_some() && result.is_ok() {
             self.record_change(key);
@@ -597,7 +588,7 @@ impl Keyspace {
     /// excerpt can be repeated in the store.
     #[cold]
     fn record_change(&mut self, key: &Key) {
-        let value = self.entries.get(key).expect("the key was just changed").value().clone();
+        let value = self.entries.get(key).expect("the key was just changed").to_object();
         self.writes.get_or_insert_default().push(Write::Change(key.clone(), value));
     }
 
@@ -637,13 +628,14 @@ impl Keyspace {
         change: impl FnOnce(&mut Bytes) -> R,
     ) -> Result<R, WrongType> {
         let clock = self.clock;
-        let Some(entry) = self.entries.get_mut(&key).filter(|entry| !entry.is_expired(clock)) else {
+        let found = self.entries.find(&key).map(|slot| (slot, self.entries.at(slot)));
+        let Some((slot, entry)) = found.filter(|(_, entry)| !entry.is_expired(clock)) else {
             let mut new = Bytes::default();
             let result = change(&mut new);
             self.put(key, new.into(), Expiry::Keep);
             return Ok(result);
         };
-        if !matches!(entry.value(), Object::String(_)) {
+        if entry.value().is_collection() {
             return Err(WrongType);
         }
         if let Some(times) = &self.access_times {
@@ -656,15 +648,19 @@ impl Keyspace {
         }
         self.changes.add_written(&key, Some(entry), clock, Expiry::Keep);
         if let Some(snapshot) = &mut self.snapshot {
-            snapshot.save(&key, entry);
+            snapshot.save(key.view(), entry);
         }
         self.revision.0 += 1;
-        self.digest = self.digest.wrapping_sub(entry.digest(&key));
-        self.memory -= entry.memory(&key);
-        let result = entry.change_string(&key, self.revision, change);
-        self.digest = self.digest.wrapping_add(entry.digest(&key));
-        self.memory += entry.memory(&key);
-        if entry.is_unhashed() {
+        let (result, is_unhashed) = self.entries.change(&key, slot, |entry| {
+            let view = key.view();
+            self.digest = self.digest.wrapping_sub(entry.view().digest(view));
+            self.sizes -= entry.view().sizes(view);
+            let result = entry.change_string(&key, self.revision, change);
+            self.digest = self.digest.wrapping_add(entry.view().digest(view));
+            self.sizes += entry.view().sizes(view);
+            (result, entry.view().is_unhashed())
+        });
+        if is_unhashed {
             self.add_unhashed(key);
         }
         Ok(result)
@@ -675,10 +671,12 @@ impl Keyspace {
         self.unhashed.insert(key);
         if self.unhashed.len() > UNHASHED_MAX
             && let Some(key) = self.unhashed.pop_first()
-            && let Some(entry) = self.entries.get_mut(&key).filter(|entry| entry.is_unhashed())
+            && let Some(slot) = self.entries.find(&key).filter(|slot| self.entries.at(*slot).is_unhashed())
         {
-            entry.update_digest(&key);
-            self.digest = self.digest.wrapping_add(entry.digest(&key));
+            self.entries.change(&key, slot, |entry| {
+                entry.update_digest(key.view());
+                self.digest = self.digest.wrapping_add(entry.view().digest(key.view()));
+            });
         }
     }
 
@@ -709,39 +707,36 @@ impl Keyspace {
         if self.version >= ClusterVersion::V4 {
             self.deleted.add(key.hash(), entry.revision());
         }
-        (!entry.is_expired(self.clock)).then_some(entry)
+        (!entry.view().is_expired(self.clock)).then_some(entry)
     }
 
     /// Removes an entry, without recording for WATCH that the key was deleted.
     fn remove(&mut self, key: &Key) -> Option<Entry> {
-        let (key, entry) = self.entries.remove_entry(key)?;
-        before_change(&mut self.extension, &key, Some(&entry));
-        self.old_entries.save(&key, Some(&entry));
-        self.digest = self.digest.wrapping_sub(entry.digest(&key));
-        self.memory -= entry.memory(&key);
+        let removed = self.entries.remove(key)?;
+        let entry = removed.view();
+        before_change(&mut self.extension, key, Some(entry));
+        self.old_entries.save(key, Some(entry));
+        self.digest = self.digest.wrapping_sub(entry.digest(key.view()));
+        self.sizes -= entry.sizes(key.view());
         if let Some(snapshot) = &mut self.snapshot {
-            snapshot.save(&key, &entry);
+            snapshot.save(key.view(), entry);
         }
-        update_expirations(&mut self.expirations, &key, entry.expires_at(), None);
-        self.expiry_sum -= summand(entry.expires_at());
-        update_expirations(&mut self.field_expirations, &key, entry.next_field_expiry(), None);
-        self.garbage.add_elements(entry.value().garbage());
+        self.expirations.update(key, entry.expires_at(), None, &self.entries);
+        update_expirations(&mut self.field_expirations, key, entry.next_field_expiry(), None);
+        self.garbage.add_value(entry.value());
         // A deletion is a change, too.
         self.revision.0 += 1;
         let has_expired = entry.is_expired(self.clock);
         self.expired += u64::from(has_expired);
-        self.changes.add(&key, if has_expired { Effect::Expired } else { Effect::Deleted });
-        Some(entry)
+        self.changes.add(key, if has_expired { Effect::Expired } else { Effect::Deleted });
+        Some(removed)
     }
 
     /// Deletes up to `count_max` expired keys, in order of their expiry. Returns their number.
     pub fn remove_expired(&mut self, count_max: usize) -> usize {
         let mut removed = 0;
-        while removed < count_max
-            && let Some((_, key)) =
-                self.expirations.first().filter(|(expires_at, _)| *expires_at <= self.clock)
-        {
-            let key = key.clone();
+        while removed < count_max && self.has_expired_keys() {
+            let key = self.expirations().next().expect("a key has expired").1.to_key();
             self.take(&key);
             removed += 1;
         }
@@ -757,7 +752,9 @@ impl Keyspace {
             self.entries.iter().for_each(|(key, entry)| self.deleted.add(key.hash(), entry.revision()));
         }
         if self.extension.is_some() {
-            self.entries.iter().for_each(|(key, entry)| before_change(&mut self.extension, key, Some(entry)));
+            self.entries
+                .iter()
+                .for_each(|(key, entry)| before_change(&mut self.extension, &key.to_key(), Some(entry)));
         }
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.save_all(&mut self.entries);
@@ -765,7 +762,7 @@ impl Keyspace {
         self.old_entries.give_up();
         self.discard_entries();
         self.digest = 0;
-        self.memory = 0;
+        self.sizes = Sizes::default();
         self.revision.0 += 1;
         self.changes.add_all();
         if !marks_each {
@@ -777,8 +774,7 @@ impl Keyspace {
     fn discard_entries(&mut self) {
         self.garbage.add_table(mem::take(&mut self.entries));
         self.garbage.add_expirations(mem::take(&mut self.expirations));
-        self.expiry_sum = 0;
-        self.garbage.add_expirations(mem::take(&mut self.field_expirations));
+        self.garbage.add_expirations(mem::take(&mut self.field_expirations).into());
     }
 
     /// Frees a part of the memory of deleted entries. Returns whether there is more.
@@ -790,7 +786,7 @@ impl Keyspace {
     /// Ends the recording of old entries. If a large collection was deleted meanwhile, the recording had the
     /// last copy.
     pub(super) fn forget_old_entries(&mut self) {
-        self.old_entries.forget(|entry| self.garbage.add_elements(entry.value().garbage()));
+        self.old_entries.forget(|entry| self.garbage.add_value(entry.value().view()));
     }
 
     /// Queues the memory of elements that were removed from a collection, so that `free_garbage` frees it in
@@ -892,21 +888,17 @@ impl Keyspace {
 
     /// Adds an entry of a snapshot. Returns `None` if the snapshot is invalid: the revision is too high or
     /// the key already exists.
-    pub(super) fn restore(&mut self, key: Key, entry: Entry) -> Option<()> {
-        if entry.revision() > self.revision {
+    pub(super) fn restore(&mut self, key: &Key, entry: Entry) -> Option<()> {
+        if entry.revision() > self.revision || self.entries.find(key).is_some() {
             return None;
         }
-        update_expirations(&mut self.expirations, &key, None, entry.expires_at());
-        self.expiry_sum += summand(entry.expires_at());
-        update_expirations(&mut self.field_expirations, &key, None, entry.next_field_expiry());
-        self.digest = self.digest.wrapping_add(entry.digest(&key));
-        self.memory += entry.memory(&key);
-        let mut is_new = true;
-        self.entries.update(key, |_, found| {
-            is_new = found.is_none();
-            is_new.then_some(entry)
-        });
-        is_new.then_some(())
+        let expires_at = entry.expires_at();
+        update_expirations(&mut self.field_expirations, key, None, entry.view().next_field_expiry());
+        self.digest = self.digest.wrapping_add(entry.view().digest(key.view()));
+        self.sizes += entry.view().sizes(key.view());
+        self.entries.insert(key, entry);
+        self.expirations.update(key, None, expires_at, &self.entries);
+        Some(())
     }
 }
 
@@ -917,22 +909,21 @@ impl PartialEq for Keyspace {
     fn eq(&self, other: &Keyspace) -> bool {
         let Keyspace {
             entries,
-            expirations,
             field_expirations,
             clock,
             wall_offset,
             revision,
             deleted,
-            memory,
+            sizes,
             extension,
             ..
         } = self;
-        (entries, expirations, field_expirations)
-            == (&other.entries, &other.expirations, &other.field_expirations)
+        (entries, field_expirations) == (&other.entries, &other.field_expirations)
+            && self.expirations().eq(other.expirations())
             && (clock, wall_offset) == (&other.clock, &other.wall_offset)
             && (revision, deleted) == (&other.revision, &other.deleted)
             && self.digest_of_entries() == other.digest_of_entries()
-            && (memory, extension) == (&other.memory, &other.extension)
+            && (sizes, extension) == (&other.sizes, &other.extension)
     }
 }
 
@@ -954,19 +945,15 @@ impl Expiry {
     }
 }
 
-/// What the expiry time of a key adds to the sum of all.
-fn summand(expires_at: Option<ClusterTime>) -> u128 {
-    expires_at.map_or(0, |time| time.0.into())
-}
-
 /// Must be called before a key changes.
-fn before_change(extension: &mut Option<Box<dyn Extension>>, key: &Key, old: Option<&Entry>) {
+fn before_change(extension: &mut Option<Box<dyn Extension>>, key: &Key, old: Option<EntryRef<'_>>) {
     if let Some(extension) = extension {
         extension.before_change(key, old);
     }
 }
 
-/// Updates an index of expiry times if the expiry time of a key has changed from `old` to `new`.
+/// Updates the index of hashes with fields that expire, if the next expiry time of a hash has changed from
+/// `old` to `new`.
 fn update_expirations(
     expirations: &mut BTreeSet<(ClusterTime, Key)>,
     key: &Key,
@@ -1005,10 +992,15 @@ mod tests {
     }
 
     /// The index of expiry times, computed anew.
-    fn expirations(space: &Keyspace) -> BTreeSet<(ClusterTime, Key)> {
-        let all = space.entries.iter();
-        all.filter_map(|(key, entry)| entry.expires_at().map(|expires_at| (expires_at, key.clone())))
-            .collect()
+    fn expirations(space: &Keyspace) -> BTreeSet<(ClusterTime, KeyRef<'_>)> {
+        space.entries.iter().filter_map(|(key, entry)| Some((entry.expires_at()?, key))).collect()
+    }
+
+    /// Pairs of keys with equal hashes.
+    fn twins() -> Vec<Key> {
+        let mut keys: Vec<Key> = (0..200_000u32).map(|number| Key::from(&*number.to_string())).collect();
+        keys.sort_unstable();
+        keys.windows(2).filter(|pair| pair[0].hash() == pair[1].hash()).flatten().cloned().collect()
     }
 
     /// Compares the incrementally updated digest and expiry index with newly computed ones.
@@ -1016,10 +1008,13 @@ mod tests {
     fn digest_and_expiry_index_stay_consistent() {
         let mut space = Keyspace::default();
         let mut prng = quorate_base::prng::Prng::new(1);
-        for step in 0..2_000 {
-            let key = Key::new(&[b'k', u8::try_from(prng.below(40)).unwrap()]);
+        let mut keys = twins();
+        assert!(keys.len() >= 4);
+        keys.extend((0..8).map(|number| Key::new(&[b'k', number])));
+        for step in 0..5_000 {
+            let key = keys[prng.place(keys.len())].clone();
             let value = Object::from(&b"0123456789"[..usize::try_from(prng.below(10)).unwrap()]);
-            let expires_at = ClusterTime(step + prng.below(50));
+            let expires_at = ClusterTime((step + prng.below(50)) / 32 * 32);
             match prng.below(8) {
                 0..3 => space.put(key, value, Expiry::At(expires_at)),
                 3 => space.put(key, value, Expiry::Keep),
@@ -1030,13 +1025,13 @@ mod tests {
             }
             space.advance(ClusterTime(step));
             assert_eq!(space.digest, computed_digest(&space));
-            assert_eq!(
-                space.memory,
-                space.entries.iter().map(|(key, entry)| entry.memory(key)).sum::<usize>()
-            );
-            assert_eq!(space.expirations, expirations(&space));
-            assert_eq!(space.expiry_sum, space.expirations.iter().map(|(time, _)| u128::from(time.0)).sum());
-            assert_eq!(space.len(), space.entries.iter().filter(|(key, _)| space.contains(key)).count());
+            let mut sizes = Sizes::default();
+            space.entries.iter().for_each(|(key, entry)| sizes += entry.sizes(key));
+            assert_eq!(space.sizes, sizes);
+            assert!(space.expirations().eq(expirations(&space)));
+            let sum: u64 = space.expirations().map(|(time, _)| time.0).sum();
+            assert_eq!(space.expirations.average_time().0, sum / space.stored().1.max(1) as u64);
+            assert_eq!(space.len(), keys.iter().filter(|key| space.contains(key)).count());
         }
     }
 
@@ -1059,7 +1054,7 @@ mod tests {
         space.put(Key::from("k"), Object::from("v"), Expiry::At(ClusterTime(10)));
         space.advance(ClusterTime(10));
         space.put(Key::from("k"), Object::from("w"), Expiry::Keep);
-        assert_eq!(space.get(&Key::from("k")).map(Entry::expires_at), Some(None));
+        assert_eq!(space.get(&Key::from("k")).map(EntryRef::expires_at), Some(None));
     }
 
     #[test]
@@ -1075,8 +1070,9 @@ mod tests {
                 .change_string(key.clone(), |value| value.write(at..at + 1, |bytes| bytes[0] = number))
                 .unwrap();
             let new = Entry::new(&key, plain.clone().into(), Some(ClusterTime(9)), space.revision);
-            assert_eq!(space.get(&key), Some(&new));
-            assert_eq!((space.digest_of_entries(), space.memory), (new.digest(&key), new.memory(&key)));
+            assert_eq!(space.get(&key), Some(new.view()));
+            let expected = (new.view().digest(key.view()), new.view().sizes(key.view()));
+            assert_eq!((space.digest_of_entries(), space.sizes), expected);
         }
     }
 
@@ -1094,7 +1090,9 @@ mod tests {
         let unhashed = space.entries.iter().filter(|(_, entry)| entry.is_unhashed()).count();
         assert!((UNHASHED_MAX / 2..=UNHASHED_MAX).contains(&unhashed), "{unhashed}");
         let digests = space.entries.iter().map(|(key, entry)| {
-            Entry::new(key, entry.value().clone(), entry.expires_at(), entry.revision()).digest(key)
+            Entry::new(&key.to_key(), entry.to_object(), entry.expires_at(), entry.revision())
+                .view()
+                .digest(key)
         });
         assert_eq!(space.digest_of_entries(), digests.fold(0, u64::wrapping_add));
     }

@@ -9,6 +9,7 @@
 //! * [`Databases`] are sixteen keyspaces, of which most clusters use one.
 //! * [`etcd`] adds revisions, leases and a history to the keys of one database, for the etcd API.
 //! * An [`Object`] is the value of a key: a string, list, hash, set or sorted set.
+//! * Small entries are packed into bytes. So commands read them as an [`EntryRef`] with an [`ObjectRef`].
 //! * [`Settings`] apply to the whole cluster, such as the memory limit.
 //! * [`Users`] are the users and their permissions.
 //! * [`BlockedClients`] wait for elements of lists and sorted sets.
@@ -32,17 +33,21 @@ pub mod etcd;
 mod event_classes;
 mod eviction;
 mod excerpt;
+mod expirations;
 mod extension;
 mod garbage;
 mod key;
 mod keyspace;
 mod messages;
 mod object;
+mod record;
 mod restored;
 mod script_calls;
 pub mod scripts;
 mod session;
 mod settings;
+mod sizes;
+mod slots;
 mod snapshot;
 mod state_machine;
 mod table;
@@ -57,16 +62,16 @@ pub use blocked::{BlockedClient, BlockedClients, BlockedId, BlockingEvent, Group
 pub use bytes::Bytes;
 pub use changes::{Change, Effect, OutdatedKey};
 pub use databases::Databases;
-pub use entry::{Entry, Revision};
+pub use entry::{Entry, EntryRef, Revision};
 pub use event_classes::EventClasses;
 pub use eviction::Victims;
 pub use excerpt::{Excerpt, Precomputed};
-pub use key::Key;
+pub use key::{Key, KeyRef};
 pub use keyspace::{Expiry, Keyspace};
 pub use messages::Message;
 pub use object::{
-    Collection, ExpiringHash, Hash, List, Map, Object, ObjectType, Removed, Score, Set, SortedSet, Stream,
-    WrongType, stream,
+    Collection, ExpiringHash, Hash, LISTED_MAX, List, Map, MapRef, Name, Object, ObjectRef, ObjectType,
+    Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
 };
 pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
 pub use snapshot::{KeyReader, Restorer};

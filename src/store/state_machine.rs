@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::blocked::BlockedClients;
 use super::changes::{Change, OutdatedKey};
 use super::databases::Databases;
-use super::entry::{Entry, Revision};
+use super::entry::Revision;
 use super::event_classes::EventClasses;
 use super::excerpt::Precomputed;
 use super::messages::{Message, Messages};
@@ -381,9 +381,9 @@ impl Store {
     /// Its digest is different if there are long strings. Reads all entries twice, and leaves the store as it
     /// was.
     pub(super) fn header_of_old_build(&mut self) -> Header {
-        self.databases.sum_digests(Entry::old_digest);
+        self.databases.sum_digests(true);
         let header = self.header();
-        self.databases.sum_digests(Entry::digest);
+        self.databases.sum_digests(false);
         header
     }
 

@@ -1,13 +1,13 @@
 //! An ordered hash table that needs about two memory accesses per lookup.
 //!
 //! Keys are sorted by hash (see `key`), and hashes are uniformly distributed. The first bits of a hash select
-//! a slot of the directory, which refers to a bucket of a few keys. This is extendible hashing, but with the
+//! a cell of the directory, which refers to a bucket of a few keys. This is extendible hashing, but with the
 //! *first* bits, so the buckets are in key order and ordered iteration is simple. A search tree would wait
-//! for memory on every level. Here a lookup waits twice: for the bucket, which is one cache line with all
-//! hashes, and for the entry.
+//! for memory on every level. Here a lookup waits twice: for the bucket, which has all
+//! hashes, and for the entry (see `slots`).
 //!
 //! When a bucket is full, it is split (see `bucket`). If the directory is too small for that, its size
-//! doubles, which copies four bytes per slot. Entries are never moved to a new table, so no single operation
+//! doubles, which copies four bytes per cell. Entries are never moved to a new table, so no single operation
 //! is slow. A client can create many keys with the same hash. They end up in one bucket, which becomes a
 //! tree. The directory does not grow for them, because its size is limited to half the number of keys.
 //!
@@ -18,35 +18,44 @@
 use std::ops::Bound;
 
 use super::bucket::Bucket;
-use super::entry::Entry;
-use super::key::Key;
+use super::entry::{Entry, EntryRef};
+use super::key::{Key, KeyRef};
+use super::object::Removed;
+use super::slots::{Slot, Slots};
 
 /// An ordered map from keys to entries.
 #[derive(Clone, Debug)]
 pub(super) struct Table {
-    /// The position in `buckets` of the bucket for each value of the first `bits` bits of a hash. Slots of
+    /// The position in `buckets` of the bucket for each value of the first `bits` bits of a hash. Cells of
     /// the same bucket are adjacent.
     directory: Vec<u32>,
-    /// The number of bits that select a slot.
+    /// The number of bits that select a cell.
     bits: u32,
     buckets: Vec<Bucket>,
+    slots: Slots,
     /// The number of keys.
     len: usize,
 }
 
-/// The number of slots to prefetch together. Their entries fit into the L1 cache.
-const PREFETCH_SLOTS: usize = 16;
+/// The number of cells to prefetch together. Their entries fit into the L1 cache.
+const PREFETCH_CELLS: usize = 32;
 
-/// The directory can always grow to this number of slots, even if there are few keys.
-const SLOTS_MIN: usize = 16;
+/// The directory can always grow to this number of cells, even if there are few keys.
+const CELLS_MIN: usize = 16;
 
-/// The directory shrinks when it has more slots than this for each key. It only grows to half a slot for each
+/// The directory shrinks when it has more cells than this for each key. It only grows to half a cell for each
 /// key, so it does not grow again soon.
-const SLOTS_PER_KEY_MAX: usize = 4;
+const CELLS_PER_KEY_MAX: usize = 4;
 
 impl Default for Table {
     fn default() -> Table {
-        Table { directory: vec![0], bits: 0, buckets: vec![Bucket::default()], len: 0 }
+        Table {
+            directory: vec![0],
+            bits: 0,
+            buckets: vec![Bucket::default()],
+            slots: Slots::default(),
+            len: 0,
+        }
     }
 }
 
@@ -55,78 +64,126 @@ impl Table {
         self.len
     }
 
-    pub(super) fn get(&self, key: &Key) -> Option<&Entry> {
-        self.buckets[self.bucket_of(key)].get(key)
+    /// The slot of a key. It is valid until the table changes.
+    #[inline]
+    pub(super) fn find(&self, key: &Key) -> Option<Slot> {
+        self.buckets[self.bucket_of(key.hash())].get(key, &self.slots)
     }
 
-    pub(super) fn get_mut(&mut self, key: &Key) -> Option<&mut Entry> {
-        let bucket = self.bucket_of(key);
-        self.buckets[bucket].get_mut(key)
+    /// The entry in a slot.
+    #[inline]
+    pub(super) fn at(&self, slot: Slot) -> EntryRef<'_> {
+        self.slots.get(slot).1
+    }
+
+    #[inline]
+    pub(super) fn get(&self, key: &Key) -> Option<EntryRef<'_>> {
+        self.find(key).map(|slot| self.at(slot))
+    }
+
+    /// Whether several keys have this hash.
+    pub(super) fn is_shared(&self, hash: u32) -> bool {
+        self.buckets[self.bucket_of(hash)].is_shared(hash)
+    }
+
+    /// The entries of the keys with this hash.
+    pub(super) fn with_hash(&self, hash: u32) -> impl Iterator<Item = (KeyRef<'_>, EntryRef<'_>)> {
+        let found =
+            self.buckets[self.bucket_of(hash)].range(Bound::Included(&Key::first_of(hash)), &self.slots);
+        found.take_while(move |(other, _)| *other == hash).map(|found| self.read(found))
+    }
+
+    fn read(&self, (hash, slot): (u32, Slot)) -> (KeyRef<'_>, EntryRef<'_>) {
+        let (key, entry) = self.slots.get(slot);
+        (KeyRef::new(hash, key), entry)
     }
 
     /// Loads the entries of keys with these hashes into the CPU caches. Reads all buckets first and then all
     /// entries, so that the CPU waits for many memory accesses at the same time. `black_box` keeps the
     /// compiler from removing the reads.
     pub(super) fn prefetch(&self, hashes: &[u32]) {
-        let buckets = hashes.iter().map(|hash| (*hash, self.bucket_at(self.slot_of(*hash))));
-        std::hint::black_box(buckets.clone().fold(0, |sum, (_, bucket)| sum ^ bucket.bits()));
-        let read_values = buckets.map(|(hash, bucket)| bucket.prefetch(hash));
-        std::hint::black_box(read_values.fold(0, |sum, value| sum ^ value));
+        let buckets = hashes.iter().map(|hash| (*hash, self.bucket_at(self.cell_of(*hash))));
+        std::hint::black_box(buckets.clone().fold(0, |sum, (_, bucket)| sum ^ bucket.prefetch()));
+        let slots = buckets.filter_map(|(hash, bucket)| bucket.likely_slot(hash));
+        std::hint::black_box(slots.fold(0, |sum, slot| sum ^ self.slots.prefetch(slot)));
     }
 
-    /// Calls `change` with the entry of a key. If there is none, the entry that `change` returns is inserted.
-    pub(super) fn update(
-        &mut self,
-        key: Key,
-        change: impl FnOnce(&Key, Option<&mut Entry>) -> Option<Entry>,
-    ) {
-        let bucket = self.bucket_of(&key);
-        match self.buckets[bucket].get_mut(&key) {
-            Some(entry) => drop(change(&key, Some(entry))),
-            None => {
-                if let Some(entry) = change(&key, None) {
-                    self.insert(bucket, key, entry);
-                }
-            }
+    /// Calls `change` with the entry of a key, which has this slot.
+    #[inline]
+    pub(super) fn change<R>(&mut self, key: &Key, slot: Slot, change: impl FnOnce(&mut Entry) -> R) -> R {
+        let (mut unpacked, is_whole) = (None, slot.is_whole());
+        let entry = match self.slots.get_mut(slot) {
+            Some(whole) => whole,
+            None => unpacked.insert(self.at(slot).to_entry(key.view())),
+        };
+        let result = change(entry);
+        // A whole entry stays where it is, unless it has become small.
+        let is_small = is_whole && entry.to_record(key).is_some();
+        if let Some(entry) = unpacked.or_else(|| is_small.then(|| self.slots.take(key.view(), slot))) {
+            self.replace(key, slot, entry);
+        }
+        result
+    }
+
+    /// Replaces the entry of a key, which has this slot.
+    #[inline]
+    pub(super) fn replace(&mut self, key: &Key, slot: Slot, entry: Entry) {
+        if let Some(entry) = self.slots.overwrite(slot, key, entry) {
+            let (bucket, new) = (self.bucket_of(key.hash()), self.slots.add(key, entry));
+            self.buckets[bucket].relocate(key.view(), slot, new);
+            self.release(slot);
         }
     }
 
     /// Adds an entry whose key does not exist. Splits the bucket first if it is full. A full bucket that
     /// cannot be split becomes a tree.
-    fn insert(&mut self, mut bucket: usize, key: Key, entry: Entry) {
+    pub(super) fn insert(&mut self, key: &Key, entry: Entry) {
+        let (mut bucket, slot) = (self.bucket_of(key.hash()), self.slots.add(key, entry));
         while self.buckets[bucket].is_full() && self.split(bucket) {
-            bucket = self.bucket_of(&key);
+            bucket = self.bucket_of(key.hash());
         }
-        self.buckets[bucket].insert(key, entry);
+        self.buckets[bucket].insert(key.view(), slot, &self.slots);
         self.len += 1;
     }
 
-    /// Removes a key. Merges its bucket with the sibling if both are small now.
-    pub(super) fn remove_entry(&mut self, key: &Key) -> Option<(Key, Entry)> {
-        let bucket = self.bucket_of(key);
-        let removed = self.buckets[bucket].remove(key)?;
+    /// Removes a key. Merges its bucket with the sibling if both are small now, and halves the directory if
+    /// it is too large.
+    pub(super) fn remove(&mut self, key: &Key) -> Option<Entry> {
+        let (bucket, slot) = (self.bucket_of(key.hash()), self.find(key)?);
+        let entry = self.slots.take(key.view(), slot);
+        self.buckets[bucket].remove(key, slot);
+        self.release(slot);
         self.len -= 1;
         if self.buckets[bucket].is_small() {
             self.shrink(key.hash());
         }
-        Some(removed)
+        if self.directory.len() > CELLS_MIN.max(self.len * CELLS_PER_KEY_MAX) {
+            self.halve_directory();
+        }
+        Some(entry)
     }
 
-    /// Merges the bucket of a hash with its sibling, repeatedly, if both are small. Halves the directory if
-    /// it is too large.
+    /// Frees a slot that no bucket has any more.
+    fn release(&mut self, slot: Slot) {
+        if let Some((from, to)) = self.slots.remove(slot) {
+            let moved = self.slots.get(to).0;
+            let moved = KeyRef::new(Key::hash_of(moved), moved);
+            let bucket = self.bucket_of(moved.hash());
+            self.buckets[bucket].relocate(moved, from, to);
+        }
+    }
+
+    /// Merges the bucket of a hash with its sibling, repeatedly, if both are small.
     fn shrink(&mut self, hash: u32) {
         loop {
-            let bucket = self.directory[self.slot_of(hash)] as usize;
-            let sibling = self.directory[self.slot_of(self.buckets[bucket].sibling_hash())] as usize;
+            let bucket = self.directory[self.cell_of(hash)] as usize;
+            let sibling = self.directory[self.cell_of(self.buckets[bucket].sibling_hash())] as usize;
             let [one, other] = [bucket, sibling].map(|position| &self.buckets[position]);
             // If the numbers of bits differ, the sibling was split again. Its halves must be merged first.
             if bucket == sibling || one.bits() != other.bits() || !one.is_small() || !other.is_small() {
                 break;
             }
             self.merge(bucket, sibling);
-        }
-        if self.directory.len() > SLOTS_MIN.max(self.len * SLOTS_PER_KEY_MAX) {
-            self.halve_directory();
         }
     }
 
@@ -138,7 +195,7 @@ impl Table {
             // `swap_remove` has moved the last bucket to this position.
             self.refer_to(removed);
         }
-        self.buckets[kept].merge(sibling);
+        self.buckets[kept].merge(sibling, &self.slots);
         self.refer_to(kept);
         // Free unused memory, but keep room for new buckets.
         if self.buckets.capacity() > 4 * self.buckets.len() {
@@ -146,12 +203,12 @@ impl Table {
         }
     }
 
-    /// Halves the directory: each pair of slots becomes one slot. If the two slots refer to different
+    /// Halves the directory: each pair of cells becomes one cell. If the two cells refer to different
     /// buckets, these are merged, even if they are not small. There are few such pairs, because most buckets
     /// were merged when they became small.
     fn halve_directory(&mut self) {
-        for slot in (0..self.directory.len()).step_by(2) {
-            let [one, other] = [slot, slot + 1].map(|slot| self.directory[slot] as usize);
+        for cell in (0..self.directory.len()).step_by(2) {
+            let [one, other] = [cell, cell + 1].map(|cell| self.directory[cell] as usize);
             if one != other {
                 self.merge(one, other);
             }
@@ -160,12 +217,14 @@ impl Table {
         self.bits -= 1;
     }
 
-    /// The buckets, to free them in steps.
-    pub(super) fn into_buckets(self) -> Vec<Bucket> {
-        self.buckets
+    /// For a deleted table: frees up to `count` buckets, and about as many entries as they have. Adds the
+    /// elements of large collections to `elements`. Returns whether all of them are free.
+    pub(super) fn free_some(&mut self, count: usize, elements: &mut Removed) -> bool {
+        self.buckets.truncate(self.buckets.len().saturating_sub(count));
+        self.slots.free(count, elements) && self.buckets.is_empty()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &Entry)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (KeyRef<'_>, EntryRef<'_>)> {
         self.range(Bound::Unbounded)
     }
 
@@ -173,93 +232,96 @@ impl Table {
     pub(super) fn range<'a>(
         &'a self,
         from: Bound<&Key>,
-    ) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
-        let slot = self.slot_from(from);
-        let rest = self.next_slots(slot).flat_map(|slot| self.bucket_at(slot).range(Bound::Unbounded));
-        self.bucket_at(slot).range(from).chain(rest)
+    ) -> impl Iterator<Item = (KeyRef<'a>, EntryRef<'a>)> + use<'a> {
+        let cell = self.cell_from(from);
+        let rest =
+            self.next_cells(cell).flat_map(|cell| self.bucket_at(cell).range(Bound::Unbounded, &self.slots));
+        self.bucket_at(cell).range(from, &self.slots).chain(rest).map(|found| self.read(found))
     }
 
     /// Like `range`, but faster for many entries, because it prefetches several buckets at a time.
     pub(super) fn scan<'a>(
         &'a self,
         from: Bound<&Key>,
-    ) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
-        let slot = self.slot_from(from);
-        let mut prefetched_to = slot;
-        let rest = self.next_slots(slot).flat_map(move |slot| {
-            if slot >= prefetched_to {
-                prefetched_to = self.prefetch_slots(slot);
+    ) -> impl Iterator<Item = (KeyRef<'a>, EntryRef<'a>)> + use<'a> {
+        let cell = self.cell_from(from);
+        let mut prefetched_to = cell;
+        let rest = self.next_cells(cell).flat_map(move |cell| {
+            if cell >= prefetched_to {
+                prefetched_to = self.prefetch_cells(cell);
             }
-            self.bucket_at(slot).range(Bound::Unbounded)
+            self.bucket_at(cell).range(Bound::Unbounded, &self.slots)
         });
-        self.bucket_at(slot).range(from).chain(rest)
+        self.bucket_at(cell).range(from, &self.slots).chain(rest).map(|found| self.read(found))
     }
 
-    /// Prefetches the buckets and entries of some slots. Returns the first slot after them.
-    fn prefetch_slots(&self, slot: usize) -> usize {
-        let end = self.directory.len().min(slot + PREFETCH_SLOTS);
-        let buckets = || self.directory[slot..end].iter().map(|bucket| &self.buckets[*bucket as usize]);
-        std::hint::black_box(buckets().fold(0, |sum, bucket| sum ^ bucket.bits()));
-        std::hint::black_box(buckets().fold(0, |sum, bucket| sum ^ bucket.prefetch_all()));
+    /// Prefetches the buckets and entries of some cells. Returns the first cell after them.
+    fn prefetch_cells(&self, cell: usize) -> usize {
+        let end = self.directory.len().min(cell + PREFETCH_CELLS);
+        let buckets = self.directory[cell..end].iter().map(|bucket| &self.buckets[*bucket as usize]);
+        std::hint::black_box(buckets.fold(0, |sum, bucket| sum ^ bucket.prefetch()));
+        // Adjacent cells can have the same bucket.
+        let different =
+            self.directory[cell..end].chunk_by(u32::eq).map(|cells| &self.buckets[cells[0] as usize]);
+        let slots = different.flat_map(Bucket::listed_slots);
+        std::hint::black_box(slots.fold(0, |sum, slot| sum ^ self.slots.prefetch(*slot)));
         end
     }
 
-    /// Frees the buckets whose entries all precede `to`, beginning with the bucket of `from`. Used for a
-    /// deleted table that only a snapshot in progress still reads, when the snapshot contains these entries.
+    /// Frees the entries from `from` on that precede `to`. Used for a deleted table that only a snapshot in
+    /// progress still reads, when the snapshot contains these entries.
     pub(super) fn free(&mut self, from: Bound<&Key>, to: &Key) {
-        let (first, end) = (self.slot_from(from), self.slot_of(to.hash()));
-        let last = self.directory[end];
-        for earlier in self.directory[first..end].iter().filter(|earlier| **earlier != last) {
-            let earlier = &mut self.buckets[*earlier as usize];
-            self.len -= earlier.len();
-            earlier.clear();
+        let keys = self.range(from).map(|(key, _)| key).take_while(|key| *key < to.view());
+        for key in keys.map(KeyRef::to_key).collect::<Vec<_>>() {
+            self.remove(&key);
         }
     }
 
-    /// The slot of the directory for a hash.
-    fn slot_of(&self, hash: u32) -> usize {
+    /// The cell of the directory for a hash.
+    fn cell_of(&self, hash: u32) -> usize {
         // Shifts a 64-bit number, because a 32-bit number cannot be shifted by 32 bits. This is necessary if
         // `bits` is 0.
-        usize::try_from(u64::from(hash) >> (32 - self.bits)).expect("the slot is in the directory")
+        usize::try_from(u64::from(hash) >> (32 - self.bits)).expect("the cell is in the directory")
     }
 
-    /// The slot at which an iteration from this key on begins.
-    fn slot_from(&self, from: Bound<&Key>) -> usize {
+    /// The cell at which an iteration from this key on begins.
+    fn cell_from(&self, from: Bound<&Key>) -> usize {
         match from {
             Bound::Unbounded => 0,
-            Bound::Included(key) | Bound::Excluded(key) => self.slot_of(key.hash()),
+            Bound::Included(key) | Bound::Excluded(key) => self.cell_of(key.hash()),
         }
     }
 
-    /// The bucket to which a slot of the directory refers.
-    fn bucket_at(&self, slot: usize) -> &Bucket {
-        &self.buckets[self.directory[slot] as usize]
+    /// The bucket to which a cell of the directory refers.
+    fn bucket_at(&self, cell: usize) -> &Bucket {
+        &self.buckets[self.directory[cell] as usize]
     }
 
-    /// The position in `buckets` of the bucket for a key.
-    fn bucket_of(&self, key: &Key) -> usize {
-        self.directory[self.slot_of(key.hash())] as usize
+    /// The position in `buckets` of the bucket for a hash.
+    #[inline]
+    fn bucket_of(&self, hash: u32) -> usize {
+        self.directory[self.cell_of(hash)] as usize
     }
 
-    /// The slots that refer to a bucket.
-    fn slots_of(&self, bucket: &Bucket) -> std::ops::Range<usize> {
-        let first = self.slot_of(bucket.first_hash());
+    /// The cells that refer to a bucket.
+    fn cells_of(&self, bucket: &Bucket) -> std::ops::Range<usize> {
+        let first = self.cell_of(bucket.first_hash());
         first..first + (1 << (self.bits - bucket.bits()))
     }
 
-    /// Makes all slots of a bucket refer to it. `bucket` is its position in `buckets`.
+    /// Makes all cells of a bucket refer to it. `bucket` is its position in `buckets`.
     fn refer_to(&mut self, bucket: usize) {
-        let slots = self.slots_of(&self.buckets[bucket]);
-        self.directory[slots].fill(u32::try_from(bucket).expect("there are fewer buckets than hashes"));
+        let cells = self.cells_of(&self.buckets[bucket]);
+        self.directory[cells].fill(u32::try_from(bucket).expect("there are fewer buckets than hashes"));
     }
 
-    /// The first slot of each bucket that follows the bucket of `slot`, in order.
-    fn next_slots(&self, slot: usize) -> impl Iterator<Item = usize> {
-        let next = |slot: &usize| {
-            let end = self.slots_of(self.bucket_at(*slot)).end;
+    /// The first cell of each bucket that follows the bucket of `cell`, in order.
+    fn next_cells(&self, cell: usize) -> impl Iterator<Item = usize> {
+        let next = |cell: &usize| {
+            let end = self.cells_of(self.bucket_at(*cell)).end;
             (end < self.directory.len()).then_some(end)
         };
-        std::iter::successors(next(&slot), next)
+        std::iter::successors(next(&cell), next)
     }
 
     /// Splits all buckets that are too large. Necessary after a snapshot was loaded: its keys are in order,
@@ -286,9 +348,9 @@ impl Table {
 
     /// Doubles the directory, unless it is large enough for the number of keys. Returns whether it has grown.
     fn double_directory(&mut self) -> bool {
-        let slots = self.directory.len() * 2;
+        let cells = self.directory.len() * 2;
         // With 31 bits, a bucket has a range of two hashes, which cannot be split further.
-        let can_grow = self.bits < 31 && slots <= SLOTS_MIN.max(self.len / 2);
+        let can_grow = self.bits < 31 && cells <= CELLS_MIN.max(self.len / 2);
         if can_grow {
             self.directory = self.directory.iter().flat_map(|bucket| [*bucket, *bucket]).collect();
             self.bits += 1;
@@ -312,40 +374,43 @@ mod tests {
 
     use quorate_base::prng::Prng;
 
-    use super::super::bytes::Bytes;
     use super::super::entry::Revision;
     use super::*;
 
+    /// Entries of several sizes, of which some are stored whole.
     fn entry(number: u64) -> Entry {
-        Entry::new(&Key::from("any"), Bytes::default().into(), None, Revision(number))
+        let value = vec![7; [0, 0, 20, 100, 300][usize::try_from(number % 5).unwrap()]];
+        Entry::new(&Key::from("any"), value.into(), None, Revision(number))
     }
 
     fn put(table: &mut Table, key: &Key, number: u64) {
-        table.update(key.clone(), |_, found| match found {
-            None => Some(entry(number)),
-            Some(found) => {
-                *found = entry(number);
-                None
-            }
-        });
+        match table.find(key) {
+            None => table.insert(key, entry(number)),
+            Some(slot) if number.is_multiple_of(2) => table.replace(key, slot, entry(number)),
+            Some(slot) => table.change(key, slot, |found| *found = entry(number)),
+        }
+    }
+
+    fn view<'a>((key, entry): (&'a Key, &'a Entry)) -> (KeyRef<'a>, EntryRef<'a>) {
+        (key.view(), entry.view())
     }
 
     /// Checks that the table has the same entries as `naive`, also in iterations that start at `from`, and
     /// that the directory refers to the right buckets.
     fn assert_equal(table: &Table, naive: &BTreeMap<Key, Entry>, from: &Key) {
         assert_eq!(table.len(), naive.len());
-        assert!(table.iter().eq(naive.iter()));
-        assert!(table.range(Bound::Included(from)).eq(naive.range(from..)));
-        assert!(table.scan(Bound::Included(from)).eq(naive.range(from..)));
-        assert!(table.scan(Bound::Unbounded).eq(naive.iter()));
+        assert!(table.iter().eq(naive.iter().map(view)));
+        assert!(table.range(Bound::Included(from)).eq(naive.range(from..).map(view)));
+        assert!(table.scan(Bound::Included(from)).eq(naive.range(from..).map(view)));
+        assert!(table.scan(Bound::Unbounded).eq(naive.iter().map(view)));
         assert_eq!(table.directory.len(), 1 << table.bits);
-        for (slot, bucket) in table.directory.iter().enumerate() {
+        for (cell, bucket) in table.directory.iter().enumerate() {
             let found = &table.buckets[*bucket as usize];
-            let slots = table.slots_of(found);
-            assert!(slots.contains(&slot));
-            assert!(table.directory[slots.clone()].iter().all(|other| other == bucket));
-            let mut keys = found.range(Bound::Unbounded).map(|(key, _)| key);
-            assert!(keys.all(|key| slots.contains(&table.slot_of(key.hash()))));
+            let cells = table.cells_of(found);
+            assert!(cells.contains(&cell));
+            assert!(table.directory[cells.clone()].iter().all(|other| other == bucket));
+            let mut keys = found.range(Bound::Unbounded, &table.slots);
+            assert!(keys.all(|(hash, _)| cells.contains(&table.cell_of(hash))));
         }
     }
 
@@ -356,12 +421,12 @@ mod tests {
             for step in 0..6_000 {
                 let key = Key::from(&*format!("key:{}", prng.below(3_000)));
                 if prng.below(3) == 0 {
-                    assert_eq!(table.remove_entry(&key), naive.remove_entry(&key));
+                    assert_eq!(table.remove(&key), naive.remove(&key));
                 } else {
                     put(&mut table, &key, step);
                     naive.insert(key.clone(), entry(step));
                 }
-                assert_eq!(table.get(&key), naive.get(&key));
+                assert_eq!(table.get(&key), naive.get(&key).map(Entry::view));
                 if step % 500 == 0 {
                     assert_equal(&table, &naive, &key);
                 }
@@ -380,17 +445,17 @@ mod tests {
         }
         let mut sizes = BTreeSet::new();
         for (deleted, key) in (1..).zip(&keys[6..]) {
-            assert_eq!(table.remove_entry(key), naive.remove_entry(key));
+            assert_eq!(table.remove(key), naive.remove(key));
             sizes.insert(table.directory.len());
             if deleted % 1_999 == 0 || naive.len() < 20 {
                 assert_equal(&table, &naive, key);
-                let (buckets, slots) = (table.buckets.len(), table.directory.len());
+                let (buckets, cells) = (table.buckets.len(), table.directory.len());
                 assert!(buckets <= 16.max(naive.len()), "{buckets} buckets for {} keys", naive.len());
-                assert!(slots <= SLOTS_MIN.max(naive.len() * SLOTS_PER_KEY_MAX), "{slots}");
+                assert!(cells <= CELLS_MIN.max(naive.len() * CELLS_PER_KEY_MAX), "{cells}");
                 assert!(table.buckets.capacity() <= 4 * buckets, "memory is returned");
             }
         }
-        assert_eq!((table.len(), sizes.len(), table.directory.len()), (6, 10, SLOTS_MIN));
+        assert_eq!((table.len(), sizes.len(), table.directory.len()), (6, 10, CELLS_MIN));
     }
 
     #[test]
@@ -405,10 +470,10 @@ mod tests {
             naive.insert(key.clone(), entry(number));
         }
         for key in &others {
-            assert_eq!(table.remove_entry(key), naive.remove_entry(key));
+            assert_eq!(table.remove(key), naive.remove(key));
         }
         assert_equal(&table, &naive, &alike[3]);
-        assert!(alike.len() > 10 && table.directory.len() <= alike.len() * SLOTS_PER_KEY_MAX);
+        assert!(alike.len() > 10 && table.directory.len() <= alike.len() * CELLS_PER_KEY_MAX);
     }
 
     #[test]
@@ -418,7 +483,7 @@ mod tests {
         let mut table = Table::default();
         keys.iter().for_each(|key| put(&mut table, key, 1));
         table.split_large_buckets();
-        assert!(table.iter().map(|(key, _)| key).eq(&keys));
+        assert!(table.iter().map(|(key, _)| key.to_key()).eq(keys));
         let large = table.buckets.iter().filter(|bucket| bucket.is_too_large()).count();
         assert!(large * 20 < table.buckets.len(), "{large} of {}", table.buckets.len());
     }
@@ -433,10 +498,10 @@ mod tests {
             put(&mut table, key, number);
             naive.insert(key.clone(), entry(number));
         }
-        assert!(table.directory.len() <= 256, "{} slots", table.directory.len());
+        assert!(table.directory.len() <= 256, "{} cells", table.directory.len());
         assert_equal(&table, &naive, &alike[9]);
         for key in alike.iter().step_by(2) {
-            assert_eq!(table.remove_entry(key), naive.remove_entry(key));
+            assert_eq!(table.remove(key), naive.remove(key));
             assert_eq!(table.get(key), None);
         }
         put(&mut table, &alike[1], 7);
@@ -450,13 +515,9 @@ mod tests {
         for number in 0..1_000 {
             put(&mut table, &Key::from(&*number.to_string()), number);
         }
-        let keys: Vec<Key> = table.iter().map(|(key, _)| key.clone()).collect();
+        let keys: Vec<Key> = table.iter().map(|(key, _)| key.to_key()).collect();
         table.free(Bound::Included(&keys[300]), &keys[700]);
-        assert!((600..640).contains(&table.len()) && table.iter().count() == table.len(), "{}", table.len());
-        assert!(table.range(Bound::Included(&keys[700])).map(|(key, _)| key).eq(&keys[700..]));
-        // Earlier buckets are not visited, so freeing a table in steps takes linear time.
-        assert!(table.iter().map(|(key, _)| key).take(280).eq(&keys[..280]));
-        table.free(Bound::Unbounded, &keys[700]);
-        assert!((300..320).contains(&table.len()), "{}", table.len());
+        let kept = keys[..300].iter().chain(&keys[700..]).map(Key::view);
+        assert!(table.len() == 600 && table.iter().map(|(key, _)| key).eq(kept));
     }
 }

@@ -11,9 +11,9 @@ use std::mem;
 use std::ops::Range;
 
 use super::bytes::Bytes;
-use super::entry::Entry;
+use super::entry::{Entry, EntryRef};
 use super::key::Key;
-use super::object::Object;
+use super::object::{Object, ObjectRef};
 use super::types::ClusterTime;
 
 /// Up to this number of entries are stored in a list, which keeps its memory for the next script. Most
@@ -46,8 +46,12 @@ struct OldParts {
 impl OldEntry {
     /// The value and the expiry time before the script; `None` if the key did not exist. `present` is the
     /// entry of the key now.
-    pub(super) fn restore(self, present: Option<&Entry>) -> Option<(Object, Option<ClusterTime>)> {
-        let entry = self.copy.unwrap_or_else(|| present.cloned())?;
+    pub(super) fn restore(
+        self,
+        key: &Key,
+        present: Option<EntryRef<'_>>,
+    ) -> Option<(Object, Option<ClusterTime>)> {
+        let entry = self.copy.unwrap_or_else(|| present.map(|entry| entry.to_entry(key.view())))?;
         let (Some(old), Object::String(changed)) = (self.parts, entry.value()) else {
             let expires_at = entry.expires_at();
             return Some((entry.into_value(), expires_at));
@@ -98,17 +102,17 @@ impl OldEntries {
 
     /// Must be called before the entry of a key changes. Only the first call for a key has an effect. The
     /// copy is cheap: a collection shares its memory with it, except for what changes.
-    pub(super) fn save(&mut self, key: &Key, old: Option<&Entry>) {
+    pub(super) fn save(&mut self, key: &Key, old: Option<EntryRef<'_>>) {
         if self.recording == Recording::On {
-            self.of(key).copy.get_or_insert_with(|| old.cloned());
+            self.of(key).copy.get_or_insert_with(|| old.map(|old| old.to_entry(key.view())));
         }
     }
 
     /// Like `save`, before a change of only the expiry time and these bytes of a string, which may also grow.
-    pub(super) fn save_parts(&mut self, key: &Key, old: &Entry, ranges: &[Range<usize>]) {
+    pub(super) fn save_parts(&mut self, key: &Key, old: EntryRef<'_>, ranges: &[Range<usize>]) {
         let string = match old.value() {
             _ if self.recording != Recording::On => return,
-            Object::String(string) if string.len() > COPIED_BYTES_MAX => string,
+            ObjectRef::String(string) if string.len() > COPIED_BYTES_MAX => string,
             _ => return self.save(key, Some(old)),
         };
         let OldEntry { copy: copy @ None, parts } = self.of(key) else { return };
@@ -120,7 +124,7 @@ impl OldEntries {
             saved.bytes += size_of::<(usize, Bytes)>() + part.len();
             if saved.bytes > saved.length {
                 // A copy needs less memory than ever more parts.
-                *copy = Some(Some(old.clone()));
+                *copy = Some(Some(old.to_entry(key.view())));
                 return;
             }
             saved.parts.push((range.start, part.into()));

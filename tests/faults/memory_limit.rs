@@ -82,11 +82,11 @@ fn a_limit_in_the_configuration_applies_until_it_is_changed() {
     let options = ["--maxmemory", "100k", "--maxmemory-policy", "volatile-ttl"];
     let nodes = Nodes::new("configured-memory", 1).with(&options).started();
     let mut client = nodes.client(1);
-    let value = "x".repeat(10_000);
+    let value = "x".repeat(8_000);
     for (key, seconds) in [("a", "300"), ("b", "100"), ("c", "200")] {
         assert_eq!(client.run(&["SET", key, &value, "EX", seconds]), Reply::ok());
     }
-    for number in 0..8 {
+    for number in 0..10 {
         assert_eq!(client.run(&["SET", &number.to_string(), &value]), Reply::ok());
     }
     wait_until("the key that expires next is evicted", || client.run(&["EXISTS", "b"]) == Reply::Integer(0));

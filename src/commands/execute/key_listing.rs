@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use quorate_base::limits::{KEYS_VISITED_MAX, LISTED_KEYS_PER_TURN, REPLY_BYTES_MAX};
 use quorate_base::lower_limits;
-use quorate_store::{ClusterTime, Database, Entry, Key, Store, Value};
+use quorate_store::{ClusterTime, Database, EntryRef, Key, KeyRef, Store, Value};
 use quorate_wire::resp::number::matches;
 
 use super::{check, reply};
@@ -66,7 +66,9 @@ impl KeyListing {
     pub fn note_change(&mut self, store: &Store, key: Option<&Key>) {
         let Phase::Visiting(Some(last)) = &self.phase else { return };
         match key {
-            Some(key) if key <= last => self.look_at(key, store.databases().get(self.database).get(key)),
+            Some(key) if key <= last => {
+                self.look_at(key.view(), store.databases().get(self.database).get(key));
+            }
             Some(_) => {}
             None => {
                 self.found.clear();
@@ -114,7 +116,7 @@ impl KeyListing {
             }
             count = count.saturating_sub(1 + key.as_bytes().len() * self.pattern.len() / COMPARISONS_PER_KEY);
             if count == 0 {
-                self.phase = Phase::Visiting(Some(key.clone()));
+                self.phase = Phase::Visiting(Some(key.to_key()));
                 return Ok(());
             }
         }
@@ -126,10 +128,11 @@ impl KeyListing {
     }
 
     /// Records whether a key exists, if it matches the pattern.
-    fn look_at(&mut self, key: &Key, entry: Option<&Entry>) {
+    fn look_at(&mut self, key: KeyRef<'_>, entry: Option<EntryRef<'_>>) {
         if !matches(&self.pattern, key.as_bytes()) {
             return;
         }
+        let key = &key.to_key();
         let old = match entry {
             Some(entry) => self.found.insert(key.clone(), entry.expires_at()),
             None => self.found.remove(key),

@@ -6,7 +6,7 @@ use std::ops::Range;
 use quorate_base::limits::{REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
 use quorate_base::portable::to_usize;
 use quorate_base::prng::Prng;
-use quorate_store::{ClusterVersion, Collection, Key, Keyspace, Value};
+use quorate_store::{ClusterVersion, Collection, Key, Keyspace, Name, Value};
 use quorate_wire::resp::number::matches;
 
 use crate::arguments::{Arguments, to_integer, to_keys, to_option, to_pattern};
@@ -15,7 +15,7 @@ use crate::spec::Outcome;
 
 /// HSCAN, SSCAN and ZSCAN return a collection with up to this many elements in one call, whatever COUNT is.
 /// Redis does the same with collections in its compact encoding.
-const SCANNED_AT_ONCE_MAX: usize = 128;
+pub(super) const SCANNED_AT_ONCE_MAX: usize = 128;
 
 /// Collects the elements of a reply. Fails if they exceed the size limit.
 pub(super) fn reply(elements: impl Iterator<Item = Value>) -> Result<Vec<Value>, CommandError> {
@@ -119,6 +119,7 @@ pub(super) struct Scan<'a> {
     cursor: u64,
     count: u64,
     pattern: Option<&'a [u8]>,
+    version: ClusterVersion,
     /// `false` with the option `NOVALUES` of HSCAN, or `NOSCORES` of ZSCAN.
     pub(super) has_values: bool,
 }
@@ -129,19 +130,15 @@ impl<'a> Scan<'a> {
     pub(super) fn begin<'s, T: Collection>(
         store: &'s Keyspace,
         args: &Arguments<'a>,
-    ) -> Result<Option<(Scan<'a>, &'s T)>, CommandError> {
+    ) -> Result<Option<(Scan<'a>, T::Ref<'s>)>, CommandError> {
         let cursor = std::str::from_utf8(args[1]).ok().and_then(|text| text.parse().ok());
         let cursor = cursor.ok_or_else(|| CommandError::new("invalid cursor"))?;
-        let Some(collection) = store.collection(&args.key(0)?)? else { return Ok(None) };
-        let scan = Scan { cursor, count: 10, pattern: None, has_values: true };
-        Ok(Some((scan.with_options(args, store.version())?, collection)))
+        let Some(collection) = store.collection::<T>(&args.key(0)?)? else { return Ok(None) };
+        let scan = Scan { cursor, count: 10, pattern: None, version: store.version(), has_values: true };
+        Ok(Some((scan.with_options(args)?, collection)))
     }
 
-    fn with_options(
-        mut self,
-        args: &Arguments<'a>,
-        version: ClusterVersion,
-    ) -> Result<Scan<'a>, CommandError> {
+    fn with_options(mut self, args: &Arguments<'a>) -> Result<Scan<'a>, CommandError> {
         let mut rest = args[2..].iter();
         while let Some(option) = rest.next() {
             match &*to_option(option) {
@@ -154,7 +151,7 @@ impl<'a> Scan<'a> {
                         .ok_or_else(CommandError::syntax)?;
                 }
                 "novalues" if args.command == "hscan" => self.has_values = false,
-                _ if version < ClusterVersion::V6 => return Err(CommandError::syntax()),
+                _ if self.version < ClusterVersion::V6 => return Err(CommandError::syntax()),
                 "novalues" => return Err(CommandError::new("NOVALUES option can only be used in HSCAN")),
                 "noscores" if args.command == "zscan" => self.has_values = false,
                 _ => return Err(CommandError::syntax()),
@@ -168,9 +165,20 @@ impl<'a> Scan<'a> {
         Ok(Value::Array(vec![Value::bytes(b"0"), Value::Array(vec![])]))
     }
 
+    /// Whether a collection of this size is returned in one call, in the order that Redis gives it.
+    pub(super) fn takes_all(&self, len: usize, len_max: usize, bytes: usize) -> bool {
+        self.version >= ClusterVersion::V6 && self.cursor == 0 && len <= len_max && bytes <= SCAN_BYTES_MAX
+    }
+
+    /// Returns all names that match, with their values.
+    pub(super) fn run_all<'e>(&self, elements: impl Iterator<Item = (Name<'e>, Option<Value>)>) -> Outcome {
+        // Elements with equal hashes are never separated.
+        self.run(0, |_| elements.map(|(name, value)| (0, name, value)))
+    }
+
     /// Executes one call for a collection with `len` elements. `iterate` returns the elements in the order of
     /// their hashes, beginning at the hash in its argument: each as its hash, name and value.
-    pub(super) fn run<'e, E: Iterator<Item = (u32, &'e [u8], Option<Value>)>>(
+    pub(super) fn run<'e, E: Iterator<Item = (u32, Name<'e>, Option<Value>)>>(
         &self,
         len: usize,
         iterate: impl FnOnce(u32) -> E,
@@ -190,9 +198,9 @@ impl<'a> Scan<'a> {
             }
             visited += 1;
             last_hash = Some(hash);
-            if self.pattern.is_none_or(|pattern| matches(pattern, name)) {
+            if self.pattern.is_none_or(|pattern| matches(pattern, &name)) {
                 bytes += name.len() + value.as_ref().map_or(0, Value::size);
-                found.push(Value::bytes(name));
+                found.push(Value::bytes(&name));
                 found.extend(value);
             }
         }

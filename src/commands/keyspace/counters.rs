@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use quorate_store::{Entry, Expiry, Keyspace, Score, Value};
+use quorate_store::{EntryRef, Expiry, Keyspace, Score, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use super::decimal::{Decimal, Number};
@@ -145,7 +145,7 @@ fn increx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         return reply(old);
     }
     let new = sum.clamp(*bounds.start(), *bounds.end());
-    let (reply, expires) = (reply(new)?, store.get(&key).and_then(Entry::expires_at).is_some());
+    let (reply, expires) = (reply(new)?, store.get(&key).and_then(EntryRef::expires_at).is_some());
     let expiry = if keeps_expiry && expires { Expiry::Keep } else { expiry };
     let is_deleted = matches!(expiry, Expiry::At(time) if time <= store.clock());
     store.put(key.clone(), kind.text(new).into(), expiry);

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use quorate_base::portable::to_usize;
 use quorate_store::{
-    ClusterTime, ClusterVersion, Collection, Entry, ExpiringHash, Expiry, Hash, Key, Keyspace, Object, Value,
+    ClusterTime, ClusterVersion, Collection, EntryRef, ExpiringHash, Expiry, Hash, Key, Keyspace, Object,
+    ObjectRef, Value,
 };
 
 use super::collections::reply_within;
@@ -195,9 +196,10 @@ fn hsetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     if expiry.is_none() {
         persist(store, &key, names.iter().copied())?;
     }
+    let version = store.version();
     store.change(&key, |hash: &mut Hash| {
         for [field, value] in pairs {
-            hash.insert(field, value);
+            hash.insert(field, value, version);
         }
     })?;
     store.notify(&key, "hset");
@@ -251,7 +253,7 @@ fn values_of(
 
 /// Converts a plain hash to one whose fields can expire.
 fn make_expiring(store: &mut Keyspace, key: &Key) {
-    let is_plain = |entry: &Entry| matches!(entry.value(), Object::Hash(_));
+    let is_plain = |entry: EntryRef<'_>| matches!(entry.value(), ObjectRef::Hash(_));
     if store.get(key).is_some_and(is_plain)
         && let Some(entry) = store.take(key)
     {
@@ -269,7 +271,7 @@ pub(super) fn persist<'a>(
     key: &Key,
     fields: impl Iterator<Item = &'a [u8]>,
 ) -> Result<(), CommandError> {
-    if store.get(key).is_some_and(|entry| matches!(entry.value(), Object::ExpiringHash(_))) {
+    if store.get(key).is_some_and(|entry| matches!(entry.value(), ObjectRef::ExpiringHash(_))) {
         store.change(key, |hash: &mut ExpiringHash| {
             fields.for_each(|field| {
                 hash.persist(field);
@@ -282,7 +284,7 @@ pub(super) fn persist<'a>(
 /// The expiry time of a field. If there is none, the error is the reply of HTTL: `NO_KEY` if the field does
 /// not exist, or `NO_EXPIRY`.
 fn expiry_of(store: &Keyspace, key: &Key, field: &[u8]) -> Result<ClusterTime, i64> {
-    let value = store.get(key).map(Entry::value);
+    let value = store.get(key).map(EntryRef::value);
     if !value.and_then(Hash::of).is_some_and(|hash| hash.contains(field)) {
         return Err(NO_KEY);
     }

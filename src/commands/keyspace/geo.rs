@@ -7,7 +7,7 @@
 use std::ops::{Bound, Range};
 
 use quorate_base::portable::to_usize;
-use quorate_store::{ClusterVersion, Keyspace, Score, SortedSet, Value};
+use quorate_store::{ClusterVersion, Keyspace, Score, SortedSet, SortedSetRef, Value};
 
 use super::collections::reply;
 use super::geohash::{Polygon, Position, Shape};
@@ -180,7 +180,7 @@ fn to_polygon<'w, 'a>(
     Ok((Polygon(vertices.collect::<Result<_, _>>()?), rest))
 }
 
-fn position_of(set: &SortedSet, member: &[u8]) -> Option<Position> {
+fn position_of(set: SortedSetRef<'_>, member: &[u8]) -> Option<Position> {
     set.score(member).map(decode_score)
 }
 
@@ -221,7 +221,7 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let insert = |set: &mut SortedSet| {
         // Returns whether the reply counts the member: only new ones, or, with CH, also changed ones.
         let mut insert_member = |(member, score): &(&[u8], Score)| {
-            let old = set.score(member);
+            let old = set.view().score(member);
             if old.is_some() && has("nx") || old.is_none() && has("xx") {
                 return false;
             }
@@ -266,7 +266,7 @@ fn around_position<'a>(args: &Arguments<'a>) -> Result<Query<'a>, CommandError> 
 }
 
 /// `GEORADIUSBYMEMBER key member radius unit [option ...]`
-fn around_member<'a>(set: Option<&SortedSet>, args: &Arguments<'a>) -> Result<Query<'a>, CommandError> {
+fn around_member<'a>(set: Option<SortedSetRef<'_>>, args: &Arguments<'a>) -> Result<Query<'a>, CommandError> {
     // Without the key nothing is found, but the options must be checked.
     let Some(set) = set else { return Ok(Query::default()) };
     let center = Some(position_of(set, args[1]).ok_or_else(no_member)?);
@@ -317,7 +317,7 @@ impl<'a> Query<'a> {
     fn parse_search_option<'w>(
         &mut self,
         command: &str,
-        set: Option<&SortedSet>,
+        set: Option<SortedSetRef<'_>>,
         version: ClusterVersion,
         rest: &'w [&'a [u8]],
     ) -> Result<&'w [&'a [u8]], CommandError> {
@@ -363,7 +363,7 @@ impl<'a> Query<'a> {
 
     /// The ranks in the sorted set of the members in the area, and of some near it: one range for each
     /// geohash cell that the area touches.
-    fn near(&self, set: &SortedSet) -> Vec<Range<usize>> {
+    fn near(&self, set: SortedSetRef<'_>) -> Vec<Range<usize>> {
         let to_score = |hash: u64| Score::new(hash as f64).unwrap_or_default();
         let ranges = self.center.zip(self.shape).into_iter().flat_map(|(center, shape)| shape.ranges(center));
         let bounds =
@@ -372,7 +372,7 @@ impl<'a> Query<'a> {
     }
 
     /// The members in the area, in the requested order and number.
-    fn find<'s>(&self, set: Option<&'s SortedSet>) -> Vec<Found<'s>> {
+    fn find<'s>(&self, set: Option<SortedSetRef<'s>>) -> Vec<Found<'s>> {
         let (Some(set), Some(center), Some(shape)) = (set, self.center, self.shape) else {
             return Vec::new();
         };
@@ -425,10 +425,10 @@ fn stores_result(command: &str) -> bool {
 fn parse<'s, 'a>(
     store: &'s Keyspace,
     args: &Arguments<'a>,
-) -> Result<(Query<'a>, Option<&'s SortedSet>), CommandError> {
+) -> Result<(Query<'a>, Option<SortedSetRef<'s>>), CommandError> {
     // As in Redis, a value of another type is reported before invalid arguments.
     let key_at = usize::from(stores_result(args.command));
-    let set = store.collection(&args.key(key_at)?)?;
+    let set = store.collection::<SortedSet>(&args.key(key_at)?)?;
     let (mut query, first) = match args.command {
         "georadius" | "georadius_ro" => (around_position(args)?, 5),
         "georadiusbymember" | "georadiusbymember_ro" => (around_member(set, args)?, 4),

@@ -1,6 +1,6 @@
 //! Hashes: fields with values.
 
-use quorate_store::{ClusterVersion, Hash, Keyspace, Value};
+use quorate_store::{ClusterVersion, Hash, Keyspace, LISTED_MAX, MapRef, Name, Value};
 use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
 
 use super::collections::{Scan, random_positions, reply, to_random_options};
@@ -40,7 +40,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields and values of a hash."
         syntax "key"
-        => Run::Read(|store, args| all(store, args, |field, value| [field, value]).map(Value::Map));
+        => Run::Read(|store, args| all(store, args, |field, value| [field, value.into()]).map(Value::Map));
     "hkeys" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields of a hash."
@@ -50,7 +50,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all values of a hash."
         syntax "key"
-        => Run::Read(|store, args| all(store, args, |_, value| [value]).map(Value::Array));
+        => Run::Read(|store, args| all(store, args, |_, value| [value.into()]).map(Value::Array));
     "hlen" 2 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO),
         "hash" "2.0.0" "O(1)"
         "Returns the number of fields of a hash."
@@ -105,7 +105,9 @@ fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError
     }
     args.check_values(1)?;
     let (pairs, _) = args[1..].as_chunks::<2>();
-    let insert = |hash: &mut Hash| pairs.iter().filter(|[field, value]| hash.insert(field, value)).count();
+    let version = store.version();
+    let insert =
+        |hash: &mut Hash| pairs.iter().filter(|[field, value]| hash.insert(field, value, version)).count();
     let key = args.key(0)?;
     // As in Redis, a field that is set does not expire any more.
     field_expiry::persist(store, &key, pairs.iter().map(|[field, _]| *field))?;
@@ -114,8 +116,8 @@ fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError
 
 /// `HSETNX key field value`
 fn setnx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let (field, value) = (args.value(1)?, args.value(2)?);
-    let insert_new = |hash: &mut Hash| !hash.contains(field) && hash.insert(field, value);
+    let (field, value, version) = (args.value(1)?, args.value(2)?, store.version());
+    let insert_new = |hash: &mut Hash| !hash.view().contains(field) && hash.insert(field, value, version);
     Ok(Value::flag(store.change(&args.key(0)?, insert_new)?))
 }
 
@@ -126,7 +128,7 @@ fn get(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `HLEN key`
 fn length(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    Ok(Value::count(store.collection::<Hash>(&args.key(0)?)?.map_or(0, |hash| hash.len())))
+    Ok(Value::count(store.collection::<Hash>(&args.key(0)?)?.map_or(0, MapRef::len)))
 }
 
 /// `HMGET key field ...`
@@ -141,10 +143,10 @@ fn mget(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 fn all<'a, const N: usize>(
     store: &'a Keyspace,
     args: &Arguments<'_>,
-    choose: impl Fn(&'a [u8], &'a [u8]) -> [&'a [u8]; N],
+    choose: impl Fn(Name<'a>, &'a [u8]) -> [Name<'a>; N],
 ) -> Result<Vec<Value>, CommandError> {
     let Some(hash) = store.collection::<Hash>(&args.key(0)?)? else { return Ok(vec![]) };
-    reply(hash.iter().flat_map(|(field, value)| choose(field, value)).map(Value::bytes))
+    reply(hash.iter().flat_map(|(field, value)| choose(field, value)).map(|bytes| Value::bytes(&bytes)))
 }
 
 /// `HDEL key field ...`
@@ -157,31 +159,31 @@ fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `HINCRBY key field increment`
 fn incrby(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let (field, increment) = (args.value(1)?, args.integer(2)?);
+    let (field, increment, version) = (args.value(1)?, args.integer(2)?, store.version());
     let number = value_of(store, args)?.map_or(Some(0), parse_i64);
     let number = number.ok_or_else(|| CommandError::new("hash value is not an integer"))?;
     let sum = number.checked_add(increment);
     let sum = sum.ok_or_else(|| CommandError::new("increment or decrement would overflow"))?;
     store.change(&args.key(0)?, |hash: &mut Hash| {
-        hash.insert(field, write_i64(sum, &mut IntegerText::default()))
+        hash.insert(field, write_i64(sum, &mut IntegerText::default()), version)
     })?;
     Ok(Value::Integer(sum))
 }
 
 /// `HINCRBYFLOAT key field increment`
 fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let field = args.value(1)?;
+    let (field, version) = (args.value(1)?, store.version());
     let increment = Number::parse(args[2]).ok_or_else(|| CommandError::new("value is not a valid float"))?;
     // Release 0.2.0 replies with one of the errors below. All nodes must compute the same reply, so Redis'
     // error is only used when all of them are upgraded.
-    if increment == Number::Infinite && store.version() >= ClusterVersion::V5 {
+    if increment == Number::Infinite && version >= ClusterVersion::V5 {
         return Err(CommandError::new("value is NaN or Infinity"));
     }
     let number = Number::parse(value_of(store, args)?.unwrap_or(b"0"));
     let number = number.ok_or_else(|| CommandError::new("hash value is not a float"))?;
     let sum = number.checked_add(increment);
     let sum = sum.ok_or_else(|| CommandError::new("increment would produce NaN or Infinity"))?.to_string();
-    store.change(&args.key(0)?, |hash: &mut Hash| hash.insert(field, sum.as_bytes()))?;
+    store.change(&args.key(0)?, |hash: &mut Hash| hash.insert(field, sum.as_bytes(), version))?;
     Ok(Value::Bytes(sum.into()))
 }
 
@@ -193,12 +195,12 @@ fn random_field(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let field_at = |at| hash.range(at..at + 1).next().expect("the position exists");
     let mut positions = random_positions(store.random(), hash.len(), count.unwrap_or(1));
     if count.is_none() {
-        return Ok(positions.next().map_or(Value::Nil, |at| Value::bytes(field_at(at).0)));
+        return Ok(positions.next().map_or(Value::Nil, |at| Value::bytes(&field_at(at).0)));
     }
     if !with_values {
-        return reply(positions.map(|at| Value::bytes(field_at(at).0))).map(Value::Array);
+        return reply(positions.map(|at| Value::bytes(&field_at(at).0))).map(Value::Array);
     }
-    reply(positions.map(field_at).flat_map(|(field, value)| [field, value].map(Value::bytes)))
+    reply(positions.map(field_at).flat_map(|(field, value)| [&*field, value].map(Value::bytes)))
         .map(Value::Pairs)
 }
 
@@ -206,5 +208,8 @@ fn random_field(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some((scan, hash)) = Scan::begin::<Hash>(store, args)? else { return Scan::nothing() };
     let value = |value: &[u8]| scan.has_values.then(|| Value::bytes(value));
+    if scan.takes_all(hash.len(), LISTED_MAX, hash.bytes()) {
+        return scan.run_all(hash.iter().map(|(name, bytes)| (name, value(bytes))));
+    }
     scan.run(hash.len(), |from| hash.iter_from(from).map(|(hash, name, bytes)| (hash, name, value(bytes))))
 }

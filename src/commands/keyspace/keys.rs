@@ -1,6 +1,6 @@
 //! Commands for keys with values of any type: DEL, EXISTS, SCAN, RENAME, COPY and others.
 
-use quorate_store::{Database, Databases, Entry, Expiry, Key, Keyspace, Value};
+use quorate_store::{Database, Databases, EntryRef, Expiry, Key, Keyspace, Value};
 use quorate_wire::resp::hash_slot::SLOTS;
 
 use super::scan::{
@@ -91,7 +91,7 @@ fn exists(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 }
 
 fn value_type(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let name = |entry: &Entry| entry.value().object_type().name();
+    let name = |entry: EntryRef<'_>| entry.value().object_type().name();
     Ok(Value::Text(store.get(&args.key(0)?).map_or("none", name).into()))
 }
 
@@ -180,7 +180,7 @@ fn copy(databases: &mut Databases, database: Database, args: &Arguments<'_>) -> 
         return Ok(Value::flag(false));
     }
     let Some(entry) = databases.get(database).get(&from) else { return Ok(Value::flag(false)) };
-    let (value, expiry) = (entry.value().clone(), entry.expires_at().map_or(Expiry::Never, Expiry::At));
+    let (value, expiry) = (entry.to_object(), entry.expires_at().map_or(Expiry::Never, Expiry::At));
     databases.change(target, |store| store.put(to, value, expiry));
     Ok(Value::flag(true))
 }

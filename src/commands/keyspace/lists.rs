@@ -159,7 +159,7 @@ impl End {
 
 /// The list whose key is the first argument; `None` if it does not exist.
 fn list_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<&'a List>, CommandError> {
-    Ok(store.collection(&args.key(0)?)?)
+    Ok(store.collection::<List>(&args.key(0)?)?)
 }
 
 /// `LPUSH key value ...` and `RPUSH key value ...`. With `must_exist`: LPUSHX and RPUSHX, which only change

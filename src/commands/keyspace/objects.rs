@@ -3,7 +3,7 @@
 //! OBJECT ENCODING returns what Redis would use for the same value with its default settings, because
 //! tools expect one of those names.
 
-use quorate_store::{ClusterVersion, Entry, Hash, Keyspace, Object, Value};
+use quorate_store::{ClusterVersion, EntryRef, Keyspace, MapRef, ObjectRef, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::arguments::{Arguments, to_integer, to_option};
@@ -81,7 +81,7 @@ const NO_FREQUENCY: &str = "An LFU maxmemory policy is not selected, access freq
                             some time to adjust.";
 
 /// Calls `reply` with the entry of the key, and returns its result. Returns nil if the key does not exist.
-fn of_entry(store: &Keyspace, args: &Arguments<'_>, reply: impl FnOnce(&Entry) -> Outcome) -> Outcome {
+fn of_entry(store: &Keyspace, args: &Arguments<'_>, reply: impl FnOnce(EntryRef<'_>) -> Outcome) -> Outcome {
     store.get(&args.key(0)?).map_or(Ok(Value::Nil), reply)
 }
 
@@ -115,41 +115,43 @@ const INTSET_LENGTH_MAX: usize = 512;
 const EMBEDDED_BYTES_MAX: usize = 44;
 
 /// The name of the encoding that Redis would use for a value. Before cluster version 6, that of Redis 7.0.
-fn encoding(value: &Object, version: ClusterVersion) -> &'static [u8] {
+fn encoding(value: ObjectRef<'_>, version: ClusterVersion) -> &'static [u8] {
     let is_new = version >= ClusterVersion::V6;
     let fits = |bytes: &[u8]| bytes.len() <= LISTPACK_BYTES_MAX;
-    let is_small_hash = |hash: &Hash| {
-        hash.len() <= HASH_LISTPACK_LENGTH_MAX && hash.iter().all(|(field, value)| fits(field) && fits(value))
+    let is_small_hash = |hash: MapRef<'_>| {
+        hash.len() <= HASH_LISTPACK_LENGTH_MAX
+            && hash.iter().all(|(field, value)| fits(&field) && fits(value))
     };
     match value {
-        Object::String(bytes) if parse_i64(bytes).is_some() => b"int",
-        Object::String(bytes) if bytes.len() <= EMBEDDED_BYTES_MAX => b"embstr",
-        Object::String(_) => b"raw",
-        Object::List(list) => {
+        ObjectRef::String(bytes) if parse_i64(bytes).is_some() => b"int",
+        ObjectRef::String(bytes) if bytes.len() <= EMBEDDED_BYTES_MAX => b"embstr",
+        ObjectRef::String(_) => b"raw",
+        ObjectRef::List(list) => {
             // Each element needs at least two more bytes.
             let bytes = || list.range(0..list.len()).map(|element| element.len() + 2).sum::<usize>();
             let is_small = list.len() <= LIST_LISTPACK_BYTES_MAX / 2 && bytes() <= LIST_LISTPACK_BYTES_MAX;
             if is_new && is_small { b"listpack" } else { b"quicklist" }
         }
-        Object::Hash(hash) if is_small_hash(hash) => b"listpack",
-        Object::ExpiringHash(hash) if is_new && is_small_hash(hash.fields()) => b"listpackex",
-        Object::Hash(_) | Object::ExpiringHash(_) => b"hashtable",
-        Object::Set(set) => {
+        ObjectRef::Hash(hash) if is_small_hash(hash) => b"listpack",
+        ObjectRef::ExpiringHash(hash) if is_new && is_small_hash(hash.fields()) => b"listpackex",
+        ObjectRef::Hash(_) | ObjectRef::ExpiringHash(_) => b"hashtable",
+        ObjectRef::Set(set) => {
             let members = || set.iter().map(|(member, _)| member);
-            if set.len() <= INTSET_LENGTH_MAX && members().all(|member| parse_i64(member).is_some()) {
+            if set.len() <= INTSET_LENGTH_MAX && members().all(|member| parse_i64(&member).is_some()) {
                 b"intset"
-            } else if is_new && set.len() <= SET_LISTPACK_LENGTH_MAX && members().all(fits) {
+            } else if is_new && set.len() <= SET_LISTPACK_LENGTH_MAX && members().all(|member| fits(&member))
+            {
                 b"listpack"
             } else {
                 b"hashtable"
             }
         }
-        Object::SortedSet(set) => {
+        ObjectRef::SortedSet(set) => {
             let is_small = set.len() <= SET_LISTPACK_LENGTH_MAX
                 && set.range(0..set.len()).all(|(member, _)| fits(member));
             if is_small { b"listpack" } else { b"skiplist" }
         }
-        Object::Stream(_) => b"stream",
+        ObjectRef::Stream(_) => b"stream",
     }
 }
 
@@ -165,7 +167,7 @@ fn memory_usage(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         _ => return Err(CommandError::syntax()),
     }
     let key = args.key(0)?;
-    Ok(store.get(&key).map_or(Value::Nil, |entry| Value::count(entry.memory(&key))))
+    Ok(store.get(&key).map_or(Value::Nil, |entry| Value::count(entry.memory(&key, store.version()))))
 }
 
 /// `MEMORY STATS`: the fields of Redis for which there is a real value

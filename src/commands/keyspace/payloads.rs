@@ -6,8 +6,8 @@ use quorate_base::time::WallClock;
 use quorate_rdb::{Part, Reader, encoding, read_value, read_value_v5, write_value};
 use quorate_store::stream::{Group, Groups, StreamId};
 use quorate_store::{
-    ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Map, Object, Score, Set,
-    SortedSet, Stream, Value,
+    ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Map, Object, ObjectRef, Score,
+    Set, SortedSet, Stream, Value,
 };
 
 use super::expiry::{TimeBase, Unit, expiry_time};
@@ -34,7 +34,7 @@ fn dump(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let key = args.key(0)?;
     let Some(entry) = store.get(&key) else { return Ok(Value::Nil) };
     // A sorted set needs more memory than its payload, but not five times as much.
-    if entry.memory(&key) / 4 > args.reply_bytes_max {
+    if entry.counted_bytes(&key) / 4 > args.reply_bytes_max {
         return Err(CommandError::reply_too_long());
     }
     let mut payload = Vec::new();
@@ -49,23 +49,23 @@ fn dump(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// Calls `give` with each part of a value, such as an element of a list, in the form that the RDB encoder
 /// takes. For DUMP, and for exports and imports. Expiry times of fields become Unix times.
-pub fn visit(store: &Keyspace, value: &Object, give: &mut dyn FnMut(&Part<'_>)) {
+pub fn visit(store: &Keyspace, value: ObjectRef<'_>, give: &mut dyn FnMut(&Part<'_>)) {
     let all = 0..value.len();
     match value {
-        Object::String(bytes) => give(&Part::String((&**bytes).into())),
-        Object::List(list) => list.range(all).for_each(|element| give(&Part::Element(element.into()))),
-        Object::Set(set) => set.iter().for_each(|(member, _)| give(&Part::Member(member.into()))),
-        Object::SortedSet(set) => {
+        ObjectRef::String(bytes) => give(&Part::String(bytes.into())),
+        ObjectRef::List(list) => list.range(all).for_each(|element| give(&Part::Element(element.into()))),
+        ObjectRef::Set(set) => set.iter().for_each(|(member, _)| give(&Part::Member((*member).into()))),
+        ObjectRef::SortedSet(set) => {
             set.range(all).for_each(|(member, score)| give(&Part::ScoredMember(member.into(), score.get())));
         }
-        Object::Hash(hash) => {
-            hash.iter().for_each(|(field, value)| give(&Part::Field(field.into(), value.into(), None)));
+        ObjectRef::Hash(hash) => {
+            hash.iter().for_each(|(field, value)| give(&Part::Field((*field).into(), value.into(), None)));
         }
-        Object::ExpiringHash(hash) => hash.fields().iter().for_each(|(field, value)| {
-            let expires_at = hash.expires_at(field).map(|time| store.wall_offset().wall(time).0);
-            give(&Part::Field(field.into(), value.into(), expires_at));
+        ObjectRef::ExpiringHash(hash) => hash.fields().iter().for_each(|(field, value)| {
+            let expires_at = hash.expires_at(&field).map(|time| store.wall_offset().wall(time).0);
+            give(&Part::Field((*field).into(), value.into(), expires_at));
         }),
-        Object::Stream(stream) => visit_stream(stream, give),
+        ObjectRef::Stream(stream) => visit_stream(stream, give),
     }
 }
 
@@ -283,7 +283,7 @@ impl<'a> ObjectBuilder<'a> {
     /// The value. `None` if it is empty, or if a part was not valid.
     pub fn finish(mut self) -> Option<Object> {
         self.add_first_elements()?;
-        self.object.filter(|object| self.is_valid && !object.is_empty())
+        self.object.filter(|object| self.is_valid && !object.view().is_empty())
     }
 
     /// `None` if the part is not valid, such as a member that the set already has.
@@ -311,6 +311,7 @@ impl<'a> ObjectBuilder<'a> {
             return Some(());
         }
         self.add_first_elements()?;
+        let version = self.store.version();
         match part {
             Part::String(bytes) => {
                 self.object = Some(Object::String((&**bytes).into()));
@@ -321,15 +322,17 @@ impl<'a> ObjectBuilder<'a> {
                 list.insert(list.len(), element);
                 Some(())
             }
-            Part::Member(member) => self.collection::<Set>()?.insert(member, &[]).then_some(()),
+            Part::Member(member) => self.collection::<Set>()?.insert(member, version).then_some(()),
             Part::ScoredMember(member, score) => {
                 let score = Score::new(*score)?;
                 self.collection::<SortedSet>()?.insert(member, score).is_none().then_some(())
             }
-            Part::Field(field, value, None) => self.collection::<Hash>()?.insert(field, value).then_some(()),
+            Part::Field(field, value, None) => {
+                self.collection::<Hash>()?.insert(field, value, version).then_some(())
+            }
             Part::Field(field, value, Some(time)) => {
                 let time = self.store.wall_offset().time(WallClock(*time));
-                self.collection::<Hash>()?.insert(field, value).then_some(())?;
+                self.collection::<Hash>()?.insert(field, value, version).then_some(())?;
                 if let Some(Object::Hash(hash)) = &mut self.object {
                     self.object = Some(ExpiringHash::from(std::mem::take(hash)).into_object());
                 }
@@ -348,10 +351,7 @@ impl<'a> ObjectBuilder<'a> {
                 (last_id >= stream.totals().last_id)
                     .then(|| stream.set_last_id(last_id, Some(added), Some(highest_deleted_id)))
             }
-            Part::Group(group) => {
-                let version = self.store.version();
-                add_group(self.collection()?, group, version)
-            }
+            Part::Group(group) => add_group(self.collection()?, group, version),
             Part::Producers(producers) => restore_producers(self.collection()?, producers),
         }
     }
@@ -360,11 +360,11 @@ impl<'a> ObjectBuilder<'a> {
     fn collect(&mut self, part: &Part<'_>) -> Option<bool> {
         let score;
         let (length, name, value) = match part {
-            Part::Member(member) => (self.collection::<Set>()?.len(), member, &[][..]),
-            Part::Field(field, value, None) => (self.collection::<Hash>()?.len(), field, &**value),
+            Part::Member(member) => (self.collection::<Set>()?.view().len(), member, &[][..]),
+            Part::Field(field, value, None) => (self.collection::<Hash>()?.view().len(), field, &**value),
             Part::ScoredMember(member, number) => {
                 score = Score::new(*number)?.get().to_le_bytes();
-                (self.collection::<SortedSet>()?.len(), member, &score[..])
+                (self.collection::<SortedSet>()?.view().len(), member, &score[..])
             }
             _ => return Some(false),
         };
@@ -376,12 +376,12 @@ impl<'a> ObjectBuilder<'a> {
 
     /// Moves the first elements to the collection. `None` if one is repeated.
     fn add_first_elements(&mut self) -> Option<()> {
-        let first = std::mem::take(&mut self.first);
+        let (first, version) = (std::mem::take(&mut self.first), self.store.version());
         let score = |bytes: &[u8]| Score::new(f64::from_le_bytes(bytes.try_into().ok()?));
         match &self.object {
             _ if first.offsets.is_empty() => {}
-            Some(Object::Set(_)) => **self.collection::<Set>()? = Map::of_elements(first.iter())?,
-            Some(Object::Hash(_)) => **self.collection::<Hash>()? = Map::of_elements(first.iter())?,
+            Some(Object::Set(_)) => **self.collection::<Set>()? = Map::of_elements(first.iter(), version)?,
+            Some(Object::Hash(_)) => **self.collection::<Hash>()? = Map::of_elements(first.iter(), version)?,
             _ => {
                 let members = first.iter().map(|(name, bytes)| (name, score(bytes).expect("it was checked")));
                 *self.collection()? = SortedSet::try_of_members(members)?;

@@ -10,7 +10,7 @@
 use std::ops::Bound;
 
 use quorate_base::limits::{KEYS_VISITED_MAX, REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
-use quorate_store::{ClusterVersion, Entry, Key, Keyspace, Value};
+use quorate_store::{ClusterVersion, EntryRef, Key, KeyRef, Keyspace, Value};
 use quorate_wire::resp::hash_slot::hash_slot;
 use quorate_wire::resp::number::matches;
 
@@ -26,7 +26,7 @@ pub(super) struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn accepts(&self, space: &Keyspace, key: &Key, entry: &Entry) -> bool {
+    fn accepts(&self, space: &Keyspace, key: KeyRef<'_>, entry: EntryRef<'_>) -> bool {
         let has_type = self.value_type.is_none_or(|value_type| {
             value_type.eq_ignore_ascii_case(entry.value().object_type().name().as_bytes())
         });
@@ -72,7 +72,7 @@ pub(crate) fn keys(space: &Keyspace, pattern: &[u8]) -> Outcome {
     }
     let filter = Filter { pattern: Some(pattern), ..Filter::default() };
     let (mut found, mut bytes) = (Vec::new(), 0);
-    for (key, _) in space.walk(Bound::Unbounded).filter(|(key, entry)| filter.accepts(space, key, entry)) {
+    for (key, _) in space.walk(Bound::Unbounded).filter(|(key, entry)| filter.accepts(space, *key, *entry)) {
         let name = Value::bytes(key.as_bytes());
         bytes += name.size();
         if bytes > REPLY_BYTES_MAX {

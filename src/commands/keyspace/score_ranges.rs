@@ -3,7 +3,7 @@
 use std::ops::{Bound, Range, RangeBounds};
 
 use quorate_base::portable::to_usize;
-use quorate_store::{ClusterVersion, Score, SortedSet};
+use quorate_store::{ClusterVersion, Score, SortedSetRef};
 
 use super::collections::positions;
 use super::sorted_sets::to_score;
@@ -129,7 +129,7 @@ impl<'a> Query<'a> {
 
     /// The positions of the members in this range, after `LIMIT` was applied. Before cluster version 5, a
     /// range of names is only correct if all members have the same score.
-    pub(super) fn positions(&self, set: &SortedSet, version: ClusterVersion) -> Range<usize> {
+    pub(super) fn positions(&self, set: SortedSetRef<'_>, version: ClusterVersion) -> Range<usize> {
         let found = match self.bounds {
             Bounds::Positions(start, end) => {
                 let found = positions(set.len(), start, end);
@@ -157,7 +157,7 @@ impl<'a> Query<'a> {
 }
 
 /// Whether all members have the same score.
-fn has_one_score(set: &SortedSet) -> bool {
+fn has_one_score(set: SortedSetRef<'_>) -> bool {
     let score = |at| set.range(at..at + 1).next().map(|(_, score)| score);
     set.len() == 0 || score(0) == score(set.len() - 1)
 }
@@ -166,7 +166,7 @@ fn has_one_score(set: &SortedSet) -> bool {
 /// these are the members from the first one that is not below the range, up to the next one that is above it;
 /// in reverse order, the search begins at the end.
 fn positions_among_scores(
-    set: &SortedSet,
+    set: SortedSetRef<'_>,
     min: Bound<&[u8]>,
     max: Bound<&[u8]>,
     is_reversed: bool,

@@ -1,12 +1,12 @@
 //! Intersections, unions and differences of sets.
 //!
-//! All sets have the same order. So large sets are read side by side, which takes far less time than
+//! All large sets have the same order. So they are read side by side, which takes far less time than
 //! searching each member of one set in the others.
 
 use std::cmp::Reverse;
 use std::iter::Peekable;
 
-use quorate_store::Set;
+use quorate_store::{ClusterVersion, MapRef, Name, Set};
 
 /// Searching a member takes about as long as reading this number of members in their order.
 const MEMBERS_PER_SEARCH: usize = 32;
@@ -15,24 +15,24 @@ const MEMBERS_PER_SEARCH: usize = 32;
 const SHORT_SET: usize = 64;
 
 /// A member with its hash, by which sets are ordered.
-type Member<'a> = (u32, &'a [u8]);
+type Member<'a> = (u32, Name<'a>);
 
-/// The members of a set in their order.
-fn members(set: &Set) -> impl Iterator<Item = Member<'_>> {
+/// The members of a set in the order of their hashes.
+fn members(set: MapRef<'_>) -> impl Iterator<Item = Member<'_>> {
     set.iter_from(0).map(|(hash, member, _)| (hash, member))
 }
 
 /// Finds members in a set, one after the other in their order.
 enum Search<'a> {
     /// Searches each member, because there are few.
-    Each(&'a Set),
+    Each(MapRef<'a>),
     /// Reads the whole set once.
     All(Peekable<Box<dyn Iterator<Item = Member<'a>> + 'a>>),
 }
 
 impl<'a> Search<'a> {
     /// `count`: about how many members will be searched.
-    fn new(set: &'a Set, count: usize) -> Search<'a> {
+    fn new(set: MapRef<'a>, count: usize) -> Search<'a> {
         if is_worth_searching(count, set.len()) {
             return Search::Each(set);
         }
@@ -44,7 +44,7 @@ impl<'a> Search<'a> {
     /// `Search::All` only moves forward.
     fn contains(&mut self, member: Member<'_>) -> bool {
         match self {
-            Search::Each(set) => set.contains(member.1),
+            Search::Each(set) => set.contains(&member.1),
             Search::All(rest) => {
                 while rest.next_if(|next| *next < member).is_some() {}
                 rest.next_if(|next| *next == member).is_some()
@@ -59,30 +59,30 @@ fn is_worth_searching(count: usize, length: usize) -> bool {
 }
 
 /// The members that all sets have.
-pub(super) fn intersection(sets: Vec<Option<&Set>>) -> impl Iterator<Item = &[u8]> {
+pub(super) fn intersection(sets: Vec<Option<MapRef<'_>>>) -> impl Iterator<Item = Name<'_>> {
     // If a set is missing, the result is empty.
-    let mut sets: Vec<&Set> = sets.into_iter().collect::<Option<_>>().unwrap_or_default();
+    let mut sets: Vec<MapRef<'_>> = sets.into_iter().collect::<Option<_>>().unwrap_or_default();
     sets.sort_by_key(|set| set.len());
     let smallest = sets.first().copied();
-    let count = smallest.map_or(0, |set| set.len());
+    let count = smallest.map_or(0, MapRef::len);
     let mut others: Vec<Search<'_>> = sets.into_iter().skip(1).map(|set| Search::new(set, count)).collect();
     let in_all = move |member: &Member<'_>| others.iter_mut().all(|other| other.contains(*member));
     smallest.into_iter().flat_map(members).filter(in_all).map(|(_, member)| member)
 }
 
 /// The members that at least one set has.
-pub(super) fn union(mut sets: Vec<&Set>) -> Set {
+pub(super) fn union(mut sets: Vec<MapRef<'_>>, version: ClusterVersion) -> Set {
     sets.sort_by_key(|set| Reverse(set.len()));
     let Some((largest, others)) = sets.split_first() else { return Set::default() };
     if is_worth_searching(others.iter().map(|set| set.len()).sum(), largest.len()) {
         // This copy is cheap: it shares its memory with the original.
-        let mut result = (*largest).clone();
+        let mut result = Set::from(largest.to_map());
         for (member, _) in others.iter().flat_map(|set| set.iter()) {
-            result.insert(member, &[]);
+            result.insert(&member, version);
         }
         return result;
     }
-    let mut all: Vec<Member<'_>> = sets.iter().flat_map(|set| members(set)).collect();
+    let mut all: Vec<Member<'_>> = sets.iter().flat_map(|set| members(*set)).collect();
     // This sort is fast because each set is already in order.
     all.sort();
     all.dedup();
@@ -90,11 +90,11 @@ pub(super) fn union(mut sets: Vec<&Set>) -> Set {
 }
 
 /// The members of the first set that none of the others has.
-pub(super) fn difference<'a>(first: &'a Set, others: impl Iterator<Item = &'a Set> + Clone) -> Set {
-    if is_worth_searching(others.clone().map(|set| set.len()).sum(), first.len()) {
-        let mut result = first.clone();
-        for (member, _) in others.flat_map(|set| set.iter()) {
-            result.remove(member);
+pub(super) fn difference<'a>(first: MapRef<'a>, others: impl Iterator<Item = MapRef<'a>> + Clone) -> Set {
+    if is_worth_searching(others.clone().map(MapRef::len).sum(), first.len()) {
+        let mut result = Set::from(first.to_map());
+        for (member, _) in others.flat_map(MapRef::iter) {
+            result.remove(&member);
         }
         return result;
     }
@@ -114,7 +114,7 @@ mod tests {
     fn set_of(members: &BTreeSet<u64>) -> Set {
         let mut set = Set::default();
         for member in members {
-            set.insert(member.to_string().as_bytes(), &[]);
+            set.insert(member.to_string().as_bytes(), ClusterVersion::V5);
         }
         set
     }
@@ -130,13 +130,14 @@ mod tests {
                 (0..size).map(|_| prng.below(size * 3 / 2)).collect::<BTreeSet<u64>>()
             });
             let sets = numbers.each_ref().map(set_of);
+            let sets = sets.each_ref().map(|set| set.view());
             let [one, two, three] = &numbers;
             let others: BTreeSet<u64> = two | three;
-            assert_eq!(union(sets.iter().collect()), set_of(&(one | &others)));
-            assert_eq!(difference(&sets[0], sets[1..].iter()), set_of(&(one - &others)));
-            let found = Set::of_ordered(intersection(sets.iter().map(Some).collect()));
+            assert_eq!(union(sets.to_vec(), ClusterVersion::V5), set_of(&(one | &others)));
+            assert_eq!(difference(sets[0], sets[1..].iter().copied()), set_of(&(one - &others)));
+            let found = Set::of_ordered(intersection(sets.map(Some).to_vec()));
             assert_eq!(found, set_of(&(&(one & two) & three)));
         }
-        assert_eq!(intersection(vec![Some(&set_of(&BTreeSet::from([1]))), None]).count(), 0);
+        assert_eq!(intersection(vec![Some(set_of(&BTreeSet::from([1])).view()), None]).count(), 0);
     }
 }

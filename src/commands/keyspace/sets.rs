@@ -1,11 +1,14 @@
 //! Sets: distinct members.
 
 use std::collections::BTreeSet;
-use std::iter;
+use std::{iter, mem};
 
 use quorate_base::portable::to_usize;
 use quorate_base::prng::Prng;
-use quorate_store::{ClusterVersion, Collection, Expiry, Key, Keyspace, Map, Set, Value};
+use quorate_store::{
+    ClusterVersion, Collection, Expiry, Key, Keyspace, LISTED_MAX, MapRef, Name, Set, Value,
+};
+use quorate_wire::resp::number::parse_i64;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::collections::{
@@ -41,12 +44,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "set" "1.0.0" "O(1)"
         "Returns the number of members of a set."
         syntax "key"
-        => Run::Read(|store, args| Ok(Value::count(set_of(store, args)?.map_or(0, |set| set.len()))));
+        => Run::Read(|store, args| Ok(Value::count(set_of(store, args)?.map_or(0, MapRef::len))));
     "smembers" 2 [READONLY LARGE VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members"
         "Returns all members of a set."
         syntax "key"
-        => Run::Read(|store, args| reply_with(Combination::Union, store, &[args.key(0)?]));
+        => Run::Read(|store, args| reply_members(set_of(store, args)?, store));
     "sismember" 3 [READONLY FAST VERSION_4] [SET] Keys::One(usage::RO),
         "set" "1.0.0" "O(1)"
         "Returns whether a set has a member."
@@ -108,19 +111,32 @@ pub(crate) const COMMANDS: &[Command] = commands! {
 };
 
 /// The set whose key is the first argument; `None` if it does not exist.
-fn set_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<&'a Set>, CommandError> {
-    Ok(store.collection(&args.key(0)?)?)
+fn set_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<MapRef<'a>>, CommandError> {
+    Ok(store.collection::<Set>(&args.key(0)?)?)
 }
 
-/// The member at a position. Members are ordered by their hashes.
-fn member_at(set: &Map, at: usize) -> &[u8] {
-    set.range(at..at + 1).next().expect("the position exists").0
+/// The member at a position in the stored order.
+fn member_at(set: MapRef<'_>, at: usize) -> Value {
+    Value::bytes(&set.range(at..at + 1).next().expect("the position exists").0)
+}
+
+/// The members in the order of replies. From cluster version 6 on, a few integers are ascending, as in Redis.
+pub(super) fn members(set: MapRef<'_>, version: ClusterVersion) -> impl Iterator<Item = Name<'_>> {
+    let numbers =
+        (version >= ClusterVersion::V6).then(|| set.ascending_integers()).flatten().unwrap_or_default();
+    let others = set.range(numbers.len()..set.len()).map(|(member, _)| member);
+    numbers.into_iter().map(Name::from).chain(others)
+}
+
+fn all_members<'a>(set: MapRef<'a>, store: &Keyspace) -> impl Iterator<Item = Value> + use<'a> {
+    members(set, store.version()).map(|member| Value::bytes(&member))
 }
 
 /// `SADD key member ...`
 fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     args.check_values(1)?;
-    let insert = |set: &mut Set| args[1..].iter().filter(|member| set.insert(member, &[])).count();
+    let version = store.version();
+    let insert = |set: &mut Set| args[1..].iter().filter(|member| set.insert(member, version)).count();
     Ok(Value::count(store.change(&args.key(0)?, insert)?))
 }
 
@@ -145,8 +161,9 @@ fn move_member(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     // Check the type of the destination before the source is changed.
     store.collection::<Set>(&destination)?;
     if is_member && source != destination {
+        let version = store.version();
         store.change(&source, |set: &mut Set| set.remove(member))?;
-        store.change(&destination, |set: &mut Set| set.insert(member, &[]))?;
+        store.change(&destination, |set: &mut Set| set.insert(member, version))?;
     }
     Ok(Value::flag(is_member))
 }
@@ -166,8 +183,11 @@ fn pop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         Some(entry) => Prng::new(xxh3_64_with_seed(key.as_bytes(), entry.revision().0)),
         None => store.random(),
     };
-    let chosen = random_positions(prng, set.len(), wanted).map(|at| Value::bytes(member_at(set, at)));
-    let members = reply_within(args.reply_bytes_max, chosen)?;
+    let chosen = random_positions(prng, set.len(), wanted).map(|at| member_at(set, at));
+    let members = match count {
+        Some(count) if count >= set.len() => reply_within(args.reply_bytes_max, all_members(set, store))?,
+        _ => reply_within(args.reply_bytes_max, chosen)?,
+    };
     let mut names: Vec<&[u8]> = Vec::with_capacity(members.len());
     for member in &members {
         if let Value::Bytes(name) = member {
@@ -205,10 +225,13 @@ fn random_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some(set) = set_of(store, args)? else {
         return Ok(count.map_or(Value::Nil, |_| Value::Array(vec![])));
     };
-    let mut members = random_positions(store.random(), set.len(), count.unwrap_or(1))
-        .map(|at| Value::bytes(member_at(set, at)));
+    let mut members =
+        random_positions(store.random(), set.len(), count.unwrap_or(1)).map(|at| member_at(set, at));
     if count.is_none() {
         return Ok(members.next().unwrap_or(Value::Nil));
+    }
+    if count.and_then(to_usize).is_some_and(|count| count >= set.len()) {
+        return reply(all_members(set, store)).map(Value::Array);
     }
     reply(members).map(Value::Array)
 }
@@ -216,6 +239,9 @@ fn random_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some((scan, set)) = Scan::begin::<Set>(store, args)? else { return Scan::nothing() };
+    if scan.takes_all(set.len(), LISTED_MAX, set.bytes()) {
+        return scan.run_all(members(set, store.version()).map(|member| (member, None)));
+    }
     scan.run(set.len(), |from| set.iter_from(from).map(|(hash, name, _)| (hash, name, None)))
 }
 
@@ -236,16 +262,26 @@ pub(super) fn without_repetitions(keys: &[Key]) -> impl Iterator<Item = &Key> {
 }
 
 /// The sets with these keys, without repetitions. `None` if a set does not exist.
-fn sets_of<'a>(store: &'a Keyspace, keys: &[Key]) -> Result<Vec<Option<&'a Set>>, CommandError> {
-    without_repetitions(keys).map(|key| Ok(store.collection(key)?)).collect()
+fn sets_of<'a>(store: &'a Keyspace, keys: &[Key]) -> Result<Vec<Option<MapRef<'a>>>, CommandError> {
+    let mut keys: Vec<&Key> = keys.iter().collect();
+    let (mut seen, mut is_first) = (BTreeSet::new(), true);
+    // The order of the keys determines that of a short result.
+    keys.retain(|key| mem::take(&mut is_first) || seen.insert(*key));
+    keys.into_iter().map(|key| Ok(store.collection::<Set>(key)?)).collect()
 }
 
 /// The combination of the sets with these keys, as a new set.
 fn combine(how: Combination, store: &Keyspace, keys: &[Key]) -> Result<Set, CommandError> {
     let sets = sets_of(store, keys)?;
+    if store.version() >= ClusterVersion::V6
+        && let Some(set) = combine_short(how, &sets, store.version())
+    {
+        return Ok(set);
+    }
+    let version = store.version();
     Ok(match how {
         Combination::Intersection => Set::of_ordered(intersection(sets)),
-        Combination::Union => union(sets.into_iter().flatten().collect()),
+        Combination::Union => union(sets.into_iter().flatten().collect(), version),
         Combination::Difference => {
             let (first, others) = sets.split_first().expect("there is at least one key");
             first.map_or_else(Set::default, |first| difference(first, others.iter().copied().flatten()))
@@ -253,10 +289,43 @@ fn combine(how: Combination, store: &Keyspace, keys: &[Key]) -> Result<Set, Comm
     })
 }
 
-/// Returns the members of a combination of sets. SMEMBERS returns the union of a single set.
+/// Combines sets in the order in which Redis does. `None` if the result could be too long to have that order.
+fn combine_short(how: Combination, sets: &[Option<MapRef<'_>>], version: ClusterVersion) -> Option<Set> {
+    let existing = || sets.iter().copied().flatten();
+    let sources: Vec<MapRef<'_>> = match how {
+        Combination::Intersection if sets.iter().any(Option::is_none) => Vec::new(),
+        Combination::Intersection => existing().min_by_key(|set| set.len()).into_iter().collect(),
+        Combination::Union => existing().collect(),
+        Combination::Difference => sets[0].into_iter().collect(),
+    };
+    if sources.iter().map(|set| set.len()).sum::<usize>() > LISTED_MAX {
+        return None;
+    }
+    let mut found: Vec<Name<'_>> = sources.into_iter().flat_map(|set| members(set, version)).collect();
+    match how {
+        Combination::Intersection => found.retain(|member| existing().all(|set| set.contains(member))),
+        Combination::Union => {
+            let mut seen = BTreeSet::new();
+            found.retain(|member| seen.insert((Key::hash_of(member), *member)));
+        }
+        Combination::Difference => found.retain(|member| !existing().skip(1).any(|set| set.contains(member))),
+    }
+    if how != Combination::Intersection {
+        // The result is a set of integers until it gets another member.
+        let integers = found.iter().take_while(|member| parse_i64(member).is_some()).count();
+        found[..integers].sort_by_cached_key(|member| parse_i64(member));
+    }
+    Some(Set::of_ordered(found.into_iter()))
+}
+
+/// Returns the members of a set.
+fn reply_members(set: Option<MapRef<'_>>, store: &Keyspace) -> Outcome {
+    set.map_or(Ok(Vec::new()), |set| reply(all_members(set, store))).map(Value::Set)
+}
+
+/// Returns the members of a combination of sets.
 fn reply_with(how: Combination, store: &Keyspace, keys: &[Key]) -> Outcome {
-    let set = combine(how, store, keys)?;
-    reply(set.iter().map(|(member, _)| Value::bytes(member))).map(Value::Set)
+    reply_members(Some(combine(how, store, keys)?.view()), store)
 }
 
 /// `SINTERCARD numkeys key ... [LIMIT limit]`
@@ -284,7 +353,7 @@ pub(super) fn to_limit(word: &[u8]) -> Result<usize, CommandError> {
 /// `SINTERSTORE destination key ...` and its variants for unions and differences
 fn store_combination(how: Combination, store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let result = combine(how, store, &args.keys(1)?)?;
-    let count = result.len();
+    let count = result.view().len();
     replace(store, args.key(0)?, result);
     Ok(Value::count(count))
 }

@@ -8,10 +8,11 @@ use std::cmp::Ordering;
 use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::portable::to_usize;
 use quorate_store::{
-    ClusterVersion, Collection, Entry, Expiry, Hash, Keyspace, List, Object, Value, WrongType,
+    ClusterVersion, Collection, EntryRef, Expiry, Hash, Keyspace, List, Name, ObjectRef, Value, WrongType,
 };
 
 use super::collections::reply_within;
+use super::sets::members;
 use crate::arguments::{Arguments, to_integer, to_key, to_option};
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -113,12 +114,12 @@ impl Weight<'_> {
 }
 
 /// The elements of the list, set or sorted set, in their present order.
-fn elements<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Vec<&'a [u8]>, CommandError> {
-    Ok(match store.get(&args.key(0)?).map(Entry::value) {
+fn elements<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Vec<Name<'a>>, CommandError> {
+    Ok(match store.get(&args.key(0)?).map(EntryRef::value) {
         None => Vec::new(),
-        Some(Object::List(list)) => list.range(0..list.len()).collect(),
-        Some(Object::Set(set)) => set.iter().map(|(member, _)| member).collect(),
-        Some(Object::SortedSet(set)) => set.range(0..set.len()).map(|(member, _)| member).collect(),
+        Some(ObjectRef::List(list)) => list.range(0..list.len()).map(Name::from).collect(),
+        Some(ObjectRef::Set(set)) => members(set, store.version()).collect(),
+        Some(ObjectRef::SortedSet(set)) => set.iter().map(|(member, _)| member.into()).collect(),
         Some(_) => return Err(WrongType.into()),
     })
 }
@@ -160,8 +161,10 @@ fn sorted(
     args: &Arguments<'_>,
     options: &SortOptions<'_>,
 ) -> Result<Vec<Value>, CommandError> {
-    let mut elements = elements(store, args)?;
-    let is_unordered = store.get(&args.key(0)?).is_some_and(|entry| matches!(entry.value(), Object::Set(_)));
+    let names = elements(store, args)?;
+    let mut elements: Vec<&[u8]> = names.iter().map(|name| &**name).collect();
+    let is_unordered =
+        store.get(&args.key(0)?).is_some_and(|entry| matches!(entry.value(), ObjectRef::Set(_)));
     // `BY nosort`, or another pattern without `*`, keeps the present order. But the elements of a set have no
     // order for clients, so they are sorted as text before they are stored, and for scripts.
     let keeps_order = options.by.is_some_and(|pattern| !pattern.contains(&b'*'));

@@ -1,11 +1,12 @@
 //! Sorted sets: members with scores.
 
 use quorate_base::limits::REPLY_BYTES_MAX;
-use quorate_store::{ClusterVersion, Key, Keyspace, Score, SortedSet, Value};
+use quorate_store::{ClusterVersion, Key, Keyspace, Score, SortedSet, SortedSetRef, Value};
 use quorate_wire::resp::number::format_f64;
 
 use super::collections::{
-    Scan, check_count, numbered_keys, random_positions, reply, reply_within, to_count, to_random_options,
+    SCANNED_AT_ONCE_MAX, Scan, check_count, numbered_keys, random_positions, reply, reply_within, to_count,
+    to_random_options,
 };
 use super::lists::to_pop_count;
 use super::score_ranges::{By, Query};
@@ -45,7 +46,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "sorted-set" "1.2.0" "O(1)"
         "Returns the number of members of a sorted set."
         syntax "key"
-        => Run::Read(|store, args| Ok(Value::count(set_of(store, args)?.map_or(0, SortedSet::len))));
+        => Run::Read(|store, args| Ok(Value::count(set_of(store, args)?.map_or(0, SortedSetRef::len))));
     "zrank" -3 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(log N) with N members"
         "Returns the position of a member, from the lowest score."
@@ -183,12 +184,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
 };
 
 /// The sorted set whose key is the first argument; `None` if it does not exist.
-fn set_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<&'a SortedSet>, CommandError> {
-    Ok(store.collection(&args.key(0)?)?)
+fn set_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<SortedSetRef<'a>>, CommandError> {
+    Ok(store.collection::<SortedSet>(&args.key(0)?)?)
 }
 
 /// The score of a member as a reply; nil if the sorted set or the member does not exist.
-fn score_of(set: Option<&SortedSet>, member: &[u8]) -> Value {
+fn score_of(set: Option<SortedSetRef<'_>>, member: &[u8]) -> Value {
     set.and_then(|set| set.score(member)).map_or(Value::Nil, Value::Double)
 }
 
@@ -291,9 +292,9 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (mut added, mut changed) = (0, 0);
     store.change(&args.key(0)?, |set: &mut SortedSet| {
         for ([_, member], score) in pairs.iter().zip(&scores) {
-            let old = set.score(member);
+            let old = set.view().score(member);
             if options.permit(old, *score) {
-                set.insert(member, *score);
+                set.replace(member, old, *score);
                 added += usize::from(old.is_none());
                 changed += usize::from(old.is_some_and(|old| old != *score));
             }
@@ -328,7 +329,7 @@ fn add_to_score(
     if !options.permit(old, new) {
         return Ok(Value::Nil);
     }
-    store.change(&args.key(0)?, |set: &mut SortedSet| set.insert(member, new))?;
+    store.change(&args.key(0)?, |set: &mut SortedSet| set.replace(member, old, new))?;
     Ok(Value::Double(new))
 }
 
@@ -400,7 +401,7 @@ fn store_range(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let set = store.collection::<SortedSet>(&args.key(1)?)?;
     let result = set.map(|set| SortedSet::of_members(set.range(query.positions(set, store.version()))));
     let result = result.unwrap_or_default();
-    let count = result.len();
+    let count = result.view().len();
     replace(store, args.key(0)?, result);
     Ok(Value::count(count))
 }
@@ -409,7 +410,7 @@ fn store_range(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 fn remove_range(store: &mut Keyspace, args: &Arguments<'_>, by: By) -> Outcome {
     let query = Query::simple(by, args[1], args[2])?;
     let version = store.version();
-    let remove = |set: &mut SortedSet| set.remove_range(query.positions(set, version));
+    let remove = |set: &mut SortedSet| set.remove_range(query.positions(set.view(), version));
     let removed = store.change(&args.key(0)?, remove)?;
     Ok(Value::count(store.discard(removed)))
 }
@@ -508,24 +509,29 @@ fn random_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some((scan, set)) = Scan::begin::<SortedSet>(store, args)? else { return Scan::nothing() };
     let score = |score: Score| scan.has_values.then(|| Value::Bytes(format_f64(score.get()).into()));
-    scan.run(set.len(), |from| set.iter_from(from).map(|(hash, name, number)| (hash, name, score(number))))
+    if scan.takes_all(set.len(), SCANNED_AT_ONCE_MAX, set.bytes()) {
+        return scan.run_all(set.iter().map(|(name, number)| (name.into(), score(number))));
+    }
+    scan.run(set.len(), |from| {
+        set.iter_from(from).map(|(hash, name, number)| (hash, name.into(), score(number)))
+    })
 }
 
 /// `ZUNION numkeys key ... [option ...]`, and its variants for intersections and differences
 fn combined(store: &Keyspace, args: &Arguments<'_>, how: Combination) -> Outcome {
     let Combined { set, with_scores } = combine(how, store, args, 0)?;
-    to_reply(set.range(0..set.len()), with_scores)
+    to_reply(set.view().iter(), with_scores)
 }
 
 /// `ZUNIONSTORE destination numkeys key ... [option ...]`, and its variants
 fn store_combined(store: &mut Keyspace, args: &Arguments<'_>, how: Combination) -> Outcome {
     let set = combine(how, store, args, 1)?.set;
-    let count = set.len();
+    let count = set.view().len();
     replace(store, args.key(0)?, set);
     Ok(Value::count(count))
 }
 
 /// `ZINTERCARD numkeys key ... [LIMIT limit]`
 fn intersection_count(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    Ok(Value::count(combine(Combination::Intersection, store, args, 0)?.set.len()))
+    Ok(Value::count(combine(Combination::Intersection, store, args, 0)?.set.view().len()))
 }

@@ -4,7 +4,7 @@
 //! `_exec`, which the store executes atomically, if the revisions of the watched keys have not changed since
 //! WATCH.
 
-use quorate_store::{ClusterVersion, Database, Entry, Key, Keyspace, Revision, Value};
+use quorate_store::{ClusterVersion, Database, EntryRef, Key, Keyspace, Revision, Value};
 
 use crate::arguments::Arguments;
 use crate::spec::{Command, Keys, Outcome, Run, Special, commands, usage};
@@ -142,5 +142,5 @@ fn to_value(revision: Revision) -> Value {
 
 /// The revision of a key; 0 if it does not exist.
 fn revision_in(store: &Keyspace, key: &Key) -> Revision {
-    store.get(key).map_or(Revision(0), Entry::revision)
+    store.get(key).map_or(Revision(0), EntryRef::revision)
 }

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use quorate_base::portable::to_usize;
-use quorate_store::{ClusterVersion, Entry, Key, Keyspace, Object, Score, Set, SortedSet, WrongType};
+use quorate_store::{
+    ClusterVersion, EntryRef, Key, Keyspace, MapRef, Name, ObjectRef, Score, SortedSet, SortedSetRef,
+    WrongType,
+};
 
 use super::sets::{to_limit, without_repetitions};
 use super::sorted_sets::to_new_score;
@@ -65,8 +68,8 @@ struct Input<'a> {
 #[derive(Clone, Copy)]
 enum Members<'a> {
     None,
-    Set(&'a Set),
-    SortedSet(&'a SortedSet),
+    Set(MapRef<'a>),
+    SortedSet(SortedSetRef<'a>),
 }
 
 impl<'a> Members<'a> {
@@ -87,12 +90,12 @@ impl<'a> Members<'a> {
         }
     }
 
-    fn iter(self) -> Box<dyn Iterator<Item = (&'a [u8], f64)> + 'a> {
+    fn iter(self) -> Box<dyn Iterator<Item = (Name<'a>, f64)> + 'a> {
         match self {
             Members::None => Box::new(iter::empty()),
             Members::Set(set) => Box::new(set.iter().map(|(member, _)| (member, 1.0))),
             Members::SortedSet(set) => {
-                Box::new(set.range(0..set.len()).map(|(member, score)| (member, score.get())))
+                Box::new(set.iter().map(|(member, score)| (member.into(), score.get())))
             }
         }
     }
@@ -135,10 +138,10 @@ pub(super) fn combine(
         if has_weights { keys.iter().collect() } else { without_repetitions(&keys).collect() };
     let (mut inputs, mut numbers) = (Vec::with_capacity(keys.len()), BTreeMap::new());
     for key in keys {
-        let members = match store.get(key).map(Entry::value) {
+        let members = match store.get(key).map(EntryRef::value) {
             None => Members::None,
-            Some(Object::Set(set)) => Members::Set(set),
-            Some(Object::SortedSet(set)) => Members::SortedSet(set),
+            Some(ObjectRef::Set(set)) => Members::Set(set),
+            Some(ObjectRef::SortedSet(set)) => Members::SortedSet(set),
             Some(_) => return Err(WrongType.into()),
         };
         let next = numbers.len();
@@ -195,20 +198,26 @@ fn combine_inputs(
             let mut scores = vec![0.0; inputs.len()];
             let in_all = members.filter_map(|(member, mut combined)| {
                 for input in &different {
-                    scores[input.key] = input.members.score(member)?;
+                    scores[input.key] = input.members.score(&member)?;
                 }
                 for input in others {
                     combined = aggregate.apply(combined, aggregate.weigh(input.weight, scores[input.key]));
                 }
                 Some((member, combined))
             });
-            SortedSet::of_members(in_all.take(limit))
+            to_sorted_set(in_all.take(limit))
         }
         Combination::Difference => {
-            let is_in_others = |member| others.iter().any(|input| input.members.score(member).is_some());
-            SortedSet::of_members(members.filter(|(member, _)| !is_in_others(member)))
+            let is_in_others =
+                |member: &[u8]| others.iter().any(|input| input.members.score(member).is_some());
+            to_sorted_set(members.filter(|(member, _)| !is_in_others(member)))
         }
     }
+}
+
+fn to_sorted_set<'a>(members: impl Iterator<Item = (Name<'a>, Score)>) -> SortedSet {
+    let members: Vec<_> = members.collect();
+    SortedSet::of_members(members.iter().map(|(member, score)| (&**member, *score)))
 }
 
 /// The members of all sets.
@@ -216,7 +225,7 @@ fn union(inputs: &[Input<'_>], aggregate: Aggregate) -> SortedSet {
     // Combine the scores before they are inserted: changing a sorted set takes far longer than an addition.
     let mut combined: Vec<Option<Score>> = Vec::new();
     // The position of each member in `combined`.
-    let mut positions: BTreeMap<&[u8], usize> = BTreeMap::new();
+    let mut positions: BTreeMap<Name<'_>, usize> = BTreeMap::new();
     // The positions and scores of the members of repeated keys, so that they are not searched each time.
     let (mut repeated, mut visited) = (BTreeMap::new(), BTreeSet::new());
     for repetitions in inputs.chunk_by(|one, other| one.key == other.key) {
@@ -240,5 +249,5 @@ fn union(inputs: &[Input<'_>], aggregate: Aggregate) -> SortedSet {
         }
     }
     let members = positions.into_iter();
-    SortedSet::of_members(members.filter_map(|(member, position)| Some((member, combined[position]?))))
+    to_sorted_set(members.filter_map(|(member, position)| Some((member, combined[position]?))))
 }

@@ -51,7 +51,7 @@ impl Size {
             return Size::default();
         };
         let elements = entry.value().len();
-        Size { elements, element_bytes: entry.memory(key) / elements.max(1) }
+        Size { elements, element_bytes: entry.counted_bytes(key) / elements.max(1) }
     }
 
     /// The steps for this number of elements, with `each` steps for a short one.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use quorate_base::time::{Instant, Span};
-use quorate_store::{Collection, Database, Databases, Entry, Key, Stream};
+use quorate_store::{Collection, Database, Databases, EntryRef, Key, Stream};
 use serde::Serialize;
 
 use crate::report::printable;
@@ -93,14 +93,14 @@ fn describe(database: u8, key: &Key, stream: &Stream) -> StreamReport {
     StreamReport { database, key, length: stream.len(), group_count: all.len(), groups }
 }
 
-fn stream_of<'a>(entry: &'a Entry, databases: &Databases) -> Option<&'a Stream> {
+fn stream_of<'a>(entry: EntryRef<'a>, databases: &Databases) -> Option<&'a Stream> {
     Stream::of(entry.value()).filter(|_| !entry.is_expired(databases.clock()))
 }
 
 /// Finds a stream without counting an access, which would change the statistics and the order of eviction.
 fn find<'a>(databases: &'a Databases, database: u8, key: &Key) -> Option<&'a Stream> {
     let (found, entry) = databases.get(Database::new(database)?).walk(Bound::Included(key)).next()?;
-    stream_of(entry, databases).filter(|_| found == key)
+    stream_of(entry, databases).filter(|_| found == key.view())
 }
 
 /// The streams with the highest ranks, each with the number of its database and its key.
@@ -144,10 +144,10 @@ impl StreamSearch {
                 work += 1;
                 if let Some(stream) = stream_of(entry, databases) {
                     work += GROUP_WORK * (1 + stream.groups().len().min(GROUPS_MAX));
-                    self.keep(rank(stream), key);
+                    self.keep(rank(stream), &key.to_key());
                 }
                 if work >= STEP_WORK {
-                    (self.after, self.next_step) = (Some(key.clone()), now + STEP_INTERVAL);
+                    (self.after, self.next_step) = (Some(key.to_key()), now + STEP_INTERVAL);
                     return;
                 }
             }

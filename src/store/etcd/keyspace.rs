@@ -6,15 +6,16 @@ use quorate_base::codec;
 
 use super::snapshot::{EtcdSnapshot, Part};
 use super::{EtcdKeys, KeyVersion, LeaseId};
-use crate::entry::Entry;
+use crate::entry::EntryRef;
 use crate::extension::{Extension, ExtensionSnapshot};
 use crate::restored::RESTORED_MIN;
 use crate::table::Table;
 use crate::{Bytes, ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Store};
 
 /// The value of an entry as the etcd API sees it, which only has strings.
-fn string(entry: Option<&Entry>) -> Option<&Bytes> {
-    if let Object::String(bytes) = entry?.value() { Some(bytes) } else { None }
+fn string(entry: Option<EntryRef<'_>>) -> Option<Bytes> {
+    let string = entry.filter(|entry| !entry.value().is_collection())?;
+    if let Object::String(bytes) = string.to_object() { Some(bytes) } else { None }
 }
 
 /// Creates the metadata from its first block in a snapshot.
@@ -23,8 +24,8 @@ pub(crate) fn load(block: &[u8]) -> Option<Box<dyn Extension>> {
 }
 
 impl Extension for EtcdKeys {
-    fn before_change(&mut self, key: &Key, old: Option<&Entry>) {
-        self.note(key.as_bytes(), string(old));
+    fn before_change(&mut self, key: &Key, old: Option<EntryRef<'_>>) {
+        self.note(key.as_bytes(), || string(old));
     }
 
     fn forget_changes(&mut self) {
@@ -95,7 +96,7 @@ impl Keyspace {
     /// proportional to the number of keys.
     pub fn enable_etcd(&mut self) {
         if self.extension.is_none() {
-            let strings = self.entries.iter().filter(|(_, entry)| string(Some(entry)).is_some());
+            let strings = self.entries.iter().filter(|(_, entry)| !entry.value().is_collection());
             let mut etcd = EtcdKeys::new(strings.map(|(key, _)| key.as_bytes()));
             // The data can be from a backup that is older than the first use of the API in its cluster.
             if self.version() >= ClusterVersion::V6 && self.revision().0 >= RESTORED_MIN {

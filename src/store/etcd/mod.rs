@@ -302,12 +302,12 @@ impl EtcdKeys {
     /// Remembers the old value of a key until [`EtcdKeys::record`] is called. Must be called with every
     /// change of the key; only the first call counts. `old` is the string before the change, if there was
     /// one.
-    pub(super) fn note(&mut self, key: &[u8], old: Option<&Bytes>) {
+    pub(super) fn note(&mut self, key: &[u8], old: impl FnOnce() -> Option<Bytes>) {
         // `None` if the key did not exist.
         let version = self.version(key);
         self.noted.entry(Bytes::from(key)).or_insert_with_key(|key| {
             let version = version?;
-            Some(KeyValue { key: key.clone(), value: old.cloned().unwrap_or_default(), version })
+            Some(KeyValue { key: key.clone(), value: old().unwrap_or_default(), version })
         });
     }
 
@@ -320,7 +320,7 @@ impl EtcdKeys {
     /// Adds the changes of all keys that were passed to [`EtcdKeys::note`] to the history, in the order of
     /// the keys. `value` returns the present string of a key. If these keys still exist, they belong to
     /// `lease` from now on.
-    pub(super) fn record<'a>(&mut self, lease: Option<LeaseId>, value: impl Fn(&[u8]) -> Option<&'a Bytes>) {
+    pub(super) fn record(&mut self, lease: Option<LeaseId>, value: impl Fn(&[u8]) -> Option<Bytes>) {
         for (key, old) in std::mem::take(&mut self.noted) {
             let new = value(&key);
             if old.is_none() && new.is_none() {
@@ -343,7 +343,7 @@ impl EtcdKeys {
                 if let Some(lease) = lease {
                     self.leased.insert((lease, key.clone()));
                 }
-                KeyValue { key: key.clone(), value: value.clone(), version }
+                KeyValue { key: key.clone(), value, version }
             });
             if new.is_none() {
                 self.keys.remove(&key);

@@ -4,7 +4,7 @@
 //! first HEXPIRE, and remains one. Commands that do not concern expiry times only see the [`Hash`] in it.
 //! HSET and HDEL first remove the expiry times of their fields.
 
-use super::{Hash, Score, SortedSet};
+use super::{Hash, MapRef, Score, SortedSet};
 use crate::types::ClusterTime;
 
 /// A hash, and the expiry times of some of its fields.
@@ -26,12 +26,12 @@ impl ExpiringHash {
     /// field that does not exist.
     pub(super) fn decode(fields: Hash, expirations: SortedSet) -> Option<ExpiringHash> {
         let is_valid = |(field, score): (&[u8], Score)| {
-            fields.contains(field)
+            fields.view().contains(field)
                 && to_time(score) < ExpiringHash::TIME_MAX
                 // A score with a fraction is not a time.
                 && to_score(to_time(score)) == score
         };
-        let is_valid = expirations.range(0..expirations.len()).all(is_valid);
+        let is_valid = expirations.view().iter().all(is_valid);
         is_valid.then_some(ExpiringHash { fields, expirations })
     }
 
@@ -40,23 +40,23 @@ impl ExpiringHash {
     pub const TIME_MAX: ClusterTime = ClusterTime(1 << 46);
 
     /// The fields.
-    pub fn fields(&self) -> &Hash {
-        &self.fields
+    pub fn fields(&self) -> MapRef<'_> {
+        self.fields.view()
     }
 
     /// When a field expires.
     pub fn expires_at(&self, field: &[u8]) -> Option<ClusterTime> {
-        self.expirations.score(field).map(to_time)
+        self.expirations.view().score(field).map(to_time)
     }
 
     /// When the next field expires.
     pub fn next_expiry(&self) -> Option<ClusterTime> {
-        self.expirations.range(0..1).next().map(|(_, score)| to_time(score))
+        self.expirations.view().range(0..1).next().map(|(_, score)| to_time(score))
     }
 
     /// Sets the expiry time of an existing field.
     pub fn expire(&mut self, field: &[u8], time: ClusterTime) {
-        assert!(self.fields.contains(field) && time < ExpiringHash::TIME_MAX);
+        assert!(self.fields.view().contains(field) && time < ExpiringHash::TIME_MAX);
         self.expirations.insert(field, to_score(time));
     }
 
@@ -75,7 +75,7 @@ impl ExpiringHash {
     pub fn remove_expired(&mut self, clock: ClusterTime, count_max: usize) -> usize {
         let mut removed = 0;
         while removed < count_max && self.next_expiry().is_some_and(|time| time <= clock) {
-            let (field, _) = self.expirations.range(0..1).next().expect("it was found above");
+            let (field, _) = self.expirations.view().range(0..1).next().expect("it was found above");
             let field = field.to_vec();
             self.remove(&field);
             removed += 1;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::packed::{Element, Packed};
-use super::tree::{Removed, Tree};
+use super::tree::{Removed, Tree, TreeBuilder};
 
 /// A sequence of values.
 ///
@@ -84,7 +84,12 @@ impl List {
 
     /// The average size of a value in memory, in bytes.
     pub fn average_bytes(&self) -> usize {
-        self.tree.bytes() / self.len().max(1)
+        self.counted_bytes() / self.len().max(1)
+    }
+
+    /// The size of the values in a snapshot, where each has an empty key.
+    pub(super) fn counted_bytes(&self) -> usize {
+        self.tree.bytes() + self.len()
     }
 
     /// The digest of a list with the first `count` values.
@@ -102,7 +107,8 @@ impl List {
         let after = self.digest.wrapping_sub(before);
         let new = xxh3_64(value).wrapping_mul(power(at));
         self.digest = before.wrapping_add(new).wrapping_add(after.wrapping_mul(BASE));
-        self.tree.insert(at, Element { key: &[], value });
+        let element = Element { key: &[], value };
+        if self.len() == 0 { self.tree = Tree::list_of(element) } else { self.tree.insert(at, element) }
     }
 
     /// Replaces the value at a position, which must exist.
@@ -175,10 +181,11 @@ impl List {
     /// Restores a list from the leaves of its tree, as a snapshot contains them. `None` if an element has a
     /// key: only the elements of other collections, such as hashes, have one.
     pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<List> {
-        let mut list = List { tree: Tree::of_leaves(leaves), digest: 0 };
-        if list.tree.range(0..list.len()).any(|element| !element.key.is_empty()) {
-            return None;
+        let mut tree = TreeBuilder::for_list();
+        for leaf in leaves {
+            leaf.elements().try_for_each(|element| element.key.is_empty().then(|| tree.push(element)))?;
         }
+        let mut list = List { tree: tree.finish(), digest: 0 };
         list.digest = digest(list.range(0..list.len()));
         Some(list)
     }

@@ -1,344 +1,359 @@
-//! Names with values in a fixed order: the fields of a hash, the members of a set, or the scores of the
-//! members of a sorted set.
+//! Names with values: the fields of a hash, or the members of a set.
 //!
-//! The order is that of the keys of a store: by a 32-bit hash first, and by the bytes second (see
-//! `store::key`). It is the same on all nodes, and HSCAN, SSCAN and ZSCAN use it like SCAN.
-//!
-//! Most maps are small, so their memory matters most. They are one allocation without the hashes: finding a
-//! name in a few hundred bytes is fast without them.
+//! The order of the elements is part of the replicated state. A long map has the order of the keys of a
+//! store: by a 32-bit hash first, and by the bytes second (see `store::key`). Before cluster version 6, all
+//! maps have it. From then on, a new name in a short map becomes the last one, as in Redis.
 
 use std::borrow::Cow;
+use std::iter::{Skip, Take};
 use std::ops::Range;
 
-use smallvec::SmallVec;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
-
-use super::packed::{Element, Elements, Packed, packed_bytes};
-use super::tree::{Place, Removed, Tree, TreeBuilder, TreeRange};
+use super::large_map::{
+    HASH_BYTES, LISTED_MAX, LargeMap, counted_bytes, digest, digest_of_place, tag, to_tree_key, tree_bytes,
+};
+use super::name::{Name, to_integer};
+use super::packed::{Element, Packed};
+use super::small::{Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
+use super::tree::{Removed, TreeRange};
 use crate::key::Key;
+use crate::sizes::{Sizes, allocated};
+use crate::version::ClusterVersion;
 
-/// The size of the hash in front of each name in a tree, in bytes.
-const HASH_BYTES: usize = 4;
-
-/// A map that needs more bytes in a tree is stored in one.
-const SMALL_BYTES_MAX: usize = 512;
-
-/// A map from names to values. An element is found by its name, or by its position in the order.
-#[derive(Clone, Default, Debug)]
-pub struct Map {
-    elements: Storage,
-    /// The sum of the digests of all elements.
-    digest: u64,
-}
-
-/// The elements. Their content decides which variant is used, so all nodes need the same memory.
+/// A map from names to values. [`Map::view`] reads it.
 #[derive(Clone, Debug)]
-enum Storage {
-    /// Packed elements. The key of an element is the name.
-    Small(Box<[u8]>),
-    /// The key of an element is the hash and the name.
-    Large(Box<Tree>),
+pub struct Map(Form<Small, Box<LargeMap>>);
+
+/// A [`Map`] for reading. An element is found by its name, or by its position in the order.
+#[derive(Clone, Copy, Debug)]
+pub struct MapRef<'a>(Form<SmallRef<'a>, &'a LargeMap>);
+
+/// How a collection is stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Form<S, L> {
+    Small(S),
+    Large(L),
 }
 
-impl Default for Storage {
-    fn default() -> Storage {
-        Storage::Small(Box::default())
+impl Default for Map {
+    fn default() -> Map {
+        Map(Form::Small(Small::default()))
     }
 }
 
-/// The key of a name in a tree: the hash, followed by the name.
-fn to_tree_key(name: &[u8]) -> SmallVec<[u8; 64]> {
-    let mut key = SmallVec::from_slice(&Key::hash_of(name).to_be_bytes());
-    key.extend_from_slice(name);
-    key
-}
-
-/// The number of packed elements whose key in a tree would be lower than `tree_key`.
-fn position(packed: &[u8], tree_key: &[u8]) -> usize {
-    Elements::new(packed).take_while(|element| *to_tree_key(element.key) < *tree_key).count()
-}
-
-/// The elements of a small map as a tree contains them: with the hashes of their names.
-fn add_hashes(packed: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(bytes_in_tree(packed));
-    for element in Elements::new(packed) {
-        Element { key: &to_tree_key(element.key), ..element }.append_to(&mut bytes);
-    }
-    bytes
-}
-
-/// The size that the elements of a small map would have in a tree.
-fn bytes_in_tree(packed: &[u8]) -> usize {
-    let elements = Elements::new(packed);
-    elements.map(|element| packed_bytes(HASH_BYTES + element.key.len(), element.value.len())).sum()
-}
-
-/// The digest of one element. `tree_key` is the result of [`to_tree_key`] for its name, also if the map is
-/// small. So the digest stays the same when the map becomes a tree.
-fn digest(tree_key: &[u8], value: &[u8]) -> u64 {
-    xxh3_64_with_seed(value, xxh3_64(tree_key))
+fn tag_of(item: Item<'_>) -> u16 {
+    tag(&Key::hash_of(&item.name()).to_be_bytes())
 }
 
 impl Map {
-    /// The number of elements.
-    #[expect(clippy::len_without_is_empty, reason = "an empty object does not exist")]
-    pub fn len(&self) -> usize {
-        match &self.elements {
-            Storage::Small(packed) => Elements::new(packed).count(),
-            Storage::Large(tree) => tree.len(),
-        }
+    /// The map, for reading.
+    #[inline]
+    pub fn view(&self) -> MapRef<'_> {
+        MapRef(match &self.0 {
+            Form::Small(small) => Form::Small(small.view()),
+            Form::Large(large) => Form::Large(large),
+        })
     }
 
-    /// The value of a name.
-    pub fn get(&self, name: &[u8]) -> Option<&[u8]> {
-        let element = match &self.elements {
-            Storage::Small(packed) => Elements::new(packed).find(|element| element.key == name),
-            Storage::Large(tree) => tree.find(&to_tree_key(name)).1,
+    /// Sets the value of a name. Returns whether the name is new. Its position depends on the version.
+    pub(super) fn set(&mut self, name: &[u8], value: &[u8], version: ClusterVersion) -> bool {
+        let appends = version >= ClusterVersion::V6;
+        let is_new = match &mut self.0 {
+            Form::Large(large) => large.insert(name, value, appends),
+            Form::Small(small) => match insert_in_small(small, name, value, appends) {
+                Some(is_new) => return is_new,
+                None => {
+                    let mut large = LargeMap::of_elements(self.view().iter()).expect("the map is valid");
+                    let is_new = large.insert(name, value, appends);
+                    self.0 = Form::Large(Box::new(large));
+                    is_new
+                }
+            },
         };
-        element.map(|element| element.value)
-    }
-
-    /// Whether the name exists.
-    pub fn contains(&self, name: &[u8]) -> bool {
-        self.get(name).is_some()
-    }
-
-    /// Sets the value of a name. Returns whether the name is new.
-    pub fn insert(&mut self, name: &[u8], value: &[u8]) -> bool {
-        let tree_key = to_tree_key(name);
-        let (place, old) = self.find(&tree_key);
-        let old_digest = old.map(|value| digest(&tree_key, value));
-        let new_digest = digest(&tree_key, value);
-        self.digest = self.digest.wrapping_sub(old_digest.unwrap_or(0)).wrapping_add(new_digest);
-        self.elements.edit(place, old_digest.is_some(), Some(Element { key: &tree_key, value }));
-        old_digest.is_none()
+        self.shrink();
+        is_new
     }
 
     /// Removes a name. Returns whether it existed.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        let tree_key = to_tree_key(name);
-        let (place, Some(value)) = self.find(&tree_key) else { return false };
-        self.digest = self.digest.wrapping_sub(digest(&tree_key, value));
-        self.elements.edit(place, true, None);
-        true
+        let existed = match &mut self.0 {
+            Form::Small(small) => remove_from_small(small, name).is_some(),
+            Form::Large(large) => large.remove(name),
+        };
+        self.shrink();
+        existed
     }
 
     /// Removes several names. Returns how many of them existed. Faster than removing many one by one.
     pub fn remove_all(&mut self, names: &[&[u8]]) -> usize {
-        if let [name] = names {
-            return usize::from(self.remove(name));
-        }
-        let mut removed = 0;
-        self.take_all(names, |_, _| removed += 1);
-        removed
-    }
-
-    /// Removes several names. Calls `note` with each that existed and its value.
-    pub(super) fn take_all(&mut self, names: &[&[u8]], mut note: impl FnMut(&[u8], &[u8])) {
-        if let Storage::Large(tree) = &mut self.elements {
-            let mut names: Vec<(u32, &[u8])> = names.iter().map(|name| (Key::hash_of(name), *name)).collect();
-            names.sort_unstable();
-            let keys = names.iter().map(|(_, name)| to_tree_key(name));
-            // No subtree is cut off, so all memory is free at once.
-            drop(tree.remove_keys(keys, |element| {
-                self.digest = self.digest.wrapping_sub(digest(element.key, element.value));
-                note(&element.key[HASH_BYTES..], element.value);
-            }));
-            self.elements.shrink();
-        } else {
-            for name in names {
-                if let Some(value) = self.get(name) {
-                    note(name, value);
-                    self.remove(name);
-                }
+        match &mut self.0 {
+            Form::Large(large) if large.is_sorted() && names.len() > 1 => {
+                let mut removed = 0;
+                large.take_all(names, |_, _| removed += 1);
+                self.shrink();
+                removed
             }
+            _ => names.iter().filter(|name| self.remove(name)).count(),
         }
     }
 
-    /// Removes the elements for which `is_removed` is true. Reads all of them.
-    pub(super) fn remove_where(&mut self, is_removed: impl Fn(&[u8], &[u8]) -> bool) {
-        let sum = &mut self.digest;
-        // The key of an element is the hash and the name.
-        let mut is_removed = |element: Element<'_>| {
-            let is_removed = is_removed(&element.key[HASH_BYTES..], element.value);
-            if is_removed {
-                *sum = sum.wrapping_sub(digest(element.key, element.value));
+    /// Stores the elements without a tree if they are small enough.
+    fn shrink(&mut self) {
+        if let Form::Large(large) = &self.0
+            && large.is_small()
+        {
+            let (mut small, len) = (Small::default(), large.tree.len());
+            let head = Head { digest: large.digest, len, tree_bytes: large.tree.bytes() };
+            for (name, value) in large.range(0..len) {
+                small.push(Item::new(name, value, &mut [0; 8]).expect("the name is short"), head);
             }
-            is_removed
-        };
-        match &mut self.elements {
-            Storage::Small(packed) => {
-                let add_hash =
-                    |element: Element<'_>| is_removed(Element { key: &to_tree_key(element.key), ..element });
-                let (kept, removed) = Elements::new(packed).without(add_hash);
-                if removed > 0 {
-                    *packed = kept.into();
-                }
-            }
-            // No subtree is cut off, so all memory is free at once.
-            Storage::Large(tree) => drop(tree.remove_where(is_removed)),
+            self.0 = Form::Small(small);
         }
-        self.elements.shrink();
     }
 
-    /// The place of a name with its value; or the place at which it would be inserted. `tree_key` is the
-    /// result of [`to_tree_key`] for the name.
-    fn find(&self, tree_key: &[u8]) -> (Place, Option<&[u8]>) {
-        let (place, found) = match &self.elements {
-            Storage::Small(packed) => {
-                let named = |(_, element): &(usize, Element<'_>)| element.key == &tree_key[HASH_BYTES..];
-                match Elements::new(packed).enumerate().find(named) {
-                    Some((at, element)) => (at.into(), Some(element)),
-                    None => (position(packed, tree_key).into(), None),
-                }
+    /// The map that results if these elements are inserted one after the other, but much faster. `None` if a
+    /// name is repeated.
+    pub fn of_elements<'a>(
+        elements: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+        version: ClusterVersion,
+    ) -> Option<Map> {
+        let mut elements: Vec<_> =
+            elements.map(|(name, value)| ((Key::hash_of(name), name), value)).collect();
+        if version < ClusterVersion::V6 || elements.len() > LISTED_MAX {
+            elements.sort_unstable_by_key(|(key, _)| *key);
+        }
+        Map::in_order(elements.into_iter().map(|((_, name), value)| (name, value)))
+    }
+
+    /// The map with these elements in this order. `None` if a name is repeated, or if the map is long and the
+    /// names are not in the order of their hashes.
+    pub(super) fn in_order<'a>(elements: impl Iterator<Item = (impl AsRef<[u8]>, &'a [u8])>) -> Option<Map> {
+        LargeMap::of_elements(elements).map(Map::of_large)
+    }
+
+    /// Restores a map from the leaves that `packed_at` has returned for a snapshot. `None` if they are not
+    /// valid.
+    pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<Map> {
+        LargeMap::of_leaves(leaves).map(Map::of_large)
+    }
+
+    fn of_large(large: LargeMap) -> Map {
+        let mut map = Map(Form::Large(Box::new(large)));
+        map.shrink();
+        map
+    }
+}
+
+/// Like [`Map::set`]. `None` if the map would not be small any more; then it is not changed.
+fn insert_in_small(small: &mut Small, name: &[u8], value: &[u8], appends: bool) -> Option<bool> {
+    let (mut buffer, mut head) = ([0; 8], small.view().head());
+    let new = Item::new(name, value, &mut buffer)?;
+    let mut gap = small.view().gap_before(|item| item.has_name_of(new));
+    let old = gap.next.map(|old| old.value);
+    if old == Some(value) {
+        return Some(false);
+    }
+    head.tree_bytes = head.tree_bytes + tree_bytes(name, value) - old.map_or(0, |old| tree_bytes(name, old));
+    if head.tree_bytes > TREE_BYTES_MAX {
+        return None;
+    }
+    let key = to_tree_key(name);
+    head.digest = head.digest.wrapping_add(digest(&key, value));
+    let (replaced, is_new) = if let Some(old) = old {
+        head.digest = head.digest.wrapping_sub(digest(&key, old));
+        (gap.next_bytes, false)
+    } else {
+        if !appends {
+            let wanted = (Key::hash_of(name), Name::from(name));
+            gap = small.view().gap_before(|item| (Key::hash_of(&item.name()), item.name()) > wanted);
+        }
+        let place = digest_of_place(gap.previous.map(tag_of), tag(&key), gap.next.map(tag_of));
+        (head.digest, head.len) = (head.digest.wrapping_add(place), head.len + 1);
+        (gap.no_bytes(), true)
+    };
+    small.edit(replaced, Some(new), head);
+    Some(is_new)
+}
+
+/// Removes a name. `None` if it does not exist.
+fn remove_from_small(small: &mut Small, name: &[u8]) -> Option<()> {
+    let (mut buffer, head) = ([0; 8], small.view().head());
+    let wanted = Item::new(name, &[], &mut buffer)?;
+    let mut gap = small.view().gap_before(|item| item.has_name_of(wanted));
+    let (value, key) = (gap.next?.value, to_tree_key(name));
+    let place = digest_of_place(gap.previous.map(tag_of), tag(&key), gap.rest.next().map(tag_of));
+    let digest = head.digest.wrapping_sub(digest(&key, value)).wrapping_sub(place);
+    let head = Head { digest, len: head.len - 1, tree_bytes: head.tree_bytes - tree_bytes(name, value) };
+    small.edit(gap.next_bytes, None, head);
+    Some(())
+}
+
+impl<'a> MapRef<'a> {
+    #[inline]
+    pub(crate) fn of_small(small: SmallRef<'a>) -> MapRef<'a> {
+        MapRef(Form::Small(small))
+    }
+
+    #[inline]
+    pub(crate) fn small(self) -> Option<SmallRef<'a>> {
+        if let Form::Small(small) = self.0 { Some(small) } else { None }
+    }
+
+    /// A copy. That of a large map shares its memory with the original, except for what changes.
+    pub fn to_map(self) -> Map {
+        Map(match self.0 {
+            Form::Small(small) => Form::Small(small.to_small()),
+            Form::Large(large) => Form::Large(Box::new(large.clone())),
+        })
+    }
+
+    /// The number of elements.
+    #[expect(clippy::len_without_is_empty, reason = "an empty object does not exist")]
+    #[inline]
+    pub fn len(self) -> usize {
+        match self.0 {
+            Form::Small(small) => small.head().len,
+            Form::Large(large) => large.tree.len(),
+        }
+    }
+
+    /// The value of a name.
+    pub fn get(self, name: &[u8]) -> Option<&'a [u8]> {
+        match self.0 {
+            Form::Small(small) => {
+                let mut buffer = [0; 8];
+                let wanted = Item::new(name, &[], &mut buffer)?;
+                small.items().find(|item| item.has_name_of(wanted)).map(|item| item.value)
             }
-            Storage::Large(tree) => tree.find(tree_key),
-        };
-        (place, found.map(|element| element.value))
+            Form::Large(large) => large.get(name),
+        }
+    }
+
+    /// Whether the name exists.
+    pub fn contains(self, name: &[u8]) -> bool {
+        self.get(name).is_some()
     }
 
     /// The elements at these positions.
-    pub fn range(&self, positions: Range<usize>) -> impl ExactSizeIterator<Item = (&[u8], &[u8])> {
-        let (elements, hash_bytes) = match &self.elements {
-            Storage::Small(packed) => (TreeRange::of_packed(packed, positions), 0),
-            Storage::Large(tree) => (tree.range(positions), HASH_BYTES),
+    pub fn range(self, positions: Range<usize>) -> impl ExactSizeIterator<Item = (Name<'a>, &'a [u8])> {
+        let len = positions.end.min(self.len()).saturating_sub(positions.start);
+        let elements = match self.0 {
+            Form::Small(small) => Form::Small(small.items().skip(positions.start).take(len)),
+            Form::Large(large) => Form::Large(large.tree.range(positions)),
         };
-        elements.map(move |element| (&element.key[hash_bytes..], element.value))
+        Pairs { elements, len }
     }
 
     /// All elements.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], &[u8])> {
+    pub fn iter(self) -> impl ExactSizeIterator<Item = (Name<'a>, &'a [u8])> {
         self.range(0..self.len())
     }
 
-    /// The elements whose names have this hash or a higher one, each as hash, name and value. The hash is the
-    /// cursor of HSCAN, SSCAN and ZSCAN.
-    pub fn iter_from(&self, hash: u32) -> impl Iterator<Item = (u32, &[u8], &[u8])> {
-        let start = match &self.elements {
-            Storage::Small(packed) => position(packed, &hash.to_be_bytes()),
-            Storage::Large(tree) => tree.find(&hash.to_be_bytes()).0.at,
+    /// The names in ascending order, if all are integers and there are at most [`LISTED_MAX`]. Redis returns
+    /// the members of such a set in this order.
+    pub fn ascending_integers(self) -> Option<Vec<i64>> {
+        let mut numbers: Vec<i64> = match self.0 {
+            Form::Small(small) => small.items().map(Item::integer).collect::<Option<_>>()?,
+            Form::Large(_) if self.len() > LISTED_MAX => return None,
+            Form::Large(_) => self.iter().map(|(name, _)| to_integer(&name)).collect::<Option<_>>()?,
         };
-        self.range(start..self.len()).map(|(name, value)| (Key::hash_of(name), name, value))
+        numbers.sort_unstable();
+        Some(numbers)
     }
 
-    pub(super) fn digest(&self) -> u64 {
-        self.digest
+    /// The elements whose names have this hash or a higher one, in the order of their hashes, each as hash,
+    /// name and value. The hash is the cursor of HSCAN and SSCAN.
+    pub fn iter_from(self, hash: u32) -> impl Iterator<Item = (u32, Name<'a>, &'a [u8])> {
+        let (mut few, mut many) = (Vec::new(), None);
+        match self.0 {
+            Form::Large(large) if large.is_sorted() => many = Some(large.iter_from(hash)),
+            _ => {
+                let all = self.iter().map(|(name, value)| (Key::hash_of(&name), name, value));
+                few.extend(all.filter(|(other, ..)| *other >= hash));
+                few.sort_unstable();
+            }
+        }
+        few.into_iter()
+            .chain(many.into_iter().flatten().map(|(hash, name, value)| (hash, name.into(), value)))
     }
 
-    /// See [`Object::garbage`](super::Object::garbage).
-    pub(super) fn garbage(&self) -> Removed {
-        match &self.elements {
-            Storage::Small(_) => Removed::default(),
-            Storage::Large(tree) => tree.garbage(),
+    /// The size of the elements with their hashes, in bytes.
+    pub fn bytes(self) -> usize {
+        match self.0 {
+            Form::Small(small) => small.head().tree_bytes,
+            Form::Large(large) => large.tree.bytes(),
         }
     }
 
-    /// The size of the elements, in bytes. Takes constant time.
-    pub(super) fn bytes(&self) -> usize {
-        match &self.elements {
-            Storage::Small(packed) => packed.len(),
-            Storage::Large(tree) => super::tree::TREE_BYTES + tree.bytes(),
+    #[inline]
+    pub(super) fn digest(self) -> u64 {
+        match self.0 {
+            Form::Small(small) => small.head().digest,
+            Form::Large(large) => large.digest,
+        }
+    }
+
+    /// See [`ObjectRef::garbage`](super::ObjectRef::garbage).
+    pub(super) fn garbage(self) -> Removed {
+        match self.0 {
+            Form::Small(_) => Removed::default(),
+            Form::Large(large) => large.tree.garbage(),
+        }
+    }
+
+    /// The sizes of the elements. Takes constant time.
+    #[inline]
+    pub(super) fn sizes(self) -> Sizes {
+        match self.0 {
+            Form::Small(small) => {
+                let Head { len, tree_bytes, .. } = small.head();
+                let counted = counted_bytes(tree_bytes, || tree_bytes - HASH_BYTES * len);
+                Sizes { counted, real: if len == 0 { 0 } else { allocated(small.0.len()) } }
+            }
+            Form::Large(large) => Sizes { counted: large.counted_bytes(), real: large.real_bytes() },
         }
     }
 
     /// The whole leaf that contains position `at`, including the elements before `at`, and the position after
     /// the leaf. A small map counts as one leaf. The elements are packed as a snapshot contains them: the key
     /// of each is the hash and the name.
-    pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
-        match &self.elements {
-            Storage::Small(packed) => (Cow::Owned(add_hashes(packed)), self.len()),
-            Storage::Large(tree) => tree.packed_at(at),
+    pub(super) fn packed_at(self, at: usize) -> (Cow<'a, [u8]>, usize) {
+        if let Form::Large(large) = self.0 {
+            return large.tree.packed_at(at);
         }
-    }
-
-    /// The map with these elements. `None` if a name is repeated. Much faster than inserting one after the
-    /// other.
-    pub fn of_elements<'a>(elements: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Option<Map> {
-        let mut elements: Vec<_> =
-            elements.map(|(name, value)| ((Key::hash_of(name), name), value)).collect();
-        elements.sort_unstable_by_key(|(key, _)| *key);
-        let are_different = elements.windows(2).all(|pair| pair[0].0 != pair[1].0);
-        are_different.then(|| Map::of_ordered(elements.into_iter().map(|((_, name), value)| (name, value))))
-    }
-
-    /// The map with these elements, which must be in its order. Much faster than inserting one after the
-    /// other.
-    pub(super) fn of_ordered<'a>(elements: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Map {
-        let (mut tree, mut sum, mut last) = (TreeBuilder::default(), 0u64, SmallVec::new());
-        for (name, value) in elements {
-            let key = to_tree_key(name);
-            assert!(last < key, "the elements are not in order");
-            sum = sum.wrapping_add(digest(&key, value));
-            tree.push(Element { key: &key, value });
-            last = key;
-        }
-        let mut elements = Storage::Large(Box::new(tree.finish()));
-        elements.shrink();
-        Map { elements, digest: sum }
-    }
-
-    /// Restores a map from the leaves that `packed_at` has returned for a snapshot. `None` if the names are
-    /// not in order, or one has a wrong hash.
-    pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<Map> {
-        let (tree, mut sum) = (Tree::of_leaves(leaves), 0u64);
-        let mut last: Option<&[u8]> = None;
-        for element in tree.range(0..tree.len()) {
-            let (hash, name) = element.key.split_first_chunk()?;
-            if last.is_some_and(|last| last >= element.key) || u32::from_be_bytes(*hash) != Key::hash_of(name)
-            {
-                return None;
-            }
-            last = Some(element.key);
-            sum = sum.wrapping_add(digest(element.key, element.value));
-        }
-        let mut elements = Storage::Large(Box::new(tree));
-        elements.shrink();
-        Some(Map { elements, digest: sum })
+        let mut bytes = Vec::with_capacity(self.bytes());
+        self.iter()
+            .for_each(|(name, value)| Element { key: &to_tree_key(&name), value }.append_to(&mut bytes));
+        (Cow::Owned(bytes), self.len())
     }
 }
 
-impl Storage {
-    /// Replaces the element at this place by `new`, or removes it if `new` is `None`. If `is_replaced` is
-    /// false, keeps the element and inserts `new` before it. The key of `new` is the hash and the name.
-    fn edit(&mut self, place: Place, is_replaced: bool, new: Option<Element<'_>>) {
-        if let Storage::Small(packed) = self {
-            let bytes = bytes_in_tree(packed) + new.map_or(0, |new| new.packed_bytes());
-            if bytes <= SMALL_BYTES_MAX {
-                let new = new.map(|new| Element { key: &new.key[HASH_BYTES..], ..new });
-                let elements = Elements::new(packed);
-                *packed = elements.edit(elements.offset(place.at), is_replaced, new).into();
-                return;
-            }
-            // `place` remains valid: the order is the same, and a place in a small map has no offset.
-            *self = Storage::Large(Box::new(Tree::of_leaves(vec![add_hashes(packed).into()])));
+/// Iterates over names and values.
+struct Pairs<'a> {
+    elements: Form<Take<Skip<Items<'a>>>, TreeRange<'a>>,
+    len: usize,
+}
+
+impl<'a> Iterator for Pairs<'a> {
+    type Item = (Name<'a>, &'a [u8]);
+    fn next(&mut self) -> Option<Self::Item> {
+        self.len = self.len.checked_sub(1)?;
+        match &mut self.elements {
+            Form::Small(items) => items.next().map(|item| (item.name(), item.value)),
+            Form::Large(tree) => tree.next().map(|element| (element.key[HASH_BYTES..].into(), element.value)),
         }
-        if let Storage::Large(tree) = self {
-            match new {
-                Some(new) if is_replaced => tree.replace(place, new),
-                Some(new) => tree.insert(place, new),
-                None => tree.remove(place),
-            }
-        }
-        self.shrink();
     }
 
-    /// Stores the elements without a tree if they are small enough.
-    fn shrink(&mut self) {
-        if let Storage::Large(tree) = self
-            && tree.bytes() <= SMALL_BYTES_MAX
-        {
-            let mut packed = Vec::with_capacity(tree.bytes() - HASH_BYTES * tree.len());
-            for element in tree.range(0..tree.len()) {
-                Element { key: &element.key[HASH_BYTES..], ..element }.append_to(&mut packed);
-            }
-            *self = Storage::Small(packed.into());
-        }
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.len, Some(self.len))
     }
 }
+
+impl ExactSizeIterator for Pairs<'_> {}
 
 impl PartialEq for Map {
     fn eq(&self, other: &Map) -> bool {
-        self.digest == other.digest && self.iter().eq(other.iter())
+        let (one, other) = (self.view(), other.view());
+        one.digest() == other.digest() && one.iter().eq(other.iter())
     }
 }
 
@@ -346,53 +361,95 @@ impl Eq for Map {}
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use quorate_base::prng::Prng;
 
+    use super::super::packed::packed_bytes;
     use super::*;
 
-    /// Compares a map with a simple one, whose keys are in the order of a tree.
-    fn check(map: &Map, expected: &BTreeMap<Vec<u8>, Vec<u8>>) {
-        let names = expected.iter().map(|(key, value)| (&key[HASH_BYTES..], &value[..]));
-        assert!(map.iter().eq(names) && map.len() == expected.len());
-        for (at, key) in expected.keys().enumerate() {
-            let hash = u32::from_be_bytes(key[..HASH_BYTES].try_into().unwrap());
-            let first = map.iter_from(hash).next().expect("the name itself has this hash");
-            assert_eq!((first.0, first.1), (hash, &key[HASH_BYTES..]));
-            assert_eq!(map.range(at..at + 1).next().map(|(name, _)| name), Some(first.1));
+    type Model = Vec<(Vec<u8>, Vec<u8>)>;
+
+    /// The map that a node loads from a snapshot.
+    fn restored(map: MapRef<'_>) -> Map {
+        let (mut leaves, mut next) = (Vec::new(), 0);
+        while next < map.len() {
+            let (packed, after) = map.packed_at(next);
+            leaves.push(Packed::decode(&packed).unwrap());
+            next = after;
         }
+        Map::of_leaves(leaves).unwrap()
+    }
+
+    fn insert(model: &mut Model, name: &[u8], value: &[u8], version: ClusterVersion) -> bool {
+        if let Some((_, old)) = model.iter_mut().find(|(other, _)| other == name) {
+            *old = value.to_vec();
+            return false;
+        }
+        let is_sorted = model.len() >= 128 && model.is_sorted_by_key(|(name, _)| Key::hash_of(name));
+        model.push((name.to_vec(), value.to_vec()));
+        if version < ClusterVersion::V6 || is_sorted || model.len() > LISTED_MAX {
+            model.sort_by_cached_key(|(name, _)| Key::new(name));
+        }
+        true
+    }
+
+    fn check(map: MapRef<'_>, model: &Model) {
+        assert_eq!(
+            map.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect::<Model>(),
+            *model
+        );
+        let mut keys: Vec<Key> = model.iter().map(|(name, _)| Key::new(name)).collect();
+        keys.sort();
+        let (skipped, from) = (keys.len() / 2, keys.get(keys.len() / 2).map_or(0, Key::hash));
+        assert!(map.iter_from(from).map(|(_, name, _)| Key::new(&name)).eq(keys.into_iter().skip(skipped)));
+        let bytes =
+            |hash| model.iter().map(|(name, value)| packed_bytes(hash + name.len(), value.len())).sum();
+        let (with_hashes, without): (usize, usize) = (bytes(HASH_BYTES), bytes(0));
+        assert_eq!(map.sizes().counted, if with_hashes <= 512 { without } else { 24 + with_hashes });
+    }
+
+    /// One of the two maps is loaded from a snapshot again and again, and version 6 is activated on the way.
+    #[test]
+    fn the_order_and_the_sizes_do_not_depend_on_how_a_map_was_loaded() {
+        let (mut conversions, mut longest) = (0, 0);
+        for seed in 0..12 {
+            let (mut prng, mut model) = (Prng::new(seed), Model::new());
+            let (mut map, mut copy) = (Map::default(), Map::default());
+            let (names, activated_at) = ([6, 60, 200, 900][prng.place(4)], prng.place(3) * 300);
+            for step in 0..3_000 {
+                let version = if step < activated_at { ClusterVersion::V5 } else { ClusterVersion::V6 };
+                let name = match prng.below(names) {
+                    0 if seed % 2 == 0 => "n".repeat(252),
+                    number if number % 3 == 0 => format!("n{number}"),
+                    number => (number.cast_signed() - 20).pow(if number < 40 { 13 } else { 1 }).to_string(),
+                };
+                let (name, was_small) = (name.as_bytes(), map.view().small().is_some());
+                if prng.chance(if step < 2_000 { 200 } else { 900 }) {
+                    let old = model.iter().position(|(other, _)| other == name).map(|at| model.remove(at));
+                    assert_eq!([map.remove(name), copy.remove_all(&[name, name]) == 1], [old.is_some(); 2]);
+                } else {
+                    let value = vec![b'v'; prng.place(30) * prng.place(if step % 20 == 0 { 30 } else { 2 })];
+                    let is_new = insert(&mut model, name, &value, version);
+                    assert_eq!([&mut map, &mut copy].map(|map| map.set(name, &value, version)), [is_new; 2]);
+                    assert_eq!(map.view().get(name), Some(&value[..]));
+                }
+                conversions += u32::from(was_small != map.view().small().is_some());
+                longest = longest.max(model.len());
+                if step % 25 == 0 {
+                    copy = restored(copy.view());
+                    assert_eq!((&copy, copy.view().sizes()), (&map, map.view().sizes()));
+                    check(map.view(), &model);
+                }
+            }
+        }
+        assert!(conversions > 50 && longest > LISTED_MAX, "{conversions} {longest}");
     }
 
     #[test]
-    fn small_and_large_maps_behave_the_same() {
-        let (mut sizes, mut conversions) = (Vec::new(), 0);
-        for seed in 0..30 {
-            let (mut map, mut expected, mut prng) = (Map::default(), BTreeMap::new(), Prng::new(seed));
-            for step in 0..400 {
-                let name = prng.below(if step % 100 < 50 { 60 } else { 5 }).to_string().repeat(prng.place(2));
-                let (name, key) = (name.as_bytes(), to_tree_key(name.as_bytes()).to_vec());
-                let was_small = matches!(map.elements, Storage::Small(_));
-                if prng.below(3) == 0 {
-                    assert_eq!(map.remove(name), expected.remove(&key).is_some());
-                } else {
-                    let value = vec![b'v'; prng.place(30) * prng.place(if step % 90 == 0 { 30 } else { 2 })];
-                    assert_eq!(map.insert(name, &value), expected.insert(key.clone(), value).is_none());
-                }
-                assert_eq!(map.get(name), expected.get(&key).map(|value| &value[..]));
-                conversions += u32::from(was_small != matches!(map.elements, Storage::Small(_)));
-                sizes.push(map.len());
-            }
-            check(&map, &expected);
-            let (mut leaves, mut next) = (Vec::new(), 0);
-            while next < map.len() {
-                let (packed, after) = map.packed_at(next);
-                leaves.push(Packed::decode(&packed).unwrap());
-                next = after;
-            }
-            let copy = Map::of_leaves(leaves).unwrap();
-            assert_eq!((&copy, copy.digest, copy.bytes()), (&map, map.digest, map.bytes()));
-        }
-        assert!(sizes.contains(&0) && conversions > 50, "{conversions}");
+    fn the_digest_depends_on_the_order() {
+        let digest = |names: [&str; 3]| {
+            Map::in_order(names.iter().map(|name| (name, &[][..]))).map(|map| map.view().digest())
+        };
+        assert_ne!(digest(["a", "b", "c"]), digest(["c", "b", "a"]));
+        assert_eq!(digest(["a", "b", "a"]), None);
     }
 }

@@ -29,7 +29,7 @@ impl OrderedMap {
 
     /// The value of a name.
     pub(crate) fn get(&self, name: &[u8]) -> Option<&[u8]> {
-        self.tree.find(name).1.map(|element| element.value)
+        self.tree.element_with(name).map(|element| element.value)
     }
 
     /// The position of the first name that is not lower than `name`, and whether it is `name`.

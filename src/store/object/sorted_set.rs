@@ -1,115 +1,88 @@
 //! A sorted set: members with scores, ordered by score and then by name.
+//!
+//! A small one has its members in this order, each with its score as the value. Its digest and its form in a
+//! snapshot are those of a large one.
 
 use std::borrow::Cow;
-use std::mem;
+use std::iter::{Skip, Take};
 use std::ops::{Bound, Range};
 
-use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize};
-use smallvec::SmallVec;
-
-use super::map::Map;
+use super::large_map::{HASH_BYTES, counted_bytes, digest, to_tree_key, tree_bytes};
+use super::large_sorted_set::{LargeSortedSet, split, to_score};
+use super::map::Form;
 use super::packed::{Element, Packed};
-use super::tree::{Removed, Tree, TreeBuilder};
+use super::score::{SCORE_BYTES, Score};
+use super::small::{Gap, Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
+use super::tree::{Removed, TreeRange};
 use crate::key::Key;
+use crate::sizes::{Sizes, allocated};
 
-/// The size of a score in a key, in bytes.
-const SCORE_BYTES: usize = 8;
+/// Members with scores. [`SortedSet::view`] reads them.
+#[derive(Clone, Debug)]
+pub struct SortedSet(Form<Small, Box<LargeSortedSet>>);
 
-/// Searching a member takes about as long as reading this number of members in their order.
-const MEMBERS_PER_SEARCH: usize = 32;
+/// A [`SortedSet`] for reading.
+#[derive(Clone, Copy, Debug)]
+pub struct SortedSetRef<'a>(Form<SmallRef<'a>, &'a LargeSortedSet>);
 
-/// A score. It is never NaN, and zero has no sign, so scores are equal exactly if their bits are.
-#[derive(Clone, Copy, Default, PartialEq, PartialOrd, Debug, Serialize)]
-pub struct Score(f64);
-
-impl Eq for Score {}
-
-impl<'de> Deserialize<'de> for Score {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Score, D::Error> {
-        let number = f64::deserialize(deserializer)?;
-        Score::new(number)
-            .filter(|score| score.0.to_bits() == number.to_bits())
-            .ok_or_else(|| D::Error::custom("a score is a number, and zero has no sign"))
+impl Default for SortedSet {
+    fn default() -> SortedSet {
+        SortedSet(Form::Small(Small::default()))
     }
 }
 
-impl Score {
-    /// The score with this value. `None` for NaN.
-    pub fn new(number: f64) -> Option<Score> {
-        // Adding zero removes the sign of a negative zero.
-        (!number.is_nan()).then_some(Score(number + 0.0))
-    }
+/// The member and the score in an element of a small set.
+fn split_item(item: Item<'_>) -> (&[u8], Score) {
+    (item.stored_name, Score::of_short_bytes(item.value))
+}
 
-    /// The number.
-    pub fn get(self) -> f64 {
-        self.0
-    }
+/// The gap before a member of a small set. `None` if it does not exist.
+fn gap_before_member<'a>(small: SmallRef<'a>, member: &[u8]) -> Option<Gap<'a>> {
+    let wanted = Item::of_text(member, &[])?;
+    Some(small.gap_before(|item| item.has_name_of(wanted))).filter(|gap| gap.next.is_some())
+}
 
-    /// Encodes the score as eight bytes that have the same order as the scores.
-    pub(crate) fn to_bytes(self) -> [u8; SCORE_BYTES] {
-        let bits = self.0.to_bits();
-        // Negative numbers must come first. Their sign bit is set, and higher remaining bits mean a lower
-        // number, so all bits are inverted. For other numbers, the sign bit is set instead.
-        let ordered = if self.0 < 0.0 { !bits } else { bits | 1 << 63 };
-        ordered.to_be_bytes()
-    }
+/// The gap before the first member of a small set that is not lower than this one.
+fn gap_for<'a>(small: SmallRef<'a>, score: Score, member: &[u8]) -> Gap<'a> {
+    small.gap_before(|item| (Score::of_short_bytes(item.value), item.stored_name) >= (score, member))
+}
 
-    /// Decodes the result of [`Score::to_bytes`].
-    fn of_bytes(bytes: [u8; SCORE_BYTES]) -> Score {
-        let ordered = u64::from_be_bytes(bytes);
-        Score(f64::from_bits(if ordered >> 63 == 1 { ordered & !(1 << 63) } else { !ordered }))
-    }
-
-    /// Decodes bytes that may be invalid. `None` if no score has these bytes.
-    pub(crate) fn decode(bytes: [u8; SCORE_BYTES]) -> Option<Score> {
-        Score::new(Score::of_bytes(bytes).0).filter(|score| score.to_bytes() == bytes)
+/// The head of a small set without one of its members.
+fn without(head: Head, (member, score): (&[u8], Score)) -> Head {
+    Head {
+        digest: head.digest.wrapping_sub(digest(&to_tree_key(member), &score.to_bytes())),
+        len: head.len - 1,
+        tree_bytes: head.tree_bytes - tree_bytes(member, &[0; SCORE_BYTES]),
     }
 }
 
-/// Members with scores.
-#[derive(Clone, Default, Debug)]
-pub struct SortedSet {
-    /// The score of each member.
-    scores: Map,
-    /// The key of an element is the score and the member.
-    order: Tree,
+/// Adds a new member to a small set. `None` if the set would not be small any more; then it is not changed.
+fn add_to_small(small: &mut Small, member: &[u8], score: Score) -> Option<()> {
+    let ((bytes, count), mut head) = (score.to_short_bytes(), small.view().head());
+    head.tree_bytes += tree_bytes(member, &bytes);
+    let new = Item::of_text(member, &bytes[..count]).filter(|_| head.tree_bytes <= TREE_BYTES_MAX)?;
+    head.digest = head.digest.wrapping_add(digest(&to_tree_key(member), &score.to_bytes()));
+    head.len += 1;
+    small.edit(gap_for(small.view(), score, member).no_bytes(), Some(new), head);
+    Some(())
 }
 
-/// The key of a member in [`SortedSet::order`].
-fn to_tree_key(score: Score, member: &[u8]) -> SmallVec<[u8; 64]> {
-    let mut key = SmallVec::from_slice(&score.to_bytes());
-    key.extend_from_slice(member);
-    key
-}
-
-/// The member and the score in a key of [`SortedSet::order`].
-fn split(element: Element<'_>) -> (&[u8], Score) {
-    let (score, member) = element.key.split_first_chunk().expect("a score is in front of every member");
-    (member, Score::of_bytes(*score))
+/// Removes a member of a small set. Returns its score.
+fn remove_from_small(small: &mut Small, member: &[u8]) -> Option<Score> {
+    let gap = gap_before_member(small.view(), member)?;
+    let (_, score) = split_item(gap.next?);
+    small.edit(gap.next_bytes, None, without(small.view().head(), (member, score)));
+    Some(score)
 }
 
 impl SortedSet {
-    /// The number of members.
-    #[expect(clippy::len_without_is_empty, reason = "an empty object does not exist")]
-    pub fn len(&self) -> usize {
-        self.order.len()
-    }
-
-    /// The size of its elements, in bytes. Each exists twice: ordered by score, and by member.
-    pub(super) fn bytes(&self) -> usize {
-        self.scores.bytes() + self.order.bytes()
-    }
-
-    /// The score of a member.
-    pub fn score(&self, member: &[u8]) -> Option<Score> {
-        let bytes = self.scores.get(member)?;
-        Some(Score::of_bytes(bytes.try_into().expect("a score has eight bytes")))
-    }
-
-    /// The position of a member.
-    pub fn rank(&self, member: &[u8]) -> Option<usize> {
-        self.score(member).map(|score| self.order.find(&to_tree_key(score, member)).0.at)
+    /// The sorted set, for reading.
+    #[inline]
+    pub fn view(&self) -> SortedSetRef<'_> {
+        SortedSetRef(match &self.0 {
+            Form::Small(small) => Form::Small(small.view()),
+            Form::Large(large) => Form::Large(large),
+        })
     }
 
     /// The sorted set with these members, which must be different. Much faster than inserting one after the
@@ -120,178 +93,306 @@ impl SortedSet {
 
     /// Like [`SortedSet::of_members`], but `None` if a member is repeated.
     pub fn try_of_members<'a>(members: impl Iterator<Item = (&'a [u8], Score)>) -> Option<SortedSet> {
-        // Each member with the number by which it is sorted, and the other one: first the hash, then the
-        // score.
-        let number = |(member, score): (&'a [u8], Score)| {
-            (u64::from(Key::hash_of(member)), member, u64::from_be_bytes(score.to_bytes()))
-        };
-        let mut members: Vec<(u64, &[u8], u64)> = members.map(number).collect();
-        members.sort_unstable();
-        if members.windows(2).any(|pair| (pair[0].0, pair[0].1) == (pair[1].0, pair[1].1)) {
-            return None;
+        LargeSortedSet::of_members(members).map(SortedSet::of_large)
+    }
+
+    /// Restores a sorted set from the leaves that `packed_at` has returned for a snapshot. `None` if they are
+    /// not valid.
+    pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<SortedSet> {
+        LargeSortedSet::of_leaves(leaves).map(SortedSet::of_large)
+    }
+
+    fn of_large(large: LargeSortedSet) -> SortedSet {
+        let mut set = SortedSet(Form::Large(Box::new(large)));
+        set.shrink();
+        set
+    }
+
+    /// Stores the members without trees if they are small enough.
+    fn shrink(&mut self) {
+        if let Form::Large(large) = &self.0
+            && large.scores.is_small()
+        {
+            let (mut small, scores) = (Small::default(), &large.scores);
+            let head =
+                Head { digest: scores.digest, len: scores.tree.len(), tree_bytes: scores.tree.bytes() };
+            for (member, score) in self.view().iter() {
+                let (bytes, count) = score.to_short_bytes();
+                small.push(Item::of_text(member, &bytes[..count]).expect("the name is short"), head);
+            }
+            self.0 = Form::Small(small);
         }
-        for (hash, _, score) in &mut members {
-            mem::swap(hash, score);
-        }
-        let scores: Vec<[u8; SCORE_BYTES]> = members.iter().map(|(score, ..)| score.to_be_bytes()).collect();
-        let elements = members.iter().zip(&scores);
-        let scores = Map::of_ordered(elements.map(|((_, member, _), score)| (*member, &score[..])));
-        members.sort_unstable();
-        let mut order = TreeBuilder::default();
-        for (score, member, _) in members {
-            let key = to_tree_key(Score::of_bytes(score.to_be_bytes()), member);
-            order.push(Element { key: &key, value: &[] });
-        }
-        Some(SortedSet { scores, order: order.finish() })
     }
 
     /// Sets the score of a member. Returns the old score.
     pub fn insert(&mut self, member: &[u8], score: Score) -> Option<Score> {
-        let old = self.score(member);
-        if old == Some(score) {
-            return old;
-        }
-        if let Some(old) = old {
-            self.order.remove(self.order.find(&to_tree_key(old, member)).0);
-        }
-        self.scores.insert(member, &score.to_bytes());
-        let key = to_tree_key(score, member);
-        self.order.insert(self.order.find(&key).0, Element { key: &key, value: &[] });
+        let old = self.view().score(member);
+        self.replace(member, old, score);
         old
+    }
+
+    /// Like [`SortedSet::insert`], if the caller has looked up the present score, which must be `old`.
+    pub fn replace(&mut self, member: &[u8], old: Option<Score>, score: Score) {
+        match &mut self.0 {
+            _ if old == Some(score) => {}
+            Form::Large(large) => large.insert(member, old, score),
+            Form::Small(small) => {
+                if old.is_some() {
+                    remove_from_small(small, member);
+                }
+                if add_to_small(small, member, score).is_none() {
+                    *self = SortedSet::of_members(self.view().iter().chain([(member, score)]));
+                }
+            }
+        }
     }
 
     /// Removes a member. Returns its score.
     pub fn remove(&mut self, member: &[u8]) -> Option<Score> {
-        let old = self.score(member)?;
-        self.scores.remove(member);
-        self.order.remove(self.order.find(&to_tree_key(old, member)).0);
-        Some(old)
+        match &mut self.0 {
+            Form::Small(small) => remove_from_small(small, member),
+            Form::Large(large) => {
+                let old = large.score(member)?;
+                large.remove(member, old);
+                self.shrink();
+                Some(old)
+            }
+        }
     }
 
     /// Removes several members. Returns how many of them existed. Faster than removing many one by one.
     pub fn remove_all(&mut self, members: &[&[u8]]) -> usize {
-        if let [member] = members {
-            return usize::from(self.remove(member).is_some());
+        match &mut self.0 {
+            Form::Large(large) if members.len() > 1 => {
+                let removed = large.remove_all(members);
+                self.shrink();
+                removed
+            }
+            _ => members.iter().filter_map(|member| self.remove(member)).count(),
         }
-        let mut keys = Vec::new();
-        self.scores.take_all(members, |member, score| keys.push([score, member].concat()));
-        keys.sort_unstable();
-        self.order.remove_keys(keys.iter(), |_| ()).count
     }
 
     /// Removes the members at these positions, which must exist.
     pub fn remove_range(&mut self, positions: Range<usize>) -> Removed {
-        let mut scores = Removed::default();
-        if positions.len() == self.len() {
-            scores = std::mem::take(&mut self.scores).garbage();
-        } else if positions.len() <= self.len() / MEMBERS_PER_SEARCH {
-            let members = self.order.range(positions.clone()).map(|element| split(element).0);
-            self.scores.remove_all(&members.collect::<Vec<_>>());
-        } else {
-            let key = |at| {
-                let (member, score) = split(self.order.get(at).expect("the position exists"));
-                (u64::from_be_bytes(score.to_bytes()), member)
-            };
-            let (first, last) = (key(positions.start), key(positions.end - 1));
-            self.scores.remove_where(|member, score| {
-                let score = u64::from_be_bytes(score.try_into().expect("a score has eight bytes"));
-                first <= (score, member) && (score, member) <= last
-            });
-        }
-        let mut removed = self.order.remove_range(positions);
-        removed.append(scores);
+        let removed = match &mut self.0 {
+            _ if positions.is_empty() => Removed::default(),
+            Form::Large(large) if positions.len() < large.order.len() => large.remove_range(positions),
+            Form::Large(_) => std::mem::take(self).view().garbage(),
+            Form::Small(small) => {
+                let mut items = small.view().items();
+                items.by_ref().take(positions.start).for_each(drop);
+                let start = items.offset;
+                let head =
+                    items.by_ref().take(positions.len()).map(split_item).fold(small.view().head(), without);
+                small.edit(start..items.offset, None, head);
+                Removed::of_count(positions.len())
+            }
+        };
+        self.shrink();
         removed
-    }
-
-    /// The members at these positions, with their scores.
-    pub fn range(&self, positions: Range<usize>) -> impl ExactSizeIterator<Item = (&[u8], Score)> {
-        self.order.range(positions).map(split)
-    }
-
-    /// The positions of members whose score is within these bounds.
-    pub fn positions_by_score(&self, from: Bound<Score>, to: Bound<Score>) -> Range<usize> {
-        // A key in the tree begins with the bytes of its score. So the members with a score are between its
-        // bytes and the next higher number.
-        let at = |score: Score| self.order.find(&score.to_bytes()).0.at;
-        let after = |score: Score| match u64::from_be_bytes(score.to_bytes()).checked_add(1) {
-            Some(next) => self.order.find(&next.to_be_bytes()).0.at,
-            None => self.len(),
-        };
-        let start = match from {
-            Bound::Included(score) => at(score),
-            Bound::Excluded(score) => after(score),
-            Bound::Unbounded => 0,
-        };
-        let end = match to {
-            Bound::Included(score) => after(score),
-            Bound::Excluded(score) => at(score),
-            Bound::Unbounded => self.len(),
-        };
-        start..end.max(start)
-    }
-
-    /// The positions of members whose name is within these bounds, if all members have the same score.
-    pub fn positions_by_name(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Range<usize> {
-        let Some((_, score)) = self.range(0..1).next() else { return 0..0 };
-        let at = |name: &[u8], is_after: bool| {
-            let (place, found) = self.order.find(&to_tree_key(score, name));
-            place.at + usize::from(is_after && found.is_some())
-        };
-        let start = match from {
-            Bound::Included(name) => at(name, false),
-            Bound::Excluded(name) => at(name, true),
-            Bound::Unbounded => 0,
-        };
-        let end = match to {
-            Bound::Included(name) => at(name, true),
-            Bound::Excluded(name) => at(name, false),
-            Bound::Unbounded => self.len(),
-        };
-        start..end.max(start)
-    }
-
-    /// The members from a hash on, each with its hash and score, in the order of ZSCAN.
-    pub fn iter_from(&self, hash: u32) -> impl Iterator<Item = (u32, &[u8], Score)> {
-        self.scores.iter_from(hash).map(|(hash, member, score)| {
-            (hash, member, Score::of_bytes(score.try_into().expect("a score has eight bytes")))
-        })
-    }
-
-    pub(super) fn digest(&self) -> u64 {
-        self.scores.digest()
-    }
-
-    /// See [`Object::garbage`](super::Object::garbage).
-    pub(super) fn garbage(&self) -> Removed {
-        let mut garbage = self.scores.garbage();
-        garbage.append(self.order.garbage());
-        garbage
-    }
-
-    /// For a snapshot: the whole leaf of `scores` that contains position `at`, and the position after the
-    /// leaf. These positions are not ranks. `order` is not saved, because `of_leaves` builds it again.
-    pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
-        self.scores.packed_at(at)
-    }
-
-    /// Restores a sorted set from the leaves of `scores` in a snapshot. `None` if they are not valid.
-    pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<SortedSet> {
-        let scores = Map::of_leaves(leaves)?;
-        let mut keys = Vec::with_capacity(scores.len());
-        for (member, bytes) in scores.iter() {
-            let score = Score::decode(bytes.try_into().ok()?)?;
-            keys.push(to_tree_key(score, member));
-        }
-        keys.sort_unstable();
-        let mut order = TreeBuilder::default();
-        keys.iter().for_each(|key| order.push(Element { key, value: &[] }));
-        Some(SortedSet { scores, order: order.finish() })
     }
 }
 
+impl<'a> SortedSetRef<'a> {
+    #[inline]
+    pub(crate) fn of_small(small: SmallRef<'a>) -> SortedSetRef<'a> {
+        SortedSetRef(Form::Small(small))
+    }
+
+    #[inline]
+    pub(crate) fn small(self) -> Option<SmallRef<'a>> {
+        if let Form::Small(small) = self.0 { Some(small) } else { None }
+    }
+
+    /// A copy. That of a large set shares its memory with the original, except for what changes.
+    pub(super) fn to_sorted_set(self) -> SortedSet {
+        SortedSet(match self.0 {
+            Form::Small(small) => Form::Small(small.to_small()),
+            Form::Large(large) => Form::Large(Box::new(large.clone())),
+        })
+    }
+
+    /// The number of members.
+    #[expect(clippy::len_without_is_empty, reason = "an empty object does not exist")]
+    #[inline]
+    pub fn len(self) -> usize {
+        match self.0 {
+            Form::Small(small) => small.head().len,
+            Form::Large(large) => large.order.len(),
+        }
+    }
+
+    /// The size of the members with their hashes and scores, in bytes.
+    pub fn bytes(self) -> usize {
+        match self.0 {
+            Form::Small(small) => small.head().tree_bytes,
+            Form::Large(large) => large.scores.tree.bytes(),
+        }
+    }
+
+    /// The sizes of the members. In trees, each exists twice: ordered by score, and by member.
+    pub(super) fn sizes(self) -> Sizes {
+        match self.0 {
+            Form::Small(small) => {
+                let Head { len, tree_bytes, .. } = small.head();
+                let without_hashes = tree_bytes - HASH_BYTES * len;
+                let counted = counted_bytes(tree_bytes, || without_hashes) + without_hashes;
+                Sizes { counted, real: if len == 0 { 0 } else { allocated(small.0.len()) } }
+            }
+            Form::Large(LargeSortedSet { scores, order }) => Sizes {
+                counted: scores.counted_bytes() + order.bytes(),
+                real: scores.real_bytes() + order.memory(15),
+            },
+        }
+    }
+
+    /// The score of a member.
+    pub fn score(self, member: &[u8]) -> Option<Score> {
+        match self.0 {
+            Form::Small(small) => gap_before_member(small, member)?.next.map(|item| split_item(item).1),
+            Form::Large(large) => large.score(member),
+        }
+    }
+
+    /// The position of a member.
+    pub fn rank(self, member: &[u8]) -> Option<usize> {
+        match self.0 {
+            Form::Small(small) => gap_before_member(small, member).map(|gap| gap.at),
+            Form::Large(large) => large.score(member).map(|score| large.position(score, member).0),
+        }
+    }
+
+    /// The members at these positions, with their scores.
+    pub fn range(self, positions: Range<usize>) -> impl ExactSizeIterator<Item = (&'a [u8], Score)> {
+        let len = positions.end.min(self.len()).saturating_sub(positions.start);
+        let elements = match self.0 {
+            Form::Small(small) => Form::Small(small.items().skip(positions.start).take(len)),
+            Form::Large(large) => Form::Large(large.order.range(positions)),
+        };
+        Members { elements, len }
+    }
+
+    /// All members, with their scores.
+    pub fn iter(self) -> impl ExactSizeIterator<Item = (&'a [u8], Score)> {
+        self.range(0..self.len())
+    }
+
+    /// The number of members before this one, and whether it exists with this score.
+    fn position(self, score: Score, member: &[u8]) -> (usize, bool) {
+        match self.0 {
+            Form::Small(small) => {
+                let gap = gap_for(small, score, member);
+                (gap.at, gap.next.map(split_item) == Some((member, score)))
+            }
+            Form::Large(large) => large.position(score, member),
+        }
+    }
+
+    /// The positions of members whose score is within these bounds.
+    pub fn positions_by_score(self, from: Bound<Score>, to: Bound<Score>) -> Range<usize> {
+        self.positions(from, to, |score, is_after| match self.0 {
+            _ if !is_after => self.position(score, &[]).0,
+            Form::Small(small) => small.gap_before(|item| split_item(item).1 > score).at,
+            Form::Large(large) => large.position_after(score),
+        })
+    }
+
+    /// The positions of members whose name is within these bounds, if all members have the same score.
+    pub fn positions_by_name(self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Range<usize> {
+        let Some((_, score)) = self.range(0..1).next() else { return 0..0 };
+        self.positions(from, to, |name, is_after| {
+            let (at, exists) = self.position(score, name);
+            at + usize::from(is_after && exists)
+        })
+    }
+
+    /// The positions between two bounds. `at` returns the position before or after the members at a bound.
+    fn positions<T>(self, from: Bound<T>, to: Bound<T>, at: impl Fn(T, bool) -> usize) -> Range<usize> {
+        let start = match from {
+            Bound::Included(bound) => at(bound, false),
+            Bound::Excluded(bound) => at(bound, true),
+            Bound::Unbounded => 0,
+        };
+        let end = match to {
+            Bound::Included(bound) => at(bound, true),
+            Bound::Excluded(bound) => at(bound, false),
+            Bound::Unbounded => self.len(),
+        };
+        start..end.max(start)
+    }
+
+    /// The members from a hash on, in the order of their hashes, each with its hash and score. The hash is
+    /// the cursor of ZSCAN.
+    pub fn iter_from(self, hash: u32) -> impl Iterator<Item = (u32, &'a [u8], Score)> {
+        let (mut few, mut many) = (Vec::new(), None);
+        if let Form::Large(large) = self.0 {
+            many = Some(large.scores.iter_from(hash));
+        } else {
+            few.extend(self.iter().map(|(member, score)| (Key::hash_of(member), member, score)));
+            few.retain(|(other, ..)| *other >= hash);
+            few.sort_unstable_by_key(|(hash, member, _)| (*hash, *member));
+        }
+        let many = many.into_iter().flatten().map(|(hash, member, score)| (hash, member, to_score(score)));
+        few.into_iter().chain(many)
+    }
+
+    #[inline]
+    pub(super) fn digest(self) -> u64 {
+        match self.0 {
+            Form::Small(small) => small.head().digest,
+            Form::Large(large) => large.scores.digest,
+        }
+    }
+
+    /// See [`ObjectRef::garbage`](super::ObjectRef::garbage).
+    pub(super) fn garbage(self) -> Removed {
+        match self.0 {
+            Form::Small(_) => Removed::default(),
+            Form::Large(large) => large.garbage(),
+        }
+    }
+
+    /// For a snapshot: the whole leaf of the scores that contains position `at`, and the position after the
+    /// leaf. These positions are not ranks. A small set counts as one leaf.
+    pub(super) fn packed_at(self, at: usize) -> (Cow<'a, [u8]>, usize) {
+        if let Form::Large(large) = self.0 {
+            return large.scores.tree.packed_at(at);
+        }
+        let mut bytes = Vec::with_capacity(self.bytes());
+        for (_, member, score) in self.iter_from(0) {
+            Element { key: &to_tree_key(member), value: &score.to_bytes() }.append_to(&mut bytes);
+        }
+        (Cow::Owned(bytes), self.len())
+    }
+}
+
+/// Iterates over members and scores.
+struct Members<'a> {
+    elements: Form<Take<Skip<Items<'a>>>, TreeRange<'a>>,
+    len: usize,
+}
+
+impl<'a> Iterator for Members<'a> {
+    type Item = (&'a [u8], Score);
+    fn next(&mut self) -> Option<Self::Item> {
+        self.len = self.len.checked_sub(1)?;
+        match &mut self.elements {
+            Form::Small(items) => items.next().map(split_item),
+            Form::Large(tree) => tree.next().map(split),
+        }
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.len, Some(self.len))
+    }
+}
+
+impl ExactSizeIterator for Members<'_> {}
+
 impl PartialEq for SortedSet {
     fn eq(&self, other: &SortedSet) -> bool {
-        self.scores == other.scores
+        let (one, other) = (self.view(), other.view());
+        one.digest() == other.digest() && one.iter().eq(other.iter())
     }
 }
 
@@ -307,7 +408,7 @@ mod tests {
     fn building_a_set_is_like_inserting_each_member() {
         for seed in 0..40 {
             let (mut prng, mut inserted) = (Prng::new(seed), SortedSet::default());
-            let length = prng.place(if seed % 2 == 0 { 30 } else { 4_000 });
+            let length = prng.place(if seed % 2 == 0 { 90 } else { 4_000 });
             let names: Vec<String> = (0..length).map(|number| number.to_string()).collect();
             let members = names
                 .iter()
@@ -317,11 +418,31 @@ mod tests {
                 inserted.insert(member, *score);
             }
             let built = SortedSet::of_members(members.into_iter());
-            assert_eq!(
-                (&built, built.digest(), built.bytes()),
-                (&inserted, inserted.digest(), inserted.bytes())
-            );
-            assert!(built.range(0..length).eq(inserted.range(0..length)), "seed {seed}");
+            assert_eq!((&built, built.view().sizes()), (&inserted, inserted.view().sizes()));
+            assert!(built.view().range(0..length).eq(inserted.view().range(0..length)), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_small_set_behaves_like_a_large_one() {
+        let (mut prng, mut set) = (Prng::new(1), SortedSet::default());
+        let scores =
+            [f64::NEG_INFINITY, -2.5, 0.0, 0.1, 1.0, 1e12, f64::INFINITY].map(|it| Score::new(it).unwrap());
+        for _ in 0..2_000 {
+            let (member, score) = (prng.below(30).to_string(), scores[prng.place(scores.len())]);
+            let (member, old) = (member.as_bytes(), set.view().score(member.as_bytes()));
+            assert_eq!(if prng.chance(400) { set.remove(member) } else { set.insert(member, score) }, old);
+            let large = LargeSortedSet::of_members(set.view().iter()).unwrap();
+            let [small, large] = [set.view(), SortedSetRef(Form::Large(&large))].map(|set| {
+                let bounds = [Bound::Included(score), Bound::Excluded(score), Bound::Unbounded];
+                let by_score = bounds.map(|from| bounds.map(|to| set.positions_by_score(from, to)));
+                let by_name = set.positions_by_name(Bound::Excluded(b"1"), Bound::Included(member));
+                let members: (Vec<_>, Vec<_>) = (set.range(1..9).collect(), set.iter_from(1 << 30).collect());
+                let saved = (set.len() > 0).then(|| set.packed_at(0));
+                (by_score, by_name, members, saved, set.rank(member), set.digest(), set.sizes().counted)
+            });
+            assert!(set.view().small().is_some());
+            assert_eq!(small, large);
         }
     }
 
@@ -331,7 +452,7 @@ mod tests {
     fn removing_many_members_is_like_removing_each() {
         for seed in 0..40 {
             let (mut prng, mut set) = (Prng::new(seed), SortedSet::default());
-            let length = prng.place(if seed % 2 == 0 { 30 } else { 4_000 }) + 1;
+            let length = prng.place(if seed % 2 == 0 { 90 } else { 4_000 }) + 1;
             for number in 0..length {
                 let score = Score::new(prng.below(50) as f64 - 9.0).expect("a number");
                 set.insert(number.to_string().as_bytes(), score);
@@ -344,7 +465,8 @@ mod tests {
             };
             let positions = start..length.min(start + count);
             let mut expected = set.clone();
-            let members: Vec<Vec<u8>> = set.range(positions.clone()).map(|(name, _)| name.to_vec()).collect();
+            let members: Vec<Vec<u8>> =
+                set.view().range(positions.clone()).map(|(name, _)| name.to_vec()).collect();
             members.iter().for_each(|member| assert!(expected.remove(member).is_some()));
 
             let mut by_name = set.clone();
@@ -354,9 +476,9 @@ mod tests {
             assert_eq!(by_name.remove_all(&names), members.len());
             assert_eq!(set.remove_range(positions).count, members.len());
             for result in [set, by_name] {
-                assert!(result.range(0..length).eq(expected.range(0..length)));
+                assert!(result.view().range(0..length).eq(expected.view().range(0..length)));
                 assert_eq!(result, expected);
-                assert_eq!((result.digest(), result.bytes()), (expected.digest(), expected.bytes()));
+                assert_eq!(result.view().sizes(), expected.view().sizes());
             }
         }
     }

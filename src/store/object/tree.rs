@@ -12,13 +12,14 @@
 //! without reading the child.
 
 use std::borrow::Cow;
-use std::mem;
+use std::cmp::Ordering;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use quorate_base::work;
 
-use super::packed::{Element, Elements, Packed};
+use super::packed::{Element, Elements, Layout, OVERHEAD_BYTES, Packed};
+use crate::sizes::allocated;
 use digests::CachedDigest;
 
 mod digests;
@@ -28,7 +29,10 @@ pub use removal::Removed;
 
 /// Maximum size of a leaf with several elements, in bytes. A larger one is split, because a search in a leaf
 /// reads half of it on average.
-const LEAF_BYTES_MAX: usize = 1 << 10;
+const LEAF_BYTES_MAX: usize = (1 << 10) - OVERHEAD_BYTES;
+
+/// The same for lists, which are rarely searched. Both limits fill a block of the allocator.
+const LIST_LEAF_BYTES_MAX: usize = 1280 - OVERHEAD_BYTES;
 
 /// When elements are added at the start or end of a leaf that already has this number, a new leaf begins. A
 /// search in a leaf reads one element after the other, so it would be slow with hundreds of short elements.
@@ -36,6 +40,9 @@ const LEAF_ELEMENTS_MAX: usize = 128;
 
 /// A branch with more children is split.
 const CHILDREN_MAX: usize = 32;
+
+/// The memory of a root with two children, in bytes.
+const ROOT_BYTES: usize = 128;
 
 /// A sequence of elements.
 #[derive(Clone, Default, Debug)]
@@ -70,9 +77,6 @@ struct Child {
     digest: CachedDigest,
 }
 
-/// The size of a tree without its nodes. The tree of a small object is part of its entry.
-pub(super) const TREE_BYTES: usize = quorate_base::portable::counted_size::<Tree>(24);
-
 /// Where an element is, or where a new one can be inserted. Every change of the tree invalidates it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
@@ -105,20 +109,27 @@ pub(super) struct TreeBuilder {
     last: Vec<u8>,
     /// The number of elements in the last leaf.
     count: usize,
+    layout: Layout,
 }
 
 impl TreeBuilder {
+    /// A builder for elements without keys.
+    pub(super) fn for_list() -> TreeBuilder {
+        TreeBuilder { layout: Layout::OnlyValues, ..TreeBuilder::default() }
+    }
+
     pub(super) fn push(&mut self, element: Element<'_>) {
-        let bytes = self.last.len() + element.packed_bytes();
-        if self.count > 0 && (bytes > LEAF_BYTES_MAX || self.count >= LEAF_ELEMENTS_MAX) {
+        let bytes = self.last.len() + self.layout.bytes_of(element);
+        if self.count > 0 && (bytes > leaf_bytes_max(self.layout) || self.count >= LEAF_ELEMENTS_MAX) {
             self.end_leaf();
         }
-        element.append_to(&mut self.last);
+        element.append_as(self.layout, &mut self.last);
         self.count += 1;
     }
 
     fn end_leaf(&mut self) {
-        self.leaves.push(mem::take(&mut self.last).into());
+        self.leaves.push(Packed::of_bytes(self.layout, &self.last));
+        self.last.clear();
         self.count = 0;
     }
 
@@ -130,7 +141,12 @@ impl TreeBuilder {
     }
 }
 
+fn leaf_bytes_max(layout: Layout) -> usize {
+    if layout == Layout::WithKeys { LEAF_BYTES_MAX } else { LIST_LEAF_BYTES_MAX }
+}
+
 /// The first bytes of a key, as a number with the same order. Shorter keys are filled with zeros.
+#[inline]
 fn prefix(key: &[u8]) -> u64 {
     let short = || (0..).zip(key).fold(0, |prefix, (at, byte)| prefix | u64::from(*byte) << (56 - 8 * at));
     key.first_chunk().map_or_else(short, |bytes| u64::from_be_bytes(*bytes))
@@ -156,6 +172,11 @@ impl Tree {
         level.pop().map_or_else(Tree::default, |root| Tree { root: root.node, len: root.len })
     }
 
+    /// A tree for elements without keys, with its first element.
+    pub(super) fn list_of(first: Element<'_>) -> Tree {
+        Tree { root: Node::Leaf(Packed::of_element(Layout::OnlyValues, first)), len: 1 }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -163,6 +184,16 @@ impl Tree {
     /// The size of all elements, in bytes. Takes constant time.
     pub(super) fn bytes(&self) -> usize {
         self.root.bytes()
+    }
+
+    /// About the memory of all nodes, if they need this many percent more than their elements. It only
+    /// depends on the size of the elements, so it is equal on all nodes of a cluster.
+    pub(super) fn memory(&self, percent: usize) -> usize {
+        match self.bytes() {
+            0 => 0,
+            bytes if bytes <= LEAF_BYTES_MAX => allocated(OVERHEAD_BYTES + bytes),
+            bytes => bytes + bytes / 100 * percent + ROOT_BYTES,
+        }
     }
 
     /// The element at a position.
@@ -174,7 +205,7 @@ impl Tree {
     pub(super) fn locate(&self, at: usize) -> (Place, Element<'_>) {
         let (leaf, before) = self.leaf_at(at);
         let offset = leaf.elements().offset(at - before);
-        let element = Elements::new(&leaf.as_bytes()[offset..]).next().expect("the position exists");
+        let element = leaf.elements().from(offset).next().expect("the position exists");
         (Place { at, offset: Some(offset) }, element)
     }
 
@@ -190,18 +221,20 @@ impl Tree {
                     node = &children[next].node;
                 }
                 Node::Leaf(packed) => {
-                    let (mut at, mut offset, mut found) = (before, 0, None);
-                    for element in packed.elements() {
-                        // Comparing the prefixes first saves most calls of `memcmp`.
-                        if prefix(element.key) >= wanted && element.key >= key {
-                            found = (element.key == key).then_some(element);
-                            break;
-                        }
-                        at += 1;
-                        offset += element.packed_bytes();
-                    }
-                    return (Place { at, offset: Some(offset) }, found);
+                    let (at, offset, found) = find_in_leaf(packed, key, wanted);
+                    return (Place { at: before + at, offset: Some(offset) }, found);
                 }
+            }
+        }
+    }
+
+    /// The element with this key. Faster than [`Tree::find`], because it does not count the elements before.
+    pub(super) fn element_with(&self, key: &[u8]) -> Option<Element<'_>> {
+        let (mut node, wanted) = (&self.root, prefix(key));
+        loop {
+            match node {
+                Node::Branch(children) => node = &children[child_of(children, key, wanted)].node,
+                Node::Leaf(packed) => return find_in_leaf(packed, key, wanted).2,
             }
         }
     }
@@ -209,7 +242,7 @@ impl Tree {
     /// The elements at these positions. Positions after the end are left out.
     pub(super) fn range(&self, positions: Range<usize>) -> TreeRange<'_> {
         TreeRange {
-            tree: Some(self),
+            tree: self,
             next: positions.start,
             end: positions.end.min(self.len),
             leaf: Elements::default(),
@@ -220,7 +253,7 @@ impl Tree {
     /// copy a tree leaf by leaf.
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         let (leaf, before) = self.leaf_at(at);
-        (Cow::Borrowed(leaf.as_bytes()), before + leaf.elements().count())
+        (leaf.encode(), before + leaf.elements().count())
     }
 
     /// The positions of the elements with this value, from the first on or from the last on. Only those among
@@ -298,6 +331,23 @@ impl Tree {
     }
 }
 
+/// The position and the offset of a key in a leaf, and its element if it exists. `wanted` is its prefix.
+fn find_in_leaf<'a>(leaf: &'a Packed, key: &[u8], wanted: u64) -> (usize, usize, Option<Element<'a>>) {
+    leaf.prefetch();
+    let (mut at, mut offset) = (0, 0);
+    for element in leaf.elements() {
+        // Comparing the prefixes first saves most calls of `memcmp`.
+        if prefix(element.key) >= wanted
+            && let order @ (Ordering::Equal | Ordering::Greater) = element.key.cmp(key)
+        {
+            return (at, offset, order.is_eq().then_some(element));
+        }
+        at += 1;
+        offset += element.packed_bytes();
+    }
+    (at, offset, None)
+}
+
 /// The last child whose first key is not higher than `key`, or the first child.
 fn child_of(children: &[Child], key: &[u8], prefix: u64) -> usize {
     let below = children.partition_point(|child| child.prefix < prefix);
@@ -353,6 +403,7 @@ impl Node {
     }
 
     /// See [`Child::prefix`].
+    #[inline]
     fn prefix(&self) -> u64 {
         match self {
             Node::Leaf(_) => prefix(self.first_key()),
@@ -394,29 +445,29 @@ fn edit_leaf(packed: &mut Packed, len: usize, place: Place, edit: Edit<'_>) -> V
         Edit::Replace(new) => (true, Some(new)),
         Edit::Remove => (true, None),
     };
-    let old_bytes = packed.as_bytes().len();
+    let (old_bytes, layout) = (packed.as_bytes().len(), packed.layout());
+    let bytes_max = leaf_bytes_max(layout);
     if let Edit::Insert(new) = edit
         && old_bytes > 0
-        && (old_bytes + new.packed_bytes() > LEAF_BYTES_MAX || len >= LEAF_ELEMENTS_MAX)
+        && (at == 0 || at == len)
+        && (old_bytes + layout.bytes_of(new) > bytes_max || len >= LEAF_ELEMENTS_MAX)
     {
         // Elements are often added in order, at either end. Then this leaf stays full, and a new leaf begins.
-        let new_leaf = Packed::new([new].into_iter());
+        let mut next = Packed::of_element(layout, new);
         if at == 0 {
             // The new leaf takes the place of the old leaf, which now follows it.
-            return vec![Child::of_leaf(std::mem::replace(packed, new_leaf))];
+            std::mem::swap(packed, &mut next);
         }
-        if at == len {
-            return vec![Child::of_leaf(new_leaf)];
-        }
+        return vec![Child::of_leaf(next)];
     }
     // Adding elements at the end is fast, because their offset is known.
     let offset = offset.unwrap_or_else(|| if at == len { old_bytes } else { packed.elements().offset(at) });
-    *packed = packed.edit(offset, is_replaced, new);
+    packed.edit(offset, is_replaced, new);
     let bytes = packed.as_bytes().len();
-    if bytes <= LEAF_BYTES_MAX {
+    if bytes <= bytes_max {
         return Vec::new();
     }
-    let mut pieces = packed.cut((bytes / 2).min(LEAF_BYTES_MAX), LEAF_BYTES_MAX).into_iter();
+    let mut pieces = packed.cut((bytes / 2).min(bytes_max), bytes_max).into_iter();
     *packed = pieces.next().expect("there is at least one piece");
     pieces.map(Child::of_leaf).collect()
 }
@@ -454,7 +505,14 @@ fn edit_branch(branch: &mut Branch, len: usize, place: Place, edit: Edit<'_>) ->
     if children.len() <= CHILDREN_MAX {
         return Vec::new();
     }
-    let upper = Child::of_branch(children.split_off(children.len() / 2));
+    // As with leaves, a branch stays full if elements are added at either end.
+    let kept = match place.at {
+        0 => children.len() - CHILDREN_MAX,
+        at if at == len => CHILDREN_MAX,
+        _ => children.len() / 2,
+    };
+    let upper = Child::of_branch(children.split_off(kept));
+    children.shrink_to_fit();
     *bytes -= upper.node.bytes();
     vec![upper]
 }
@@ -512,24 +570,12 @@ impl Child {
 /// Iterates over elements.
 #[derive(Clone, Debug)]
 pub(super) struct TreeRange<'a> {
-    /// `None` if `leaf` has all remaining elements.
-    tree: Option<&'a Tree>,
+    tree: &'a Tree,
     /// The position of the next element.
     next: usize,
     end: usize,
     /// The remaining elements of the current leaf.
     leaf: Elements<'a>,
-}
-
-impl<'a> TreeRange<'a> {
-    /// The elements at these positions in the bytes of a single leaf. A small map is stored like that,
-    /// without a tree, and has the same iterator as a large one. Positions after the end are left out.
-    pub(super) fn of_packed(packed: &'a [u8], positions: Range<usize>) -> TreeRange<'a> {
-        let mut leaf = Elements::new(packed);
-        let end = positions.end.min(leaf.count());
-        leaf.by_ref().take(positions.start).for_each(drop);
-        TreeRange { tree: None, next: positions.start, end, leaf }
-    }
 }
 
 impl<'a> Iterator for TreeRange<'a> {
@@ -539,7 +585,7 @@ impl<'a> Iterator for TreeRange<'a> {
             return None;
         }
         let element = self.leaf.next().or_else(|| {
-            let (leaf, before) = self.tree?.leaf_at(self.next);
+            let (leaf, before) = self.tree.leaf_at(self.next);
             self.leaf = leaf.elements();
             self.leaf.nth(self.next - before)
         });
@@ -573,7 +619,7 @@ mod tests {
             Node::Leaf(packed) => {
                 let count = packed.elements().count();
                 assert!(is_root || count > 0);
-                assert!(packed.as_bytes().len() <= LEAF_BYTES_MAX || count == 1);
+                assert!(packed.as_bytes().len() <= leaf_bytes_max(packed.layout()) || count == 1);
             }
             Node::Branch(children) => {
                 assert!((if is_root { 2 } else { 1 }..=CHILDREN_MAX).contains(&children.len()));

@@ -6,9 +6,9 @@ use quorate_base::limits::LIST_DEPTH_MAX;
 
 use crate::blocked::BlockedClients;
 use crate::deleted::DeletedKeys;
-use crate::entry::{Entry, Revision};
+use crate::entry::{Entry, EntryRef, Revision};
 use crate::extension::ExtensionSnapshot;
-use crate::key::Key;
+use crate::key::{Key, KeyRef};
 use crate::object::{ObjectType, Removed, Score};
 use crate::scripts::Scripts;
 use crate::settings::Settings;
@@ -167,7 +167,7 @@ impl Block {
     }
 
     /// Adds a key with its string, revision and expiry time. Returns whether the block has room for more.
-    pub(crate) fn add_string(&mut self, key: &Key, value: &[u8], entry: &Entry) -> bool {
+    pub(crate) fn add_string(&mut self, key: KeyRef<'_>, value: &[u8], entry: EntryRef<'_>) -> bool {
         let key = key.as_bytes();
         let mut numbers = [0; KEY_NUMBERS_BYTES];
         numbers[..4].copy_from_slice(&length_field(key.len()).to_le_bytes());
@@ -185,7 +185,7 @@ impl Block {
     /// block has room for more.
     pub(crate) fn add_piece(&mut self, collection: &mut PartialCollection) -> bool {
         let PartialCollection { key, entry, next } = collection;
-        let (key, value) = (key.as_bytes(), entry.value());
+        let (key, value) = (key.as_bytes(), entry.value().view());
         let type_offset = self.bytes.len();
         self.bytes.push(value.object_type() as u8);
         self.add_length(key.len());
@@ -305,12 +305,12 @@ impl PartialCollection {
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        self.next == self.entry.value().packed_len()
+        self.next == self.entry.value().view().packed_len()
     }
 
     /// The memory of the elements, to free it in steps after the collection was dropped.
     pub(crate) fn garbage(&self) -> Removed {
-        self.entry.value().garbage()
+        self.entry.value().view().garbage()
     }
 }
 

@@ -12,10 +12,10 @@ use std::mem;
 
 use super::block::{Block, PartialCollection};
 use super::iterator::Remaining;
-use crate::entry::{Entry, Revision};
+use crate::entry::{EntryRef, Revision};
 use crate::extension::ExtensionSnapshot;
-use crate::key::Key;
-use crate::object::{Object, Removed};
+use crate::key::{Key, KeyRef};
+use crate::object::{ObjectRef, Removed};
 use crate::table::Table;
 use crate::types::Database;
 
@@ -81,12 +81,17 @@ impl KeySnapshot {
     }
 
     /// Whether an entry is part of the snapshot, and has not been written yet.
-    pub(crate) fn needs(&self, key: &Key, entry: &Entry) -> bool {
-        entry.revision() <= self.revision && self.remaining.includes(key)
+    pub(crate) fn needs(&self, key: KeyRef<'_>, entry: EntryRef<'_>) -> bool {
+        let is_ahead = || match &self.remaining {
+            Remaining::Everything => true,
+            Remaining::From(next) => key >= next.view(),
+            Remaining::Nothing => false,
+        };
+        entry.revision() <= self.revision && is_ahead()
     }
 
     /// Saves an entry that is about to change or to be deleted.
-    pub(crate) fn save(&mut self, key: &Key, entry: &Entry) {
+    pub(crate) fn save(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
         if self.needs(key, entry) {
             self.write(key, entry);
         }
@@ -139,7 +144,7 @@ impl KeySnapshot {
         let Some(from) = self.remaining.start() else { return };
         for (key, entry) in entries.scan(from) {
             if !self.complete_blocks.is_empty() {
-                self.remaining = Remaining::From(key.clone());
+                self.remaining = Remaining::From(key.to_key());
                 return;
             }
             if entry.revision() <= self.revision {
@@ -182,9 +187,9 @@ impl KeySnapshot {
     }
 
     /// Adds a string to the current block, or queues a collection, which is written in pieces.
-    fn write(&mut self, key: &Key, entry: &Entry) {
-        let Object::String(value) = entry.value() else {
-            self.incomplete_collections.push_back(PartialCollection::new(key.clone(), entry.clone()));
+    fn write(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
+        let ObjectRef::String(value) = entry.value() else {
+            self.incomplete_collections.push_back(PartialCollection::new(key.to_key(), entry.to_entry(key)));
             return;
         };
         if !self.strings.add_string(key, value, entry) {

@@ -8,8 +8,8 @@ use quorate_base::time::WallClock;
 use super::block::{Content, DecodedPiece, Header, Reader};
 use crate::blocked::BlockedClients;
 use crate::databases::Databases;
-use crate::entry::Entry;
-use crate::key::Key;
+use crate::entry::{Entry, EntryRef};
+use crate::key::{Key, KeyRef};
 use crate::keyspace::Keyspace;
 use crate::object::Builder;
 use crate::scripts::Scripts;
@@ -97,7 +97,7 @@ impl Restorer {
     fn add_strings(&mut self, database: Database, mut reader: Reader<'_>) -> Result<(), DecodeError> {
         while !reader.is_empty() {
             let (key, entry) = reader.string()?;
-            self.databases.restore(database, key, entry).ok_or(DecodeError)?;
+            self.databases.restore(database, &key, entry).ok_or(DecodeError)?;
         }
         Ok(())
     }
@@ -128,7 +128,7 @@ impl Restorer {
             return Some(());
         }
         let entry = Entry::new(&piece.key, builder.finish()?, piece.expires_at, piece.revision);
-        self.databases.restore(database, piece.key.clone(), entry)
+        self.databases.restore(database, &piece.key, entry)
     }
 
     fn add_replies(&mut self, mut reader: Reader<'_>) -> Result<(), DecodeError> {
@@ -203,7 +203,7 @@ impl KeyReader {
     pub fn read(
         &mut self,
         block: &[u8],
-        mut give: impl FnMut(Database, &Keyspace, &Key, &Entry),
+        mut give: impl FnMut(Database, &Keyspace, KeyRef<'_>, EntryRef<'_>),
     ) -> Result<(), DecodeError> {
         if matches!(Content::of(block)?, Content::Extension(_) | Content::Deleted(..) | Content::Replies(_)) {
             return Ok(());

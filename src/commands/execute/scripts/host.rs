@@ -262,9 +262,10 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         searches::take_steps();
         let outcome = match &mut self.access {
             Access::Write(store) => {
-                let before = store.databases().memory();
+                let before = store.databases().counted_bytes();
                 let outcome = execute::execute(store, invocation);
-                let steps = work::of_memory_change(store.version(), before, store.databases().memory());
+                let steps =
+                    work::of_memory_change(store.version(), before, store.databases().counted_bytes());
                 self.work = self.work.saturating_add(steps);
                 outcome
             }

@@ -8,7 +8,7 @@
 //! on, [`searches`](crate::keyspace::searches) and deletions count afterwards, by what they have done.
 
 use quorate_base::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX_V5};
-use quorate_store::{ClusterVersion, Entry, Key, Object, Store, Value};
+use quorate_store::{ClusterVersion, EntryRef, Key, ObjectRef, Store, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::invocation::Invocation;
@@ -125,9 +125,9 @@ pub(super) fn of_hash(bytes: usize) -> usize {
 
 /// The size of a value in elements. A string counts as one element for as many bytes as can be copied in
 /// `ELEMENT` steps.
-fn size(entry: &Entry) -> usize {
+fn size(entry: EntryRef<'_>) -> usize {
     match entry.value() {
-        Object::String(bytes) => bytes.len() / (ELEMENT * BYTES),
+        ObjectRef::String(bytes) => bytes.len() / (ELEMENT * BYTES),
         collection => collection.len(),
     }
 }

@@ -191,7 +191,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
 
 /// The stream whose key is the first argument; `None` if it does not exist.
 fn stream_of<'s>(store: &'s Keyspace, args: &Arguments<'_>) -> Result<Option<&'s Stream>, CommandError> {
-    Ok(store.collection(&args.key(0)?)?)
+    Ok(store.collection::<Stream>(&args.key(0)?)?)
 }
 
 /// The group that the second argument names.

@@ -16,8 +16,8 @@ fn id(milliseconds: u64, number: u64) -> StreamId {
 fn restored(stream: &Stream) -> Option<Stream> {
     let object = stream.clone().into_object();
     let (mut builder, mut at) = (Builder::new(ObjectType::Stream), 0);
-    while at < object.packed_len() {
-        let (packed, after) = object.packed_at(at);
+    while at < object.view().packed_len() {
+        let (packed, after) = object.view().packed_at(at);
         builder.add(&packed)?;
         at = after;
     }
@@ -148,8 +148,8 @@ fn a_damaged_snapshot_is_refused() {
     });
     let object = stream.into_object();
     let (mut leaves, mut at) = (Vec::new(), 0);
-    while at < object.packed_len() {
-        let (packed, after) = object.packed_at(at);
+    while at < object.view().packed_len() {
+        let (packed, after) = object.view().packed_at(at);
         leaves.push(packed.into_owned());
         at = after;
     }
@@ -167,7 +167,7 @@ fn a_damaged_snapshot_is_refused() {
         damaged[leaf][at] ^= 1 << prng.below(8);
         // Some damage gives another valid stream. Then the digest of the store is wrong.
         let found = restore(&damaged);
-        let is_equal = |found: Object| found.collection_digest() == object.collection_digest();
+        let is_equal = |found: Object| found.view().collection_digest() == object.view().collection_digest();
         assert!(!found.is_some_and(is_equal), "leaf {leaf}, byte {at}");
     }
 }

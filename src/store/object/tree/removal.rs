@@ -24,6 +24,11 @@ pub struct Removed {
 }
 
 impl Removed {
+    /// Elements whose memory is free already.
+    pub(crate) fn of_count(count: usize) -> Removed {
+        Removed { count, branches: Vec::new() }
+    }
+
     /// Whether all memory is free.
     pub(crate) fn is_free(&self) -> bool {
         self.branches.is_empty()
@@ -207,7 +212,7 @@ impl Tree {
                 at += 1;
             }
         }
-        Removed { count: count - self.len, branches: Vec::new() }
+        Removed::of_count(count - self.len)
     }
 
     /// The memory of all elements, to free it in steps after the tree was dropped.

@@ -1,0 +1,43 @@
+//! The two sizes of a key with its value. Both only depend on the content, so they are equal on all nodes.
+
+use std::ops::{AddAssign, SubAssign};
+
+use super::version::ClusterVersion;
+
+/// The sizes of one or many keys, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) struct Sizes {
+    /// The memory that release 0.3.0 needs. The steps of scripts depend on it, so it never changes.
+    pub(super) counted: usize,
+    /// About the memory that this build needs.
+    pub(super) real: usize,
+}
+
+impl Sizes {
+    /// The size for `maxmemory`, INFO and MEMORY USAGE.
+    pub(super) fn memory(self, version: ClusterVersion) -> usize {
+        if version >= ClusterVersion::V6 { self.real } else { self.counted }
+    }
+}
+
+impl AddAssign for Sizes {
+    fn add_assign(&mut self, other: Sizes) {
+        self.counted += other.counted;
+        self.real += other.real;
+    }
+}
+
+impl SubAssign for Sizes {
+    fn sub_assign(&mut self, other: Sizes) {
+        self.counted -= other.counted;
+        self.real -= other.real;
+    }
+}
+
+/// The size of the block that the allocator provides for this many bytes. It has four sizes for each power of
+/// two, and gives whole pages to large allocations.
+#[inline]
+pub(super) fn allocated(bytes: usize) -> usize {
+    let step = (bytes.next_power_of_two() / 8).clamp(16, 16 << 10);
+    (bytes + step - 1) & !(step - 1)
+}

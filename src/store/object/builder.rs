@@ -77,3 +77,30 @@ fn leaves_of_fields(leaves: &[Packed]) -> usize {
     }
     leaves.len()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ClusterTime, ClusterVersion};
+
+    #[test]
+    fn a_hash_with_fields_that_expire_keeps_its_order() {
+        for version in [ClusterVersion::V5, ClusterVersion::V6] {
+            for (fields, expiring) in [(1, 1), (5, 0), (5, 2), (200, 200), (512, 1), (513, 0), (513, 300)] {
+                let (mut hash, name) = (Hash::default(), |number: u64| format!("field {number}"));
+                (0..fields).for_each(|number| assert!(hash.insert(name(number).as_bytes(), b"v", version)));
+                let mut hash = ExpiringHash::from(hash);
+                (0..expiring)
+                    .for_each(|number| hash.expire(name(number).as_bytes(), ClusterTime(number + 1)));
+                let (object, mut builder, mut next) =
+                    (hash.into_object(), Builder::new(ObjectType::ExpiringHash), 0);
+                while next < object.view().packed_len() {
+                    let (packed, after) = object.view().packed_at(next);
+                    builder.add(&packed).unwrap();
+                    next = after;
+                }
+                assert_eq!(builder.finish(), Some(object), "{fields} {expiring}");
+            }
+        }
+    }
+}

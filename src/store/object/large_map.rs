@@ -56,7 +56,7 @@ pub(super) fn digest_of_place(previous: Option<u16>, tag: u16, next: Option<u16>
 }
 
 /// The elements of a map that is not small.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(super) struct LargeMap {
     pub(super) tree: Tree,
     /// The sum of the digests of all elements and their places.

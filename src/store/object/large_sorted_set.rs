@@ -117,7 +117,10 @@ impl LargeSortedSet {
             self.order.remove(place);
             return Removed::of_count(1);
         }
-        if positions.len() <= self.order.len() / MEMBERS_PER_SEARCH {
+        let mut scores = Removed::default();
+        if positions.len() == self.order.len() {
+            scores = mem::take(&mut self.scores).tree.garbage();
+        } else if positions.len() <= self.order.len() / MEMBERS_PER_SEARCH {
             let members = self.order.range(positions.clone()).map(|element| split(element).0);
             self.scores.take_all(&members.collect::<Vec<_>>(), |_, _| ());
         } else {
@@ -131,7 +134,9 @@ impl LargeSortedSet {
                 first <= (score, member) && (score, member) <= last
             });
         }
-        self.order.remove_range(positions)
+        let mut removed = self.order.remove_range(positions);
+        removed.append(scores);
+        removed
     }
 
     /// See [`ObjectRef::garbage`](super::ObjectRef::garbage).

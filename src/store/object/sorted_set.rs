@@ -176,8 +176,7 @@ impl SortedSet {
     pub fn remove_range(&mut self, positions: Range<usize>) -> Removed {
         let removed = match &mut self.0 {
             _ if positions.is_empty() => Removed::default(),
-            Form::Large(large) if positions.len() < large.order.len() => large.remove_range(positions),
-            Form::Large(_) => std::mem::take(self).view().garbage(),
+            Form::Large(large) => large.remove_range(positions),
             Form::Small(small) => {
                 let mut items = small.view().items();
                 items.by_ref().take(positions.start).for_each(drop);

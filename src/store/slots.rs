@@ -13,20 +13,21 @@ use super::key::{Key, KeyRef};
 use super::object::Removed;
 use super::record::{NewRecord, RECORD_BYTES_MIN, Record, class_of};
 
-/// The size of a chunk of records, in bytes.
-const CHUNK_BYTES: usize = 64 << 10;
+/// The size of a chunk of records, in bytes. The allocator puts nine of them into 512 KiB, but only seven of
+/// 64 KiB.
+const CHUNK_BYTES: usize = 56 << 10;
 
 /// The number of bits in a [`Slot`] that select a record in its chunk.
-const RECORD_BITS: u32 = (CHUNK_BYTES / RECORD_BYTES_MIN).ilog2();
+const RECORD_BITS: u32 = (CHUNK_BYTES / RECORD_BYTES_MIN).next_power_of_two().ilog2();
 
 /// This bit is set in the [`Slot`] of a whole entry.
 const WHOLE: u32 = 1 << 31;
 
-/// Maximum number of chunks of records, which is enough for 32 GiB. Further entries are stored whole.
+/// Maximum number of chunks of records, which is enough for 28 GiB. Further entries are stored whole.
 const CHUNKS_MAX: usize = (WHOLE >> RECORD_BITS) as usize;
 
 /// The number of whole entries in a chunk.
-const WHOLE_PER_CHUNK: usize = 512;
+const WHOLE_PER_CHUNK: usize = CHUNK_BYTES / size_of::<(Key, Entry)>();
 
 /// This many slots of each size may stay empty. So nothing is moved while keys come and go, or grow.
 const HOLES_MAX: usize = 16;
@@ -221,7 +222,7 @@ impl Slots {
         let bytes = &mut self.chunks[number].bytes;
         let end = bytes.len() + size;
         if end > bytes.capacity() {
-            bytes.reserve_exact(end.next_power_of_two() - bytes.len());
+            bytes.reserve_exact(end.next_power_of_two().min(CHUNK_BYTES) - bytes.len());
         }
         bytes.resize(end, 0);
         Some(Slot::of_record(number, end / size - 1))

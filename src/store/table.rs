@@ -455,7 +455,7 @@ mod tests {
                 assert!(table.buckets.capacity() <= 4 * buckets, "memory is returned");
             }
         }
-        assert_eq!((table.len(), sizes.len(), table.directory.len()), (6, 10, CELLS_MIN));
+        assert_eq!((table.len(), sizes.len(), table.directory.len()), (6, 9, CELLS_MIN));
     }
 
     #[test]

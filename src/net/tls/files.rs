@@ -251,7 +251,9 @@ impl TlsFiles {
     reason = "ring has no post-quantum algorithms; the alternative is a C library ten times its size"
 )]
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    // By default P-384 comes first, which makes a handshake three times as expensive.
+    let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1];
+    Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
 }
 
 /// The last second that fits into a certificate, at the end of the year 9999.

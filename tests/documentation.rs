@@ -201,6 +201,7 @@ const LIMITS: &[(&str, &[usize])] = &[
     ("elements of a `RESTORE` payload", &[limits::RESTORED_BYTES_MAX]),
     ("requests and replies of all clients that do not read at present", &[limits::UNREAD_BYTES_MAX]),
     ("buffers that all connections share", &[limits::CLIENTS_BYTES_MAX]),
+    ("buffers of an I/O thread, in each direction", &[limits::IO_SHARED_BYTES, limits::IO_WINDOW_BYTES_MIN]),
     ("subscriptions of a node", &[limits::SUBSCRIPTIONS_BYTES_MAX]),
     ("keys that a node tracks for caches", &[limits::TRACKED_BYTES_MAX]),
     ("blocked commands", &[limits::BLOCKING_COMMAND_BYTES_MAX, limits::BLOCKED_BYTES_MAX]),

@@ -51,6 +51,7 @@ mod faults {
     mod import;
     mod import_config;
     mod import_losses;
+    mod io_threads;
     mod large_commands;
     mod large_replies;
     mod large_values;

@@ -20,6 +20,7 @@ mod threads {
     mod blocking_channel;
     mod deadlocks;
     mod explore;
+    mod hand_over;
     mod wake_ups;
     mod weak_channel;
 }

@@ -332,6 +332,20 @@ pub const CLIENTS_OPERATIONS_PER_TURN: usize = 8 << 10;
 /// Minimum number of commands of one connection in an iteration of the event loop.
 pub const CLIENT_OPERATIONS_MIN: usize = 16;
 
+/// Maximum number of I/O threads. The node thread cannot keep more of them busy.
+pub const IO_THREADS_MAX: usize = 16;
+
+/// How much input of a connection can always be on the way from its I/O thread to the node, and how much
+/// output in the other direction, in bytes.
+pub const IO_WINDOW_BYTES_MIN: usize = 8 << 10;
+
+/// The same, while the connections of the I/O thread have not used up [`IO_SHARED_BYTES`].
+pub const IO_WINDOW_BYTES_MAX: usize = READ_BYTES_PER_TURN;
+
+/// By how many bytes all connections of an I/O thread together can exceed [`IO_WINDOW_BYTES_MIN`], in each
+/// direction.
+pub const IO_SHARED_BYTES: usize = 2 << 20;
+
 /// Maximum size of unsent messages to another node, in bytes. Further ones are dropped. The entries that a
 /// leader sends never reach this limit, because of [`FOLLOWER_INFLIGHT_BYTES_MAX`].
 pub const PEER_OUTPUT_BYTES_MAX: usize = 80 << 20;
@@ -401,10 +415,11 @@ pub const RESP_SPANS_KEPT_MAX: usize = 128;
 /// Maximum depth of nested lists in the reply of a command.
 pub const REPLY_DEPTH_MAX: usize = 32;
 
-/// Size of a segment of the log, in bytes. It is filled with zeros in advance, which makes syncs faster.
+/// Size of a segment of the log, in bytes. Its space is allocated in advance.
 pub const WAL_SEGMENT_BYTES: u64 = 16 << 20;
 
-/// The zeros of a new segment are synced after this many bytes, because log writes wait for each sync.
+/// If a file system cannot allocate space, a new segment is filled with zeros. They are synced after this
+/// many bytes, because log writes wait for each sync.
 pub const WAL_ZEROS_SYNC_BYTES: u64 = 1 << 20;
 
 /// Free space that a node should have to start again after its disk was full, in bytes. It is enough for a

@@ -624,6 +624,11 @@ impl Stream {
         self.tcp()?.peer_addr().ok().map(|address| address.ip())
     }
 
+    /// The machine of the other side, for log messages.
+    pub fn remote_machine(&self) -> String {
+        self.remote_host().map_or("this machine".to_owned(), |host| host.to_string())
+    }
+
     /// Acknowledges the data that was received so far (`TCP_QUICKACK`). The system resets this option, so it
     /// has to be set after every read. If that fails, the acknowledgement is only late.
     pub(super) fn acknowledge(&self) {

@@ -117,7 +117,7 @@ impl Socket {
 
     /// The machine of the other side, for log messages.
     pub fn remote_host(&self) -> String {
-        self.stream.remote_host().map_or("this machine".to_owned(), |host| host.to_string())
+        self.stream.remote_machine()
     }
 
     /// Reads once. Returns the number of bytes, 0 if nothing has arrived, or `None` at the end of the stream.

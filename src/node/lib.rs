@@ -28,7 +28,7 @@ use quorate_commands::{Member, NodeProcess, ProcessInfo};
 use quorate_group::peers::{PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
-    Action, Buffers, ConnectionId, Group, Job, JobResult, LeaderLoss, Notice, Read, Received,
+    Action, Buffers, ConnectionId, ConnectionKind, Group, Job, JobResult, LeaderLoss, Notice, Read, Received,
     SnapshotSchedule, StorageRequests, peers, recovery, test_faults, workers,
 };
 use quorate_group::{ClientPort, ClockCheck, ClusterView, FirstPassword, Integrity, Port, Shared, Silence};
@@ -252,7 +252,7 @@ impl Node {
             return Some(now);
         }
         let clients = ports().filter_map(|port| port.deadline(now)).min();
-        let shutdown = self.shutdown.map(|shutdown| shutdown.deadline);
+        let shutdown = self.shutdown_deadline();
         let group = self.group.deadline(now, &self.storage);
         let password = self.shared.first_password.as_ref().and_then(|password| password.next_attempt);
         let http = self.ports.monitor.deadline(now);

@@ -23,6 +23,11 @@ impl Node {
         self.shutdown.is_some()
     }
 
+    /// When a node that is shutting down ends at the latest.
+    pub fn shutdown_deadline(&self) -> Option<Instant> {
+        self.shutdown.map(|shutdown| shutdown.deadline)
+    }
+
     /// Whether a client has sent SHUTDOWN since the last call.
     pub fn take_shutdown_request(&self) -> bool {
         self.shared.clients.modes.wants_shutdown.take()

@@ -34,6 +34,7 @@ use super::handshakes::Handshakes;
 use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
 use super::host_names::HostNames;
+use super::io_threads::IoThreads;
 use super::job_threads::JobThreads;
 use super::listeners::{Caller, Listeners};
 use super::log_handle::LogHandle;
@@ -42,10 +43,10 @@ use super::service_manager::ServiceState;
 use super::spin::SpinPolicy;
 
 /// The longest wait for an event.
-const IDLE: Span = Span::milliseconds(3_600_000);
+pub(super) const IDLE: Span = Span::milliseconds(3_600_000);
 
-/// When the mailbox of the log thread is full, a request is sent again after this time.
-const RETRY: Span = Span::milliseconds(1);
+/// When the mailbox of another thread is full, a message is sent again after this time.
+pub(super) const RETRY: Span = Span::milliseconds(1);
 
 /// Pause after a connection could not be accepted.
 const ACCEPT_PAUSE: Span = Span::milliseconds(100);
@@ -56,7 +57,7 @@ const ACCEPT_PAUSE: Span = Span::milliseconds(100);
 const ACCEPTS_PER_TURN: usize = 16;
 
 /// Maximum number of bytes to read with one system call.
-const SCRATCH_BYTES: usize = 64 << 10;
+pub(super) const SCRATCH_BYTES: usize = 64 << 10;
 
 /// The token of the event that wakes this thread, because another thread has sent a message. Every event has
 /// a token that says what it is about.
@@ -82,6 +83,7 @@ pub(super) struct EventLoop {
     pub(super) log: LogHandle<Directory>,
     pub(super) snapshots: MailboxSender<SnapshotRequest>,
     pub(super) jobs: JobThreads,
+    pub(super) io: IoThreads,
     pub(super) heartbeats: HeartbeatThread,
     pub(super) pages: Pages,
     /// The addresses of other nodes whose host is a name.
@@ -93,6 +95,7 @@ pub(super) struct EventLoop {
 
 /// The state of the event loop itself.
 pub(super) struct LoopState {
+    /// All connections except those of the I/O threads.
     pub(super) connections: IdMap<ConnectionId, Connection>,
     pub(super) handshakes: Handshakes,
     /// Connections from which to read in this turn. The list is empty between turns, and kept to reuse its
@@ -181,6 +184,9 @@ impl EventLoop {
             for event in &events {
                 self.handle(now, event);
             }
+            self.accept(now);
+            self.take_reports(now);
+            self.continue_handshakes(now);
             self.turn(now)?;
             if self.node.take_shutdown_request() {
                 self.shut_down(now);
@@ -188,21 +194,24 @@ impl EventLoop {
             if self.state.has_log_reports && !self.node.is_resuming() {
                 self.await_commit()?;
             }
-            if self.state.is_halted || self.node.is_shut_down(now) {
+            if self.state.is_halted {
+                return Ok(());
+            }
+            if self.node.is_shut_down(now) {
+                self.close_io_connections(self.node.shutdown_deadline().unwrap_or(now.monotonic));
                 return Ok(());
             }
             if let Some(purpose) = self.node.group.integrity.due_restart(now.monotonic) {
+                self.close_io_connections(now.monotonic);
                 return if self.node.is_shutting_down() { Ok(()) } else { Err(self.host.restart(purpose)) };
             }
         }
     }
 
-    /// Runs one iteration of the loop, without waiting.
+    /// Runs a turn of the node, and the work that follows from it.
     fn turn(&mut self, now: Now) -> io::Result<()> {
-        self.accept(now);
-        self.take_reports(now);
-        self.continue_handshakes(now);
         turn::run(self, now)?;
+        self.io.flush(now.monotonic, self.state.spin.is_busy());
         self.note_readiness();
         let databases = self.node.group.replica.store().databases();
         self.pages.adapt(now.monotonic, databases.memory(), databases.clock());
@@ -251,7 +260,8 @@ impl EventLoop {
     /// Until when to wait for events.
     fn deadline(&self) -> Instant {
         let now = self.clock.now();
-        let can_accept = !self.state.ready_listeners.is_empty() && self.state.accept_pause_end.is_none();
+        let is_paused = self.state.accept_pause_end.is_some() || self.io.lacks_descriptors();
+        let can_accept = !self.state.ready_listeners.is_empty() && !is_paused;
         if self.state.has_log_reports || can_accept {
             return now;
         }
@@ -264,6 +274,7 @@ impl EventLoop {
             self.state.accept_pause_end,
             self.state.handshakes.deadline(now),
             self.pages.deadline(),
+            self.io.deadline(now),
         ]
         .into_iter()
         .flatten()
@@ -307,6 +318,9 @@ impl EventLoop {
             return;
         }
         for _ in 0..ACCEPTS_PER_TURN {
+            if self.io.lacks_descriptors() {
+                break;
+            }
             let Some(listener) = self.state.ready_listeners.pop_front() else { break };
             self.state.ready_listeners.push_back(listener);
             let accepted =
@@ -348,12 +362,17 @@ impl EventLoop {
             Caller::Etcd => self.node.accept_etcd(stream.is_local()),
             Caller::Http => self.node.accept_http(now.monotonic, stream.is_local()),
         };
-        let mut socket = register(&mut self.node, now, id, stream, self.poll.registry())?;
+        if stream.is_handshaking() {
+            self.state.handshakes.begin(now.monotonic, id);
+        }
+        // A connection that the node has rejected is closed in this turn.
+        let is_for_io_thread = matches!(caller, Caller::Client | Caller::Etcd) && self.node.is_client(id);
+        let kept = if is_for_io_thread { self.io.add(id, stream) } else { Some(stream) };
+        let Some(stream) = kept else { return Ok(()) };
+        let socket = register(&mut self.node, now, id, stream, self.poll.registry());
+        let mut socket = socket.inspect_err(|_| self.state.handshakes.end(id))?;
         if caller == Caller::Etcd {
             socket.disable_delayed_acks();
-        }
-        if socket.is_handshaking() {
-            self.state.handshakes.begin(now.monotonic, id);
         }
         self.state.connections.insert(id, Connection { socket, is_opening: false });
         Ok(())
@@ -362,6 +381,7 @@ impl EventLoop {
     /// Removes a connection that has failed, and tells the node.
     pub(super) fn fail(&mut self, now: Now, id: ConnectionId, error: &io::Error) {
         self.state.connections.remove(&id);
+        self.io.close(now.monotonic, id, &[]);
         self.state.handshakes.end(id);
         self.node.disconnected(now, id, &error.to_string());
     }
@@ -384,6 +404,7 @@ impl EventLoop {
             match report {
                 Report::Log(report) => self.take_log_report(now, report),
                 Report::Snapshot(report) => self.node.snapshot_report(now, report),
+                Report::Io(batch) => self.take_io_batch(now, batch),
                 Report::Job(result) => self.node.job_done(result),
                 Report::HostLookedUp(name, address) => {
                     for (id, address) in self.host_names.looked_up(&name, address) {
@@ -446,7 +467,10 @@ impl Surroundings for EventLoop {
         let mut failures = Vec::new();
         self.node.reads(now, reads);
         for Read { connection: id, mut budget } in reads.drain(..) {
-            let Some(Connection { socket, .. }) = connections.get_mut(&id) else { continue };
+            let Some(Connection { socket, .. }) = connections.get_mut(&id) else {
+                self.io.read(id, budget, &mut self.node);
+                continue;
+            };
             while budget > 0 {
                 let room = budget.min(SCRATCH_BYTES);
                 let buffer = &mut scratch[..room];
@@ -527,6 +551,7 @@ impl Surroundings for EventLoop {
         self.node.take_unsent(&mut unsent);
         for id in unsent.drain(..) {
             let Some(Connection { socket, is_opening: false }) = self.state.connections.get_mut(&id) else {
+                self.io.write(id, &mut self.node);
                 continue;
             };
             while socket.is_writable() {
@@ -566,6 +591,7 @@ impl Surroundings for EventLoop {
                 }
             }
             Action::EndOutput(id) => {
+                self.io.end_output(id);
                 if let Some(connection) = self.state.connections.get_mut(&id) {
                     // This fails if the client has closed the connection. Then the next read reports it.
                     let _ = connection.socket.end_output();
@@ -573,6 +599,7 @@ impl Surroundings for EventLoop {
             }
             Action::Close(id, final_reply) => {
                 self.host_names.cancel(id);
+                self.io.close(now.monotonic, id, &final_reply);
                 self.state.handshakes.end(id);
                 if let Some(mut connection) = self.state.connections.remove(&id)
                     && !final_reply.is_empty()

@@ -2,7 +2,7 @@
 //!
 //! A handshake takes up to a few milliseconds of CPU time, and many at once would delay heartbeats. So a turn
 //! of the event loop continues only a few handshakes, those with other nodes first. A connection that does
-//! not complete its handshake in time is closed.
+//! not complete its handshake in time is closed; this also applies to the handshakes of I/O threads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{
@@ -49,6 +49,11 @@ impl Handshakes {
     /// Ends the timeout, because the handshake is complete or the connection is closed.
     pub(super) fn end(&mut self, id: ConnectionId) {
         self.deadlines.remove(&id);
+    }
+
+    /// Whether an accepted connection has not completed its handshake.
+    pub(super) fn is_in_progress(&self, id: ConnectionId) -> bool {
+        self.deadlines.contains_key(&id)
     }
 
     /// The next time at which [`EventLoop::continue_handshakes`] must be called.
@@ -103,11 +108,11 @@ impl EventLoop {
 
     /// Logs why an accepted connection has failed. `Node` reports those that it has opened.
     pub(super) fn warn_of_connection(&mut self, now: Now, id: ConnectionId, error: &io::Error) {
-        let Some(connection) = self.state.connections.get(&id) else { return };
-        if connection.is_opening {
-            return;
-        }
-        let source = connection.socket.remote_host();
+        let source = match self.state.connections.get(&id) {
+            Some(connection) => (!connection.is_opening).then(|| connection.socket.remote_host()),
+            None => self.io.remote_host(id),
+        };
+        let Some(source) = source else { return };
         let warnings = &mut self.state.handshakes.warnings;
         if let Some(error_and_source) = warnings.add(now.monotonic, &error.to_string(), &source) {
             warn!("closed a connection: {error_and_source}");

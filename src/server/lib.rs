@@ -5,7 +5,8 @@
 //! log, because a disk blocks its caller; between two batches it reads entries for followers that are behind.
 //! Some batches are written by the node thread itself (see `log_handle`). The *snapshots* thread writes,
 //! sends, receives and loads snapshots in small steps. The work of the log thread and the snapshots thread is
-//! in [`workers`](quorate_node::workers). Other threads execute large commands (see `job_threads`), send
+//! in [`workers`](quorate_node::workers). On a machine with several cores, other threads read and write for
+//! the clients (see `io_threads`). Further threads execute large commands (see `job_threads`), send
 //! heartbeats during long scripts (see `heartbeat_thread`), wait for signals, look up host names, read
 //! changed certificates, and return unused memory to the system.
 //!
@@ -27,6 +28,7 @@ mod handshakes;
 mod heartbeat_thread;
 mod host;
 mod host_names;
+mod io_threads;
 mod job_threads;
 mod joining;
 mod listeners;

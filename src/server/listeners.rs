@@ -21,6 +21,9 @@ const RESERVED_DESCRIPTORS: usize = 48;
 /// direction; two more while broken ones are being closed; and two unauthenticated ones.
 const RESERVED_DESCRIPTORS_PER_NODE: usize = 6;
 
+/// File descriptors of an I/O thread: its event loop, and a way to wake it.
+const RESERVED_DESCRIPTORS_PER_IO_THREAD: usize = 2;
+
 /// Where a node listens.
 #[derive(Debug, Default)]
 pub struct Listeners {
@@ -149,12 +152,15 @@ impl Listeners {
 
 /// Maximum number of clients of the Redis port. The etcd port can have as many. The connections of the HTTP
 /// port and of other nodes need file descriptors, too. `nodes` is the number of nodes in the settings.
-pub(super) fn clients_max(nodes: usize, has_http: bool, has_etcd: bool) -> usize {
+pub(super) fn clients_max(nodes: usize, io_threads: usize, has_http: bool, has_etcd: bool) -> usize {
     let Some(descriptors) = descriptors() else { return CLIENT_CONNECTIONS_MAX };
     // Every cluster can grow to `MEMBERS_MAX` nodes. The setting `peers` can contain more.
     let nodes = nodes.max(MEMBERS_MAX);
     let http = if has_http { HTTP_CONNECTIONS_MAX } else { 0 };
-    let reserved = RESERVED_DESCRIPTORS + RESERVED_DESCRIPTORS_PER_NODE * nodes + http;
+    let reserved = RESERVED_DESCRIPTORS
+        + RESERVED_DESCRIPTORS_PER_NODE * nodes
+        + http
+        + RESERVED_DESCRIPTORS_PER_IO_THREAD * io_threads;
     let ports = 1 + usize::from(has_etcd);
     (descriptors.saturating_sub(reserved) / ports).clamp(1, CLIENT_CONNECTIONS_MAX)
 }

@@ -6,6 +6,8 @@ use quorate_net::Tls;
 use quorate_node::JobResult;
 use quorate_node::workers::{LogReport, SnapshotReport};
 
+use super::io_threads::{Batch, Change};
+
 /// A message to the node thread.
 #[derive(Debug)]
 pub(super) enum Report {
@@ -13,6 +15,8 @@ pub(super) enum Report {
     Log(LogReport),
     /// A report of the snapshot thread.
     Snapshot(SnapshotReport),
+    /// Input and changes of the connections of an I/O thread.
+    Io(Batch<Change>),
     /// The result of a job.
     Job(JobResult),
     /// New certificates for new connections.

@@ -127,7 +127,8 @@ fn serve_in(
         signals,
         on_ready: Box::new(move || announce_ready(owns_process, id)),
     };
-    run_in(host, setup).map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
+    run_in(host, setup, settings.io_threads)
+        .map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
     // The next start replaces a file that could not be removed.
     socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));
     Ok(())

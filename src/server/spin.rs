@@ -44,6 +44,11 @@ impl SpinPolicy {
         self.activity += activity;
     }
 
+    /// Whether the thread has recently handled too many requests at a time to spin.
+    pub(super) fn is_busy(&self) -> bool {
+        self.waits_without_checks > 0
+    }
+
     /// How many times to check for events before the thread sleeps in the wait that begins now. 0: sleep at
     /// once.
     pub(super) fn rounds(&mut self) -> usize {

@@ -33,6 +33,7 @@ use super::host::Host;
 use super::host_names::{
     HostNames, {self},
 };
+use super::io_threads::{IoThreads, default_threads};
 use super::job_threads::JobThreads;
 use super::listeners::{Listeners, clients_max};
 use super::log_handle::LogHandle;
@@ -109,20 +110,18 @@ const REQUEST_TIMEOUT_MAX: Span = Span::milliseconds(8_000);
 ///
 /// An error of the event loop, of a disk, or of a thread that cannot be started.
 pub fn run(setup: Setup) -> io::Result<()> {
-    run_in(Host::Process, setup)
+    run_in(Host::Process, setup, default_threads())
 }
 
 /// Runs a node on this thread until it has shut down or halted.
-pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
+pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<()> {
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
     let Storage { recovered, store, written_at_snapshot, writer, snapshots, findings } = storage;
     let (last_bytes, log_bytes) = (recovered.snapshot.map_or(0, |id| id.bytes), writer.stored_bytes());
     let schedule = SnapshotSchedule::new(setup.snapshot_bytes, last_bytes, written_at_snapshot);
-    let (has_http, has_etcd) = (!listeners.http.is_empty(), !listeners.etcd.is_empty());
-    let clients_max = clients_max(peers.addresses.len(), has_http, has_etcd).min(setup.clients_max);
-    log_addresses(&listeners, clients_max);
+    let (clients_max, sockets_max) = limit_clients(&listeners, &peers, io_threads, setup.clients_max);
     let poll = Poll::new()?;
     let waker = Waker::new(poll.registry(), WAKE)?;
     let (to_node, reports) = mailbox(MAILBOX_BATCHES_MAX, Some(waker));
@@ -137,6 +136,7 @@ pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
     // The thread for the certificates ends when this sender is dropped.
     let to_certificates = start_certificates(&host, setup.certificates, to_node.clone(), clock)?;
     let jobs = JobThreads::start_first(&host, to_node.clone())?;
+    let io = IoThreads::start(&host, io_threads, sockets_max, &to_node, clock)?;
     match &host {
         Host::Process => listen_to_signals(signals, to_node, to_certificates.clone())?,
         Host::Embedded(embedded) => embedded.attach(to_node),
@@ -176,6 +176,7 @@ pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
         log,
         snapshots,
         jobs,
+        io,
         heartbeats,
         pages,
         host_names,
@@ -183,6 +184,20 @@ pub(super) fn run_in(host: Host, setup: Setup) -> io::Result<()> {
         state,
     }
     .run()
+}
+
+/// Logs and returns the limit for the clients of each port. Also returns the number of file descriptors for
+/// the clients of all ports.
+fn limit_clients(
+    listeners: &Listeners,
+    peers: &PeerSettings,
+    io_threads: usize,
+    wanted: usize,
+) -> (usize, usize) {
+    let (has_http, has_etcd) = (!listeners.http.is_empty(), !listeners.etcd.is_empty());
+    let possible = clients_max(peers.addresses.len(), io_threads, has_http, has_etcd);
+    log_addresses(listeners, possible.min(wanted));
+    (possible.min(wanted), possible * (1 + usize::from(has_etcd)))
 }
 
 /// Logs where the node listens.

@@ -83,6 +83,15 @@ impl Cluster {
         self
     }
 
+    /// Node 1 has no I/O threads, and the others have four.
+    fn started_with_some_io_threads(mut self) -> Cluster {
+        for id in 1..=self.nodes.size {
+            self.start(id, &["--bootstrap", "--io-threads", if id == 1 { "0" } else { "4" }]);
+        }
+        (1..=self.nodes.size).for_each(|id| self.nodes.await_ready(id));
+        self
+    }
+
     fn connect(&self, id: u16, identity: Option<&Identity>, ca: &str) -> io::Result<TlsClient> {
         connect(&self.host(id), 6379, identity, &self.authority.certificate(ca))
     }
@@ -149,7 +158,7 @@ fn lines(nodes: &Nodes, id: u16, part: &str) -> usize {
 
 #[test]
 fn clients_and_nodes_work_over_tls() {
-    let cluster = Cluster::new("tls-cluster", 0, 3).started();
+    let cluster = Cluster::new("tls-cluster", 0, 3).started_with_some_io_threads();
     let long = "x".repeat(1_000_000);
     for id in 1..=3 {
         let mut client = cluster.client(id);

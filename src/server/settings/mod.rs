@@ -20,7 +20,7 @@ use clap::ArgMatches;
 pub use example::example_file;
 use log::warn;
 use quorate_base::limits::{
-    CLIENT_ADDRESS_BYTES_MAX, CLIENT_CONNECTIONS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX,
+    CLIENT_ADDRESS_BYTES_MAX, CLIENT_CONNECTIONS_MAX, IO_THREADS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX,
 };
 use quorate_base::time::Span;
 use quorate_console::arguments::{self, value};
@@ -60,6 +60,7 @@ pub struct Settings {
     pub(super) maxmemory_policy: EvictionPolicy,
     pub(super) subscriber_bytes_max: usize,
     pub(super) clients_max: usize,
+    pub(super) io_threads: usize,
     pub(super) placement: Placement,
     pub(super) leases: bool,
     pub(super) tls_cert: PathBuf,
@@ -229,6 +230,12 @@ static SETTINGS: &[Setting] = &[
         help: "disconnect subscribers with more than this size of unread messages",
     },
     Setting {
+        name: "io-threads",
+        value: Value::Number(Unit::One, 0..=IO_THREADS_MAX as u64, |settings| &mut settings.io_threads),
+        default: DefaultValue::Derived("half of the cores, at most 6; 0 with two", "4"),
+        help: "threads that read, write and encrypt for clients",
+    },
+    Setting {
         name: "placement",
         value: Value::Placement(|settings| &mut settings.placement),
         default: DefaultValue::Text("split"),
@@ -367,6 +374,9 @@ impl Settings {
         }
         if !given.has("peers") {
             self.peers = vec![(NodeId(self.id), self.peer[0].clone())];
+        }
+        if !given.has("io-threads") {
+            self.io_threads = crate::io_threads::default_threads();
         }
         if !given.has("heartbeat") {
             self.heartbeat = Span::milliseconds(self.election_timeout.0 / 10_000);

@@ -78,6 +78,7 @@ fn only_the_data_directory_is_required() {
         maxmemory_policy: EvictionPolicy::NoEviction,
         subscriber_bytes_max: 8 << 20,
         clients_max: 10_000,
+        io_threads: crate::io_threads::default_threads(),
         placement: Placement::Split,
         leases: false,
         tls_cert: PathBuf::new(),
@@ -100,7 +101,7 @@ fn every_flag_sets_its_field() {
                 --value-bytes-max 300k --maxmemory 3g --maxmemory-policy allkeys-lru --clients-max 7 \
                 --placement fused --leases --tls-cert /c.pem --tls-key k.pem --tls-ca ca.pem \
                 --tls-client-certificates optional --password-file /p --reset-password \
-                --protected-mode=false";
+                --protected-mode=false --io-threads 9";
     let expected = Settings {
         id: 2,
         data: "d".to_owned(),
@@ -124,6 +125,7 @@ fn every_flag_sets_its_field() {
         maxmemory_policy: EvictionPolicy::AllKeysLru,
         subscriber_bytes_max: 1 << 20,
         clients_max: 7,
+        io_threads: 9,
         placement: Placement::Fused,
         leases: true,
         tls_cert: "/c.pem".into(),

@@ -33,6 +33,7 @@ mod faults {
     mod damage;
     mod databases;
     mod disk_errors;
+    mod disk_writes;
     mod etcd;
     mod etcd_delays;
     mod etcd_lists;

@@ -5,6 +5,9 @@
 //! a restart has to read stays in proportion to the data. If a follower needs the last snapshot and its file
 //! is damaged, the next snapshot is due at once.
 //!
+//! While data is loaded, most of the log is data that a snapshot would only write again. So a snapshot also
+//! waits until the log has grown by twice as much as the store, unless the store has grown only a little.
+//!
 //! A short entry can contain a long script, which a restart executes again. So the steps of scripts count in
 //! the same way as bytes, with a minimum of their own.
 
@@ -20,6 +23,9 @@ use crate::workers::{SnapshotReport, SnapshotRequest};
 /// saves processor time for each write, and costs disk space and a longer restart, but no memory.
 const GROWTH_FACTOR: u64 = 2;
 
+/// Less growth of the store than this, in bytes, does not postpone a snapshot.
+const LOADED_BYTES_MIN: u64 = 32 << 20;
+
 /// Steps of scripts in the log that trigger a snapshot of a small store. They take one or two seconds.
 const STEPS_MIN: u64 = 50_000_000;
 
@@ -33,6 +39,9 @@ pub struct SnapshotSchedule {
     /// The size of the log at the start of this process, plus all bytes written since. Deleting old entries
     /// does not reduce it.
     log_bytes: u64,
+    /// The memory of the store when the last snapshot was begun or received, in bytes. `None` until the first
+    /// call of `next` after a start with a snapshot, and after a received one.
+    memory_at_start: Option<u64>,
     /// The least number of steps of scripts between two snapshots. Only the simulator changes it.
     pub steps_min: u64,
     /// The value of `Replica::entry_steps` when the last snapshot was begun or received.
@@ -73,6 +82,7 @@ impl SnapshotSchedule {
             growth_min,
             log_bytes_at_start,
             log_bytes: log_bytes_at_start,
+            memory_at_start: (last_bytes == 0).then_some(0),
             steps_min: STEPS_MIN,
             steps_at_start: 0,
             begun_for_scripts: 0,
@@ -140,9 +150,11 @@ impl SnapshotSchedule {
         let Status { applied, snapshot, .. } = replica.status();
         let steps = replica.entry_steps - self.steps_at_start;
         let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
+        let memory = replica.store().databases().memory() as u64;
+        let loaded = memory.saturating_sub(*self.memory_at_start.get_or_insert(memory));
         match self.state {
             SnapshotState::Writing => None,
-            SnapshotState::Idle if !has_long_scripts && !self.is_due(applied) => None,
+            SnapshotState::Idle if !has_long_scripts && !self.is_due(applied, loaded) => None,
             // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
             // this is so until the replica knows which entries are committed. But if the last snapshot is
             // damaged, another one is `requested`.
@@ -150,7 +162,7 @@ impl SnapshotSchedule {
             SnapshotState::Idle => {
                 (self.log_bytes_at_start, self.steps_at_start) = (self.log_bytes, replica.entry_steps);
                 self.begun_for_scripts += u64::from(has_long_scripts);
-                (self.requested, self.cancelled) = (None, None);
+                (self.requested, self.cancelled, self.memory_at_start) = (None, None, Some(memory));
                 Some(self.begin(replica, false))
             }
             SnapshotState::Ready => {
@@ -162,9 +174,11 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Whether the log has grown enough for the next snapshot, or one was requested.
-    fn is_due(&self, applied: Index) -> bool {
-        self.log_bytes - self.log_bytes_at_start >= self.growth_min.max(GROWTH_FACTOR * self.last_bytes)
+    /// Whether the log has grown enough for the next snapshot, or one was requested. `loaded`: by how many
+    /// bytes the store has grown since the last one.
+    fn is_due(&self, applied: Index, loaded: u64) -> bool {
+        let bytes = self.last_bytes.max(if loaded < LOADED_BYTES_MIN { 0 } else { loaded });
+        self.log_bytes - self.log_bytes_at_start >= self.growth_min.max(GROWTH_FACTOR * bytes)
             || self.requested.is_some_and(|index| index <= applied)
     }
 
@@ -212,7 +226,7 @@ impl SnapshotSchedule {
                 self.complete(id.last, id.bytes);
                 let ReplicatedState { store, membership } = *state;
                 replica.install(id, store, membership);
-                self.steps_at_start = replica.entry_steps;
+                (self.steps_at_start, self.memory_at_start) = (replica.entry_steps, None);
                 return was_in_progress.then_some(SnapshotRequest::Cancel);
             }
         }
@@ -260,6 +274,17 @@ mod tests {
     use quorate_store::Store;
 
     use super::*;
+
+    #[test]
+    fn a_snapshot_waits_while_most_of_the_log_is_new_data() {
+        let is_due = |log_mib: u64, loaded_mib: u64| {
+            let mut schedule = SnapshotSchedule::new(16 << 20, 1 << 20, 0);
+            schedule.log_written(log_mib << 20);
+            schedule.is_due(Index(1), loaded_mib << 20)
+        };
+        assert!(!is_due(15, 0) && is_due(16, 0) && is_due(16, 16));
+        assert!(!is_due(199, 100) && is_due(200, 100));
+    }
 
     #[test]
     fn a_damaged_snapshot_is_replaced_even_if_nothing_was_applied_since() {

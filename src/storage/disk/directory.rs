@@ -155,6 +155,19 @@ impl Disk for Directory {
         write_pieces(self, file, offset, pieces)
     }
 
+    #[cfg(target_os = "linux")]
+    fn allocate(&mut self, file: &OpenFile, length: u64) -> io::Result<bool> {
+        use rustix::fs::{FallocateFlags, fallocate};
+        use rustix::io::{Errno, retry_on_intr};
+
+        match retry_on_intr(|| fallocate(&file.file, FallocateFlags::empty(), 0, length)) {
+            Ok(()) => Ok(true),
+            // The file system does not support the call, or a sandbox forbids it.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     fn sync(&mut self, file: &OpenFile) -> io::Result<()> {
         file.file.sync_data()
     }

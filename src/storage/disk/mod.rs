@@ -57,6 +57,12 @@ pub trait Disk {
         pieces: impl Iterator<Item = &'a [u8]> + Clone,
     ) -> io::Result<()>;
 
+    /// Extends a file to this length and reserves the space, without writing to it. The new part reads as
+    /// zeros. Returns `false` if the disk cannot do this.
+    fn allocate(&mut self, _file: &Self::File, _length: u64) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Makes the content and length of a file durable.
     fn sync(&mut self, file: &Self::File) -> io::Result<()>;
 
@@ -73,7 +79,7 @@ pub trait Disk {
 /// Number of slices that one write call gets. Linux allows 1024, but the slices are on the stack.
 const SLICES_PER_CALL: usize = 64;
 
-/// A buffer of zeros for [`write_zeros`].
+/// A buffer of zeros for [`zeros`].
 static ZEROS: [u8; 4096] = [0; 4096];
 
 /// Writes the pieces consecutively from `offset` on.
@@ -102,19 +108,16 @@ pub(crate) fn write_pieces<'a, D: Disk>(
 /// Maximum number of bytes that one call of `write_zeros` writes.
 pub const ZEROS_PER_CALL: u64 = (ZEROS.len() * SLICES_PER_CALL) as u64;
 
+/// This number of zeros, in pieces.
+pub(crate) fn zeros<'a>(count: u64) -> impl Iterator<Item = &'a [u8]> + Clone {
+    let count = usize::try_from(count).expect("the count is small");
+    (0..count).step_by(ZEROS.len()).map(move |start| &ZEROS[..ZEROS.len().min(count - start)])
+}
+
 /// Writes up to `count` zeros from `offset` on. Returns how many were written: at most [`ZEROS_PER_CALL`], so
 /// that no call takes long.
 pub(crate) fn write_zeros<D: Disk>(disk: &mut D, file: &D::File, offset: u64, count: u64) -> io::Result<u64> {
     let bytes = count.min(ZEROS_PER_CALL);
-    let mut slices = [IoSlice::new(&[]); SLICES_PER_CALL];
-    let mut remaining = usize::try_from(bytes).expect("the count is small");
-    let mut used = 0;
-    while remaining > 0 {
-        let piece_bytes = remaining.min(ZEROS.len());
-        slices[used] = IoSlice::new(&ZEROS[..piece_bytes]);
-        used += 1;
-        remaining -= piece_bytes;
-    }
-    disk.write(file, offset, &mut slices[..used])?;
+    write_pieces(disk, file, offset, zeros(bytes))?;
     Ok(bytes)
 }

@@ -531,6 +531,13 @@ impl Disk for SimDisk {
         self.write(file, offset, &mut [IoSlice::new(&bytes), IoSlice::new(&[0; APPEND_BYTES][..zeros])])
     }
 
+    fn allocate(&mut self, file: &SimFile, length: u64) -> io::Result<bool> {
+        let present = self.state().visible_content(*file)?.len();
+        let length = usize::try_from(length).map_err(|_| ErrorKind::FileTooLarge)?;
+        self.write(file, present as u64, &mut [IoSlice::new(&vec![0; length.saturating_sub(present)])])?;
+        Ok(true)
+    }
+
     fn sync(&mut self, file: &SimFile) -> io::Result<()> {
         let mut state = self.state();
         let result = state.start_change()?;

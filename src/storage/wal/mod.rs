@@ -21,17 +21,19 @@
 //! # Segments
 //!
 //! The log consists of files of a fixed size. The next one is prepared in advance under a temporary name:
-//! either an old segment is recycled, or a new file is filled with zeros. (Writing to allocated but unwritten
-//! blocks would cost a metadata commit at the first sync.) The file gets its final name when its header and
-//! first record are durable, so a file with a segment's name is always valid. A full disk is noticed before a
-//! batch is written (R16).
+//! either an old segment is recycled, or the space for a new file is allocated. So a full disk is noticed
+//! before a batch is written (R16). The file gets its final name when its header and first record are
+//! durable, so a file with a segment's name is always valid.
+//!
+//! The first write to an allocated block costs a commit of metadata. So the writer keeps some zeros ahead of
+//! small records, but not of large ones.
 //!
 //! The first record of each segment repeats the term, the vote and the start of the log. So older segments
 //! can be deleted when the log starts after them.
 //!
 //! # Recycled segments
 //!
-//! Recycling avoids filling new files with zeros. A recycled segment must never reappear under its old name
+//! Recycling avoids these zeros and commits. A recycled segment must never reappear under its old name
 //! with new content. So it is renamed and the directory is synced, and only the process that did this may
 //! write to it. A later process cannot know whether the rename is durable, and deletes such files. Old
 //! records in a recycled segment do not match its new header. Zeros after each record mark the end of the

@@ -402,9 +402,12 @@ fn copy_newest_segment<D: Disk>(
     let valid = iter::once(&newest[..end.offset]);
     let written = write_pieces(disk, &file, 0, valid).during("write", PREPARED_NAME);
     written.map_err(|failure| full_or_failed(failure, length))?;
-    // Allocates the rest of the file, and removes old data from it.
+    // The rest of a prepared file can contain old data, which must be overwritten.
+    let allocated = if has_prepared { Ok(false) } else { disk.allocate(&file, length) };
+    let allocated = allocated.during("write", PREPARED_NAME);
+    let is_allocated = allocated.map_err(|failure| full_or_failed(failure, length - offset))?;
     let mut written_to = offset;
-    while written_to < length {
+    while !is_allocated && written_to < length {
         let missing = length - written_to;
         let written = write_zeros(disk, &file, written_to, missing).during("write", PREPARED_NAME);
         written_to += written.map_err(|failure| full_or_failed(failure, missing))?;
@@ -413,7 +416,7 @@ fn copy_newest_segment<D: Disk>(
     let SealedSegment { segment, .. } = *scan.segments.back().expect("there is at least one segment");
     let name = segment.number.file_name();
     disk.rename(PREPARED_NAME, &name).during("rename the prepared segment to", &name)?;
-    Ok(ActiveSegment { segment, file, offset, link: end.link, length })
+    Ok(ActiveSegment { segment, file, offset, link: end.link, length, written: written_to })
 }
 
 /// Converts a failed write that needed this many bytes. Distinguishes a full disk from other failures.

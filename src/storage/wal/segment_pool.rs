@@ -1,8 +1,8 @@
 //! Prepares the files for the next segments.
 //!
-//! One file is prepared at a time, in small steps. It is either a recycled segment, or a new file that is
-//! filled with zeros and synced. `mod.rs` explains why this is faster, and when a recycled segment may be
-//! written to.
+//! One file is prepared at a time, in small steps. It is either a recycled segment, or a new file whose space
+//! is allocated and synced. If the disk cannot allocate space, the file is filled with zeros. `mod.rs`
+//! explains the reasons, and when a recycled segment may be written to.
 
 use std::collections::VecDeque;
 
@@ -24,10 +24,26 @@ pub(super) struct SegmentPool<F> {
 #[derive(Debug)]
 pub(super) struct PreparedFile<F> {
     pub(super) file: F,
-    /// How many bytes of the file have been written.
+    /// How many bytes of the file have their space on the disk.
     pub(super) length: u64,
+    /// How many of these bytes have been written.
+    pub(super) written: u64,
     /// How many of these bytes are not durable yet.
     unsynced: u64,
+}
+
+impl<F> PreparedFile<F> {
+    /// Allocates the space for this length, or else writes some zeros.
+    fn extend<D: Disk<File = F>>(&mut self, disk: &mut D, length: u64) -> Result<(), DiskFailure> {
+        let mut added = length - self.length;
+        if !disk.allocate(&self.file, length).during("write", PREPARED_NAME)? {
+            added = write_zeros(disk, &self.file, self.length, added).during("write", PREPARED_NAME)?;
+            self.written += added;
+        }
+        self.length += added;
+        self.unsynced += added;
+        Ok(())
+    }
 }
 
 /// The state of the next segment.
@@ -56,8 +72,8 @@ impl<F> SegmentPool<F> {
         self.recycled.extend(segments);
     }
 
-    /// Does one step towards a file of this length: opens a recycled segment or creates a file, writes some
-    /// zeros, or syncs them.
+    /// Does one step towards a file of this length: opens a recycled segment or creates a file, extends it,
+    /// or syncs it.
     pub(super) fn prepare<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
@@ -76,23 +92,20 @@ impl<F> SegmentPool<F> {
         let Some(prepared) = &mut self.preparing else {
             let file = match self.recycled.pop_front() {
                 Some(number) => open_recycled(disk, number)?,
-                None => PreparedFile { file: create(disk, length)?, length: 0, unsynced: 0 },
+                None => PreparedFile { file: create(disk, length)?, length: 0, written: 0, unsynced: 0 },
             };
             self.preparing = Some(file);
             return Ok(NextSegment::Preparing);
         };
         if prepared.length < length && prepared.unsynced < sync_bytes {
             let missing = length - prepared.length;
-            let written =
-                write_zeros(disk, &prepared.file, prepared.length, missing).during("write", PREPARED_NAME);
-            if !self.recycled.is_empty() && written.as_ref().is_err_and(DiskFailure::is_full) {
+            let extended = prepared.extend(disk, length);
+            if !self.recycled.is_empty() && extended.as_ref().is_err_and(DiskFailure::is_full) {
                 // The next call replaces the incomplete file by a recycled segment, which needs no space.
                 self.preparing = None;
                 return Ok(NextSegment::Preparing);
             }
-            let written = written.map_err(|failure| full_or_failed(failure, missing))?;
-            prepared.length += written;
-            prepared.unsynced += written;
+            extended.map_err(|failure| full_or_failed(failure, missing))?;
             return Ok(NextSegment::Preparing);
         }
         if prepared.unsynced > 0 {
@@ -138,7 +151,7 @@ fn open_recycled<D: Disk>(disk: &mut D, number: SegmentNumber) -> Result<Prepare
     disk.rename(&name, PREPARED_NAME).during("rename", &name)?;
     let file = disk.open(PREPARED_NAME).during("open", PREPARED_NAME)?;
     let length = disk.length(&file).during("read the length of", PREPARED_NAME)?;
-    Ok(PreparedFile { file, length, unsynced: 0 })
+    Ok(PreparedFile { file, length, written: length, unsynced: 0 })
 }
 
 /// Converts a failed operation that needed this many bytes. Distinguishes a full disk from other failures.

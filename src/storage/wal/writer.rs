@@ -25,10 +25,14 @@ use super::segment::{Header, Link, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentN
 use super::segment_pool::{NextSegment, PreparedFile, SegmentPool};
 use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
 use super::{Identity, LogSizes};
-use crate::disk::{Disk, DiskFailure, During};
+use crate::disk::{Disk, DiskFailure, During, ZEROS_PER_CALL, zeros};
 
 /// The size of the buffer that is kept after a small record.
 const KEPT_BYTES: usize = 256 << 10;
+
+/// A record with fewer bytes is not written to space that was only allocated; see [`zeros_ahead`]. For a
+/// larger one, as many zeros would take longer than the commit of metadata that they save.
+const SMALL_RECORD_BYTES: usize = 32 << 10;
 
 /// Appends to a log and reads its entries.
 #[derive(Debug)]
@@ -92,6 +96,8 @@ pub(super) struct ActiveSegment<F> {
     pub(super) link: Link,
     /// The size of the file.
     pub(super) length: u64,
+    /// From here on, the space of the file is allocated, but was never written.
+    pub(super) written: u64,
 }
 
 /// An open log, from which a writer is created.
@@ -410,12 +416,13 @@ impl<D: Disk> Writer<D> {
         let checksum = self.record.finish(active.segment.header_checksum, active.link);
         let file = active.segment.number.file_name();
         let end = active.offset + self.record.len() as u64;
-        let pieces = self.record.pieces().chain([terminator(end, active.length)]);
+        let zero_count = zeros_ahead(active, self.record.len());
+        let pieces = self.record.pieces().chain(zeros(zero_count));
         self.disk.append(&mut active.file, active.offset, pieces).during("write", &file)?;
         self.disk.sync(&active.file).during("sync", &file)?;
         let location =
             RecordLocation { segment: active.segment.number, offset: active.offset, link: active.link };
-        active.offset = end;
+        (active.offset, active.written) = (end, active.written.max(end + zero_count));
         active.link = Link { previous: checksum, batch: active.link.batch + 1 };
         Ok(location)
     }
@@ -535,13 +542,13 @@ fn begin_segment<D: Disk>(
     header: &Header,
     record: &mut RecordBuilder,
 ) -> Result<ActiveSegment<D::File>, DiskFailure> {
-    let PreparedFile { mut file, length, .. } = prepared;
+    let PreparedFile { mut file, length, written, .. } = prepared;
     let (head, header_checksum) = header.encode();
     let link = Link { previous: header_checksum, batch: header.link.batch };
     let checksum = record.finish(header_checksum, link);
     let name = header.number.file_name();
     let offset = (SEGMENT_HEADER_BYTES + record.len()) as u64;
-    let pieces = iter::once(&head[..]).chain(record.pieces()).chain([terminator(offset, length)]);
+    let pieces = iter::once(&head[..]).chain(record.pieces()).chain(zeros(terminator(offset, length)));
     disk.append(&mut file, 0, pieces).during("write", PREPARED_NAME)?;
     disk.sync(&file).during("sync", PREPARED_NAME)?;
     disk.rename(PREPARED_NAME, &name).during("rename the prepared segment to", &name)?;
@@ -552,15 +559,28 @@ fn begin_segment<D: Disk>(
         offset,
         link: Link { previous: checksum, batch: link.batch + 1 },
         length,
+        written,
     })
 }
 
-/// The zeros after the last record, which mark the end of the log: as many as a record's header has bytes, or
-/// fewer at the end of the file. After them, the file may contain old records. `end` is where the last record
-/// ends, and `file_length` the size of the file.
-fn terminator(end: u64, file_length: u64) -> &'static [u8] {
-    let remaining = usize::try_from(file_length.saturating_sub(end)).unwrap_or(usize::MAX);
-    &[0; RECORD_HEADER_BYTES][..remaining.min(RECORD_HEADER_BYTES)]
+/// The number of zeros after the last record, which mark the end of the log: the size of a record's header,
+/// or fewer at the end of the file. After them, the file may contain old records. `end` is where the last
+/// record ends, and `file_length` the size of the file.
+fn terminator(end: u64, file_length: u64) -> u64 {
+    file_length.saturating_sub(end).min(RECORD_HEADER_BYTES as u64)
+}
+
+/// The number of zeros to write after the next record, which has this size. A sync after a write to space
+/// that was only allocated also commits metadata of the file system. So a small record that gets there is
+/// followed by many zeros, and the next small records overwrite them.
+fn zeros_ahead<F>(active: &ActiveSegment<F>, record_bytes: usize) -> u64 {
+    let end = active.offset + record_bytes as u64;
+    let terminator = terminator(end, active.length);
+    if record_bytes < SMALL_RECORD_BYTES && end + terminator > active.written {
+        (active.length - end).min(ZEROS_PER_CALL)
+    } else {
+        terminator
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,28 @@
+//! How many bytes a node writes at its first start, and while data is loaded.
+
+use super::client::{Reply, command};
+use super::figures;
+use super::nodes::Nodes;
+
+#[test]
+fn a_first_start_writes_little_and_loading_less_than_twice_the_data() {
+    let mut nodes = Nodes::new("writes", 1).on_disk("writes").with_long_timeouts().started();
+    let (process, mut client) = (nodes.process(1), nodes.client(1));
+    assert_eq!(client.run(&["SET", "k", "v"]), Reply::ok());
+    let at_start = figures::written(process);
+    assert!(at_start < 4 << 20, "{at_start} bytes at the start");
+    // More than `snapshot-bytes`.
+    let (batches, value) = (100, "x".repeat(10_000));
+    for batch in 0..batches {
+        let set = |key| command(&["SET", &format!("{batch}:{key}"), &value]);
+        client.send(&(0..100).flat_map(set).collect::<Vec<u8>>()).expect("the node reads");
+        (0..100).for_each(|_| assert_eq!(client.read_reply().expect("a reply"), Reply::ok()));
+    }
+    let (written, data) = (figures::written(process) - at_start, batches * 100 * value.len() as u64);
+    println!("{at_start} bytes at the start, {written} for {data} bytes of data");
+    assert!(written < 2 * data, "{written} bytes for {data} bytes of data");
+    assert!(
+        nodes.files(1, "snapshots", "").iter().all(|file| file.ends_with("lock")),
+        "a snapshot was begun"
+    );
+}

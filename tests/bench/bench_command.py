@@ -12,7 +12,7 @@ from developer.command_options import (
     EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError, at_least, writable,
 )
 
-from . import build_size, compare, limited, loads, pauses, scaling, variants
+from . import build_size, commands, compare, io_threads, limited, loads, pauses, scaling, variants
 from .progress import Progress
 from .report import comparison, documents, picture, targets
 from .report.table import Table, mebibytes
@@ -29,12 +29,16 @@ one to two minutes with --quick.
 
 sections:
   compare   the comparison described above (default)
-  small     the same on one CPU core, with 64 MiB of memory per server
+  commands  13 commands, compared with Redis and Valkey with two replicas (about 6 minutes)
+  threads   the CPU time of the node's thread with and without I/O threads (about 3 minutes)
+  small     the comparison on one CPU core, with 64 MiB of memory per server
   scaling   the CPU cost of a quorate write with more keys, connections, data and nodes
   pauses    how long a client waits while another one runs a large command
 """
 
 EPILOG = """\
+The variable QUORATE_BINARIES names a folder with another program quorate to measure.
+
 Options after -- are passed to each 'quorate serve': ./run.py bench -- --placement fused
 
 exit status: 0 success, 1 a measurement failed or --gate found an exceeded limit, 64 invalid
@@ -46,8 +50,8 @@ def parser() -> Parser:
     made = Parser(prog="run.py bench", description=DESCRIPTION, epilog=EPILOG,
                   formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("section", metavar="SECTION", nargs="?", default="compare",
-                      choices=("compare", "small", "scaling", "pauses"),
-                      help="compare, small, scaling or pauses (default compare)")
+                      choices=("compare", "commands", "threads", "small", "scaling", "pauses"),
+                      help="one of the sections above (default compare)")
     made.add_argument("--quick", action="store_true",
                       help="only %d rounds of %.1f s, without TLS and Unix sockets" % (
                           compare.QUICK.rounds, compare.QUICK.seconds))
@@ -83,7 +87,11 @@ def parse(arguments: List[str]) -> argparse.Namespace:
     found = parser().parse_args(arguments[:split])
     found.options = arguments[split + 1:]
     for name in found.only:
-        if name not in loads.BY_NAME and name not in variants.BY_NAME:
+        if found.section == "commands":
+            if name not in commands.BY_NAME:
+                raise UsageError("--only: is %s, must be a command (%s)" % (
+                    name, ", ".join(commands.BY_NAME)))
+        elif name not in loads.BY_NAME and name not in variants.BY_NAME:
             raise UsageError("--only: is %s, must be a load (%s) or a system (%s)" % (
                 name, ", ".join(loads.BY_NAME), ", ".join(variants.BY_NAME)))
     if found.seconds is not None and not 0.05 <= found.seconds <= 60:
@@ -92,9 +100,13 @@ def parse(arguments: List[str]) -> argparse.Namespace:
         found.against = os.path.abspath(found.against)
         if not os.access(found.against, os.X_OK):
             raise UsageError("--against: is %s, must be an executable file" % found.against)
-    if found.section in ("scaling", "pauses") and (
+    if found.section in ("scaling", "pauses", "threads") and (
             found.source or found.json or found.picture or found.only):
         raise UsageError("%s takes no --from, --json, --picture and --only" % found.section)
+    if found.section == "commands" and (found.source or found.json or found.picture):
+        raise UsageError("commands takes no --from, --json and --picture")
+    if found.section in ("commands", "threads") and (found.gate or found.against):
+        raise UsageError("%s takes no --gate and --against" % found.section)
     return found
 
 
@@ -158,6 +170,27 @@ def run_compare(options: argparse.Namespace) -> bool:
     return not results.failures() and not (options.gate and missed)
 
 
+def show(name: str, table: Table, notes: List[str], results: Results,
+         options: argparse.Namespace) -> bool:
+    """Prints the results of a section. Returns whether everything was measured."""
+    print("\n%s\n\n%s" % (table.text(), "\n".join([*notes, *results.failures()])))
+    if options.write_docs:
+        documents.put(name, markdown([table], notes))
+    return bool(results.cells) and not results.failures()
+
+
+def run_commands(options: argparse.Namespace) -> bool:
+    results = in_temporary_directory(
+        options, lambda home, progress: commands.measure(options, home, progress))
+    return show("commands", *commands.report(results), results, options)
+
+
+def run_threads(options: argparse.Namespace) -> bool:
+    results = in_temporary_directory(
+        options, lambda home, progress: io_threads.measure(options, home, progress))
+    return show("threads", io_threads.report(results), results.left_out, results, options)
+
+
 def run_small(options: argparse.Namespace) -> bool:
     """Runs the comparison with one core and little memory. Only failures of quorate count."""
     def work(home: str, progress: Progress) -> "tuple[Results, str]":
@@ -217,5 +250,5 @@ def run_pauses(options: argparse.Namespace) -> bool:
 def main(arguments: List[str]) -> int:
     options = parse(arguments)
     sections = {"compare": run_compare, "small": run_small, "scaling": run_scaling,
-                "pauses": run_pauses}
+                "pauses": run_pauses, "commands": run_commands, "threads": run_threads}
     return EXIT_PASSED if sections[options.section](options) else EXIT_FAILED

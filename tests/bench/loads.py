@@ -1,7 +1,7 @@
 """The loads: the sections of the table."""
 
 from dataclasses import dataclass, replace
-from typing import Dict, Sequence
+from typing import Dict, Sequence, Tuple
 
 KEYS = 100_000
 VALUE_BYTES = 32
@@ -22,6 +22,8 @@ class Load:
     pipeline: int = 1
     keys: int = KEYS
     value_bytes: int = VALUE_BYTES
+    # The command for redis-benchmark, if it is not the one that `verb` names.
+    words: Tuple[str, ...] = ()
 
     @property
     def is_read(self) -> bool:

@@ -32,6 +32,9 @@ class Sample:
     written: Optional[float]
     # None in results that older releases have saved.
     leader_cpu: Optional[float] = None
+    # The CPU time of the leader's busiest thread, and of its main thread.
+    thread_cpu: Optional[float] = None
+    main_cpu: Optional[float] = None
 
 
 class Measurement:

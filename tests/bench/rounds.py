@@ -70,15 +70,19 @@ class Rounds:
         self.progress.expect(len(self.cells) * (self.pace.rounds + 1) + len(counted))
         self._measure_idle()
         self._fill()
-        self._for_each_cell("warm-up", self.cells, self._warm_up)
         with BareDisk(self._home) as self._bare_disk:
-            for number in range(1, self.pace.rounds + 1):
-                part = "round %d of %d" % (number, self.pace.rounds)
-                self._for_each_cell(part, self.cells, self._measure)
+            self.measure()
         self._for_each_cell("counting syncs", counted, self._count_syncs)
         for name, system in self.systems.items():
             self.results.footprints[name].after_bytes = usage.resident_bytes(system.pids())
             self.results.footprints[name].peak_bytes = usage.peak_bytes(system.pids())
+
+    def measure(self) -> None:
+        """Runs the warm-up and the rounds."""
+        self._for_each_cell("warm-up", self.cells, self._warm_up)
+        for number in range(1, self.pace.rounds + 1):
+            part = "round %d of %d" % (number, self.pace.rounds)
+            self._for_each_cell(part, self.cells, self._measure)
 
     def restart(self) -> None:
         """Measures the time for a restart with all data. This comes last."""
@@ -176,15 +180,18 @@ class Rounds:
         system = self.systems[cell[1].system]
         pids, leader = system.pids(), [system.leader_pid()]
         cpu, disk = usage.cpu_seconds(pids), usage.disk_written_bytes(self._home)
-        leader_cpu = usage.cpu_seconds(leader)
+        leader_cpu, before = usage.cpu_seconds(leader), usage.thread_seconds(leader[0])
         outcome = self._run_load(cell, self.pace.seconds)
+        threads = {thread: 1e6 * (seconds - before.get(thread, 0.0)) / outcome.requests
+                   for thread, seconds in usage.thread_seconds(leader[0]).items()}
         cpu = usage.cpu_seconds(pids) - cpu
         leader_cpu = usage.cpu_seconds(leader) - leader_cpu
         written = None if disk is None else usage.disk_written_bytes(self._home) - disk
         found.samples.append(Sample(
             outcome.rate, outcome.p50, outcome.p99, outcome.p999, 1e6 * cpu / outcome.requests,
             None if written is None else written / outcome.requests,
-            1e6 * leader_cpu / outcome.requests))
+            1e6 * leader_cpu / outcome.requests, max(threads.values(), default=None),
+            threads.get(leader[0])))
 
     def _count_syncs(self, cell: Cell, found: Measurement) -> None:
         pids = self.systems[cell[1].system].pids()

@@ -1,5 +1,7 @@
 """CPU time, memory and disk writes, from /proc."""
 
+import contextlib
+import glob
 import os
 import time
 from typing import Dict, Iterable, List, Optional, Tuple
@@ -24,6 +26,16 @@ def _cpu_seconds(pid: int) -> float:
     except OSError:
         return 0.0
     return sum(map(int, fields[11:15])) / TICKS
+
+
+def thread_seconds(pid: int) -> Dict[int, float]:
+    """The CPU time of each thread of a process. The main thread has the id of the process."""
+    found = {}
+    for path in glob.glob("/proc/%d/task/*/schedstat" % pid):
+        # A thread may have ended meanwhile.
+        with contextlib.suppress(OSError), open(path, encoding="ascii") as stat:
+            found[int(path.split("/")[4])] = int(stat.read().split()[0]) / 1e9
+    return found
 
 
 def disk_written_bytes(directory: str) -> Optional[int]:

@@ -18,10 +18,15 @@ VERSIONS: Dict[str, str] = {"redis-server": "8.8", "valkey-server": "9.1"}
 TIMEOUT = 300.0
 
 
+def program(package: str, version: str) -> str:
+    """Where a server is installed."""
+    return os.path.join(FOLDER, "%s-%s" % (package, version), "bin", package)
+
+
 def install(package: str, version: str) -> str:
     """Installs a server if it is missing. Returns the reason if that is not possible, or ""."""
-    prefix = os.path.join(FOLDER, "%s-%s" % (package, version))
-    if os.path.exists(os.path.join(prefix, "bin", package)):
+    prefix = os.path.dirname(os.path.dirname(program(package, version)))
+    if os.path.exists(program(package, version)):
         return ""
     if shutil.which("micromamba") is None:
         return "micromamba is not installed"

@@ -34,9 +34,10 @@ def share(connections: int, endpoints: int) -> List[int]:
 def command(endpoint: Endpoint, load: Load, connections: int, requests: int) -> List[str]:
     # Only whole pipelines, because redis-benchmark would send more requests otherwise.
     whole = max(1, requests // (connections * load.pipeline)) * connections * load.pipeline
-    return ["redis-benchmark", *endpoint.words, "-t", load.verb, "-n", str(whole),
+    test = () if load.words else ("-t", load.verb)
+    return ["redis-benchmark", *endpoint.words, *test, "-n", str(whole),
             "-c", str(connections), "-P", str(load.pipeline), "-r", str(load.keys),
-            "-d", str(load.value_bytes)]
+            "-d", str(load.value_bytes), *load.words]
 
 
 def parse(output: str) -> Outcome:

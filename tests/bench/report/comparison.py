@@ -20,8 +20,8 @@ def loads(results: Results) -> Table:
     median latencies for loads with one client.
     """
     table = Table("load and system", "per second", "lowest to highest", "quorate / this", "p50 ms",
-                  "p99 ms", "p99.9 ms", "CPU s/million", "of the leader", "bytes/request",
-                  "syncs/request")
+                  "p99 ms", "p99.9 ms", "CPU s/million", "of the leader", "busiest thread",
+                  "bytes/request", "syncs/request")
     for load in LOADS:
         # Saved results can contain combinations that are not measured.
         rows = [name for wanted, name in results.cells
@@ -38,7 +38,7 @@ def loads(results: Results) -> Table:
 def _row(results: Results, load: Load, name: str) -> List[str]:
     cell, title = results.cells[load.name, name], BY_NAME[name].title
     if not cell:
-        return [title, "failed"] + ["-"] * 9
+        return [title, "failed"] + ["-"] * 10
     least, most = cell.spread("rate")
     compared = "p50" if load.is_alone else "rate"
     ours = results.median(load.name, QUORATE.name, compared)
@@ -47,7 +47,7 @@ def _row(results: Results, load: Load, name: str) -> List[str]:
         ratio(ours, cell.median(compared)), milliseconds(cell.median("p50")),
         milliseconds(cell.median("p99")), milliseconds(cell.median("p999")),
         figure(cell.median("cpu")), figure(cell.median("leader_cpu")),
-        figure(cell.median("written"), 0), _syncs(cell.syncs)]
+        figure(cell.median("thread_cpu")), figure(cell.median("written"), 0), _syncs(cell.syncs)]
 
 
 def _syncs(count: Optional[float]) -> str:

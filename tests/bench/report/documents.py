@@ -8,7 +8,7 @@ FOLDER = os.path.join(build.REPOSITORY, "docs", "measurements")
 PICTURE = os.path.join(FOLDER, "benchmarks.svg")
 # The page of each part.
 PAGES = {"comparison": "benchmarks.md", "small": "small-machines.md", "scaling": "scaling.md",
-         "pauses": "scaling.md"}
+         "pauses": "scaling.md", "commands": "benchmarks.md", "threads": "benchmarks.md"}
 
 
 class NoMarks(Exception):

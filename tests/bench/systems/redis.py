@@ -135,6 +135,6 @@ class Redis(System):
         fill.over_resp(self.endpoints(Route.TCP)[0], load)
 
     def version(self) -> str:
-        done = subprocess.run([PROGRAM, "--version"], stdout=subprocess.PIPE, check=False)
-        words = done.stdout.decode("utf-8", "replace").split()
-        return "Redis %s" % next((word[2:] for word in words if word.startswith("v=")), "?")
+        done = subprocess.run([self._program, "--version"], stdout=subprocess.PIPE, check=False)
+        name, *words = done.stdout.decode("utf-8", "replace").split() or ["Redis"]
+        return "%s %s" % (name, next((word[2:] for word in words if word.startswith("v=")), "?"))

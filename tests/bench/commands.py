@@ -1,0 +1,169 @@
+"""Many commands, compared with the fastest installed Redis or Valkey that has two replicas."""
+
+import argparse
+import contextlib
+import hashlib
+import os
+import shutil
+import statistics
+from dataclasses import replace
+from typing import List, Optional, Sequence, Tuple
+
+from cluster.resp import Connection
+from developer import build, servers
+from developer.command_options import UsageError
+
+from . import rounds
+from .drivers.outcome import LoadFailed
+from .loads import GET, VALUE_BYTES, Load
+from .progress import Progress
+from .report.table import Table, figure, rate
+from .results import Results
+from .systems.quorate import Quorate
+from .systems.redis import PROGRAM, Redis
+from .systems.system import Route, System
+from .variants import QUORATE, Variant
+
+PACE = rounds.Pace(rounds=3, seconds=0.5)
+PIPELINES = (1, 16)
+KEY, MEMBER, VALUE = "key:__rand_int__", "member:__rand_int__", "x" * VALUE_BYTES
+LIMITER = ("local count = redis.call('INCR', KEYS[1]) "
+           "if count == 1 then redis.call('EXPIRE', KEYS[1], ARGV[1]) end return count")
+# The list for RPOP has this many elements for each second of load.
+POPS_PER_SECOND_MAX = 1_500_000
+ELEMENTS_PER_PUSH = 10_000
+
+
+def command(name: str, title: str, *words: str) -> Load:
+    return Load(name, title, name, words=words)
+
+
+# The geometric mean is that of these commands.
+MAIN = (
+    command("set", "SET", "SET", KEY, VALUE),
+    command("get", "GET", "GET", KEY),
+    command("incr", "INCR", "INCR", KEY),
+    command("hset", "HSET", "HSET", "hash", MEMBER, VALUE),
+    command("sadd", "SADD", "SADD", "set", MEMBER),
+    command("zadd", "ZADD", "ZADD", "ranking", "__rand_int__", MEMBER),
+    command("lpush", "LPUSH", "LPUSH", "list", VALUE),
+    command("xadd", "XADD", "XADD", "stream", "*", "field", VALUE),
+    command("limiter", "rate limiter script", "EVALSHA",
+            hashlib.sha1(LIMITER.encode()).hexdigest(), "1", KEY, "60"),
+    replace(command("set-4k", "SET of 4 kB", "SET", KEY, "x" * 4_000), keys=10_000),
+)
+MORE = (
+    command("rpop", "RPOP", "RPOP", "list"),
+    command("mset", "MSET of 10 keys", "MSET", *[KEY, VALUE] * 10),
+    command("lrange", "LRANGE of 100 elements", "LRANGE", "list", "0", "99"),
+)
+BY_NAME = {load.name: load for load in (*MAIN, *MORE)}
+
+
+def with_pipeline(load: Load, pipeline: int) -> Load:
+    return replace(load, name="%s-%d" % (load.name, pipeline), pipeline=pipeline)
+
+
+def peers(home: str, results: Results) -> List[System]:
+    """The server of the distribution, and those that `developer.servers` has installed."""
+    programs = [PROGRAM, *(servers.program(*package) for package in servers.VERSIONS.items())]
+    found: List[System] = []
+    for number, program in enumerate(programs):
+        if shutil.which(program) is None:
+            results.left_out.append("%s is not installed" % program)
+        else:
+            peer = Redis(os.path.join(home, "peer%d" % number), "", True, program, replicas=2)
+            peer.name = peer.version()
+            found.append(peer)
+    return found
+
+
+def connect(system: System) -> Connection:
+    return Connection(system.endpoints(Route.TCP)[0].address, timeout=60.0)
+
+
+def prepare(system: System, load: Load, pace: rounds.Pace) -> None:
+    """Replaces all data by what this command needs."""
+    pushes = 0
+    if load.name == "rpop":
+        seconds = (pace.rounds + 1) * pace.seconds * len(PIPELINES)
+        pushes = int(POPS_PER_SECOND_MAX * seconds) // ELEMENTS_PER_PUSH + 1
+    with connect(system) as connection:
+        connection.ask("FLUSHALL")
+        connection.ask("SCRIPT", "LOAD", LIMITER)
+        for _ in range(pushes):
+            connection.ask("RPUSH", "list", *["x"] * ELEMENTS_PER_PUSH)
+        if load.name == "lrange":
+            connection.ask("RPUSH", "list", *[VALUE] * 100)
+    if load.is_read:
+        system.fill(GET)
+    system.pause()
+
+
+def check_list(system: System) -> None:
+    """RPOP of an empty list writes nothing, so it would be too fast."""
+    with connect(system) as connection:
+        if connection.ask("LLEN", "list") == 0:
+            raise LoadFailed("%s has emptied the list for RPOP" % system.name)
+
+
+def measure(options: argparse.Namespace, home: str, progress: Progress) -> Results:
+    """Measures one command after the other, each in alternating rounds."""
+    if shutil.which("redis-benchmark") is None:
+        raise UsageError("redis-benchmark is not installed (apt-get install redis-tools)")
+    pace = rounds.Pace(options.rounds or PACE.rounds, options.seconds or PACE.seconds)
+    results = Results()
+    loads = [load for load in BY_NAME.values() if load.name in (options.only or BY_NAME)]
+    ours = Quorate(os.path.join(home, QUORATE.name), build.BINARY, options=options.options)
+    with contextlib.ExitStack() as stack:
+        systems = rounds.start([ours, *peers(home, results)], results, progress, stack)
+        progress.expect(len(loads) * len(PIPELINES) * len(systems) * (pace.rounds + 1))
+        for load in loads:
+            for system in systems.values():
+                prepare(system, load, pace)
+            cells = [(with_pipeline(load, pipeline), Variant(name, name, name))
+                     for pipeline in PIPELINES for name in systems]
+            rounds.Rounds(systems, cells, pace, results, progress, home).measure()
+            for system in systems.values() if load.name == "rpop" else ():
+                check_list(system)
+    return results
+
+
+def fastest_peer(results: Results, load: Load) -> Optional[str]:
+    rates = {name: cell.median("rate") or 0.0 for (measured, name), cell in results.cells.items()
+             if measured == load.name and name != QUORATE.name and cell}
+    return max(rates, key=lambda name: rates[name], default=None)
+
+
+def speedup(results: Results, load: Load) -> Optional[float]:
+    """The throughput of quorate, divided by that of the fastest peer."""
+    ours = results.median(load.name, QUORATE.name, "rate")
+    theirs = results.median(load.name, fastest_peer(results, load) or "", "rate")
+    return ours / theirs if ours and theirs else None
+
+
+def row(results: Results, load: Load) -> Sequence[str]:
+    peer = fastest_peer(results, load) or "-"
+    both = (QUORATE.name, peer)
+    return [load.title, rate(results.median(load.name, QUORATE.name, "rate")), peer,
+            figure(speedup(results, load)),
+            *(figure(results.median(load.name, name, "thread_cpu")) for name in both)]
+
+
+def report(results: Results) -> Tuple[Table, List[str]]:
+    """The table, and notes with the geometric mean."""
+    table = Table("command", "per second", "fastest peer", "quorate / peer",
+                  "busiest thread: CPU s/million", "of the peer")
+    for pipeline in PIPELINES:
+        table.heading("no pipeline" if pipeline == 1 else "pipeline %d" % pipeline)
+        for load in (with_pipeline(load, pipeline) for load in BY_NAME.values()):
+            if (load.name, QUORATE.name) in results.cells:
+                table.add(*row(results, load))
+    found = [speedup(results, with_pipeline(load, pipeline))
+             for load in MAIN for pipeline in PIPELINES]
+    known = [ratio for ratio in found if ratio is not None]
+    notes = ["Left out: %s." % reason for reason in results.left_out]
+    if len(known) == len(found):
+        notes.append("Geometric mean of the first %d commands of both parts: %.2f." % (
+            len(MAIN), statistics.geometric_mean(known)))
+    return table, notes

@@ -30,9 +30,12 @@ use crate::disk::{Disk, DiskFailure, During, ZEROS_PER_CALL, zeros};
 /// The size of the buffer that is kept after a small record.
 const KEPT_BYTES: usize = 256 << 10;
 
-/// A record with fewer bytes is not written to space that was only allocated; see [`zeros_ahead`]. For a
-/// larger one, as many zeros would take longer than the commit of metadata that they save.
-const SMALL_RECORD_BYTES: usize = 32 << 10;
+/// While records are smaller than this on average, zeros are written ahead of them; see [`zeros_ahead`]. For
+/// larger ones, the zeros would be more bytes than the metadata that they save.
+const SMALL_RECORD_BYTES: usize = 8 << 10;
+
+/// The latest record counts as one of this many in the moving average.
+const AVERAGED_RECORDS: usize = 16;
 
 /// Appends to a log and reads its entries.
 #[derive(Debug)]
@@ -51,6 +54,8 @@ pub struct Writer<D: Disk> {
     written: u64,
     /// The record that is being written. Its buffers are reused.
     record: RecordBuilder,
+    /// The moving average of the size of records, in bytes.
+    average_record_bytes: usize,
     /// The first disk failure. After it, all calls return this failure.
     failed: Option<DiskFailure>,
 }
@@ -193,6 +198,7 @@ impl<D: Disk> Writer<D> {
             state,
             written,
             record: RecordBuilder::default(),
+            average_record_bytes: 0,
             failed: None,
         }
     }
@@ -416,7 +422,11 @@ impl<D: Disk> Writer<D> {
         let checksum = self.record.finish(active.segment.header_checksum, active.link);
         let file = active.segment.number.file_name();
         let end = active.offset + self.record.len() as u64;
-        let zero_count = zeros_ahead(active, self.record.len());
+        // One large record among small ones must not count for long.
+        let counted = self.record.len().min(AVERAGED_RECORDS * SMALL_RECORD_BYTES);
+        self.average_record_bytes =
+            (self.average_record_bytes * (AVERAGED_RECORDS - 1) + counted) / AVERAGED_RECORDS;
+        let zero_count = zeros_ahead(active, end, self.average_record_bytes);
         let pieces = self.record.pieces().chain(zeros(zero_count));
         self.disk.append(&mut active.file, active.offset, pieces).during("write", &file)?;
         self.disk.sync(&active.file).during("sync", &file)?;
@@ -570,13 +580,12 @@ fn terminator(end: u64, file_length: u64) -> u64 {
     file_length.saturating_sub(end).min(RECORD_HEADER_BYTES as u64)
 }
 
-/// The number of zeros to write after the next record, which has this size. A sync after a write to space
-/// that was only allocated also commits metadata of the file system. So a small record that gets there is
-/// followed by many zeros, and the next small records overwrite them.
-fn zeros_ahead<F>(active: &ActiveSegment<F>, record_bytes: usize) -> u64 {
-    let end = active.offset + record_bytes as u64;
+/// The number of zeros to write after a record that ends at `end`. A sync after a write to space that was
+/// only allocated also commits metadata of the file system. So a record that gets there is followed by many
+/// zeros if records are small, and the next ones overwrite them.
+fn zeros_ahead<F>(active: &ActiveSegment<F>, end: u64, average_record_bytes: usize) -> u64 {
     let terminator = terminator(end, active.length);
-    if record_bytes < SMALL_RECORD_BYTES && end + terminator > active.written {
+    if average_record_bytes < SMALL_RECORD_BYTES && end + terminator > active.written {
         (active.length - end).min(ZEROS_PER_CALL)
     } else {
         terminator
@@ -593,6 +602,17 @@ mod tests {
 
     fn identity(incarnation: u64) -> Identity {
         Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(incarnation) }
+    }
+
+    #[test]
+    fn zeros_are_written_ahead_of_small_records_that_reach_unwritten_space() {
+        let mut active = create(SimDisk::new(), identity(1), LogSizes::default()).unwrap().active;
+        active.written = 1_000;
+        let terminator = RECORD_HEADER_BYTES as u64;
+        assert_eq!(zeros_ahead(&active, 1_000 - terminator, 100), terminator);
+        assert_eq!(zeros_ahead(&active, 1_000, 100), ZEROS_PER_CALL);
+        assert_eq!(zeros_ahead(&active, 1_000, SMALL_RECORD_BYTES), terminator);
+        assert_eq!(zeros_ahead(&active, active.length - 8, 100), 8, "the file does not grow");
     }
 
     #[test]

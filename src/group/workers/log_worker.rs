@@ -289,6 +289,7 @@ mod tests {
     #[test]
     fn no_batch_waits_for_the_zeros_of_a_whole_segment() {
         let disk = SimDisk::new();
+        disk.forbid_allocation();
         let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
         let mut worker =
             LogWorker::new(create(disk.clone(), identity, LogSizes::default()).unwrap(), 1 << 20);

@@ -83,6 +83,8 @@ struct DiskState {
     bug: Option<DurabilityBug>,
     /// The total capacity in bytes. `None`: unlimited.
     capacity: Option<u64>,
+    /// Whether [`Disk::allocate`] is not supported.
+    cannot_allocate: bool,
 }
 
 type Names = BTreeMap<String, SimFile>;
@@ -146,6 +148,11 @@ impl SimDisk {
     /// Makes an operation fail. Operations are counted from 1.
     pub fn fail_at(&self, operation: u64, kind: ErrorKind) {
         self.state().fail_at = Some((operation, kind));
+    }
+
+    /// Behaves like a file system that cannot allocate space without writing to it.
+    pub fn forbid_allocation(&self) {
+        self.state().cannot_allocate = true;
     }
 
     /// Injects a bug, or removes it.
@@ -532,6 +539,9 @@ impl Disk for SimDisk {
     }
 
     fn allocate(&mut self, file: &SimFile, length: u64) -> io::Result<bool> {
+        if self.state().cannot_allocate {
+            return Ok(false);
+        }
         let present = self.state().visible_content(*file)?.len();
         let length = usize::try_from(length).map_err(|_| ErrorKind::FileTooLarge)?;
         self.write(file, present as u64, &mut [IoSlice::new(&vec![0; length.saturating_sub(present)])])?;

@@ -384,16 +384,8 @@ fn compare_with(server: Server) {
         let (mut store, mut prng, mut differences) = (Ours::like(server), Prng::new(seed), Vec::new());
         for step in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) {
             let words = command(server, &mut prng);
-            let bytes: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
-            let reply = |value| sorted(&words, simplified(value, is_resp3), is_resp3);
-            let (theirs, ours) = (reply(redis.ask(&bytes)), reply(store.ask(&bytes)));
-            if has_failed_to_sort(&theirs, &ours) {
-                let delete = delete_result(&words);
-                redis.ask(&delete);
-                store.ask(&delete);
-            } else if !server.agrees(&theirs, &ours) && !has_negative_offset(server, &words) {
-                differences.push(format!("step {step}: {words:?}\n   redis {theirs:?}\n   store {ours:?}"));
-            }
+            let difference = compare(server, (&mut redis, &mut store), &words, is_resp3);
+            differences.extend(difference.map(|text| format!("step {step}: {text}")));
             if step % 20 == 0 {
                 exchange(
                     server,
@@ -408,6 +400,40 @@ fn compare_with(server: Server) {
         }
         assert!(differences.is_empty(), "seed {seed}, RESP3: {is_resp3}\n{}", differences.join("\n"));
     }
+}
+
+/// Executes a command in both, and describes the difference of the replies, unless it is a known one.
+pub(super) fn compare(
+    server: Server,
+    (redis, store): (&mut Redis, &mut Ours),
+    words: &[String],
+    is_resp3: bool,
+) -> Option<String> {
+    let bytes: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
+    let reply = |value| sorted(words, simplified(value, is_resp3), is_resp3);
+    let (theirs, ours) = (reply(redis.ask(&bytes)), reply(store.ask(&bytes)));
+    if has_failed_to_sort(&theirs, &ours) {
+        let delete = delete_result(words);
+        redis.ask(&delete);
+        store.ask(&delete);
+        return None;
+    }
+    let has_equal_length =
+        theirs.elements().is_some_and(|it| Some(it.len()) == ours.elements().map(<[_]>::len));
+    let is_known = server.agrees(&theirs, &ours)
+        || has_negative_offset(server, words)
+        || has_equal_length && may_choose_among_ties(store, words);
+    (!is_known).then(|| format!("{words:?}\n   redis {theirs:?}\n   store {ours:?}"))
+}
+
+/// Whether this is a search with COUNT in a key that has two members at the same position.
+fn may_choose_among_ties(store: &mut Ours, words: &[String]) -> bool {
+    if !words[0].starts_with("geo") || !words.iter().any(|word| word == "COUNT") {
+        return false;
+    }
+    let all = store.ask(&["zrange", &words[1], "0", "-1", "withscores"].map(|word| word.as_bytes().to_vec()));
+    let scores: Vec<&Value> = all.elements().unwrap_or_default().iter().skip(1).step_by(2).collect();
+    scores.windows(2).any(|pair| pair[0] == pair[1])
 }
 
 /// Whether a read has a negative offset after LIMIT, for which Valkey can return members. Redis returns none.

@@ -198,16 +198,18 @@ fn compare_with(server: Server) {
         }
         let (mut store, mut prng, mut differences) = (Ours::like(server), Prng::new(seed), Vec::new());
         for step in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) {
-            let words = if prng.below(8) == 0 {
-                collections::command(server, &mut prng)
-            } else {
-                command(server, &mut prng)
-            };
-            let bytes: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
-            let replies = [redis.ask(&bytes), store.ask(&bytes)];
             if step % 1_000 == 0 {
                 check_snapshot(&mut store.store);
             }
+            if prng.below(8) == 0 {
+                let words = collections::command(server, &mut prng);
+                let difference = collections::compare(server, (&mut redis, &mut store), &words, is_resp3);
+                differences.extend(difference.map(|text| format!("step {step}: {text}")));
+                continue;
+            }
+            let words = command(server, &mut prng);
+            let bytes: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
+            let replies = [redis.ask(&bytes), store.ask(&bytes)];
             if !words[0].starts_with('x') {
                 // The test of collections compares them.
                 continue;

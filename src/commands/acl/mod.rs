@@ -34,9 +34,10 @@ pub(super) use rules::{to_logged_rules, version_of_rules};
 use super::arguments::{Arguments, to_integer};
 use super::context::{Call, denials};
 use super::error::CommandError;
+use super::keyspace::geo;
 use super::spec::{CATEGORY_NAMES, Command, Flags, Keys, Outcome, Run, commands};
 use super::subcommands::{container, help};
-use super::table::{COMMANDS as TABLE, find_any_arity};
+use super::table::{COMMANDS as TABLE, find_any_arity, find_name};
 
 /// The longest name of a user, in bytes.
 const NAME_BYTES_MAX: usize = 256;
@@ -240,7 +241,14 @@ fn dry_run(store: &Store, args: &Arguments<'_>) -> Outcome {
     if !command.accepts(words.len()) {
         return Err(CommandError::wrong_arity(command.name));
     }
-    let missing = match permissions::check_user(user, command, command.arguments(words), None) {
+    // GEORADIUS with a destination is checked as GEOSEARCHSTORE.
+    let storing =
+        geo::storing(command, command.arguments(words)).filter(|_| store.version() >= ClusterVersion::V6);
+    let (command, arguments) = match &storing {
+        Some(arguments) => (find_name(b"geosearchstore").expect("it is in the table"), &**arguments),
+        None => (command, command.arguments(words)),
+    };
+    let missing = match permissions::check_user(user, command, arguments, None) {
         Ok(()) => return Ok(Value::Okay),
         Err(Denial::Key(key) | Denial::SortPattern { pattern: key, .. }) => {
             format!("access the '{}' key", shown(&key))

@@ -333,3 +333,14 @@ fn a_user_can_be_restricted_to_some_databases() {
     shell.run_script(&[("acl setuser b alldbs", "OK")]);
     assert_eq!(execute_as(&mut shell, "b", "get k"), "\"v\"");
 }
+
+#[test]
+fn a_dry_run_checks_the_destination_of_georadius() {
+    let mut shell = Shell::new();
+    shell.apply(&crate::new_version(quorate_store::ClusterVersion::V6));
+    shell.run_script(&[
+        ("acl setuser a +@all %R~r* %W~w*", "OK"),
+        ("acl dryrun a georadius r 0 0 1 m store w", "OK"),
+        ("acl dryrun a georadius r 0 0 1 m store r2", "\"User a has no permissions to access the 'r2' key\""),
+    ]);
+}

@@ -169,6 +169,10 @@ pub(super) fn pending(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (min_idle, range) = match args.from(2) {
         [option, rest @ ..] if to_option(option) == "idle" => match rest {
             [time, rest @ ..] if rest.len() >= 3 => (u64::try_from(to_integer(time)?).unwrap_or(0), rest),
+            // An invalid time is reported before a missing count.
+            [time, _, ..] if store.version() >= ClusterVersion::V6 => {
+                return to_integer(time).and(Err(CommandError::syntax()));
+            }
             _ => return Err(CommandError::syntax()),
         },
         rest => (0, rest),

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::iter;
 
+use super::dense_set::DenseSet;
 use super::key::{Key, KeyRef};
 use super::table::Table;
 use super::types::ClusterTime;
@@ -25,7 +26,7 @@ fn time_of((high, low, _): &TimeAndHash) -> ClusterTime {
 /// An index of expiry times.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Expirations {
-    hashes: BTreeSet<TimeAndHash>,
+    hashes: DenseSet<TimeAndHash>,
     keys: BTreeSet<(ClusterTime, Key)>,
     /// The sum of all times.
     sum: u128,
@@ -53,7 +54,7 @@ impl Expirations {
 
     /// The number of keys that have expired. Takes time proportional to it.
     pub(super) fn count_expired(&self, clock: ClusterTime) -> usize {
-        self.hashes.iter().take_while(|it| time_of(it) <= clock).count()
+        self.hashes.iter_from(TimeAndHash::default()).take_while(|it| time_of(it) <= clock).count()
             + self.keys.iter().take_while(|(time, _)| *time <= clock).count()
     }
 
@@ -77,7 +78,7 @@ impl Expirations {
             if self.has_copy(old, key.view()) {
                 self.keys.remove(&(old, key.clone()));
             } else {
-                self.hashes.remove(&encode(old, key.hash()));
+                self.hashes.remove(encode(old, key.hash()));
             }
         }
         if let Some(new) = new {
@@ -109,7 +110,7 @@ impl Expirations {
                 keys.find(|(key, entry)| entry.expires_at() == Some(time) && !self.has_copy(time, *key));
             (time, found.expect("the table has all keys of the index").0)
         };
-        let mut hashes = self.hashes.range(encode(start, 0)..).map(look_up).peekable();
+        let mut hashes = self.hashes.iter_from(encode(start, 0)).map(look_up).peekable();
         let mut keys =
             self.keys.range((start, Key::first_of(0))..).map(|(time, key)| (*time, key.view())).peekable();
         iter::from_fn(move || {
@@ -117,9 +118,10 @@ impl Expirations {
         })
     }
 
-    /// For the index of a deleted table: frees the memory of up to `count` keys of each kind.
+    /// For the index of a deleted table: frees the memory of about `count` keys of each kind.
     pub(super) fn free(&mut self, count: usize) {
-        (0..count).for_each(|_| drop((self.hashes.pop_first(), self.keys.pop_first())));
+        self.hashes.free(count);
+        (0..count).for_each(|_| drop(self.keys.pop_first()));
     }
 }
 

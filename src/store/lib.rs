@@ -28,6 +28,7 @@ mod bytes;
 mod changes;
 mod databases;
 mod deleted;
+mod dense_set;
 mod entry;
 pub mod etcd;
 mod event_classes;

@@ -84,13 +84,21 @@ impl TlsFiles {
         let (chain, key) = self.identity()?;
         let provider = provider();
         let expires_at = expiry(&chain[0], &provider);
-        let acceptor = |verifier: Arc<dyn ClientCertVerifier>| {
-            let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let mut without_p384 = CryptoProvider::clone(&provider);
+        without_p384.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
+        let config = |provider: &CryptoProvider, verifier: &Arc<dyn ClientCertVerifier>| {
+            let config = ServerConfig::builder_with_provider(Arc::new(provider.clone()))
                 .with_safe_default_protocol_versions()
                 .map_err(|error| error.to_string())?
-                .with_client_cert_verifier(verifier)
+                .with_client_cert_verifier(Arc::clone(verifier))
                 .with_single_cert(chain.clone(), key.clone_key());
-            config.map(|config| TlsAcceptor(Arc::new(config))).map_err(|error| self.mismatch(&error))
+            config.map(Arc::new).map_err(|error| self.mismatch(&error))
+        };
+        let acceptor = |verifier: Arc<dyn ClientCertVerifier>| -> Result<TlsAcceptor, String> {
+            Ok(TlsAcceptor {
+                all: config(&provider, &verifier)?,
+                without_p384: config(&without_p384, &verifier)?,
+            })
         };
         if self.ca.as_os_str().is_empty() {
             if client_certificates != ClientCertificates::None {
@@ -251,7 +259,7 @@ impl TlsFiles {
     reason = "ring has no post-quantum algorithms; the alternative is a C library ten times its size"
 )]
 fn provider() -> Arc<CryptoProvider> {
-    // By default P-384 comes first, which makes a handshake three times as expensive.
+    // A client prefers the first one. By default that is P-384, which is much more expensive.
     let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1];
     Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
 }

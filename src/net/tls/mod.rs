@@ -7,6 +7,7 @@
 //!
 //! This is the only module that uses rustls.
 
+mod client_hello;
 mod error;
 mod files;
 mod node_verifier;
@@ -22,6 +23,7 @@ use std::io::{
 };
 use std::sync::Arc;
 
+use client_hello::PendingHello;
 pub use files::{ClientCertificates, Tls, TlsFiles};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
@@ -37,15 +39,22 @@ pub(super) fn is_tls(bytes: &[u8]) -> bool {
 
 /// Accepts TLS connections.
 #[derive(Clone, Debug)]
-pub struct TlsAcceptor(Arc<ServerConfig>);
+pub struct TlsAcceptor {
+    all: Arc<ServerConfig>,
+    /// The same settings for clients that prefer another curve; see `client_hello`.
+    without_p384: Arc<ServerConfig>,
+}
 
 impl TlsAcceptor {
     /// The same settings, with which clients can choose between HTTP/2 and HTTP/1.1. Clients that use gRPC
     /// insist on this choice.
     fn with_http2(&self) -> TlsAcceptor {
-        let mut config = ServerConfig::clone(&self.0);
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        TlsAcceptor(Arc::new(config))
+        let [all, without_p384] = [&self.all, &self.without_p384].map(|config| {
+            let mut config = ServerConfig::clone(config);
+            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+            Arc::new(config)
+        });
+        TlsAcceptor { all, without_p384 }
     }
 
     /// Begins the handshake on a stream that was accepted.
@@ -54,8 +63,9 @@ impl TlsAcceptor {
     ///
     /// If the settings contradict each other.
     pub fn accept<S: Read + Write>(&self, stream: S) -> io::Result<TlsStream<S>> {
-        let session = ServerConnection::new(Arc::clone(&self.0)).map_err(|error| error::explained(&error))?;
-        Ok(TlsStream::new(stream, session.into()))
+        let session =
+            ServerConnection::new(Arc::clone(&self.all)).map_err(|error| error::explained(&error))?;
+        Ok(TlsStream::new(stream, session.into(), Some(PendingHello::new(self.clone()))))
     }
 }
 
@@ -76,6 +86,6 @@ impl TlsConnector {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::other(format!("{host:?} is not a valid host name")))?;
         let session = ClientConnection::new(Arc::clone(config), name);
-        Ok(TlsStream::new(stream, session.map_err(|error| error::explained(&error))?.into()))
+        Ok(TlsStream::new(stream, session.map_err(|error| error::explained(&error))?.into(), None))
     }
 }

@@ -11,6 +11,7 @@ use std::mem;
 use rustls::Connection;
 
 use super::HANDSHAKE_RECORD;
+use super::client_hello::PendingHello;
 use super::error::explained;
 
 /// The reply to a client that does not use TLS. Redis clients show it as an error.
@@ -29,6 +30,8 @@ const DISCARDED_BYTES_MAX: usize = 64 << 10;
 pub struct TlsStream<S: Read + Write> {
     stream: S,
     session: Connection,
+    /// Set until a server has the first message of the client. Then `session` is replaced.
+    hello: Option<Box<PendingHello>>,
     /// Number of bytes that were encrypted, but not reported as written to the caller.
     unreported: usize,
     /// Whether this is the server, and has received nothing from the client yet.
@@ -38,9 +41,16 @@ pub struct TlsStream<S: Read + Write> {
 }
 
 impl<S: Read + Write> TlsStream<S> {
-    pub(super) fn new(stream: S, session: Connection) -> TlsStream<S> {
+    pub(super) fn new(stream: S, session: Connection, hello: Option<PendingHello>) -> TlsStream<S> {
         let awaits_client = matches!(session, Connection::Server(_));
-        TlsStream { stream, session, unreported: 0, awaits_client, may_have_more: true }
+        TlsStream {
+            stream,
+            session,
+            hello: hello.map(Box::new),
+            unreported: 0,
+            awaits_client,
+            may_have_more: true,
+        }
     }
 
     /// The underlying stream.
@@ -120,13 +130,16 @@ impl<S: Read + Write> TlsStream<S> {
     /// the end of the stream.
     fn receive(&mut self) -> io::Result<bool> {
         let mut input = Input { stream: &mut self.stream, is_drained: false, is_plain_text: false };
-        let count = self.session.read_tls(&mut input)?;
+        let count = match &mut self.hello {
+            Some(hello) => hello.read(&mut input)?,
+            None => self.session.read_tls(&mut input)?,
+        };
         self.may_have_more = !input.is_drained;
         if mem::take(&mut self.awaits_client) && input.is_plain_text {
             self.reject_plain_text();
             return Err(io::Error::new(ErrorKind::InvalidData, "the other side does not use TLS"));
         }
-        let processed = self.session.process_new_packets();
+        let processed = self.process_hello().and_then(|()| self.session.process_new_packets());
         // Sends messages of the TLS protocol itself, such as alerts. What cannot be written now is sent with
         // the next output.
         let _ = self.send();
@@ -141,6 +154,22 @@ impl<S: Read + Write> TlsStream<S> {
                 Err(explained(&error))
             }
         }
+    }
+
+    /// Begins the session of a server, if the first message of the client has just become complete.
+    fn process_hello(&mut self) -> Result<(), rustls::Error> {
+        let Some(hello) = &mut self.hello else { return Ok(()) };
+        let session = hello.session(&mut self.stream).inspect_err(|_| self.hello = None)?;
+        if let Some(session) = session {
+            (self.session, self.hello) = (session.into(), None);
+        }
+        Ok(())
+    }
+
+    /// The curve of the key exchange.
+    #[cfg(test)]
+    pub(super) fn group(&self) -> Option<rustls::NamedGroup> {
+        self.session.negotiated_key_exchange_group().map(rustls::crypto::SupportedKxGroup::name)
     }
 
     /// Replies to a client that does not use TLS.

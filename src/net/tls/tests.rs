@@ -380,3 +380,29 @@ fn every_ca_in_a_file_counts_however_it_was_saved() {
         assert_eq!(shake_hands(&mut client, &mut acceptor.accept(there).unwrap()), [None, None], "{name}");
     }
 }
+
+#[test]
+fn the_key_exchange_uses_the_curve_that_the_client_prefers() {
+    use rustls::crypto::CryptoProvider;
+    use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+    use rustls::pki_types::CertificateDer;
+    use rustls::pki_types::pem::PemObject;
+
+    let folder = Folder::new("tls-curves");
+    let authority = Authority::new(&folder.0, "ca");
+    let (node, ca) = (authority.issue("node", &["localhost"], Purpose::Node), authority.certificate("ca"));
+    let tls = files(&node, &ca).load(ClientCertificates::None).unwrap();
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(&ca).unwrap()).unwrap();
+    for groups in [&[X25519, SECP384R1][..], &[SECP256R1, SECP384R1], &[SECP384R1, X25519], &[SECP384R1]] {
+        let ours = CryptoProvider::clone(tls.clients.all.crypto_provider());
+        let provider = Arc::new(CryptoProvider { kx_groups: groups.to_vec(), ..ours });
+        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let config = config.unwrap().with_root_certificates(roots.clone()).with_no_client_auth();
+        let (here, there) = connection(100);
+        let mut client = TlsConnector(Some(Arc::new(config))).connect(here, "localhost").unwrap();
+        let mut server = tls.clients.accept(there).unwrap();
+        assert_eq!(shake_hands(&mut client, &mut server), [None, None]);
+        assert_eq!(server.group(), Some(groups[0].name()));
+    }
+}

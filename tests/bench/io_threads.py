@@ -7,6 +7,7 @@ can be measured on a small machine, too.
 import argparse
 import contextlib
 import os
+from dataclasses import replace
 from typing import List, Optional
 
 from developer import build
@@ -23,6 +24,8 @@ from .variants import Variant
 # The default numbers of I/O threads, and the cores for which they are the default.
 CORES = {0: 2, 2: 4, 4: 8, 6: 16}
 ROUTES = (Route.TCP, Route.TLS)
+# Each measurement opens new connections. With fewer requests, it would measure TLS handshakes.
+LOADS = [replace(load, requests_min=30_000) for load in (SET, GET)]
 
 
 def variant(threads: int, route: Route) -> Variant:
@@ -42,7 +45,7 @@ def measure(options: argparse.Namespace, home: str, progress: Progress) -> Resul
         for system in systems.values():
             system.fill(SET)
         cells = [(load, variant(threads, route))
-                 for load in (SET, GET) for route in ROUTES for threads in CORES]
+                 for load in LOADS for route in ROUTES for threads in CORES]
         cells = [cell for cell in cells if cell[1].system in systems]
         progress.expect(len(cells) * (pace.rounds + 1))
         rounds.Rounds(systems, cells, pace, results, progress, home).measure()
@@ -70,7 +73,7 @@ def row(results: Results, load: Load, threads: int, route: Route) -> List[str]:
 def report(results: Results) -> Table:
     table = Table("I/O threads (default for)", "per second", "node's thread: CPU s/million",
                   "ratio", "all threads", "ratio", "calculated limit per second")
-    for load in (SET, GET):
+    for load in LOADS:
         for route in ROUTES:
             table.heading("%s, %s" % (load.title, route.name))
             for threads in CORES:

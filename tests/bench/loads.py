@@ -24,6 +24,8 @@ class Load:
     value_bytes: int = VALUE_BYTES
     # The command for redis-benchmark, if it is not the one that `verb` names.
     words: Tuple[str, ...] = ()
+    # A measurement has at least this many requests, however short it is.
+    requests_min: int = 0
 
     @property
     def is_read(self) -> bool:

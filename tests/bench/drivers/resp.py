@@ -20,7 +20,7 @@ def has_redis_benchmark() -> bool:
 def run(endpoints: Sequence[Endpoint], load: Load, seconds: float, rate: float) -> Outcome:
     """Runs a load for about this time, if the rate is about the expected one."""
     if has_redis_benchmark():
-        return redis_benchmark.run(endpoints, load, int(rate * seconds))
+        return redis_benchmark.run(endpoints, load, max(int(rate * seconds), load.requests_min))
     return _outcome(quorate_bench.run(build.BINARY, endpoints, load, seconds))
 
 

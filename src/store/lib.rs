@@ -71,8 +71,8 @@ pub use key::{Key, KeyRef};
 pub use keyspace::{Expiry, Keyspace};
 pub use messages::Message;
 pub use object::{
-    Collection, ExpiringHash, Hash, LISTED_MAX, List, Map, MapRef, Name, Object, ObjectRef, ObjectType,
-    Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
+    Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, Map, MapRef, Name, Object, ObjectRef,
+    ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
 };
 pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
 pub use snapshot::{KeyReader, Restorer};

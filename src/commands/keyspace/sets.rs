@@ -6,7 +6,7 @@ use std::{iter, mem};
 use quorate_base::portable::to_usize;
 use quorate_base::prng::Prng;
 use quorate_store::{
-    ClusterVersion, Collection, Expiry, Key, Keyspace, LISTED_MAX, MapRef, Name, Set, Value,
+    ClusterVersion, Collection, Expiry, Key, Keyspace, LISTED_BYTES_MAX, LISTED_MAX, MapRef, Name, Set, Value,
 };
 use quorate_wire::resp::number::parse_i64;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -298,7 +298,9 @@ fn combine_short(how: Combination, sets: &[Option<MapRef<'_>>], version: Cluster
         Combination::Union => existing().collect(),
         Combination::Difference => sets[0].into_iter().collect(),
     };
-    if sources.iter().map(|set| set.len()).sum::<usize>() > LISTED_MAX {
+    if sources.iter().map(|set| set.len()).sum::<usize>() > LISTED_MAX
+        || sources.iter().map(|set| set.bytes()).sum::<usize>() > LISTED_BYTES_MAX
+    {
         return None;
     }
     let mut found: Vec<Name<'_>> = sources.into_iter().flat_map(|set| members(set, version)).collect();

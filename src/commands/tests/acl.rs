@@ -341,6 +341,9 @@ fn a_dry_run_checks_the_destination_of_georadius() {
     shell.run_script(&[
         ("acl setuser a +@all %R~r* %W~w*", "OK"),
         ("acl dryrun a georadius r 0 0 1 m store w", "OK"),
-        ("acl dryrun a georadius r 0 0 1 m store r2", "\"User a has no permissions to access the 'r2' key\""),
+        (
+            "acl dryrun a georadius r 0 0 1 m store r2",
+            r#""User a has no permissions to access the \'r2\' key""#,
+        ),
     ]);
 }

@@ -18,6 +18,10 @@ pub(super) const HASH_BYTES: usize = 4;
 /// Maximum number of elements in the order of their insertion. It is that of hashes in Redis.
 pub const LISTED_MAX: usize = 512;
 
+/// Maximum size of elements in the order of their insertion, in bytes, because sorting copies all of them.
+/// Redis keeps that order only for names and values of up to 64 bytes, which always fit.
+pub const LISTED_BYTES_MAX: usize = 80 << 10;
+
 /// If this many elements are in the order of their hashes, then the map has been longer than [`LISTED_MAX`],
 /// or is older than cluster version 6, and it keeps that order. So a map whose length changes around the
 /// limit is not sorted again and again.
@@ -113,6 +117,13 @@ impl LargeMap {
         elements
     }
 
+    /// Gives the elements the order of their keys.
+    fn sort(&mut self) {
+        let mut sorted = TreeBuilder::default();
+        self.sorted_elements().into_iter().for_each(|element| sorted.push(element));
+        *self = LargeMap::of_tree(sorted.finish()).expect("the keys are different and sorted");
+    }
+
     /// Whether the tree can be searched by key.
     pub(super) fn is_sorted(&self) -> bool {
         self.tags.is_empty()
@@ -149,7 +160,13 @@ impl LargeMap {
     pub(super) fn insert(&mut self, name: &[u8], value: &[u8], appends: bool) -> bool {
         let key = to_tree_key(name);
         let (new, len) = (Element { key: &key, value }, self.tree.len());
-        let (mut place, old) = self.find(&key);
+        let (mut place, mut old) = self.find(&key);
+        let bytes =
+            self.tree.bytes() + tree_bytes(name, value) - old.map_or(0, |old| tree_bytes(name, old.value));
+        if bytes > LISTED_BYTES_MAX && !self.is_sorted() {
+            self.sort();
+            (place, old) = self.find(&key);
+        }
         if let Some(old) = old {
             if old.value != value {
                 self.digest =
@@ -158,7 +175,8 @@ impl LargeMap {
             }
             return false;
         }
-        if appends && len < LISTED_MAX && !(len >= STAYS_SORTED_MIN && self.tags.is_sorted()) {
+        let fits = len < LISTED_MAX && bytes <= LISTED_BYTES_MAX;
+        if appends && fits && !(len >= STAYS_SORTED_MIN && self.tags.is_sorted()) {
             if self.is_sorted() {
                 self.list_tags();
             }
@@ -167,9 +185,7 @@ impl LargeMap {
             self.tags.push(tag(&key));
             place = len.into();
         } else if !self.is_sorted() {
-            let mut sorted = TreeBuilder::default();
-            self.sorted_elements().into_iter().for_each(|element| sorted.push(element));
-            *self = LargeMap::of_tree(sorted.finish()).expect("the keys are different and sorted");
+            self.sort();
             place = self.tree.find(&key).0;
         }
         self.digest = self.digest.wrapping_add(digest(&key, value));

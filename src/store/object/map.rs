@@ -9,7 +9,8 @@ use std::iter::{Skip, Take};
 use std::ops::Range;
 
 use super::large_map::{
-    HASH_BYTES, LISTED_MAX, LargeMap, counted_bytes, digest, digest_of_place, tag, to_tree_key, tree_bytes,
+    HASH_BYTES, LISTED_BYTES_MAX, LISTED_MAX, LargeMap, counted_bytes, digest, digest_of_place, tag,
+    to_tree_key, tree_bytes,
 };
 use super::name::{Name, to_integer};
 use super::packed::{Element, Packed};
@@ -118,7 +119,8 @@ impl Map {
     ) -> Option<Map> {
         let mut elements: Vec<_> =
             elements.map(|(name, value)| ((Key::hash_of(name), name), value)).collect();
-        if version < ClusterVersion::V6 || elements.len() > LISTED_MAX {
+        let bytes = || elements.iter().map(|((_, name), value)| tree_bytes(name, value)).sum::<usize>();
+        if version < ClusterVersion::V6 || elements.len() > LISTED_MAX || bytes() > LISTED_BYTES_MAX {
             elements.sort_unstable_by_key(|(key, _)| *key);
         }
         Map::in_order(elements.into_iter().map(|((_, name), value)| (name, value)))
@@ -451,5 +453,23 @@ mod tests {
         };
         assert_ne!(digest(["a", "b", "c"]), digest(["c", "b", "a"]));
         assert_eq!(digest(["a", "b", "a"]), None);
+    }
+
+    #[test]
+    fn large_values_end_the_order_of_insertion() {
+        let names: Vec<String> = (0..20).map(|number| format!("f{number}")).collect();
+        let large = vec![0; LISTED_BYTES_MAX];
+        // The first name is new, the second one is replaced.
+        for name in ["new", "f3"] {
+            let [mut listed, mut sorted] = [Map::default(), Map::default()];
+            for (map, version) in [(&mut listed, ClusterVersion::V6), (&mut sorted, ClusterVersion::V5)] {
+                names.iter().for_each(|name| assert!(map.set(name.as_bytes(), &[1; 64], version)));
+            }
+            assert_ne!(listed.view().digest(), sorted.view().digest());
+            listed.set(name.as_bytes(), &large, ClusterVersion::V6);
+            sorted.set(name.as_bytes(), &large, ClusterVersion::V5);
+            assert!(listed.view().iter().eq(sorted.view().iter()), "{name}");
+            assert_eq!(listed.view().digest(), sorted.view().digest());
+        }
     }
 }

@@ -35,7 +35,7 @@ use std::ops::{Deref, DerefMut};
 
 pub(super) use builder::Builder;
 pub use expiring_hash::ExpiringHash;
-pub use large_map::LISTED_MAX;
+pub use large_map::{LISTED_BYTES_MAX, LISTED_MAX};
 pub use list::List;
 pub use map::{Map, MapRef};
 pub use name::Name;

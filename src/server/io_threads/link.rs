@@ -2,7 +2,7 @@
 //!
 //! The node thread and an I/O thread each have one end of a link. For each connection, an end may only send
 //! a *window* of bytes that the other end has not confirmed as used. So a link behaves like the buffers of a
-//! socket: a side that does not read stops the other side, and no other connection. Every connection has a
+//! socket: a side that does not read stops the other side. Every connection has a
 //! small window, and they share some more room for large requests and replies.
 //!
 //! This file has no I/O. `tests/threads` runs it with all possible interleavings of the two threads, and with

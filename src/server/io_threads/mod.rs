@@ -7,14 +7,18 @@
 //!
 //! Like the operating system, a worker sends the rest of the output after the node has closed a connection.
 //!
-//! Known limitation: events on connections of different threads can reach the node in another order than
-//! they have happened, as if the clients were connected to different nodes.
+//! # Known limitations
+//!
+//! * Events on connections of different threads can reach the node in another order than they have happened,
+//!   as if the clients were connected to different nodes.
+//! * About eight connections of a thread that do not read keep all of its shared room. Large replies and
+//!   messages for its other connections are then several times slower.
 
 mod link;
 mod worker;
 
 use std::collections::BTreeSet;
-use std::{io, mem, thread};
+use std::{io, mem};
 
 pub(super) use link::Batch;
 use link::{Flow, Link, Message};
@@ -32,24 +36,11 @@ use super::event_loop::{EventLoop, RETRY};
 use super::host::Host;
 use super::report::Report;
 
-/// With more I/O threads than this, the node thread is the limit even with TLS.
-const DEFAULT_THREADS_MAX: usize = 6;
-
 /// How long a client has to read the rest of its output after the node has closed its connection.
 const LINGER_TIMEOUT: Span = Span::milliseconds(30_000);
 
 /// How long a node that ends waits for I/O threads that only have to close their sockets.
 const END_TIMEOUT: Span = Span::milliseconds(1_000);
-
-/// The default number of I/O threads for the cores that this process may use.
-pub(super) fn default_threads() -> usize {
-    threads_for(thread::available_parallelism().map_or(1, usize::from))
-}
-
-/// The other half of the cores is for the node, the log, snapshots, and the network stack.
-fn threads_for(cores: usize) -> usize {
-    if cores <= 2 { 0 } else { (cores / 2).min(DEFAULT_THREADS_MAX) }
-}
 
 /// The node thread's access to the I/O threads. They end when this is dropped.
 pub(super) struct IoThreads {
@@ -58,6 +49,8 @@ pub(super) struct IoThreads {
     proxies: IdMap<ConnectionId, Proxy>,
     /// The connections that still send output after the node has closed them, and until when.
     lingering: BTreeSet<(Instant, ConnectionId)>,
+    /// The number of connections that the node has not closed.
+    open_count: usize,
     /// How many file descriptors there are for clients.
     sockets_max: usize,
 }
@@ -96,6 +89,7 @@ impl IoThreads {
             threads: Vec::new(),
             proxies: IdMap::default(),
             lingering: BTreeSet::new(),
+            open_count: 0,
             sockets_max,
         };
         for _ in 0..count {
@@ -118,6 +112,7 @@ impl IoThreads {
         let proxy =
             Proxy { thread: number, flow, is_full: false, has_ended: false, closed_until: None, host };
         self.proxies.insert(id, proxy);
+        self.open_count += 1;
         thread.connections += 1;
         thread.link.control(id, Order::Add(Box::new(stream)));
         None
@@ -181,6 +176,7 @@ impl IoThreads {
             link.control(id, Order::Close);
             self.lingering.insert((now + LINGER_TIMEOUT, id));
         }
+        self.open_count -= 1;
     }
 
     /// Whether closed connections still use file descriptors that a new connection needs. The threads report
@@ -193,7 +189,7 @@ impl IoThreads {
     /// batches to the threads.
     pub(super) fn flush(&mut self, now: Instant, is_node_busy: bool) {
         while let Some((until, id)) = self.lingering.first().copied()
-            && (until <= now || self.lacks_descriptors())
+            && (until <= now || self.open_count + self.lingering.len() > self.sockets_max)
         {
             self.lingering.pop_first();
             self.threads[self.proxies[&id].thread].link.control(id, Order::Abort);
@@ -216,8 +212,9 @@ impl IoThreads {
     /// Forgets a connection whose socket was closed.
     fn remove(&mut self, id: ConnectionId) {
         let Some(mut proxy) = self.proxies.remove(&id) else { return };
-        if let Some(until) = proxy.closed_until {
-            self.lingering.remove(&(until, id));
+        match proxy.closed_until {
+            Some(until) => drop(self.lingering.remove(&(until, id))),
+            None => self.open_count -= 1,
         }
         let thread = &mut self.threads[proxy.thread];
         thread.link.forget(&mut proxy.flow);
@@ -289,15 +286,5 @@ impl EventLoop {
                 Ok(_) => {}
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_default_number_of_threads_follows_the_cores() {
-        assert_eq!([1, 2, 3, 4, 8, 16, 128].map(threads_for), [0, 0, 1, 2, 4, 6, 6]);
     }
 }

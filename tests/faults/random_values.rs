@@ -68,6 +68,19 @@ fn fill(client: &mut Client, prng: &mut Prng) {
     }
 }
 
+/// The payload of a key, or the sorted elements of a hash or set: Redis only keeps the order of short ones.
+fn value_of(cluster: &mut Client, key: &str) -> Vec<String> {
+    let (command, width) = match cluster.run(&["TYPE", key]) {
+        Reply::Status(kind) if kind == "hash" => ("HGETALL", 2),
+        Reply::Status(kind) if kind == "set" => ("SMEMBERS", 1),
+        _ => return vec![format!("{:?}", cluster.run(&["DUMP", key]))],
+    };
+    let Reply::Array(elements) = cluster.run(&[command, key]) else { panic!("{key} has elements") };
+    let mut elements: Vec<String> = elements.chunks(width).map(|element| format!("{element:?}")).collect();
+    elements.sort();
+    elements
+}
+
 /// Compares all keys. The payloads of Redis are restored in the cluster, because Redis chooses other forms.
 fn assert_same(cluster: &mut Client, redis: &mut Client) {
     let mut count = 0;
@@ -82,13 +95,10 @@ fn assert_same(cluster: &mut Client, redis: &mut Client) {
             let name = String::from_utf8_lossy(&key).into_owned();
             let expiry = ["PEXPIRETIME", &name];
             assert_eq!(cluster.run(&expiry), redis.run(&expiry), "{name}");
-            let ours = cluster.run(&["DUMP", &name]);
+            let ours = value_of(cluster, &name);
             let Reply::Bulk(theirs) = redis.run(&["DUMP", &name]) else { panic!("{name}") };
             assert_eq!(cluster.run(&[b"RESTORE", &b"copy"[..], b"0", &theirs, b"REPLACE"]), Reply::ok());
-            assert!(
-                cluster.run(&["DUMP", "copy"]) == ours,
-                "{name} has another value in database {database}"
-            );
+            assert!(value_of(cluster, "copy") == ours, "{name} has another value in database {database}");
             count += 1;
         }
         cluster.run(&["DEL", "copy"]);

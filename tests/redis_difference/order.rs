@@ -5,6 +5,7 @@
 //!
 //! * Redis sorts the fields of a hash by their expiry times, if some have one.
 //! * A set from which all members but integers were removed is ascending here, and keeps its order in Redis.
+//!   The same holds for a reply to SINTER that has only integers.
 //! * In Redis, the replies of SUNION, SDIFF and SPOP only have an order if the sets have nothing but
 //!   integers.
 
@@ -90,7 +91,13 @@ fn compare_with(server: Server) {
         let has_only_integers = sets().all(|key| store.ask(&encoding(key)) != Value::bytes(b"listpack"));
         let [mut theirs, mut ours] =
             [redis.ask(&words(&command)), store.ask(&words(&command))].map(|reply| simplified(reply, false));
-        if ["sunion", "sdiff", "spop"].contains(&&*command[0]) && !has_only_integers {
+        let is_number = |member: &Value| matches!(member, Value::Text(_));
+        let has_any_order = match &*command[0] {
+            "sunion" | "sdiff" | "spop" => !has_only_integers,
+            "sinter" => !has_only_integers && ours.elements().is_some_and(|it| it.iter().all(is_number)),
+            _ => false,
+        };
+        if has_any_order {
             [&mut theirs, &mut ours].into_iter().for_each(sort);
         }
         assert_eq!(ours, theirs, "seed {seed}, step {step}: {command:?}");

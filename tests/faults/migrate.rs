@@ -95,7 +95,7 @@ fn no_key_is_lost_if_it_changes_or_the_target_fails() {
     target.write_all(b"HTTP/1.1 400 Bad Request\r\n").expect("the node waits");
     end(&mut client, "IOERR", [Reply::bulk("1"), Reply::bulk("2")]);
 
-    // The operating system accepts the connection, but nobody answers. Then nothing listens.
+    // First a target that accepts the connection and never replies, then one that refuses the connection.
     let silent = format!("MIGRATE 127.0.0.1 {port} a 0 50");
     assert!(run(&mut client, &silent).is_error("IOERR"));
     drop(listener);

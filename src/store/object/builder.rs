@@ -67,7 +67,8 @@ fn leaves_of_fields(leaves: &[Packed]) -> usize {
             return at;
         }
         if fields.len() > LISTED_MAX {
-            // So many fields are sorted. The second part begins where a key is not higher than the last one.
+            // A hash with this many fields is sorted by key, so the second part begins at the first leaf
+            // that is out of order.
             let are_fields_over = |pair: &[Packed]| {
                 let (last, next) = (pair[0].elements().last(), pair[1].elements().next());
                 next.map(|element| element.key) <= last.map(|element| element.key)

@@ -72,6 +72,9 @@ mod faults {
     mod redis_files;
     mod restored_revisions;
     mod scripts;
+    #[path = "../support/shard_set.rs"]
+    mod shard_set;
+    mod shards;
     mod signals;
     mod small_memory;
     mod subscribers;

@@ -231,6 +231,22 @@ pub const ETCD_BUFFERS_BYTES_MAX: usize = 64 << 20;
 /// inactive for longest are removed.
 pub const CLIENT_SESSIONS_MAX: usize = 1024;
 
+/// Maximum number of shards.
+pub const SHARDS_MAX: usize = 1_000;
+
+/// The size from which a part with keys for another shard is full, in bytes. Storing it takes a few
+/// milliseconds, for which clients wait.
+pub const SLOT_PART_BYTES: usize = 128 << 10;
+
+/// How many keys one step visits to find those of slots that move.
+pub const SLOT_KEYS_VISITED_PER_STEP: usize = 16_384;
+
+/// How many keys of slots that have moved one log entry deletes.
+pub const SLOT_KEYS_DELETED_PER_STEP: usize = 4_096;
+
+/// Maximum length of the text with which a shard reports a problem, in bytes.
+pub const SHARD_PROBLEM_BYTES_MAX: usize = 2 << 10;
+
 /// Maximum size of a leader's uncommitted entries, in bytes. Further proposals are rejected. There is room
 /// for two of the largest entries, and for small ones.
 pub const UNCOMMITTED_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX + (16 << 20);

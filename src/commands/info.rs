@@ -41,7 +41,7 @@ const SECTIONS: [Section; 14] = [
     Section { title: "Commandstats", is_default: false, write: |node, _| command_stats(node) },
     section("Errorstats", |node, _| error_stats(node)),
     Section { title: "Latencystats", is_default: false, write: |node, _| latency_stats(node) },
-    section("Cluster", |_, _| "cluster_enabled:0\r\n".to_owned()),
+    section("Cluster", |node, _| format!("cluster_enabled:{}\r\n", u8::from(node.shard.is_some()))),
     section("Keyspace", |node, _| keyspace(node)),
     section("Raft", |node, _| raft(node)),
 ];
@@ -64,10 +64,11 @@ pub(super) fn info(call: &mut Call<'_, '_>) {
 
 fn server(node: &NodeInfo, process: ProcessInfo) -> String {
     format!(
-        "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nquorate_version:{}\r\nos:{}\r\n\
+        "redis_version:{REDIS_VERSION}\r\nredis_mode:{}\r\nquorate_version:{}\r\nos:{}\r\n\
          arch_bits:{}\r\nprocess_id:{}\r\nrun_id:{}\r\ntcp_port:{}\r\n\
          server_time_usec:{}\r\nuptime_in_seconds:{}\r\n\
          uptime_in_days:{}\r\n{}",
+        if node.shard.is_some() { "cluster" } else { "standalone" },
         env!("CARGO_PKG_VERSION"),
         process.system,
         usize::BITS,

@@ -20,7 +20,7 @@
 //! | [`etcd`] | requests of the etcd API |
 //! | `connection`, `clients`, `pubsub` | commands about connections, and messages between them |
 //! | `settings`, `cluster_settings` | CONFIG GET and SET; CONFIG SET for the whole cluster |
-//! | `server`, `info`, `cluster`, `sentinel` | commands about the node and its cluster |
+//! | `server`, `info`, `cluster`, `topology`, `sentinel`, `shards` | commands about the node and its cluster |
 //! | `memory_limit`, `growth` | what happens when the memory is full; how much memory commands need |
 //! | `scripts` | the stored scripts and functions |
 //! | `table`, `acl`, `introspection`, `monitoring` | all rows, found by name; the commands that search them |
@@ -56,11 +56,13 @@ mod scripts;
 mod sentinel;
 mod server;
 mod settings;
+mod shards;
 mod spec;
 mod subcommands;
 mod syntax;
 mod table;
 mod tips;
+mod topology;
 
 #[cfg(test)]
 mod tests;
@@ -86,8 +88,8 @@ pub use context::{
 };
 pub use error::CommandError;
 pub use execute::{
-    KeyListing, apply, apply_some, change_nothing, large, may_only_read, prefetch, read,
-    replies_without_change,
+    KeyListing, Slots, apply, apply_some, change_nothing, large, may_only_read, must_wait, prefetch, read,
+    redirection, replies_without_change, slots_of,
 };
 pub use growth::Growth;
 pub use hot_keys::HotKeys;
@@ -101,5 +103,6 @@ pub use migrate::{MigrateRequest, first_migrate_secret};
 pub use pubsub::write_message;
 pub use sentinel::switch_master;
 pub use server::{Wait, parse_wait};
+pub use shards::shard_operation;
 pub use spec::{Categories, Command, Flags, KeyUse, Keys, Outcome, Run, Special};
 pub use table::{COMMANDS, find, find_again, find_name, find_named};

@@ -10,10 +10,10 @@ use quorate_raft::NodeId;
 use quorate_store::Message;
 use quorate_wire::resp::ReplyWriter;
 
-use super::cluster::node_name;
 use super::context::{Call, Member, NodeInfo};
 use super::spec::{Command, Keys, Run, commands};
 use super::subcommands::{container, help};
+use super::topology::name_in;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "sentinel" -2 [CONTAINER] [] Keys::None,
@@ -47,7 +47,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "sentinel|myid" 2 [LOADING STALE] [] Keys::None,
         "sentinel" "6.2.0" "O(1)"
         "Returns the id of this node."
-        => Run::Local(|call| call.reply.bulk(node_name(call.node.id).as_bytes()));
+        => Run::Local(|call| call.reply.bulk(name_in(None, call.node.id).as_bytes()));
     "sentinel|replicas" 3 [LOADING STALE] [] Keys::None,
         "sentinel" "5.0.0" "O(N) with N nodes"
         "Returns the state of the followers."
@@ -160,7 +160,7 @@ fn write_fields(
     other_fields: &[(&str, &str)],
 ) {
     let (host, port) = member.host_and_port();
-    let (port, id) = (port.to_string(), node_name(member.id));
+    let (port, id) = (port.to_string(), name_in(None, member.id));
     let common_fields = [("name", name), ("ip", &*host), ("port", &*port), ("runid", &*id), ("flags", flags)];
     reply.map(common_fields.len() + other_fields.len());
     for (field, value) in common_fields.iter().chain(other_fields) {

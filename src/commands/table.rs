@@ -27,6 +27,7 @@ const FAMILIES: &[&[Command]] = &[
     super::hot_keys::COMMANDS,
     cluster::COMMANDS,
     sentinel::COMMANDS,
+    super::shards::COMMANDS,
     strings::COMMANDS,
     counters::COMMANDS,
     bitmaps::COMMANDS,

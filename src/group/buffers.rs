@@ -18,7 +18,7 @@ pub enum ConnectionKind {
     Etcd = 1,
     /// A client of the monitor.
     Http = 2,
-    /// Another node.
+    /// Another node, of this shard or of another one.
     Peer = 3,
 }
 

@@ -87,6 +87,11 @@ impl Group {
         self.pending.executed = Some(self.replica.status().applied);
         for OwnEntry { attempt, values, is_large } in self.replica.attempts.own_entries.drain(..) {
             match self.pending.forwarded.get(attempt) {
+                // A slot of the request was sealed.
+                Some(_) if values.is_empty() => {
+                    self.pending.repeat(now, attempt);
+                    self.has_new_requests = true;
+                }
                 Some(attempt) => {
                     let (request, response) =
                         (attempt.request, Response::to_first(values, &attempt.batch.request.batch));

@@ -24,6 +24,7 @@ use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::capacity::Capacity;
 use crate::request::{Requester, check_administration};
+use crate::sealed::SealedRequests;
 use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
 use crate::{
     BackupRequest, ClientBatch, ConnectionId, FollowerReads, Integrity, Job, Notice, Silence,
@@ -44,6 +45,8 @@ pub struct Group {
     pub pending: PendingRequests,
     /// Commands of clients that wait for an element.
     pub blocked: BlockedRequests,
+    /// Requests for slots whose move to another shard is being decided.
+    pub(crate) sealed: SealedRequests,
     /// Reads that this node executes while another one leads.
     pub reads: FollowerReads,
     /// When the other nodes have sent their last messages.
@@ -109,6 +112,7 @@ impl Group {
             replica,
             pending: PendingRequests::new(request_timeout, seed),
             blocked: BlockedRequests::new(request_timeout),
+            sealed: SealedRequests::default(),
             reads: FollowerReads::default(),
             silence: Silence::default(),
             snapshots,
@@ -394,6 +398,9 @@ impl Group {
         if let Some(values) = self.answer_without_leader(now.monotonic, &batch) {
             return self.pending.respond(now.monotonic, number, Response::Done(values));
         }
+        if quorate_commands::must_wait(self.replica.store(), batch.request.batch.commands()) {
+            return self.hold_for_seal(number, batch);
+        }
         let Some(leader) = self.leader(now.monotonic, peers) else {
             return self.pending.enqueue(number, batch);
         };
@@ -486,8 +493,9 @@ impl Group {
         self.replica.status().leader.filter(|leader| *leader == self.id || peers.is_connected(*leader))
     }
 
-    /// Submits the requests that wait for a leader, if there is one now.
+    /// Submits the requests that wait for a leader, if there is one now, and those whose seal has ended.
     pub fn submit_queue(&mut self, now: Now, peers: &mut Peers) {
+        self.submit_unsealed(now, peers);
         if !self.pending.queue.is_empty() && self.leader(now.monotonic, peers).is_some() {
             for (number, batch) in self.pending.take_queue() {
                 self.submit(now, number, batch, peers);
@@ -621,6 +629,7 @@ impl Group {
             peers.reject_sender(from, &format!("invalid message: {reason}"));
         }
         self.send_messages(peers);
+        self.check_sealed(now.monotonic);
         self.pending.enforce_timeouts(now.monotonic);
     }
 

@@ -27,6 +27,7 @@ mod question_pacing;
 pub mod recovery;
 mod replay;
 mod request;
+mod sealed;
 mod silence;
 mod snapshot_schedule;
 mod view;

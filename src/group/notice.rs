@@ -6,6 +6,7 @@ use quorate_commands::Condition;
 use quorate_net::Address;
 use quorate_raft::{Index, NodeId, Term};
 use quorate_replica::Incident;
+use quorate_store::shards::ShardId;
 
 /// An event that the server logs for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,6 +21,8 @@ pub enum Notice {
     ShuttingDown { successor: Option<NodeId> },
     Removed,
     AddedAgain,
+    SlotsMoved { slots: usize, to: ShardId },
+    ShardProblem(String),
     Connected { to: NodeId, address: Address, attempts: u64 },
     Disconnected { from: NodeId, address: Address, was_connected: bool, cause: String },
     RejectedBy { by: NodeId, address: Address, reason: String },
@@ -90,6 +93,7 @@ impl Notice {
                 | Notice::Diverged { .. }
                 | Notice::Disputed { .. }
                 | Notice::MemoryLow { .. }
+                | Notice::ShardProblem(_)
         )
     }
 }
@@ -138,6 +142,8 @@ impl Notice {
             Notice::ShuttingDown { successor: None } => "shutting down".to_owned(),
             Notice::Removed => "this node was removed from its cluster and can be stopped".to_owned(),
             Notice::AddedAgain => "this node is a member of its cluster again".to_owned(),
+            Notice::SlotsMoved { slots, to } => format!("{slots} slots have moved to the shard {to}"),
+            Notice::ShardProblem(text) => text.clone(),
             Notice::ClockWrong { seconds, is_ahead } => {
                 let direction = if *is_ahead { "ahead of" } else { "behind" };
                 format!(

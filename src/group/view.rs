@@ -7,7 +7,7 @@ use quorate_base::time::{Instant, Now, WallClock};
 use quorate_commands::{Member, NodeProcess, Rejection};
 use quorate_raft::{NodeId, Status};
 use quorate_replica::RequestNumber;
-use quorate_store::{ClusterVersion, Store, Value};
+use quorate_store::{ClusterTime, ClusterVersion, Store, Value};
 use serde::Serialize;
 
 use crate::blocking::End;
@@ -19,7 +19,7 @@ use crate::info::{ClientsState, EtcdCounts};
 use crate::jobs::Job;
 use crate::notice::Notice;
 use crate::output::{Action, StorageRequests};
-use crate::peers::{Mac, PeerMessage, Peers};
+use crate::peers::{ClusterKey, Mac, PeerMessage, Peers};
 use crate::request::{ClientBatch, Requester};
 
 /// The state of a node that its ports share.
@@ -195,6 +195,23 @@ impl ClusterView<'_> {
     /// The keys and users as this node knows them. It may lack the latest writes.
     pub fn store(&self) -> &Store {
         self.group.replica.store()
+    }
+
+    /// The present cluster time.
+    pub fn time(&self, now: Instant) -> ClusterTime {
+        self.group.replica.time(now)
+    }
+
+    /// A number that nobody can predict.
+    pub fn random_number(&self) -> u64 {
+        let mut bytes = [0; 8];
+        (self.shared.process.random)(&mut bytes);
+        u64::from_le_bytes(bytes)
+    }
+
+    /// The key with which shards prove to each other that they have the secret of this cluster.
+    pub fn key_for_shards(&self) -> ClusterKey {
+        self.peers.key_for_shards()
     }
 
     /// All members with their addresses, this node included.

@@ -97,6 +97,7 @@ impl Node {
     pub fn reads(&mut self, now: Now, reads: &mut Vec<Read>) {
         self.peers.reads(reads);
         self.ports.monitor.reads(now.monotonic, reads);
+        self.ports.shards.reads(now.monotonic, reads);
         if self.is_resuming() {
             self.read_ahead(reads);
         } else if self.shutdown.is_none() {
@@ -114,7 +115,12 @@ impl Node {
         self.pause.record_event(connection, bytes.len());
         match self.ports.of(connection) {
             Some(port) => port.receive(connection, bytes, received),
-            None => self.peers.receive(connection, bytes, received),
+            None => {
+                self.peers.receive(connection, bytes, received);
+                if let Some(buffers) = self.peers.incoming.take_shard(connection) {
+                    self.ports.shards.add_caller(connection, buffers, received);
+                }
+            }
         }
     }
 
@@ -125,7 +131,8 @@ impl Node {
 
     /// Whether this is an open connection of a client, not of another node.
     pub fn is_client(&mut self, connection: ConnectionId) -> bool {
-        self.ports.of(connection).is_some_and(|port| port.contains(connection))
+        connection.kind() != ConnectionKind::Peer
+            && self.ports.of(connection).is_some_and(|port| port.contains(connection))
     }
 
     /// The output of a connection that was not sent yet.

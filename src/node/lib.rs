@@ -6,7 +6,7 @@
 //!
 //! * [`Group`]: one Raft group with its replica, the requests in progress, and the snapshot schedule.
 //! * [`Peers`]: the connections with other nodes, from the handshake on.
-//! * [`Ports`]: the connections of Redis clients, of etcd clients, and of the monitor.
+//! * [`Ports`]: the connections of Redis clients, of etcd clients, of the monitor, and of other shards.
 //!
 //! The owner of a node (`server` or `sim`) repeats these steps:
 //!
@@ -257,8 +257,9 @@ impl Node {
         let password = self.shared.first_password.as_ref().and_then(|password| password.next_attempt);
         let http = self.ports.monitor.deadline(now);
         let caches = self.ports.redis.up_to_date_deadline();
+        let shards = self.ports.shards.deadline(now);
         let pause = Some(self.pause.deadline(now));
-        let all = [group, self.peers.deadline(), clients, shutdown, password, http, caches, pause];
+        let all = [group, self.peers.deadline(), clients, shutdown, password, http, caches, pause, shards];
         all.iter().flatten().min().copied()
     }
 

@@ -4,6 +4,7 @@ use quorate_etcd::EtcdPort;
 use quorate_group::{ClientPort, ConnectionId, ConnectionKind, Port};
 use quorate_monitor::Monitor;
 use quorate_redis::{Limits, RedisPort};
+use quorate_shards::ShardPort;
 
 /// All ports. Each owns the connections of its kind.
 pub struct Ports {
@@ -12,6 +13,8 @@ pub struct Ports {
     /// The ports for other protocols.
     others: Vec<Box<dyn ClientPort>>,
     pub(crate) monitor: Monitor,
+    /// The connections with other shards, and the moves of slots.
+    pub shards: ShardPort,
 }
 
 impl Ports {
@@ -20,7 +23,12 @@ impl Ports {
             // etcd has its metrics at the same port as the keys.
             Box::new(EtcdPort::new(limits.clients_max, quorate_monitor::metrics)),
         ];
-        Ports { redis: RedisPort::new(limits, seed), others, monitor: Monitor::default() }
+        Ports {
+            redis: RedisPort::new(limits, seed),
+            others,
+            monitor: Monitor::default(),
+            shards: ShardPort::default(),
+        }
     }
 
     /// The ports whose clients read and write keys.
@@ -37,14 +45,15 @@ impl Ports {
     pub(crate) fn of_client(&mut self, connection: ConnectionId) -> Option<&mut (dyn ClientPort + 'static)> {
         match connection.kind() {
             ConnectionKind::Client => Some(&mut self.redis),
+            ConnectionKind::Peer => None,
             kind => self.others.iter_mut().map(Box::as_mut).find(|port| port.kind() == kind),
         }
     }
 
-    /// The port of a connection; `None` for one with another node.
+    /// The port of a connection; `None` for one with another node of this cluster.
     pub(crate) fn of(&mut self, connection: ConnectionId) -> Option<&mut dyn Port> {
         match connection.kind() {
-            ConnectionKind::Peer => None,
+            ConnectionKind::Peer => self.shards.contains(connection).then_some(&mut self.shards as _),
             ConnectionKind::Http => Some(&mut self.monitor),
             _ => self.of_client(connection).map(|port| port as _),
         }

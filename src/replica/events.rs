@@ -133,7 +133,8 @@ pub enum Response {
         #[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>,
         #[serde(with = "without_limit")] Request,
     ),
-    /// Nothing was executed, because this replica does not lead. Send the request to the leader.
+    /// Nothing was executed, because this replica does not lead, or a slot of the request is sealed. Send the
+    /// request again.
     NotLeader(#[serde(with = "without_limit")] Request),
     /// Nothing was executed, and nothing will be: another entry was committed in place of the request's.
     Overwritten,

@@ -136,6 +136,7 @@ impl Replica {
         let (mut values, rest) = execute_entry(&mut self.store, update)?;
         self.checkpoints.record(index, clock_before, &self.store);
         let (reply_to, whole) = self.recipient(at, update);
+        let is_sealed = values.is_empty() && update.commands.clone().next().is_some();
         if let Some(before) = memory_before {
             self.window.record_applied(index, before, self.store.databases().memory());
         }
@@ -161,6 +162,11 @@ impl Replica {
         }
         let Some(reply_to) = reply_to.filter(|_| !is_blocked) else { return Ok(()) };
         let response = match (whole, Batch::from(rest)) {
+            // The node of the client keeps the request until the move of its slot is decided.
+            (whole, rest) if is_sealed => {
+                let batch = whole.map_or(rest, |whole| *whole);
+                Response::NotLeader(Request { once: update.once.clone(), ..Request::new(batch) })
+            }
             (Some(whole), _) => Response::to_first(values, &whole),
             (None, rest) if rest.is_empty() => Response::Done(values),
             (None, rest) => Response::Partial(values, Request::new(rest)),

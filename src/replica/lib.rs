@@ -271,6 +271,11 @@ impl Replica {
         self.clock.is_known().then(|| self.store.wall_offset().wall(self.clock.time(now.monotonic)))
     }
 
+    /// The present cluster time.
+    pub fn time(&self, now: Instant) -> ClusterTime {
+        self.clock.time(now)
+    }
+
     /// Reports that a log write and all earlier ones are on disk.
     pub fn write_completed(&mut self, ack: WriteAck) {
         self.raft.write_completed(ack);

@@ -70,7 +70,7 @@ impl Replica {
     /// Returns the size of the values that were read, in bytes, which limits the work of a turn.
     pub(super) fn execute_read(&mut self, read: ReadId) -> usize {
         let PendingRead { reply_to, request, .. } = self.take_read(read);
-        if !self.is_serving() {
+        if !self.is_serving() || commands::must_wait(&self.store, request.batch.commands()) {
             self.reply(reply_to, Response::NotLeader(request));
             return 0;
         }

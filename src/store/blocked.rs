@@ -130,6 +130,11 @@ impl BlockedClients {
         self.keys.keys().map(move |(number, key)| (database(*number), key.clone()))
     }
 
+    /// The places of all clients in the queue, with their keys.
+    pub fn waiting(&self) -> impl Iterator<Item = (u64, &[Key])> {
+        self.clients.iter().map(|(place, client)| (*place, &client.keys[..]))
+    }
+
     /// Sorts new clients into their consumer groups. `group_of` returns the group in a command.
     pub fn find_groups(&mut self, group_of: impl Fn(&[u8]) -> GroupName) {
         while let Some(place) = self.unsorted.pop_first() {

@@ -23,6 +23,7 @@ use super::extension;
 use super::key::Key;
 use super::keyspace::{Count, Keyspace};
 use super::settings::Settings;
+use super::shards::SlotSet;
 use super::types::{ClusterTime, Database, WallOffset};
 use super::version::ClusterVersion;
 
@@ -94,6 +95,11 @@ impl Databases {
             self.changes.extend(changes.map(|change| (database, change)));
         }
         result
+    }
+
+    /// Sets the slots of other shards of which database 0 may have keys.
+    pub(super) fn hide(&mut self, slots: Option<SlotSet>) {
+        self.spaces[0].hidden = slots;
     }
 
     /// Starts or stops recording changes for [`Databases::take_changes`].

@@ -25,6 +25,7 @@ use super::extension::{Extension, Load};
 use super::garbage::{FREED_PER_TURN, Garbage};
 use super::key::{Key, KeyRef};
 use super::object::{Collection, ExpiringHash, Object, ObjectRef, Removed, WrongType};
+use super::shards::SlotSet;
 use super::sizes::Sizes;
 use super::slots::Slot;
 use super::snapshot::{Block, KeySnapshot};
@@ -89,6 +90,8 @@ pub struct Keyspace {
     pub(super) writes: Option<Vec<Write>>,
     /// What another API knows about the keys. `None` until one of its clients has used this database.
     pub(super) extension: Option<Box<dyn Extension>>,
+    /// See [`Keyspace::is_hidden`].
+    pub(super) hidden: Option<SlotSet>,
 }
 
 /// A call of [`Keyspace::put`], [`Keyspace::change`] or [`Keyspace::take`], with the new value.
@@ -375,6 +378,11 @@ impl Keyspace {
     /// Loads the entries of keys with these hashes into the CPU caches.
     pub fn prefetch(&self, hashes: &[u32]) {
         self.entries.prefetch(hashes);
+    }
+
+    /// Whether a key belongs to another shard: it is arriving, or has left and is not deleted yet.
+    pub fn is_hidden(&self, key: &[u8]) -> bool {
+        self.hidden.as_ref().is_some_and(|slots| slots.contains_key(key))
     }
 
     /// Whether the key exists.

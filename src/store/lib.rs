@@ -18,6 +18,7 @@
 //!   published as keyspace notifications.
 //! * An [`Excerpt`] has copies of a few keys, with which another thread executes a large command.
 //! * `session` remembers replies, so that a retried request takes effect only once ([`RequestId`]).
+//! * [`shards`] says which hash slots this cluster owns, if it is one of several shards.
 //! * [`version`] says which features the nodes of a cluster may use, and how to gate a new one.
 //! * `snapshot` saves a [`Store`] in blocks while it continues to change. A [`Restorer`] loads it.
 
@@ -47,6 +48,7 @@ mod script_calls;
 pub mod scripts;
 mod session;
 mod settings;
+pub mod shards;
 mod sizes;
 mod slots;
 mod snapshot;

@@ -8,6 +8,9 @@
 //! Memory is limited. First the oldest replies of each client are removed, then those of the client that was
 //! inactive for longest. The latest reply is always kept, regardless of its size. All of this only depends on
 //! the log, so it is the same on all nodes.
+//!
+//! In a shard, replies move with the slot of their keys. Those that have arrived count as those of another
+//! client, so that they do not displace the recent replies of this shard.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -16,9 +19,11 @@ use quorate_base::codec;
 use quorate_base::limits::{
     CLIENT_SESSIONS_MAX, REPLIES_PER_CLIENT_MAX, REPLY_BYTES_PER_CLIENT_MAX, STORED_REPLY_BYTES_MAX,
 };
-use xxhash_rust::xxh3::xxh3_64;
+use quorate_wire::resp::hash_slot::SLOTS;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::snapshot::{Block, SnapshotIterator};
+use super::shards::SlotSet;
+use super::snapshot::{Block, DecodedReply, PartWriter, SnapshotIterator};
 use super::types::{ClientId, RequestId, Token};
 use super::value::Value;
 
@@ -40,6 +45,28 @@ pub(super) struct ClientSessions {
     snapshot: Option<Box<SnapshotInProgress>>,
 }
 
+/// Where a reply belongs in a set of shards: its slot plus one, or 0 if it has none and goes with all slots.
+/// The highest bit says that it has come from another shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Placement(pub(super) u16);
+
+impl Placement {
+    const MOVED: u16 = 1 << 15;
+
+    fn slot(self) -> Option<u16> {
+        (self.0 & !Placement::MOVED).checked_sub(1).filter(|slot| *slot < SLOTS)
+    }
+
+    fn has_moved(self) -> bool {
+        self.0 & Placement::MOVED != 0
+    }
+}
+
+/// Converts a client to the one under which its replies from other shards are stored, and back.
+fn counterpart(client: ClientId) -> ClientId {
+    ClientId(!client.0)
+}
+
 /// The stored replies of one client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ClientSession {
@@ -56,6 +83,7 @@ struct ClientSession {
 struct StoredReply {
     client: ClientId,
     token: Token,
+    placement: Placement,
     values: Box<[Value]>,
     /// Approximate size in memory, in bytes.
     bytes: usize,
@@ -75,8 +103,9 @@ struct SnapshotInProgress {
 impl ClientSessions {
     /// The replies to a request, if it has taken effect and they are still stored.
     pub(super) fn replies(&self, id: &RequestId) -> Option<&[Value]> {
-        let sequence = self.clients.get(&id.client)?.sequences.get(&id.token)?;
-        Some(&self.replies[sequence].values)
+        let find = |client| Some(&self.replies[self.clients.get(&client)?.sequences.get(&id.token)?]);
+        let moved = || find(counterpart(id.client)).filter(|reply| reply.placement.has_moved());
+        find(id.client).or_else(moved).map(|reply| &*reply.values)
     }
 
     /// The number of stored replies.
@@ -85,9 +114,43 @@ impl ClientSessions {
     }
 
     /// Stores the replies of a request that has just taken effect.
-    pub(super) fn record(&mut self, id: RequestId, values: &[Value]) {
-        let RequestId { client, token } = id;
-        self.add(self.last_sequence + 1, client, token, values);
+    /// In a shard, `slot` is that of its keys.
+    pub(super) fn record(&mut self, id: RequestId, slot: Option<u16>, values: &[Value]) {
+        self.add_latest(id.client, id.token, Placement(slot.map_or(0, |slot| slot + 1)), values);
+    }
+
+    /// Adds the replies after `last` that go with these slots to a part, while it has room, and advances
+    /// `last`. Returns whether none is left.
+    pub(super) fn write_moving(&self, slots: &SlotSet, last: &mut u64, part: &mut PartWriter) -> bool {
+        for (sequence, reply) in self.replies.range((Bound::Excluded(*last), Bound::Unbounded)) {
+            let StoredReply { client, token, placement, values, .. } = reply;
+            if placement.slot().is_none_or(|slot| slots.contains(slot)) {
+                if !part.has_room() {
+                    return false;
+                }
+                let client = if placement.has_moved() { counterpart(*client) } else { *client };
+                part.replies.add_reply((*sequence, *placement), client, token, values);
+            }
+            *last = *sequence;
+        }
+        true
+    }
+
+    /// Stores a reply from another shard, unless it is known.
+    pub(super) fn add_moved(&mut self, reply: DecodedReply) {
+        let DecodedReply { placement, client, token, values, .. } = reply;
+        if !self.contains(client, &token) && !self.contains(counterpart(client), &token) {
+            self.add_latest(counterpart(client), token, Placement(placement.0 | Placement::MOVED), &values);
+        }
+    }
+
+    fn contains(&self, client: ClientId, token: &Token) -> bool {
+        self.clients.get(&client).is_some_and(|session| session.sequences.contains_key(token))
+    }
+
+    /// Stores a reply, and removes old ones if there are too many.
+    fn add_latest(&mut self, client: ClientId, token: Token, placement: Placement, values: &[Value]) {
+        self.add((self.last_sequence + 1, placement), client, token, values);
         while self.clients.get(&client).is_some_and(ClientSession::is_too_large) {
             self.remove_oldest_reply(client);
         }
@@ -104,9 +167,15 @@ impl ClientSessions {
     }
 
     /// Stores a reply. Its sequence number must be higher than all others.
-    fn add(&mut self, sequence: u64, client: ClientId, token: Token, values: &[Value]) {
+    fn add(
+        &mut self,
+        (sequence, placement): (u64, Placement),
+        client: ClientId,
+        token: Token,
+        values: &[Value],
+    ) {
         self.last_sequence = sequence;
-        let reply = StoredReply::new(client, token, sequence, values);
+        let reply = StoredReply::new(client, token, (sequence, placement), values);
         self.bytes += reply.bytes;
         self.digest = self.digest.wrapping_add(reply.hash);
         let session = self.clients.entry(client).or_default();
@@ -164,7 +233,7 @@ impl ClientSessions {
         let mut block = Block::of_replies(bytes);
         // Adds a reply to the block. Returns whether the block has room for more.
         let mut add = |sequence: &u64, reply: &StoredReply| {
-            block.add_reply(*sequence, reply.client, &reply.token, &reply.values)
+            block.add_reply((*sequence, reply.placement), reply.client, &reply.token, &reply.values)
         };
         let range = |from: Bound<&u64>| self.replies.range((from, Bound::Unbounded));
         // Later replies are not part of the snapshot.
@@ -182,19 +251,12 @@ impl ClientSessions {
     }
 
     /// Adds a reply from a snapshot, in order. Returns `None` if the snapshot is invalid.
-    pub(super) fn restore(
-        &mut self,
-        sequence: u64,
-        client: ClientId,
-        token: Token,
-        values: &[Value],
-    ) -> Option<()> {
-        let is_known =
-            self.clients.get(&client).is_some_and(|session| session.sequences.contains_key(&token));
-        if sequence <= self.last_sequence || is_known {
+    pub(super) fn restore(&mut self, reply: DecodedReply) -> Option<()> {
+        let DecodedReply { sequence, placement, client, token, values } = reply;
+        if sequence <= self.last_sequence || self.contains(client, &token) {
             return None;
         }
-        self.add(sequence, client, token, values);
+        self.add((sequence, placement), client, token, &values);
         Some(())
     }
 }
@@ -236,12 +298,17 @@ impl ClientSession {
 }
 
 impl StoredReply {
-    fn new(client: ClientId, token: Token, sequence: u64, values: &[Value]) -> StoredReply {
+    fn new(
+        client: ClientId,
+        token: Token,
+        (sequence, placement): (u64, Placement),
+        values: &[Value],
+    ) -> StoredReply {
         /// Approximate size of tree nodes and queue elements. The token is stored twice.
         const OVERHEAD: usize = 128;
         let bytes = OVERHEAD + 2 * token.0.len() + values.iter().map(Value::size).sum::<usize>();
-        let hash = xxh3_64(&codec::encode(&(client, &token, sequence, values)));
-        StoredReply { client, token, values: values.into(), bytes, hash }
+        let hash = xxh3_64_with_seed(&codec::encode(&(client, &token, sequence, values)), placement.0.into());
+        StoredReply { client, token, placement, values: values.into(), bytes, hash }
     }
 }
 
@@ -262,7 +329,7 @@ mod tests {
     #[test]
     fn tokens_are_separate_for_each_client() {
         let mut sessions = ClientSessions::default();
-        sessions.record(id(1, 7), &[Value::Integer(5), Value::Nil]);
+        sessions.record(id(1, 7), None, &[Value::Integer(5), Value::Nil]);
         assert_eq!(sessions.replies(&id(1, 7)), Some(&[Value::Integer(5), Value::Nil][..]));
         assert_eq!(sessions.replies(&id(2, 7)), None);
         assert_eq!(sessions.replies(&id(1, 8)), None);
@@ -272,14 +339,14 @@ mod tests {
     fn the_oldest_replies_and_inactive_clients_are_removed() {
         let mut sessions = ClientSessions::default();
         for token in 0..=REPLIES_PER_CLIENT_MAX {
-            sessions.record(id(0, token), &[Value::Okay]);
+            sessions.record(id(0, token), None, &[Value::Okay]);
         }
         assert!(sessions.replies(&id(0, 0)).is_none() && sessions.replies(&id(0, 1)).is_some());
         for client in 1..CLIENT_SESSIONS_MAX as u64 {
-            sessions.record(id(client, 0), &[Value::Okay]);
+            sessions.record(id(client, 0), None, &[Value::Okay]);
         }
-        sessions.record(id(0, usize::MAX), &[Value::Okay]);
-        sessions.record(id(u64::MAX, 0), &[Value::Okay]);
+        sessions.record(id(0, usize::MAX), None, &[Value::Okay]);
+        sessions.record(id(u64::MAX, 0), None, &[Value::Okay]);
         assert!(sessions.replies(&id(0, usize::MAX)).is_some(), "active recently");
         assert!(sessions.replies(&id(1, 0)).is_none(), "inactive for longest");
         assert_eq!(sessions.clients.len(), CLIENT_SESSIONS_MAX);
@@ -292,15 +359,15 @@ mod tests {
         let mut sessions = ClientSessions::default();
         let large = [Value::bytes(&vec![0; REPLY_BYTES_PER_CLIENT_MAX / 2 - 1000])];
         for token in 0..3 {
-            sessions.record(id(0, token), &large);
+            sessions.record(id(0, token), None, &large);
         }
         assert!(sessions.replies(&id(0, 0)).is_none() && sessions.replies(&id(0, 1)).is_some());
         let huge = [Value::bytes(&vec![0; REPLY_BYTES_PER_CLIENT_MAX + 1])];
-        sessions.record(id(0, 3), &huge);
+        sessions.record(id(0, 3), None, &huge);
         assert_eq!(sessions.replies(&id(0, 3)), Some(&huge[..]), "the latest is kept, whatever its size");
         assert!(sessions.replies(&id(0, 2)).is_none());
         for client in 1..=1 + 2 * (STORED_REPLY_BYTES_MAX / REPLY_BYTES_PER_CLIENT_MAX) as u64 {
-            sessions.record(id(client, 4), &large);
+            sessions.record(id(client, 4), None, &large);
         }
         assert!(sessions.bytes <= STORED_REPLY_BYTES_MAX);
         assert!(sessions.replies(&id(0, 3)).is_none() && sessions.replies(&id(1, 4)).is_none());

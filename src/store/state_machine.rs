@@ -16,6 +16,7 @@ use super::messages::{Message, Messages};
 use super::scripts::{Interpreter, Scripts};
 use super::session::ClientSessions;
 use super::settings::Settings;
+use super::shards::{Shard, ShardError};
 use super::snapshot::{Block, Header};
 use super::types::{ClusterTime, Database, Origin, RequestId, WallOffset};
 use super::users::Users;
@@ -32,6 +33,10 @@ pub struct Store {
     version: ClusterVersion,
     blocked: BlockedClients,
     scripts: Scripts,
+    /// `None` unless this cluster is one of several shards. Shared like the users.
+    shard: Option<Arc<Shard>>,
+    /// The digest of `shard`; 0 without one.
+    shard_digest: u64,
     interpreter: Interpreter,
     /// The snapshot in progress, if there is one.
     snapshot: Option<SnapshotInProgress>,
@@ -54,6 +59,7 @@ struct SnapshotInProgress {
     blocked: Option<Vec<u8>>,
     /// The scripts and functions, encoded.
     scripts: Option<Vec<u8>>,
+    shard: Option<Arc<Shard>>,
     /// The size of a block, in bytes.
     bytes: usize,
 }
@@ -67,6 +73,8 @@ enum NextPart {
     Users,
     Blocked,
     Scripts,
+    /// The block of the shard with this number.
+    Shard(usize),
     Keys,
     Replies,
 }
@@ -110,6 +118,43 @@ impl Store {
     /// The scripts and functions, to change them.
     pub fn scripts_mut(&mut self) -> &mut Scripts {
         &mut self.scripts
+    }
+
+    /// The state of this shard; `None` if the cluster has no shards.
+    pub fn shard(&self) -> Option<&Arc<Shard>> {
+        self.shard.as_ref()
+    }
+
+    /// A number that changes when [`Store::shard`] does.
+    pub fn shard_digest(&self) -> u64 {
+        self.shard_digest
+    }
+
+    /// Replaces the state of the shard. Only log entries, a restore and tests may do that.
+    pub fn set_shard(&mut self, shard: Option<Shard>) {
+        self.shard_digest = shard.as_ref().map_or(0, Shard::digest);
+        self.databases.hide(shard.as_ref().and_then(Shard::hidden));
+        self.shard = shard.map(Arc::new);
+    }
+
+    pub(super) fn change_shard<R>(&mut self, change: impl FnOnce(&mut Shard) -> R) -> Result<R, ShardError> {
+        let mut shard = Arc::unwrap_or_clone(self.shard.take().ok_or_else(ShardError::no_shard)?);
+        let result = change(&mut shard);
+        self.set_shard(Some(shard));
+        Ok(result)
+    }
+
+    pub(super) fn sessions(&self) -> &ClientSessions {
+        &self.sessions
+    }
+
+    pub(super) fn sessions_mut(&mut self) -> &mut ClientSessions {
+        &mut self.sessions
+    }
+
+    /// Makes the clients of this node empty their caches.
+    pub(super) fn outdate_all_keys(&mut self) {
+        self.outdated.extend(self.keeps_outdated.then_some(OutdatedKey { key: None, origin: None }));
     }
 
     /// The interpreter of this node.
@@ -264,7 +309,12 @@ impl Store {
 
     /// Stores the replies of a completed request, in case the client sends it again.
     pub fn record(&mut self, id: RequestId, replies: &[Value]) {
-        self.sessions.record(id, replies);
+        self.record_in_slot(id, None, replies);
+    }
+
+    /// The same in a shard, for a request whose keys have this hash slot. The replies move with the slot.
+    pub fn record_in_slot(&mut self, id: RequestId, slot: Option<u16>, replies: &[Value]) {
+        self.sessions.record(id, slot, replies);
     }
 
     /// The timestamp of the latest log entry.
@@ -293,7 +343,7 @@ impl Store {
         let version = self.version.0 - ClusterVersion::default().0;
         let others =
             self.users.digest().wrapping_add(self.blocked.digest()).wrapping_add(self.scripts.digest());
-        digest.wrapping_add(others).wrapping_add(version.into())
+        digest.wrapping_add(others).wrapping_add(version.into()).wrapping_add(self.shard_digest)
     }
 
     /// The replies to a request that has taken effect, if they are still remembered.
@@ -313,8 +363,8 @@ impl Store {
         let (next, users) = (NextPart::Version(self.version, self.header()), Arc::clone(&self.users));
         let blocked = Block::of_blocked(&self.blocked);
         let scripts = Block::of_scripts(&self.scripts);
-        let settings = *self.databases.settings();
-        self.snapshot = Some(SnapshotInProgress { next, settings, users, blocked, scripts, bytes });
+        let (settings, shard) = (*self.databases.settings(), self.shard.clone());
+        self.snapshot = Some(SnapshotInProgress { next, settings, users, blocked, scripts, shard, bytes });
         self.databases.begin_snapshot(bytes);
         self.sessions.begin_snapshot();
     }
@@ -330,6 +380,7 @@ impl Store {
                 NextPart::Users => Block::of_users(&snapshot.users),
                 NextPart::Blocked => snapshot.blocked.take(),
                 NextPart::Scripts => snapshot.scripts.take(),
+                NextPart::Shard(number) => snapshot.shard.as_ref().and_then(|it| Block::of_shard(it, number)),
                 NextPart::Keys => self.databases.next_snapshot_block(),
                 NextPart::Replies => self.sessions.next_snapshot_block(snapshot.bytes),
             };
@@ -339,7 +390,9 @@ impl Store {
                 (NextPart::Settings, _) => snapshot.next = NextPart::Users,
                 (NextPart::Users, _) => snapshot.next = NextPart::Blocked,
                 (NextPart::Blocked, _) => snapshot.next = NextPart::Scripts,
-                (NextPart::Scripts, _) => snapshot.next = NextPart::Keys,
+                (NextPart::Scripts, _) => snapshot.next = NextPart::Shard(0),
+                (NextPart::Shard(number), Some(_)) => snapshot.next = NextPart::Shard(number + 1),
+                (NextPart::Shard(_), None) => snapshot.next = NextPart::Keys,
                 (NextPart::Keys, None) => snapshot.next = NextPart::Replies,
                 (NextPart::Replies, None) => self.snapshot = None,
                 // More blocks of keys or replies may follow.
@@ -405,10 +458,10 @@ impl Store {
 /// node.
 impl PartialEq for Store {
     fn eq(&self, other: &Store) -> bool {
-        let Store { databases, sessions, users, version, blocked, scripts, .. } = self;
+        let Store { databases, sessions, users, version, blocked, scripts, shard, .. } = self;
         (databases, sessions, users, version)
             == (&other.databases, &other.sessions, &other.users, &other.version)
-            && (blocked, scripts) == (&other.blocked, &other.scripts)
+            && (blocked, scripts, shard) == (&other.blocked, &other.scripts, &other.shard)
     }
 }
 

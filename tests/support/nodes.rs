@@ -17,6 +17,9 @@ use super::client::{Client, Reply};
 /// Time limit for anything that usually takes less than a second.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// See [`Nodes::for_shard`].
+const TCP_PORT: u16 = 17_379;
+
 /// A cluster of processes, which are killed at the end of the test.
 pub(super) struct Nodes {
     pub(super) folder: PathBuf,
@@ -29,6 +32,8 @@ pub(super) struct Nodes {
     network: Option<String>,
     /// The address at which each node listens for the others.
     peer_addresses: Box<dyn Fn(u16) -> String + Send + Sync>,
+    /// With this, node N also accepts clients at the IP address that ends with N, at [`TCP_PORT`].
+    client_network: Option<String>,
     /// The node that the others reach through a relay, at `unix:relay`.
     relayed: Option<u16>,
     running: Vec<Option<Child>>,
@@ -61,6 +66,7 @@ impl Nodes {
             election_timeout,
             network,
             peer_addresses: Box::new(|id| format!("unix:p{id}")),
+            client_network: None,
             relayed,
             running,
             others,
@@ -165,6 +171,21 @@ impl Nodes {
         self
     }
 
+    /// Gives the nodes addresses that other clusters can reach, and TCP addresses for `MOVED`. These are
+    /// loopback addresses that no other test uses.
+    pub(super) fn for_shard(mut self) -> Nodes {
+        static CLUSTERS: AtomicUsize = AtomicUsize::new(0);
+        let number = CLUSTERS.fetch_add(1, Ordering::Relaxed) % 256;
+        let network = format!("127.{}.{number}", 1 + std::process::id() % 250);
+        self.client_network = Some(network.clone());
+        self.with_peer_addresses(move |id| format!("tcp:{network}.{id}:{}", TCP_PORT + 1))
+    }
+
+    /// Where a node accepts clients over TCP, as `HOST:PORT`; see [`Nodes::for_shard`].
+    pub(super) fn tcp_address(&self, id: u16) -> Option<String> {
+        self.client_network.as_ref().map(|network| format!("{network}.{id}:{TCP_PORT}"))
+    }
+
     /// The address at which a node accepts peers.
     fn peer_address(&self, id: u16) -> String {
         (self.peer_addresses)(id)
@@ -232,7 +253,8 @@ impl Nodes {
         if !self.options.iter().any(|option| option == "--heartbeat") {
             command.args(["--heartbeat", &(self.election_timeout / 10).min(100).to_string()]);
         }
-        command.args(["--data", &format!("d{id}"), "--client", &format!("unix:c{id}")]);
+        let tcp = self.tcp_address(id).map(|address| format!(",tcp:{address}")).unwrap_or_default();
+        command.args(["--data", &format!("d{id}"), "--client", &format!("unix:c{id}{tcp}")]);
         command.args(["--peer", &self.peer_address(id)]);
         if let Some(library) = &self.fake_time {
             let clock = self.folder.join(format!("clock{id}"));

@@ -23,6 +23,7 @@ pub use call::{AuthenticatedUser, Call, ClientState, SyncOptions};
 pub use denials::{DenialLog, DenialSource};
 pub use health::{Condition, NodeHealth};
 pub use modes::{Modes, Pause, ReplyMode, SharedModes};
+pub(crate) use node_info::host_and_port;
 pub use node_info::{
     ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, NodeProcess, PersistenceInfo, ProcessInfo,
 };

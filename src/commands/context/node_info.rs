@@ -6,6 +6,7 @@ use quorate_base::identity::ClusterId;
 use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::time::{Instant, WallClock};
 use quorate_raft::{Index, MemberRole, NodeId, Status};
+use quorate_store::shards::Shard;
 use quorate_store::{ClusterVersion, EventClasses, MemoryLimit, Users};
 use smallvec::SmallVec;
 
@@ -70,6 +71,8 @@ pub struct NodeInfo {
     pub events: EventClasses,
     /// The limit for the steps of a script.
     pub script_steps_max: usize,
+    /// The state of this shard; `None` if the cluster has no shards.
+    pub shard: Option<Arc<Shard>>,
 }
 
 /// The client connections.
@@ -188,6 +191,7 @@ impl Default for NodeInfo {
             version: ClusterVersion::default(),
             events: EventClasses::default(),
             script_steps_max: quorate_base::limits::SCRIPT_STEPS_MAX,
+            shard: None,
         }
     }
 }
@@ -266,7 +270,7 @@ impl NodeInfo {
     }
 
     /// Whether a member responds, as far as this node knows.
-    pub(crate) fn is_responsive(&self, id: NodeId) -> bool {
+    pub fn is_responsive(&self, id: NodeId) -> bool {
         id == self.id || self.links.iter().any(|link| link.to == id && link.is_connected)
     }
 
@@ -390,13 +394,18 @@ impl Member {
         !self.client_address.is_empty()
     }
 
-    /// The host and the port at which clients reach it. An IPv6 address has no brackets. If the address is
-    /// unknown, returns 127.0.0.1 and port 0, so that replies have the form that client libraries expect.
+    /// The host and the port at which clients reach it.
     pub(crate) fn host_and_port(&self) -> (String, u16) {
-        let parts = self.client_address.rsplit_once(':');
-        let found = parts.and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
-        found.map_or(("127.0.0.1".to_owned(), 0), |(host, port)| (host.to_owned(), port))
+        host_and_port(&self.client_address)
     }
+}
+
+/// Splits an address for clients. An IPv6 address has no brackets. If the address is unknown, returns
+/// 127.0.0.1 and port 0, so that replies have the form that client libraries expect.
+pub(crate) fn host_and_port(address: &str) -> (String, u16) {
+    let parts = address.rsplit_once(':');
+    let found = parts.and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
+    found.map_or(("127.0.0.1".to_owned(), 0), |(host, port)| (host.to_owned(), port))
 }
 
 #[cfg(test)]

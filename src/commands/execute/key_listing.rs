@@ -67,7 +67,8 @@ impl KeyListing {
         let Phase::Visiting(Some(last)) = &self.phase else { return };
         match key {
             Some(key) if key <= last => {
-                self.look_at(key.view(), store.databases().get(self.database).get(key));
+                let space = store.databases().get(self.database);
+                self.look_at(key.view(), space.get(key).filter(|_| !space.is_hidden(key.as_bytes())));
             }
             Some(_) => {}
             None => {
@@ -110,7 +111,7 @@ impl KeyListing {
             return Err(too_many_keys());
         }
         for (key, entry) in space.walk(last.map_or(Bound::Unbounded, Bound::Excluded)) {
-            self.look_at(key, Some(entry));
+            self.look_at(key, Some(entry).filter(|_| !space.is_hidden(key.as_bytes())));
             if self.bytes > REPLY_BYTES_MAX {
                 break;
             }

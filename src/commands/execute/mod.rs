@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `checks` | whether a command may run: cluster version, permission and memory |
+//! | `routing` | whether a shard serves the keys of a command |
 //! | `transaction` | executes the commands between MULTI and EXEC |
 //! | `scripts` | runs scripts and functions |
 //! | `blocked_clients` | the queue of the clients that wait for an element |
@@ -18,6 +19,7 @@ mod key_listing;
 pub mod large;
 mod lookups;
 mod notifications;
+mod routing;
 mod scripts;
 mod transaction;
 mod unchanged;
@@ -29,6 +31,7 @@ use quorate_base::limits::{
     SCRIPT_STEPS_PER_ENTRY, STORABLE_REPLY_BYTES_MAX,
 };
 use quorate_store::{ClusterVersion, Database, Key, Store, Value};
+pub use routing::{Slots, must_wait, redirection, slots_of};
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
 use super::batch::{Commands, Update};
@@ -46,7 +49,7 @@ pub fn apply(store: &mut Store, update: &Update<'_>) -> Vec<Value> {
 /// commands that were not executed, which must be proposed again.
 ///
 /// If an update with the same request id was applied before, this one only advances the clock, and returns
-/// the replies of the first one.
+/// the replies of the first one. If it has keys of sealed slots, no command is executed ([`must_wait`]).
 pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Commands<'a>) {
     // The node then calls `take_events` to learn which blocked clients this update has affected. So remove
     // the events of earlier updates.
@@ -57,6 +60,9 @@ pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Co
     if let Some(replies) = update.once.as_ref().and_then(|id| store.recorded_replies(id)) {
         // Permissions are not checked again: an error would wrongly say that nothing was done.
         return (replies.to_vec(), Commands::default());
+    }
+    if must_wait(store, update.commands) {
+        return (Vec::new(), update.commands);
     }
     // Build b60ec73, which wrote the converted entries, executed all their commands, even if the replies were
     // too large.
@@ -71,7 +77,7 @@ pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Co
     if let Some(id) = &update.once
         && (store.version() < ClusterVersion::V5 || !have_invalid_arguments(store, update.commands, &replies))
     {
-        store.record(id.clone(), &replies);
+        routing::record(store, id, update.commands, &replies);
     }
     (replies, rest)
 }
@@ -266,6 +272,9 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     let precomputed = if may_be_large { large::take_result(store, invocation) } else { None };
     let outcome = precomputed.unwrap_or_else(|| run(store, invocation));
     let outcome = outcome.map_err(|error| name_limit(store, error));
+    if store.shard().is_some() && outcome.is_ok() && routing::deletes_all_keys(invocation) {
+        store.restart_moves();
+    }
     lookups::count_returned(store, invocation, &outcome);
     blocked_clients::note_ready(store, invocation);
     notifications::publish(store, Some(invocation));

@@ -46,7 +46,7 @@ fn publish_changes(store: &mut Store, invocation: Option<&Invocation<'_>>) {
         return;
     }
     for Event { database, key, class, name } in events(invocation, &changes) {
-        if !classes.has(class) {
+        if !classes.has(class) || store.databases().get(database).is_hidden(key.as_bytes()) {
             continue;
         }
         let number = database.number();

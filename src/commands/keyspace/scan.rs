@@ -32,8 +32,12 @@ impl Filter<'_> {
         });
         let has_name = || self.pattern.is_none_or(|pattern| matches(pattern, key.as_bytes()));
         let has_slot = self.slot.is_none_or(|slot| slot == hash_slot(key.as_bytes()));
-        has_type && has_slot && !entry.is_expired(space.clock()) && has_name()
+        has_type && has_slot && is_visible(space, key, entry) && has_name()
     }
+}
+
+fn is_visible(space: &Keyspace, key: KeyRef<'_>, entry: EntryRef<'_>) -> bool {
+    !entry.is_expired(space.clock()) && !space.is_hidden(key.as_bytes())
 }
 
 /// Executes one call of SCAN. Returns the next cursor, and the keys that the filter accepts. `count` is the
@@ -97,7 +101,7 @@ pub(super) fn random_key(space: &Keyspace) -> Value {
     let following = space.walk(Bound::Included(&from));
     // If all following keys have expired, or there are none, the search starts again at the first key.
     let mut candidates = following.chain(space.walk(Bound::Unbounded));
-    let found = candidates.find(|(_, entry)| !entry.is_expired(space.clock()));
+    let found = candidates.find(|(key, entry)| is_visible(space, *key, *entry));
     found.map_or(Value::Nil, |(key, _)| Value::bytes(key.as_bytes()))
 }
 

@@ -12,6 +12,9 @@ use quorate_base::identity::ClusterId;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
+/// The cluster in the frames between shards, which each have their own id.
+pub const BETWEEN_SHARDS: ClusterId = ClusterId(u64::from_be_bytes(*b"\0\0shards"));
+
 /// A cluster with its secret.
 #[derive(Clone, Debug)]
 pub struct ClusterKey {
@@ -43,13 +46,13 @@ impl ClusterKey {
     }
 
     /// Computes the MAC for a statement. It is not valid in another cluster with the same secret.
-    pub(super) fn sign(&self, statement: &impl Serialize) -> Mac {
+    pub fn sign(&self, statement: &impl Serialize) -> Mac {
         let tag = hmac::sign(&self.key, &codec::encode(&(self.cluster, statement)));
         Mac(tag.as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
 
     /// Whether the sender of this MAC knows the secret.
-    pub(super) fn verify(&self, statement: &impl Serialize, mac: Mac) -> bool {
+    pub fn verify(&self, statement: &impl Serialize, mac: Mac) -> bool {
         hmac::verify(&self.key, &codec::encode(&(self.cluster, statement)), &mac.0).is_ok()
     }
 }

@@ -15,8 +15,9 @@ use quorate_base::time::{Instant, Span};
 use quorate_raft::{Envelope, Index, NodeId};
 use quorate_replica::ClockReading;
 use quorate_store::{ClusterVersion, SupportedVersions};
+use quorate_wire::frame::cluster_of;
 
-use super::cluster_key::{ClusterKey, Mac};
+use super::cluster_key::{BETWEEN_SHARDS, ClusterKey, Mac};
 use super::encode;
 use super::handshake::{PeerStream, Step};
 use super::identities::{Hello, PeerIdentities, Process};
@@ -189,6 +190,13 @@ impl Incoming {
         caller.is_readable = received == Received::More;
         caller.has_ended = received == Received::End;
         true
+    }
+
+    /// If a node of another shard has opened this connection, removes it, and returns what it has sent.
+    pub fn take_shard(&mut self, connection: ConnectionId) -> Option<Buffers> {
+        let caller = self.callers.get_mut(connection).filter(|caller| caller.stream.hello().is_none())?;
+        cluster_of(caller.buffers.input()).filter(|cluster| *cluster == BETWEEN_SHARDS)?;
+        self.callers.remove(connection).map(|caller| caller.buffers)
     }
 
     /// The connection has failed. Returns whether another node had opened it.

@@ -37,7 +37,7 @@ use std::sync::Arc;
 use addresses::PeerAddresses;
 pub use busy::BusyHeartbeats;
 pub use client_addresses::ClientAddresses;
-pub use cluster_key::{ClusterKey, Mac};
+pub use cluster_key::{BETWEEN_SHARDS, ClusterKey, Mac};
 use handshake::Greeting;
 pub use identities::{Hello, PeerIdentities, Process, Rejection};
 pub use incoming::Caller;
@@ -213,6 +213,13 @@ impl Peers {
     /// that every node can verify them.
     pub(super) fn sign(&self, statement: &impl Serialize) -> Mac {
         self.key.sign(statement)
+    }
+
+    /// The secret of the cluster, for connections between shards.
+    pub(super) fn key_for_shards(&self) -> ClusterKey {
+        let mut key = self.key.clone();
+        key.cluster = BETWEEN_SHARDS;
+        key
     }
 
     /// Whether a node of this cluster has computed this MAC.

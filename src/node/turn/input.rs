@@ -28,6 +28,7 @@ impl Node {
         self.set_first_password(now);
         let (ports, mut cluster) = self.parts();
         ports.redis.check_up_to_date(now, &mut cluster);
+        ports.shards.turn(now, &mut cluster);
         self.group.pending.end_pause(now.monotonic);
         if !self.is_resuming() {
             self.group.submit_queue(now, &mut self.peers);
@@ -37,7 +38,8 @@ impl Node {
         self.group.set_caches(awaits_changes, &mut self.peers);
         // The store collects published messages and changed keys only while clients of this node need them.
         let redis = &self.ports.redis;
-        self.group.replica.set_subscribers_and_caches(redis.has_subscribers(), redis.awaits_changes());
+        let needs_keys = redis.awaits_changes() || self.ports.shards.is_copying();
+        self.group.replica.set_subscribers_and_caches(redis.has_subscribers(), needs_keys);
         self.group.flush(now, &mut self.storage);
     }
 

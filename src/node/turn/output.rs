@@ -1,7 +1,7 @@
 //! The rest of a turn: messages for other nodes, the execution of commands, and replies.
 
 use quorate_base::time::Now;
-use quorate_group::{Changes, End, Requester};
+use quorate_group::{Changes, ConnectionKind, End, Requester};
 use quorate_store::UnsupportedVersion;
 
 use crate::Node;
@@ -73,6 +73,8 @@ impl Node {
             is_cut_off,
         };
         self.for_each_port(|port, cluster| port.deliver_changes(now, &changes, cluster));
+        let (ports, cluster) = self.parts();
+        ports.shards.deliver_changes(&changes, &cluster);
         self.measure_commit(now.monotonic);
         self.note_leader(now);
         self.announce_no_leases();
@@ -100,6 +102,9 @@ impl Node {
         let mut outcomes = std::mem::take(&mut self.group.pending.outcomes);
         for (requester, outcome) in outcomes.drain(..) {
             match requester {
+                Requester::Client(id) if id.kind() == ConnectionKind::Peer => {
+                    self.ports.shards.answer(id, outcome);
+                }
                 Requester::Client(client) => {
                     let (ports, mut cluster) = self.parts();
                     if let Some(port) = ports.of_client(client) {

@@ -11,6 +11,7 @@ use quorate_group::{
 };
 use quorate_raft::Index;
 use quorate_store::Value;
+use quorate_store::shards::Shard;
 
 use crate::client::Client;
 use crate::clients::Clients;
@@ -160,6 +161,16 @@ impl RedisPort {
     }
 }
 
+/// Replaces the address in `MOVED` by that for clients with TLS.
+fn redirect_to_tls(shard: &Shard, reply: &mut Value) {
+    if let Value::Error(error) = reply
+        && let Some((slot, _)) = error.strip_prefix("MOVED ").and_then(|rest| rest.split_once(' '))
+        && let Ok(slot) = slot.parse()
+    {
+        *reply = quorate_commands::redirection(shard, slot, true).into();
+    }
+}
+
 impl Port for RedisPort {
     fn accept(&mut self, now: Instant, id: ConnectionId, caller: Caller<'_>, cluster: &mut ClusterView<'_>) {
         let awaits_password = cluster.awaits_password();
@@ -252,7 +263,18 @@ impl ClientPort for RedisPort {
         }
     }
 
-    fn answer(&mut self, now: Now, client: ConnectionId, outcome: Outcome, cluster: &mut ClusterView<'_>) {
+    fn answer(
+        &mut self,
+        now: Now,
+        client: ConnectionId,
+        mut outcome: Outcome,
+        cluster: &mut ClusterView<'_>,
+    ) {
+        if let Some(shard) = cluster.store().shard()
+            && self.clients.get(client).is_some_and(|client| client.state().is_tls)
+        {
+            outcome.values_mut().into_iter().flatten().for_each(|reply| redirect_to_tls(shard, reply));
+        }
         // Before the first change of the users, the store denies nothing.
         if cluster.store().users().revision() > 0
             && let Outcome::Done(replies) | Outcome::Partial(replies, _) = &outcome

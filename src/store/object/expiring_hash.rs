@@ -60,6 +60,14 @@ impl ExpiringHash {
         self.expirations.insert(field, to_score(time));
     }
 
+    /// Converts all expiry times to another clock.
+    pub(crate) fn convert_times(&mut self, convert: impl Fn(ClusterTime) -> ClusterTime) {
+        let latest = ClusterTime(ExpiringHash::TIME_MAX.0 - 1);
+        for (field, score) in std::mem::take(&mut self.expirations).view().iter() {
+            self.expirations.insert(field, to_score(convert(to_time(score)).min(latest)));
+        }
+    }
+
     /// Removes the expiry time of a field. Returns whether it had one.
     pub fn persist(&mut self, field: &[u8]) -> bool {
         self.expirations.remove(field).is_some()

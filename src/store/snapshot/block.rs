@@ -1,7 +1,7 @@
 //! Encodes and decodes the blocks of a snapshot. `mod.rs` describes the format.
 
 use quorate_base::bounded;
-use quorate_base::codec::DecodeError;
+use quorate_base::codec::{self, DecodeError};
 use quorate_base::limits::LIST_DEPTH_MAX;
 
 use crate::blocked::BlockedClients;
@@ -11,7 +11,9 @@ use crate::extension::ExtensionSnapshot;
 use crate::key::{Key, KeyRef};
 use crate::object::{ObjectType, Removed, Score};
 use crate::scripts::Scripts;
+use crate::session::Placement;
 use crate::settings::Settings;
+use crate::shards::Shard;
 use crate::types::{ClientId, ClusterTime, Database, Token, WallOffset};
 use crate::users::Users;
 use crate::value::Value;
@@ -30,6 +32,8 @@ const KIND_BLOCKED: u8 = 9;
 const KIND_EXTENSION: u8 = 10;
 const KIND_DELETED: u8 = 11;
 const KIND_SCRIPTS: u8 = 12;
+const KIND_SHARD: u8 = 13;
+const KIND_PIECE: u8 = 14;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -51,6 +55,9 @@ const KEY_NUMBERS_BYTES: usize = 24;
 
 /// This bit is set in the type of a collection if the next record contains more elements of it.
 const HAS_MORE: u8 = 1 << 7;
+
+/// This bit is set in the sequence number of a reply if its placement follows.
+const HAS_PLACEMENT: u64 = 1 << 63;
 
 /// Maximum capacity that is allocated for a block in advance, in bytes.
 const INITIAL_CAPACITY_MAX: usize = 1 << 20;
@@ -147,6 +154,14 @@ impl Block {
         (!scripts.is_empty()).then(|| [&[KIND_SCRIPTS][..], &scripts.encode()].concat())
     }
 
+    /// The block of a shard with this number: first its state, then each piece that has arrived.
+    pub(crate) fn of_shard(shard: &Shard, number: usize) -> Option<Vec<u8>> {
+        match number.checked_sub(1) {
+            None => Some([&[KIND_SHARD][..], &codec::encode(shard)].concat()),
+            Some(piece) => Some([&[KIND_PIECE][..], shard.arrival.as_ref()?.pieces.get(piece)?].concat()),
+        }
+    }
+
     /// Encodes the next part of an extension. `None` after the last one.
     pub(crate) fn of_extension(extension: &mut dyn ExtensionSnapshot, bytes_max: usize) -> Option<Vec<u8>> {
         let mut block = vec![KIND_EXTENSION];
@@ -214,18 +229,28 @@ impl Block {
     /// loaded. Returns whether the block has room for more.
     pub(crate) fn add_reply(
         &mut self,
-        sequence: u64,
+        (sequence, placement): (u64, Placement),
         client: ClientId,
         token: &Token,
         values: &[Value],
     ) -> bool {
-        self.add_number(sequence);
+        if placement == Placement::default() {
+            self.add_number(sequence);
+        } else {
+            self.add_number(sequence | HAS_PLACEMENT);
+            self.bytes.extend(placement.0.to_le_bytes());
+        }
         self.add_number(client.0);
         self.add_length(token.0.len());
         self.add_length(values.len());
         self.bytes.extend(token.0.as_bytes());
         values.iter().for_each(|value| self.add_value(value));
         self.has_room()
+    }
+
+    /// The size of its elements, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len() - self.head_bytes
     }
 
     fn has_room(&self) -> bool {
@@ -327,6 +352,8 @@ pub(super) enum Content<'a> {
     Extension(&'a [u8]),
     Deleted(Database, DeletedKeys),
     Scripts(Scripts),
+    Shard(Box<Shard>),
+    Piece(&'a [u8]),
 }
 
 impl<'a> Content<'a> {
@@ -355,6 +382,8 @@ impl<'a> Content<'a> {
             KIND_USERS => Users::decode(rest).map(Content::Users),
             KIND_BLOCKED => BlockedClients::decode(rest).map(Content::Blocked),
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),
+            KIND_SHARD => codec::decode(rest).map(Content::Shard),
+            KIND_PIECE => Ok(Content::Piece(rest)),
             KIND_SETTINGS => Settings::decode(rest).map(Content::Settings),
             KIND_EXTENSION => Ok(Content::Extension(rest)),
             KIND_DELETED => {
@@ -391,14 +420,24 @@ pub(super) struct DecodedPiece<'a> {
 }
 
 /// A reply in a snapshot.
-pub(super) struct DecodedReply {
-    pub(super) sequence: u64,
-    pub(super) client: ClientId,
-    pub(super) token: Token,
-    pub(super) values: Vec<Value>,
+pub(crate) struct DecodedReply {
+    pub(crate) sequence: u64,
+    pub(crate) placement: Placement,
+    pub(crate) client: ClientId,
+    pub(crate) token: Token,
+    pub(crate) values: Vec<Value>,
 }
 
 impl<'a> Reader<'a> {
+    pub(super) fn new(bytes: &'a [u8]) -> Reader<'a> {
+        Reader(bytes)
+    }
+
+    /// The bytes that were not read yet.
+    pub(super) fn rest(&self) -> &'a [u8] {
+        self.0
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -457,12 +496,14 @@ impl<'a> Reader<'a> {
 
     /// Reads the stored replies to a request.
     pub(super) fn reply(&mut self) -> Result<DecodedReply, DecodeError> {
-        let (sequence, client) = (self.number()?, ClientId(self.number()?));
+        let first = self.number()?;
+        let placement = Placement(if first < HAS_PLACEMENT { 0 } else { u16::from_le_bytes(self.array()?) });
+        let (sequence, client) = (first & !HAS_PLACEMENT, ClientId(self.number()?));
         let (token_bytes, values) = (self.length()?, self.length()?);
         let token = Token(self.text(token_bytes)?);
         bounded::begin_value();
         let values = self.values(values, LIST_DEPTH_MAX)?;
-        Ok(DecodedReply { sequence, client, token, values })
+        Ok(DecodedReply { sequence, placement, client, token, values })
     }
 
     /// Reads this many values, in which lists are nested up to `depth_max`. Each value takes at least one

@@ -21,7 +21,8 @@
 //!   (u32), token, values. A value is a type byte and its content: 0 okay, 1 nil, 2 integer (i64), 3 bytes, 4
 //!   text, 5 error (each length as u32, then the bytes), 6 array (count as u32, then the values), 7 map, 8
 //!   set, 9 pairs (each like an array), 10 double (as in a sorted set), 11 null array, 12 map
-//!   that RESP2 sends as pairs (like an array).
+//!   that RESP2 sends as pairs (like an array). In a shard, the highest bit of the sequence number says that
+//!   the [`Placement`](crate::session::Placement) (u16) follows it.
 //! * 4, users; omitted if they have never been changed. The encoding is that of `util::codec`: the number of
 //!   changes (u64), a list of names and users, and a list of names and selectors if there are any.
 //! * 5, the cluster version (u16), the first block; omitted if the version is 3.
@@ -40,6 +41,9 @@
 //! * 12, scripts and functions; omitted if none was ever loaded. The encoding is that of `util::codec`: the
 //!   number of the next script (u64), the scripts with their hashes, and the libraries of functions with
 //!   their names; see `store::scripts`.
+//! * 13, the state of the shard; omitted without shards. The encoding is that of `util::codec`; see
+//!   `store::shards`.
+//! * 14, after type 13: a piece of a collection that is arriving from another shard, as in type 6.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.
@@ -51,9 +55,11 @@
 mod block;
 mod iterator;
 mod keys;
+mod parts;
 mod restorer;
 
-pub(super) use block::{Block, Header};
+pub(super) use block::{Block, DecodedReply, Header};
 pub(super) use iterator::SnapshotIterator;
 pub(super) use keys::KeySnapshot;
+pub(super) use parts::{Item, PartWriter, read_part};
 pub use restorer::{KeyReader, Restorer};

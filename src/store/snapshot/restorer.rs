@@ -15,6 +15,7 @@ use crate::object::Builder;
 use crate::scripts::Scripts;
 use crate::session::ClientSessions;
 use crate::settings::Settings;
+use crate::shards::{Arrival, Shard};
 use crate::state_machine::Store;
 use crate::types::Database;
 use crate::users::Users;
@@ -30,6 +31,7 @@ pub struct Restorer {
     version: ClusterVersion,
     blocked: BlockedClients,
     scripts: Option<Scripts>,
+    shard: Option<Box<Shard>>,
     /// A collection of which only some elements were read; the next record has more of them.
     incomplete: Option<(Database, Key, Builder)>,
 }
@@ -90,6 +92,14 @@ impl Restorer {
                 self.scripts = Some(scripts);
                 Ok(())
             }
+            (Content::Shard(shard), Some(_)) if self.shard.is_none() => {
+                self.shard = Some(shard);
+                Ok(())
+            }
+            (Content::Piece(piece), Some(_)) => {
+                let arrival = self.shard.as_mut().and_then(|shard| shard.arrival.as_mut());
+                arrival.map(|arrival| arrival.pieces.push(piece.into())).ok_or(DecodeError)
+            }
             _ => Err(DecodeError),
         }
     }
@@ -133,9 +143,7 @@ impl Restorer {
 
     fn add_replies(&mut self, mut reader: Reader<'_>) -> Result<(), DecodeError> {
         while !reader.is_empty() {
-            let reply = reader.reply()?;
-            let restored = self.sessions.restore(reply.sequence, reply.client, reply.token, &reply.values);
-            restored.ok_or(DecodeError)?;
+            self.sessions.restore(reader.reply()?).ok_or(DecodeError)?;
         }
         Ok(())
     }
@@ -152,6 +160,11 @@ impl Restorer {
         let users = self.users.unwrap_or_default();
         let scripts = self.scripts.unwrap_or_default();
         let mut store = Store::of(databases, self.sessions, users, self.version, self.blocked, scripts);
+        let hash = |arrival: &Arrival| arrival.pieces.iter().fold(0, |hash, it| Arrival::hash_with(hash, it));
+        if self.shard.iter().flat_map(|shard| &shard.arrival).any(|it| hash(it) != it.pieces_hash) {
+            return Err(DecodeError);
+        }
+        store.set_shard(self.shard.map(|shard| *shard));
         if store.header() == header || store.header_of_old_build() == header {
             Ok(store)
         } else {
@@ -205,13 +218,18 @@ impl KeyReader {
         block: &[u8],
         mut give: impl FnMut(Database, &Keyspace, KeyRef<'_>, EntryRef<'_>),
     ) -> Result<(), DecodeError> {
-        if matches!(Content::of(block)?, Content::Extension(_) | Content::Deleted(..) | Content::Replies(_)) {
+        if let Content::Extension(_) | Content::Deleted(..) | Content::Replies(_) | Content::Piece(_) =
+            Content::of(block)?
+        {
             return Ok(());
         }
         self.restorer.add_block(block)?;
+        let hidden = self.shard().and_then(Shard::hidden);
+        let is_own = |key: KeyRef<'_>| hidden.as_ref().is_none_or(|it| !it.contains_key(key.as_bytes()));
         for database in Database::all() {
             let keys = self.restorer.databases.get(database);
-            keys.walk(Bound::Unbounded).for_each(|(key, entry)| give(database, keys, key, entry));
+            let own = keys.walk(Bound::Unbounded).filter(|(key, _)| is_own(*key));
+            own.for_each(|(key, entry)| give(database, keys, key, entry));
         }
         if let Some(Header { clock, wall_offset, revision, .. }) = self.restorer.header {
             let settings = *self.restorer.databases.settings();
@@ -224,6 +242,11 @@ impl KeyReader {
     /// The scripts and functions, after their block was read.
     pub fn take_scripts(&mut self) -> Option<Scripts> {
         self.restorer.scripts.take()
+    }
+
+    /// The state of the shard, after its block was read. That precedes the keys.
+    pub fn shard(&self) -> Option<&Shard> {
+        self.restorer.shard.as_deref()
     }
 
     /// The number of keys in the whole snapshot, after its header was read.

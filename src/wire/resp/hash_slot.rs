@@ -3,9 +3,6 @@
 //! The slot of a key is its CRC16 (XMODEM: polynomial 0x1021, initial value 0, not reflected) modulo 16384.
 //! If the key has a non-empty tag in braces, only the tag is hashed, so that clients can put several keys
 //! into one slot. The tag reaches from the first opening brace to the next closing one.
-//!
-//! In this server, all slots belong to the same nodes. Slots only exist for clients that expect Redis
-//! Cluster.
 
 /// Number of hash slots.
 pub const SLOTS: u16 = 16_384;
@@ -34,7 +31,7 @@ pub fn hash_slot(key: &[u8]) -> u16 {
 }
 
 /// The text between the first opening brace and the next closing one, unless it is empty.
-fn tag(key: &[u8]) -> Option<&[u8]> {
+pub fn tag(key: &[u8]) -> Option<&[u8]> {
     let open = key.iter().position(|byte| *byte == b'{')?;
     let after = &key[open + 1..];
     let close = after.iter().position(|byte| *byte == b'}')?;

@@ -1,0 +1,130 @@
+//! Commands that make a cluster a shard and move its slots. `quorate shard` uses them.
+
+use quorate_base::codec;
+use quorate_store::shards::{Move, Operation, SetId, ShardError, ShardId, SlotSet, SlotState};
+use quorate_store::{Store, Value};
+use quorate_wire::resp::hash_slot::hash_slot;
+
+use super::arguments::Arguments;
+use super::batch::Batch;
+use super::error::CommandError;
+use super::execute::redirection;
+use super::spec::{Command, Keys, Outcome, Run, commands};
+use super::table::find_name;
+
+pub(super) const COMMANDS: &[Command] = commands! {
+    "shard.cancel" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Ends the moves of slots away from this shard."
+        => Run::WriteStore(|store, _| change(store, Store::cancel_moves));
+    "shard.enable" 3 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Makes this cluster the first shard of a new set."
+        syntax "shard set"
+        => Run::WriteStore(enable);
+    "shard.join" 3 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
+        "cluster" "1.0.0" "O(N) with N shards"
+        "Makes this empty cluster a shard beside the one that has returned this state."
+        syntax "shard state"
+        => Run::WriteStore(join);
+    "shard.leave" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
+        "cluster" "1.0.0" "O(N) with N shards"
+        "Removes this shard if it has no slots. The last one becomes a cluster without shards."
+        => Run::WriteStore(|store, _| change(store, Store::leave_shards));
+    "shard.move" 3 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Plans a move of slots, such as 0-99,512, to another shard."
+        syntax "shard slots"
+        => Run::WriteStore(plan_move);
+    "shard.state" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
+        "cluster" "1.0.0" "O(N) with N shards"
+        "Returns the state of this shard in a binary form; nil without shards."
+        => Run::ReadStore(|store, _| Ok(store.shard().map_or(Value::Nil, |it| Value::bytes(&codec::encode(&**it)))));
+    "_shard" 2 [WRITE INTERNAL VERSION_6] [] Keys::None,
+        "cluster" "1.0.0" "O(N)"
+        "Executes a step of a move, or merges what other shards know."
+        => Run::WriteStore(execute);
+    "_shard_store" 2 [WRITE DENYOOM INTERNAL VERSION_6] [] Keys::None,
+        "cluster" "1.0.0" "O(N)"
+        "Like _shard, for keys that arrive. It fails if the memory is full."
+        => Run::WriteStore(execute);
+};
+
+/// The command that executes an operation.
+///
+/// # Errors
+///
+/// If it is too large.
+pub fn shard_operation(operation: &Operation) -> Result<Batch, CommandError> {
+    let name: &[u8] = if matches!(operation, Operation::Store(_)) { b"_shard_store" } else { b"_shard" };
+    let mut batch = Batch::default();
+    batch.push(find_name(name).expect("it is in the table"), &[&codec::encode(operation)])?;
+    Ok(batch)
+}
+
+impl From<ShardError> for CommandError {
+    fn from(error: ShardError) -> CommandError {
+        CommandError::new(&error.0)
+    }
+}
+
+fn to_shard(word: &[u8]) -> Result<ShardId, CommandError> {
+    String::from_utf8_lossy(word).parse().map_err(CommandError::new)
+}
+
+/// `SHARD.ENABLE shard set`
+fn enable(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    let (id, set) = (to_shard(args[0])?, SetId(args.integer(1)?.cast_unsigned()));
+    change(store, |store| store.enable_shards(id, set))
+}
+
+/// `SHARD.JOIN shard state`
+fn join(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    let other = codec::decode(args[1]).map_err(|_| CommandError::new("this is no reply of SHARD.STATE"))?;
+    let id = to_shard(args[0])?;
+    change(store, |store| store.join_shards(id, &other))
+}
+
+/// `SHARD.MOVE shard slots`
+fn plan_move(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    let slots = SlotSet::parse(&String::from_utf8_lossy(args[1]));
+    let slots = slots.ok_or_else(|| CommandError::new("slots are numbers up to 16383, such as 0-99,512"))?;
+    let to = to_shard(args[0])?;
+    change(store, |store| store.plan_move(Move { to, slots }))
+}
+
+/// `_shard operation`
+fn execute(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    let operation = codec::decode(args[0]).map_err(|_| CommandError::new("invalid operation"))?;
+    let may_lose_slots = !matches!(operation, Operation::Store(_) | Operation::Clean);
+    let reply = store.execute_on_shard(operation);
+    // Keys that move cause no keyspace notifications.
+    store.take_changes(None);
+    if may_lose_slots {
+        redirect_blocked_clients(store);
+    }
+    // Requests may wait on the followers until they know of this entry.
+    store.note_events();
+    Ok(reply?)
+}
+
+/// Executes a command of an operator.
+fn change(store: &mut Store, change: impl FnOnce(&mut Store) -> Result<(), ShardError>) -> Outcome {
+    change(store)?;
+    redirect_blocked_clients(store);
+    store.note_events();
+    Ok(Value::Okay)
+}
+
+/// Ends the waits for keys that belong to other shards.
+fn redirect_blocked_clients(store: &mut Store) {
+    let Some(shard) = store.shard() else { return };
+    let redirected = store.blocked().waiting().filter_map(|(place, keys)| {
+        let mut slots = keys.iter().map(|key| hash_slot(key.as_bytes()));
+        let slot = slots.find(|slot| shard.state_of(*slot) == SlotState::Foreign)?;
+        Some((place, redirection(shard, slot, false)))
+    });
+    for (place, error) in redirected.collect::<Vec<_>>() {
+        store.blocked_mut().serve(place, error.into());
+    }
+}

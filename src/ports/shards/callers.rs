@@ -1,0 +1,165 @@
+//! The connections that other shards have opened to this node. Each has one request in progress at a time, so
+//! its operations are executed in order.
+
+use std::collections::BTreeMap;
+
+use quorate_base::limits::READ_BYTES_PER_TURN;
+use quorate_base::time::Now;
+use quorate_group::{Buffers, ClientBatch, ClusterView, ConnectionId, Outcome, Read, Received, Requester};
+use quorate_store::Value;
+use quorate_store::shards::ShardId;
+
+use crate::link::{Hello, Link, Message, Side, UNEXPECTED, WRONG_PROOF, reply_of};
+
+/// Maximum number of callers that are not authenticated yet. Beyond that, the oldest is closed.
+const UNAUTHENTICATED_MAX: usize = 32;
+
+/// All connections that other shards have opened.
+#[derive(Debug, Default)]
+pub(crate) struct Callers(BTreeMap<ConnectionId, Caller>);
+
+#[derive(Debug)]
+struct Caller {
+    link: Link,
+    state: State,
+}
+
+#[derive(Debug)]
+enum State {
+    New,
+    Challenged(Hello, u64),
+    /// The caller is authenticated as this shard.
+    Ready(ShardId),
+    Executing(ShardId),
+    /// The reply is not sent yet.
+    Executed(ShardId, Result<Value, String>),
+}
+
+impl Callers {
+    pub(crate) fn add(&mut self, id: ConnectionId, buffers: Buffers, received: Received) {
+        let mut link = Link::new(id, buffers);
+        link.receive(&[], received);
+        self.0.insert(id, Caller { link, state: State::New });
+        let unauthenticated = self.0.values_mut().rev().filter(|caller| caller.shard().is_none());
+        unauthenticated
+            .skip(UNAUTHENTICATED_MAX)
+            .for_each(|it| it.link.fail("too many shards are connecting"));
+    }
+
+    pub(crate) fn link(&mut self, id: ConnectionId) -> Option<&mut Link> {
+        self.0.get_mut(&id).map(|caller| &mut caller.link)
+    }
+
+    pub(crate) fn contains(&self, id: ConnectionId) -> bool {
+        self.0.contains_key(&id)
+    }
+
+    pub(crate) fn reads(&self) -> impl Iterator<Item = Read> {
+        // While a request is executed, the next one can arrive, but not an unlimited number of them.
+        let has_room = |it: &&Caller| it.is_idle() || it.link.buffers.input().len() < READ_BYTES_PER_TURN;
+        self.0.values().filter(has_room).filter_map(|caller| caller.link.read())
+    }
+
+    pub(crate) fn has_work(&self) -> bool {
+        self.0.values().any(|caller| caller.link.has_news) || self.reads().next().is_some()
+    }
+
+    /// Records the outcome of the request of a caller.
+    pub(crate) fn answer(&mut self, id: ConnectionId, outcome: Outcome) {
+        if let Some(caller) = self.0.get_mut(&id)
+            && let State::Executing(shard) = caller.state
+        {
+            (caller.state, caller.link.has_news) = (State::Executed(shard, reply_of(outcome)), true);
+        }
+    }
+
+    /// Sends replies, and handles what has arrived.
+    pub(crate) fn turn(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        let mut authenticated = Vec::new();
+        self.0.retain(|id, caller| {
+            if !std::mem::take(&mut caller.link.has_news) {
+                return true;
+            }
+            let before = caller.shard();
+            let Err(reason) = caller.serve(now, cluster) else {
+                authenticated.extend(caller.shard().filter(|_| before.is_none()).map(|shard| (*id, shard)));
+                return true;
+            };
+            caller.link.send(&Message::Failed(reason.into()), cluster);
+            caller.link.close(cluster);
+            false
+        });
+        // A shard has one leader, so its older connections are not used any more.
+        for (id, shard) in authenticated {
+            let older = self.0.extract_if(..id, |_, caller| caller.shard() == Some(shard));
+            older.for_each(|(_, caller)| caller.link.close(cluster));
+        }
+    }
+}
+
+impl Caller {
+    /// The shard as which the caller is authenticated.
+    fn shard(&self) -> Option<ShardId> {
+        match self.state {
+            State::New | State::Challenged(..) => None,
+            State::Ready(shard) | State::Executing(shard) | State::Executed(shard, _) => Some(shard),
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        !matches!(self.state, State::Executing(_) | State::Executed(..))
+    }
+
+    /// An error is the reason to close the connection.
+    fn serve(&mut self, now: Now, cluster: &mut ClusterView<'_>) -> Result<(), String> {
+        if let State::Executed(shard, reply) = &self.state {
+            if self.link.buffers.unsent().len() > quorate_base::limits::PEER_OUTPUT_RESERVE_BYTES {
+                return Err("the replies are not read".to_owned());
+            }
+            self.link.send(&Message::Reply(reply.clone()?), cluster);
+            self.state = State::Ready(*shard);
+        }
+        while self.is_idle()
+            && let Some(message) = self.link.next_message(self.shard().is_some())?
+        {
+            self.state = self.handle(now, message, cluster)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the next state.
+    fn handle(&mut self, now: Now, message: Message, cluster: &mut ClusterView<'_>) -> Result<State, String> {
+        match (&self.state, message) {
+            (State::New, Message::Hello(hello)) => {
+                if cluster.store().shard().is_none_or(|shard| shard.id != hello.to) || cluster.is_removed() {
+                    return Err(format!("it is not a node of the shard {}", hello.to));
+                }
+                let challenge = cluster.random_number();
+                let mac = hello.sign(Side::Receiver, challenge, cluster);
+                self.link.send(&Message::Challenge(challenge, mac), cluster);
+                Ok(State::Challenged(hello, challenge))
+            }
+            (&State::Challenged(hello, challenge), Message::Proof(mac)) => {
+                let is_proven = hello.verify(Side::Caller, challenge, mac, cluster);
+                if is_proven { Ok(State::Ready(hello.from)) } else { Err(WRONG_PROOF.to_owned()) }
+            }
+            (State::Ready(_), Message::Request(_)) if cluster.is_shutting_down() => {
+                Err("it is shutting down".to_owned())
+            }
+            (&State::Ready(shard), Message::Request(operation)) if operation.is_for_other_shard() => {
+                let requester = Requester::Client(self.link.id);
+                Ok(match quorate_commands::shard_operation(&operation) {
+                    Ok(batch) => {
+                        cluster.submit(now, requester, ClientBatch::new(batch));
+                        State::Executing(shard)
+                    }
+                    Err(error) => {
+                        self.link.send(&Message::Reply(error.into()), cluster);
+                        State::Ready(shard)
+                    }
+                })
+            }
+            _ => Err(UNEXPECTED.to_owned()),
+        }
+    }
+}

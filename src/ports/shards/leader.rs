@@ -1,0 +1,105 @@
+//! What the leader of a shard does besides serving clients. It lasts for one term.
+
+use quorate_base::time::{Instant, Now, Span};
+use quorate_group::{ClusterView, Notice};
+use quorate_raft::Term;
+use quorate_store::shards::{Operation, Shard, ShardId};
+
+use crate::announcements::{Announcements, own_nodes};
+use crate::contacts::{Contacts, Purpose, Response};
+use crate::departure::Departures;
+use crate::own_requests::{OwnRequests, Task};
+
+/// How often the leader compares the nodes of its shard with its claim.
+const CHECK_INTERVAL: Span = Span::milliseconds(250);
+
+/// An arrival is refused if no part has come for this time. Its sender may be gone, and others are waiting.
+const ARRIVAL_TIMEOUT: Span = Span::milliseconds(15_000);
+
+#[derive(Debug)]
+pub(crate) struct Leader {
+    pub(crate) term: Term,
+    pub(crate) contacts: Contacts,
+    pub(crate) own: OwnRequests,
+    pub(crate) departures: Departures,
+    announcements: Announcements,
+    next_check: Instant,
+    /// The sender, the number and the count of parts of the arrival, and since when they are the same.
+    arrival: Option<((ShardId, u64, u64), Instant)>,
+}
+
+impl Leader {
+    pub(crate) fn new(term: Term) -> Leader {
+        Leader {
+            term,
+            contacts: Contacts::default(),
+            own: OwnRequests::default(),
+            departures: Departures::default(),
+            announcements: Announcements::default(),
+            next_check: Instant(0),
+            arrival: None,
+        }
+    }
+
+    /// When [`Leader::turn`] has work, unless the state of the shard changes before.
+    pub(crate) fn deadline(&self) -> Instant {
+        let deadlines = [self.contacts.deadline(), self.own.deadline(), self.departures.deadline()];
+        deadlines.into_iter().flatten().fold(self.next_check, Instant::min)
+    }
+
+    pub(crate) fn turn(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
+        for (_, reply) in self.own.take_ended(now.monotonic).iter().filter(|(task, _)| *task == Task::Move) {
+            self.departures.handle_own(reply.as_ref());
+        }
+        for Response { from, purpose, reply } in self.contacts.turn(now.monotonic, shard, cluster) {
+            match purpose {
+                Purpose::Announcement => self.announcements.handle(from, reply, shard),
+                Purpose::Move(_) | Purpose::Verdict(_) => {
+                    self.departures.handle(now.monotonic, purpose, reply, shard)
+                }
+                Purpose::None => {}
+            }
+        }
+        if self.next_check <= now.monotonic {
+            self.next_check = now.monotonic + CHECK_INTERVAL;
+            self.announcements.retry();
+            self.refuse_stalled_arrival(now, shard, cluster);
+            self.report_problem(now, shard, cluster);
+        }
+        self.departures.proceed(now, shard, (&mut self.own, &mut self.contacts), cluster);
+        let claimed = shard.directory.claim(shard.id).map_or(&[][..], |claim| &claim.nodes);
+        let nodes = own_nodes(&cluster.info(now), claimed);
+        if nodes == claimed || shard.has_left() {
+            self.announcements.send(shard, &mut self.contacts);
+        } else {
+            self.own.submit(now, Task::Claim, &Operation::Claim(nodes), cluster);
+        }
+        self.announcements.merge(now, shard, &mut self.own, cluster);
+        if shard.cleanup.is_some() {
+            self.own.submit(now, Task::Clean, &Operation::Clean, cluster);
+        }
+    }
+
+    fn refuse_stalled_arrival(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
+        let present = shard.arrival.as_ref().map(|arrival| (arrival.from, arrival.number, arrival.parts));
+        match self.arrival.filter(|(seen, _)| Some(*seen) == present) {
+            Some(((from, number, _), since)) if since + ARRIVAL_TIMEOUT <= now.monotonic => {
+                self.own.submit(now, Task::Refuse, &Operation::Close(from, number), cluster);
+            }
+            Some(_) => {}
+            None => self.arrival = present.map(|present| (present, now.monotonic)),
+        }
+    }
+
+    /// Writes to the log and to the replicated state when a problem begins, and to the state when it ends.
+    fn report_problem(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
+        let problem = self.contacts.problem(shard).or_else(|| self.announcements.problem(shard));
+        let problem = Shard::shorten(&problem.unwrap_or_default());
+        if problem != shard.problem
+            && self.own.submit(now, Task::Report, &Operation::Report(problem.clone()), cluster)
+            && !problem.is_empty()
+        {
+            cluster.notify(Notice::ShardProblem(problem.into()));
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! What a shard knows about all shards: the owner of each slot, and where its nodes are.
+//!
+//! Each slot has an epoch, which counts its moves, and each claim has a counter. The higher number wins, so
+//! directories can be merged in any order.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use quorate_base::limits::{CLIENT_ADDRESS_BYTES_MAX, SHARDS_MAX};
+use quorate_wire::resp::hash_slot::SLOTS;
+use serde::{Deserialize, Serialize};
+
+use super::slot_set::SlotSet;
+
+/// Identifies a shard. It is random, and shown as eight hexadecimal digits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct ShardId(pub u32);
+
+/// A member of a shard.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct ShardNode {
+    /// Its id within the shard.
+    pub id: u16,
+    /// Where other nodes reach it, such as `tcp:HOST:PORT`.
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
+    pub peer_address: Box<str>,
+    /// Where clients reach it, as `HOST:PORT`; empty if that is unknown.
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
+    pub client_address: Box<str>,
+    /// The same for clients that use TLS.
+    #[serde(deserialize_with = "quorate_base::bounded::text")]
+    pub tls_address: Box<str>,
+    /// Whether the leader gets no replies from it.
+    pub has_failed: bool,
+}
+
+/// What a shard says about itself.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Claim {
+    /// Increases with each change.
+    pub counter: u64,
+    /// Whether the shard has left for ever.
+    pub has_left: bool,
+    /// The members, beginning with the leader.
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
+    pub nodes: Vec<ShardNode>,
+}
+
+/// The owner of a slot. Two owners only have the same epoch after a restore.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+struct Owner {
+    epoch: u64,
+    shard: ShardId,
+}
+
+/// The owners of all slots, and the claims of all shards.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "Unchecked")]
+pub struct Directory {
+    /// The first slot of each range with the same owner and epoch, ascending from 0.
+    ranges: Vec<(u16, Owner)>,
+    /// Sorted by id.
+    claims: Vec<(ShardId, Claim)>,
+}
+
+#[derive(Deserialize)]
+struct Unchecked {
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
+    ranges: Vec<(u16, Owner)>,
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
+    claims: Vec<(ShardId, Claim)>,
+}
+
+impl ShardNode {
+    /// Whether its addresses for clients are short and have no spaces or line ends, as replies need them.
+    pub(super) fn is_valid(&self) -> bool {
+        [&self.client_address, &self.tls_address].iter().all(|address| {
+            address.len() <= CLIENT_ADDRESS_BYTES_MAX && address.bytes().all(|byte| byte.is_ascii_graphic())
+        })
+    }
+
+    /// Where clients reach it, with or without TLS.
+    pub fn address(&self, uses_tls: bool) -> &str {
+        if uses_tls { &self.tls_address } else { &self.client_address }
+    }
+}
+
+impl Directory {
+    /// The directory of a first shard, which owns all slots.
+    pub(super) fn of_first(shard: ShardId) -> Directory {
+        Directory { ranges: vec![(0, Owner { epoch: 1, shard })], claims: vec![(shard, Claim::default())] }
+    }
+
+    fn at(&self, slot: u16) -> Owner {
+        self.ranges[self.ranges.partition_point(|(first, _)| *first <= slot) - 1].1
+    }
+
+    /// The owner of a slot.
+    pub fn owner(&self, slot: u16) -> ShardId {
+        self.at(slot).shard
+    }
+
+    /// The epoch of a slot, which increases each time it moves.
+    pub fn epoch(&self, slot: u16) -> u64 {
+        self.at(slot).epoch
+    }
+
+    /// All slots as ascending ranges, each with its owner and epoch.
+    pub fn ranges(&self) -> impl Iterator<Item = (RangeInclusive<u16>, ShardId, u64)> {
+        let ends = self.ranges.iter().skip(1).map(|(first, _)| *first).chain([SLOTS]);
+        self.ranges.iter().zip(ends).map(|((first, owner), end)| (*first..=end - 1, owner.shard, owner.epoch))
+    }
+
+    /// The slots of a shard.
+    pub fn slots_of(&self, shard: ShardId) -> SlotSet {
+        SlotSet::of_ranges(self.ranges().filter(|(_, owner, _)| *owner == shard).map(|(range, ..)| range))
+    }
+
+    /// The claim of a shard, even if it has left.
+    pub fn claim(&self, shard: ShardId) -> Option<&Claim> {
+        self.claims.binary_search_by_key(&shard, |(id, _)| *id).ok().map(|at| &self.claims[at].1)
+    }
+
+    /// Whether a shard is known, and has not left.
+    pub fn contains(&self, shard: ShardId) -> bool {
+        self.claim(shard).is_some_and(|claim| !claim.has_left)
+    }
+
+    /// The shards that have not left, by id.
+    pub fn shards(&self) -> impl Iterator<Item = (ShardId, &Claim)> {
+        self.claims.iter().filter(|(_, claim)| !claim.has_left).map(|(id, claim)| (*id, claim))
+    }
+
+    /// Whether no further shard may join.
+    pub(super) fn is_full(&self) -> bool {
+        self.shards().count() >= SHARDS_MAX || self.claims.len() >= usize::from(SLOTS)
+    }
+
+    /// Where clients reach the owner of a slot: its leader, or another node if that has no address.
+    pub fn address(&self, slot: u16, uses_tls: bool) -> Option<&str> {
+        let nodes = self.claim(self.owner(slot))?.nodes.iter().filter(|node| !node.has_failed);
+        nodes.map(|node| node.address(uses_tls)).find(|address| !address.is_empty())
+    }
+
+    pub(super) fn set_claim(&mut self, shard: ShardId, claim: Claim) {
+        match self.claims.binary_search_by_key(&shard, |(id, _)| *id) {
+            Ok(at) => self.claims[at].1 = claim,
+            Err(at) => self.claims.insert(at, (shard, claim)),
+        }
+    }
+
+    /// Gives slots to a shard, each with its next epoch.
+    pub(super) fn assign(&mut self, slots: &SlotSet, shard: ShardId) {
+        let bounds = slots.ranges().flat_map(|range| [*range.start(), range.end() + 1]);
+        self.change_owners(bounds, |slot, old| match slots.contains(slot) {
+            true => Owner { epoch: old.epoch.saturating_add(1), shard },
+            false => old,
+        });
+    }
+
+    /// Takes over everything that is newer in another directory.
+    pub fn merge(&mut self, other: &Directory) {
+        self.change_owners(other.ranges.iter().map(|(first, _)| *first), |slot, old| old.max(other.at(slot)));
+        for (shard, claim) in &other.claims {
+            if self.claim(*shard).is_none_or(|known| known < claim) {
+                self.set_claim(*shard, claim.clone());
+            }
+        }
+    }
+
+    /// Replaces the owners. The result of `change` may only differ from that of the slot before at `bounds`,
+    /// or where the old owner does.
+    fn change_owners(&mut self, bounds: impl Iterator<Item = u16>, change: impl Fn(u16, Owner) -> Owner) {
+        let firsts = self.ranges.iter().map(|(first, _)| *first).chain(bounds);
+        let firsts = firsts.filter(|slot| *slot < SLOTS);
+        let mut ranges: Vec<(u16, Owner)> = firsts.map(|slot| (slot, change(slot, self.at(slot)))).collect();
+        ranges.sort_unstable();
+        ranges.dedup_by_key(|(_, owner)| *owner);
+        self.ranges = ranges;
+    }
+}
+
+impl TryFrom<Unchecked> for Directory {
+    type Error = &'static str;
+
+    fn try_from(Unchecked { ranges, claims }: Unchecked) -> Result<Directory, &'static str> {
+        let is_valid = ranges.first().is_some_and(|(first, _)| *first == 0)
+            && ranges.last().is_some_and(|(first, _)| *first < SLOTS)
+            && ranges.is_sorted_by(|one, next| one.0 < next.0)
+            && claims.is_sorted_by(|one, next| one.0 < next.0)
+            && claims.iter().flat_map(|(_, claim)| &claim.nodes).all(ShardNode::is_valid);
+        if is_valid { Ok(Directory { ranges, claims }) } else { Err("invalid directory of shards") }
+    }
+}
+
+impl fmt::Display for ShardId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{:08x}", self.0)
+    }
+}
+
+impl FromStr for ShardId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<ShardId, &'static str> {
+        let is_valid = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let number = u32::from_str_radix(text, 16).ok().filter(|_| is_valid);
+        number.map(ShardId).ok_or("the id of a shard has eight hexadecimal digits")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_base::codec;
+    use quorate_base::prng::Prng;
+
+    use super::*;
+
+    #[test]
+    fn directories_merge_in_any_order() {
+        let mut prng = Prng::new(1);
+        let mut history = vec![Directory::of_first(ShardId(0))];
+        for counter in 0..60 {
+            let mut next = history[prng.place(history.len())].clone();
+            let shard = ShardId(u32::try_from(prng.below(4)).unwrap());
+            let [first, count] = [SLOTS, 9_000].map(|max| u16::try_from(prng.below(max.into())).unwrap());
+            next.assign(&SlotSet::of_ranges([first..=first + count]), shard);
+            next.set_claim(shard, Claim { counter, ..Claim::default() });
+            history.push(next);
+        }
+        let merge = |mut all: Directory, one: &Directory| {
+            all.merge(one);
+            all
+        };
+        let merged = history.iter().fold(history[0].clone(), merge);
+        assert_eq!(history.iter().rev().fold(history[30].clone(), merge), merged);
+        for slot in 0..SLOTS {
+            assert_eq!(Some(merged.at(slot)), history.iter().map(|one| one.at(slot)).max());
+        }
+        assert_eq!(codec::decode(&codec::encode(&merged)), Ok(merged));
+    }
+}

@@ -1,0 +1,26 @@
+//! The replicated state of a shard: a Raft group that owns some of the hash slots.
+//!
+//! A store has this state only if its cluster is one of several shards. `docs/internals/shards.md` describes
+//! how slots move, and why each has exactly one owner.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `slot_set` | a set of hash slots |
+//! | `directory` | the owner of each slot, and the nodes of each shard |
+//! | `state` | the [`Shard`], with its moves |
+//! | `administration` | what an operator can ask a shard to do |
+//! | `operations` | the log entries by which the leaders do that |
+//! | `copy` | the keys of the slots that move, in parts |
+
+mod administration;
+mod copy;
+mod directory;
+mod operations;
+mod slot_set;
+mod state;
+
+pub use copy::{Part, SlotCopy};
+pub use directory::{Claim, Directory, ShardId, ShardNode};
+pub use operations::{Operation, ShardError};
+pub use slot_set::SlotSet;
+pub use state::{Arrival, Cleanup, Departure, Move, SetId, Shard, SlotState};

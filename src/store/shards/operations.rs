@@ -1,0 +1,254 @@
+//! The log entries by which leaders move slots and exchange their directories.
+//!
+//! An operation can be outdated when it is executed, for example if a former leader has sent it. So each
+//! checks the state to which it applies.
+
+use std::ops::Bound;
+
+use quorate_base::codec;
+use quorate_base::limits::{SHARD_PROBLEM_BYTES_MAX, SLOT_KEYS_DELETED_PER_STEP, SLOT_KEYS_VISITED_PER_STEP};
+use quorate_base::lower_limits;
+use serde::{Deserialize, Serialize};
+
+use super::copy::Part;
+use super::directory::{Directory, ShardId, ShardNode};
+use super::slot_set::SlotSet;
+use super::state::{Arrival, Cleanup, Departure, Move, Shard};
+use crate::key::Key;
+use crate::keyspace::Keyspace;
+use crate::state_machine::Store;
+use crate::types::Database;
+use crate::value::Value;
+
+/// A change of the state of a shard. Its leader creates the first kinds, and other shards send the rest.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Operation {
+    /// Sets the nodes in the claim of this shard.
+    Claim(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<ShardNode>),
+    /// Sets [`Shard::problem`].
+    Report(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
+    /// Gives up the plan for this reason.
+    GiveUp(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
+    /// Begins the first move of the plan. Returns the number of the departure; nil if there is none to begin.
+    Depart,
+    /// Seals the slots of this departure.
+    Seal(u64),
+    /// Ends this departure. If its slots are sealed, that needs the verdict: the directory that the receiver
+    /// has returned for the last part or for [`Operation::Close`].
+    Conclude(u64, Option<Directory>),
+    /// Deletes the next keys of slots that belong to other shards.
+    Clean,
+    /// Takes over what is new in another directory. Returns the result.
+    Merge(Directory),
+    /// Begins an arrival from this shard, with the number and the slots of its departure, and its directory.
+    /// Returns nil if the sender must try again later.
+    Begin(ShardId, u64, SlotSet, Directory),
+    /// Stores keys of the arrival. The last part makes this shard their owner, and returns its directory.
+    Store(Part),
+    /// Ends the moves from this shard up to this number, for ever. Returns the directory.
+    Close(ShardId, u64),
+}
+
+/// Why a shard has not done something.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ShardError(pub String);
+
+impl ShardError {
+    pub(super) fn new(text: impl Into<String>) -> ShardError {
+        ShardError(text.into())
+    }
+
+    /// The cluster has no shards.
+    pub fn no_shard() -> ShardError {
+        ShardError::new("this cluster is not a shard")
+    }
+
+    pub(super) fn ended() -> ShardError {
+        ShardError::new("the move has ended")
+    }
+}
+
+impl Operation {
+    /// Whether another shard may send it.
+    pub fn is_for_other_shard(&self) -> bool {
+        matches!(
+            self,
+            Operation::Merge(_) | Operation::Begin(..) | Operation::Store(_) | Operation::Close(..)
+        )
+    }
+}
+
+impl Store {
+    /// Executes an operation, and returns its reply.
+    ///
+    /// # Errors
+    ///
+    /// If it is outdated or invalid.
+    pub fn execute_on_shard(&mut self, operation: Operation) -> Result<Value, ShardError> {
+        match operation {
+            Operation::Claim(nodes) if nodes.iter().all(ShardNode::is_valid) => {
+                self.change_shard(|shard| shard.change_claim(|claim| claim.nodes = nodes))?;
+            }
+            Operation::Claim(_) => return Err(ShardError::new("invalid address")),
+            Operation::Report(text) => self.change_shard(|shard| shard.problem = Shard::shorten(&text))?,
+            Operation::GiveUp(text) => {
+                self.change_shard(|shard| shard.failure = Shard::shorten(&text))?;
+                self.cancel_moves()?;
+            }
+            Operation::Depart => return self.depart(),
+            Operation::Seal(number) => self.seal(number)?,
+            Operation::Conclude(number, verdict) => {
+                verdict.iter().try_for_each(|directory| self.merge_directory(directory))?;
+                let has_ended =
+                    |it: &mut Departure| it.number == number && (verdict.is_some() || !it.is_sealed);
+                self.change_shard(|shard| shard.departure.take_if(has_ended))?;
+            }
+            Operation::Clean => self.clean()?,
+            Operation::Merge(directory) => {
+                self.merge_directory(&directory)?;
+                return self.encoded_directory();
+            }
+            Operation::Begin(from, number, slots, directory) => {
+                self.merge_directory(&directory)?;
+                return self.change_shard(|shard| shard.begin_arrival(from, number, slots))?;
+            }
+            Operation::Store(part) => {
+                self.store_part(&part)?;
+                if part.is_last {
+                    self.adopt()?;
+                    return self.encoded_directory();
+                }
+            }
+            Operation::Close(from, number) => {
+                self.change_shard(|shard| shard.close(from, number))?;
+                return self.encoded_directory();
+            }
+        }
+        Ok(Value::Okay)
+    }
+
+    fn encoded_directory(&self) -> Result<Value, ShardError> {
+        Ok(Value::Bytes(codec::encode(&self.shard().ok_or_else(ShardError::no_shard)?.directory).into()))
+    }
+
+    fn depart(&mut self) -> Result<Value, ShardError> {
+        let clock = self.clock();
+        self.change_shard(|shard| {
+            let Some(Move { to, slots }) = shard.plan.first().filter(|_| shard.departure.is_none()) else {
+                return Value::Nil;
+            };
+            // With the clock, the numbers continue to grow after the shard was restored from a backup.
+            let number = shard.last_departure.saturating_add(1).max(clock.0);
+            shard.departure = Some(Departure { number, to: *to, slots: slots.clone(), is_sealed: false });
+            shard.last_departure = number;
+            Value::Integer(number.cast_signed())
+        })
+    }
+
+    fn seal(&mut self, number: u64) -> Result<(), ShardError> {
+        self.change_shard(|shard| {
+            let departure = shard.departure.as_mut().filter(|departure| departure.number == number);
+            departure.map(|departure| departure.is_sealed = true).ok_or_else(ShardError::ended)
+        })??;
+        // The next owner does not know which clients have cached values.
+        self.outdate_all_keys();
+        Ok(())
+    }
+
+    /// Makes this shard the owner of the slots that have arrived.
+    fn adopt(&mut self) -> Result<(), ShardError> {
+        self.change_shard(|shard| {
+            let Some(Arrival { from, number, slots, .. }) = shard.arrival.take() else { return };
+            shard.directory.assign(&slots, shard.id);
+            shard.close(from, number);
+        })?;
+        // For WATCH: keys of these slots may have been created and deleted while another shard owned them.
+        self.databases_mut().change(Database::default(), Keyspace::mark_all_deleted);
+        Ok(())
+    }
+
+    /// Takes over what is new in another directory. It may show that sealed slots were adopted.
+    pub(super) fn merge_directory(&mut self, other: &Directory) -> Result<(), ShardError> {
+        let has_new_slots = self.change_shard(|shard| {
+            let (before, claim) = (shard.slots(), shard.directory.claim(shard.id).cloned());
+            shard.directory.merge(other);
+            // A shard that was restored from a backup must outdo its own later claims.
+            if let Some(claim) = claim.filter(|claim| Some(claim) != shard.directory.claim(shard.id)) {
+                shard.change_claim(|merged| merged.nodes = claim.nodes);
+            }
+            let after = shard.slots();
+            shard.end_impossible_moves(&before, &after);
+            after != before
+        })?;
+        if has_new_slots {
+            self.outdate_all_keys();
+        }
+        Ok(())
+    }
+
+    fn clean(&mut self) -> Result<(), ShardError> {
+        let shard = self.shard().ok_or_else(ShardError::no_shard)?;
+        let Some(Cleanup { slots, next }) = &shard.cleanup else { return Ok(()) };
+        let space = self.databases().get(Database::default());
+        let mut keys =
+            space.walk(next.as_ref().map_or(Bound::Unbounded, Bound::Included)).map(|(key, _)| key);
+        let visited = keys.by_ref().take(lower_limits::for_work(SLOT_KEYS_VISITED_PER_STEP).max(1));
+        let foreign = visited.filter(|key| slots.contains_key(key.as_bytes()));
+        let foreign: Vec<Key> = foreign.take(SLOT_KEYS_DELETED_PER_STEP).map(|key| key.to_key()).collect();
+        let cleanup = keys.next().map(|next| Cleanup { slots: slots.clone(), next: Some(next.to_key()) });
+        drop(keys);
+        let delete = |space: &mut Keyspace| foreign.iter().for_each(|key| drop(space.take(key)));
+        self.databases_mut().change(Database::default(), delete);
+        self.change_shard(|shard| shard.cleanup = cleanup)
+    }
+}
+
+impl Shard {
+    /// A text as [`Shard::problem`] and [`Shard::failure`] store it: short, and on one line.
+    pub fn shorten(text: &str) -> Box<str> {
+        let printable = text.chars().map(|character| if character.is_control() { ' ' } else { character });
+        printable.take(SHARD_PROBLEM_BYTES_MAX / 4).collect()
+    }
+
+    fn begin_arrival(&mut self, from: ShardId, number: u64, slots: SlotSet) -> Result<Value, ShardError> {
+        if self.has_left() || self.is_closed(from, number) {
+            return Err(ShardError::ended());
+        }
+        self.close(from, number.saturating_sub(1));
+        // This shard may not know yet that it has lost these slots, or may still have their old keys.
+        let is_ready = self.arrival.is_none()
+            && slots.without(&self.directory.slots_of(from)).is_empty()
+            && self.cleanup.as_ref().is_none_or(|cleanup| !cleanup.slots.overlaps(&slots));
+        if !is_ready || from == self.id {
+            return Ok(Value::Nil);
+        }
+        let (pieces, pieces_hash) = (Vec::new(), 0);
+        self.arrival = Some(Arrival { from, number, slots, parts: 0, progress: 0, pieces, pieces_hash });
+        Ok(Value::Okay)
+    }
+
+    /// Called after a merge, with the slots that this shard has owned before and after it.
+    fn end_impossible_moves(&mut self, before: &SlotSet, after: &SlotSet) {
+        let lost = before.without(after);
+        if !lost.is_empty() {
+            self.abandon(&lost);
+            self.plan.iter_mut().for_each(|planned| planned.slots = planned.slots.without(&lost));
+            self.plan.retain(|planned| !planned.slots.is_empty());
+        }
+        // A directory in which the receiver has left has all its adoptions, and no further one can follow.
+        let directory = &self.directory;
+        self.departure.take_if(|it| it.slots.overlaps(&lost) || !directory.contains(it.to));
+        if let Some(gone) = self.plan.iter().find(|planned| !directory.contains(planned.to)) {
+            self.failure = format!("the shard {} was removed", gone.to).into();
+            self.plan.retain(|planned| directory.contains(planned.to));
+        }
+        if self.arrival.as_ref().is_some_and(|it| !it.slots.without(&directory.slots_of(it.from)).is_empty())
+        {
+            self.refuse_arrival();
+        }
+        // Only a shard that was restored from a backup learns from others that it owns a slot.
+        if let Some(cleanup) = self.cleanup.as_mut().filter(|cleanup| cleanup.slots.overlaps(after)) {
+            cleanup.slots = cleanup.slots.without(after);
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Writes and reads the parts in which keys move to another shard. They consist of blocks of a snapshot.
+
+use std::mem;
+
+use super::block::{Block, Content, DecodedReply, PartialCollection, Reader};
+use crate::bytes::Bytes;
+use crate::entry::EntryRef;
+use crate::key::{Key, KeyRef};
+use crate::object::{Builder, Object, ObjectRef};
+use crate::shards::Arrival;
+use crate::types::{ClusterTime, Database};
+
+/// Fills one part after the other.
+#[derive(Debug)]
+pub(crate) struct PartWriter {
+    /// A part is full when it has this size.
+    bytes_max: usize,
+    strings: Block,
+    collections: Block,
+    pub(crate) replies: Block,
+    /// The size of the deleted keys in this part.
+    deleted_bytes: usize,
+    /// A collection that continues in the next part, as it was when its first piece was written.
+    collection: Option<PartialCollection>,
+}
+
+/// The content of a part.
+pub(crate) enum Item {
+    Key(Key, Object, Option<ClusterTime>),
+    Reply(DecodedReply),
+}
+
+impl PartWriter {
+    pub(crate) fn new(bytes_max: usize) -> PartWriter {
+        PartWriter {
+            bytes_max,
+            strings: Block::of_strings(Database::default(), bytes_max),
+            collections: Block::of_collections(Database::default(), bytes_max),
+            replies: Block::of_replies(bytes_max),
+            deleted_bytes: 0,
+            collection: None,
+        }
+    }
+
+    /// Whether more can be added to this part.
+    pub(crate) fn has_room(&self) -> bool {
+        let bytes = self.strings.size() + self.collections.size() + self.replies.size() + self.deleted_bytes;
+        bytes < self.bytes_max && !self.has_collection()
+    }
+
+    /// Whether a collection continues in the next part.
+    pub(crate) fn has_collection(&self) -> bool {
+        self.collection.is_some()
+    }
+
+    pub(crate) fn add_key(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
+        if let ObjectRef::String(value) = entry.value() {
+            self.strings.add_string(key, value, entry);
+        } else {
+            self.collection = Some(PartialCollection::new(key.to_key(), entry.to_entry(key)));
+            self.continue_collection();
+        }
+    }
+
+    /// Adds the next piece of the collection, if there is one.
+    pub(crate) fn continue_collection(&mut self) {
+        if let Some(collection) = &mut self.collection {
+            self.collections.add_piece(collection);
+            self.collection.take_if(|collection| collection.is_complete());
+        }
+    }
+
+    /// A deleted key takes room in this part.
+    pub(crate) fn count_deleted(&mut self, key: &Key) {
+        self.deleted_bytes += key.memory();
+    }
+
+    /// Ends this part.
+    pub(crate) fn take_blocks(&mut self) -> Vec<Bytes> {
+        let next = PartWriter { collection: self.collection.take(), ..PartWriter::new(self.bytes_max) };
+        let PartWriter { strings, collections, replies, .. } = mem::replace(self, next);
+        [strings, collections, replies].into_iter().filter_map(Block::finish).map(Bytes::from).collect()
+    }
+}
+
+/// Passes the content of a part to `take`. The pieces of a collection that is not complete are added to those
+/// of the arrival, with their hash. `None` if the part is invalid, or `take` has returned that.
+pub(crate) fn read_part(
+    blocks: &[Bytes],
+    (pieces, hash): (&mut Vec<Bytes>, &mut u64),
+    mut take: impl FnMut(Item) -> Option<()>,
+) -> Option<()> {
+    for block in blocks {
+        match Content::of(block).ok()? {
+            Content::Strings(_, mut reader) => {
+                while !reader.is_empty() {
+                    let (key, entry) = reader.string().ok()?;
+                    let expires_at = entry.expires_at();
+                    take(Item::Key(key, entry.into_value(), expires_at))?;
+                }
+            }
+            Content::Collections(_, mut reader) => {
+                while !reader.is_empty() {
+                    let before = reader.rest();
+                    let piece = reader.piece().ok()?;
+                    if piece.has_more {
+                        let encoded = &before[..before.len() - reader.rest().len()];
+                        *hash = Arrival::hash_with(*hash, encoded);
+                        pieces.push(encoded.into());
+                        continue;
+                    }
+                    *hash = 0;
+                    let mut builder = Builder::new(piece.object_type);
+                    for earlier in mem::take(pieces) {
+                        let earlier = Reader::new(&earlier).piece().ok().filter(|it| it.key == piece.key)?;
+                        earlier.packed.iter().try_for_each(|packed| builder.add(packed))?;
+                    }
+                    piece.packed.iter().try_for_each(|packed| builder.add(packed))?;
+                    take(Item::Key(piece.key, builder.finish()?, piece.expires_at))?;
+                }
+            }
+            Content::Replies(mut reader) => {
+                while !reader.is_empty() {
+                    take(Item::Reply(reader.reply().ok()?))?;
+                }
+            }
+            _ => return None,
+        }
+    }
+    Some(())
+}

@@ -20,7 +20,8 @@
 //! | [`etcd`] | requests of the etcd API |
 //! | `connection`, `clients`, `pubsub` | commands about connections, and messages between them |
 //! | `settings`, `cluster_settings` | CONFIG GET and SET; CONFIG SET for the whole cluster |
-//! | `server`, `info`, `cluster`, `topology`, `sentinel`, `shards` | commands about the node and its cluster |
+//! | `server`, `info`, `cluster`, `sentinel` | commands about the node and its cluster |
+//! | `topology`, `shards` | the replies of Redis Cluster; commands that move slots |
 //! | `memory_limit`, `growth` | what happens when the memory is full; how much memory commands need |
 //! | `scripts` | the stored scripts and functions |
 //! | `table`, `acl`, `introspection`, `monitoring` | all rows, found by name; the commands that search them |

@@ -39,7 +39,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "shard.state" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(N) with N shards"
         "Returns the state of this shard in a binary form; nil without shards."
-        => Run::ReadStore(|store, _| Ok(store.shard().map_or(Value::Nil, |it| Value::bytes(&codec::encode(&**it)))));
+        => Run::ReadStore(state);
     "_shard" 2 [WRITE INTERNAL VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(N)"
         "Executes a step of a move, or merges what other shards know."
@@ -70,6 +70,11 @@ impl From<ShardError> for CommandError {
 
 fn to_shard(word: &[u8]) -> Result<ShardId, CommandError> {
     String::from_utf8_lossy(word).parse().map_err(CommandError::new)
+}
+
+/// `SHARD.STATE`
+fn state(store: &Store, _: &Arguments<'_>) -> Outcome {
+    Ok(store.shard().map_or(Value::Nil, |shard| Value::Bytes(codec::encode(&**shard).into())))
 }
 
 /// `SHARD.ENABLE shard set`

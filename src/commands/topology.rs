@@ -8,8 +8,8 @@
 //! Some client libraries, such as old versions of StackExchange.Redis, take every server for a Redis Cluster
 //! that answers CLUSTER NODES, and then reject commands with keys of several hash slots. Before that, they
 //! send `CONFIG GET databases` and INFO to find out what kind of server this is. Libraries in cluster mode
-//! know that already. So without shards, CLUSTER NODES fails on a connection that has sent both, as it does in
-//! Redis without cluster mode.
+//! know that already. So without shards, CLUSTER NODES fails on a connection that has sent both, as it does
+//! in Redis without cluster mode.
 //!
 //! A node does not know at which address clients reach another node that only listens on a Unix socket, or
 //! that has not been connected since this node was started. Such a replica appears only in CLUSTER NODES and
@@ -233,7 +233,7 @@ pub(super) fn replicas(call: &mut Call<'_, '_>) {
     match shards.iter().find(|shard| shard.nodes.iter().any(is_named)) {
         None => call.reply.error_of(&[b"ERR Unknown node ", name]),
         Some(shard) if !is_named(&shard.nodes[0]) => {
-            call.reply.error("ERR The specified node is not a master")
+            call.reply.error("ERR The specified node is not a master");
         }
         Some(shard) => {
             call.reply.array(shard.nodes.len() - 1);

@@ -11,7 +11,7 @@ use crate::invocation::Invocation;
 use crate::memory_limit::OUT_OF_MEMORY;
 use crate::spec::{Command, Flags};
 
-/// Checks the cluster version, the permissions of the user, the hash slots, and the memory limit, in this order.
+/// Checks the cluster version, the permissions, the hash slots, and the memory limit, in this order.
 pub(crate) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), CommandError> {
     // The leader has checked the version of the commands that the log entry itself contains. They must not
     // fail here, because nodes of earlier releases execute them.

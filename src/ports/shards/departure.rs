@@ -117,7 +117,7 @@ impl Departures {
                 (self.step, self.paused_until) = (Step::Departed(departure.number), Some(now + PAUSE));
             }
             (Step::Copying(copying), Some(Value::Okay), _) => {
-                copying.in_flight = copying.in_flight.saturating_sub(1)
+                copying.in_flight = copying.in_flight.saturating_sub(1);
             }
             (step, reply, _) => {
                 if let (Step::Copying(copying), Some(Value::Error(error))) = (&step, reply)

@@ -55,7 +55,7 @@ impl Leader {
             match purpose {
                 Purpose::Announcement => self.announcements.handle(from, reply, shard),
                 Purpose::Move(_) | Purpose::Verdict(_) => {
-                    self.departures.handle(now.monotonic, purpose, reply, shard)
+                    self.departures.handle(now.monotonic, purpose, reply, shard);
                 }
                 Purpose::None => {}
             }

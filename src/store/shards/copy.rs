@@ -8,8 +8,8 @@
 //!
 //! # Known limitations
 //!
-//! * A collection that has changed is sent again as a whole. If a large one changes all the time, the requests
-//!   for all slots of the move wait while the last round sends it.
+//! * A collection that has changed is sent again as a whole. If a large one changes all the time, the
+//!   requests for all slots of the move wait while the last round sends it.
 
 use std::collections::BTreeSet;
 use std::mem;

@@ -14,7 +14,7 @@ use super::copy::Part;
 use super::directory::{Directory, ShardId, ShardNode};
 use super::slot_set::SlotSet;
 use super::state::{Arrival, Cleanup, Departure, Move, Shard};
-use crate::key::Key;
+use crate::key::{Key, KeyRef};
 use crate::keyspace::Keyspace;
 use crate::state_machine::Store;
 use crate::types::Database;
@@ -194,7 +194,7 @@ impl Store {
             space.walk(next.as_ref().map_or(Bound::Unbounded, Bound::Included)).map(|(key, _)| key);
         let visited = keys.by_ref().take(lower_limits::for_work(SLOT_KEYS_VISITED_PER_STEP).max(1));
         let foreign = visited.filter(|key| slots.contains_key(key.as_bytes()));
-        let foreign: Vec<Key> = foreign.take(SLOT_KEYS_DELETED_PER_STEP).map(|key| key.to_key()).collect();
+        let foreign: Vec<Key> = foreign.take(SLOT_KEYS_DELETED_PER_STEP).map(KeyRef::to_key).collect();
         let cleanup = keys.next().map(|next| Cleanup { slots: slots.clone(), next: Some(next.to_key()) });
         drop(keys);
         let delete = |space: &mut Keyspace| foreign.iter().for_each(|key| drop(space.take(key)));

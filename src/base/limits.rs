@@ -355,12 +355,16 @@ pub const IO_THREADS_MAX: usize = 16;
 /// output in the other direction, in bytes.
 pub const IO_WINDOW_BYTES_MIN: usize = 8 << 10;
 
-/// The same, while the connections of the I/O thread have not used up [`IO_SHARED_BYTES`].
+/// The same, while the connections of the I/O thread use little of [`IO_SHARED_BYTES`].
 pub const IO_WINDOW_BYTES_MAX: usize = READ_BYTES_PER_TURN;
 
 /// By how many bytes all connections of an I/O thread together can exceed [`IO_WINDOW_BYTES_MIN`], in each
 /// direction.
-pub const IO_SHARED_BYTES: usize = 2 << 20;
+pub const IO_SHARED_BYTES: usize = 16 << 20;
+
+/// A connection gets at most this part of what is left of [`IO_SHARED_BYTES`]. So a hundred connections of a
+/// thread that do not read still leave a window of 60 KiB for each of the others.
+pub const IO_SHARE_DIVISOR: usize = IO_SHARED_BYTES / IO_WINDOW_BYTES_MAX;
 
 /// Maximum size of unsent messages to another node, in bytes. Further ones are dropped. The entries that a
 /// leader sends never reach this limit, because of [`FOLLOWER_INFLIGHT_BYTES_MAX`].

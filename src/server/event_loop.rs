@@ -186,6 +186,7 @@ impl EventLoop {
             }
             self.accept(now);
             self.take_reports(now);
+            self.take_departures()?;
             self.continue_handshakes(now);
             self.turn(now)?;
             if self.node.take_shutdown_request() {

@@ -33,7 +33,7 @@ use super::host::Host;
 use super::host_names::{
     HostNames, {self},
 };
-use super::io_threads::IoThreads;
+use super::io_threads::{IoThreads, default_threads};
 use super::job_threads::JobThreads;
 use super::listeners::{Listeners, clients_max};
 use super::log_handle::LogHandle;
@@ -110,7 +110,7 @@ const REQUEST_TIMEOUT_MAX: Span = Span::milliseconds(8_000);
 ///
 /// An error of the event loop, of a disk, or of a thread that cannot be started.
 pub fn run(setup: Setup) -> io::Result<()> {
-    run_in(Host::Process, setup, 0)
+    run_in(Host::Process, setup, default_threads())
 }
 
 /// Runs a node on this thread until it has shut down or halted.

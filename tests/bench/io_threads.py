@@ -21,7 +21,7 @@ from .systems.quorate import Quorate
 from .systems.system import Route, System
 from .variants import Variant
 
-# Numbers of I/O threads, and the cores for which they are suitable.
+# The default numbers of I/O threads, and the cores for which they are the default.
 CORES = {0: 2, 2: 4, 4: 8, 6: 16}
 ROUTES = (Route.TCP, Route.TLS)
 # Each measurement opens new connections. With fewer requests, it would measure TLS handshakes.
@@ -71,7 +71,7 @@ def row(results: Results, load: Load, threads: int, route: Route) -> List[str]:
 
 
 def report(results: Results) -> Table:
-    table = Table("I/O threads (suitable for)", "per second", "node's thread: CPU s/million",
+    table = Table("I/O threads (default for)", "per second", "node's thread: CPU s/million",
                   "ratio", "all threads", "ratio", "calculated limit per second")
     for load in LOADS:
         for route in ROUTES:

@@ -92,6 +92,20 @@ fn a_blocked_client_that_has_disconnected_gets_no_element() {
 }
 
 #[test]
+fn a_disconnect_counts_before_a_later_push_through_another_thread() {
+    let nodes = nodes("io-departure", 1).started();
+    let mut producer = nodes.client(1);
+    for round in 0..40 {
+        let mut blocked = nodes.client(1);
+        blocked.send(&command(&["BLPOP", "list", "0"])).expect("the node reads");
+        wait_until("it is blocked", || nodes.info(1, "blocked_clients") == "1");
+        drop(blocked);
+        producer.run(&["RPUSH", "list", "element"]);
+        assert_eq!(producer.run(&["LPOP", "list"]), Reply::bulk("element"), "round {round}");
+    }
+}
+
+#[test]
 fn the_last_replies_arrive_after_quit_and_during_a_shutdown() {
     let (mut nodes, value) = (nodes("io-last", 1).started(), "x".repeat(255_000));
     let mut clients = [(); 2].map(|()| client_with_unread_rest(&nodes, &value));

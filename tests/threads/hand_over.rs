@@ -15,7 +15,8 @@ use super::weak_channel::parts::Waker;
 
 const IO_WINDOW_BYTES_MIN: usize = 2;
 const IO_WINDOW_BYTES_MAX: usize = 3;
-const IO_SHARED_BYTES: usize = 1;
+const IO_SHARED_BYTES: usize = 2;
+const IO_SHARE_DIVISOR: usize = 2;
 
 /// What the two clients send. The first needs more than one window.
 const REQUESTS: [&[u8]; 2] = [b"abcde", b"xyz"];
@@ -86,7 +87,8 @@ impl Side {
         }
         let unused = self.flows.each_ref().map(|flow| flow.unused().len());
         assert!(unused.iter().all(|bytes| *bytes <= IO_WINDOW_BYTES_MAX), "{unused:?}");
-        assert!(unused.iter().sum::<usize>() <= 2 * IO_WINDOW_BYTES_MIN + IO_SHARED_BYTES, "{unused:?}");
+        // If one connection has a byte of the shared room, too little is left for the other one.
+        assert!(unused.iter().sum::<usize>() <= 2 * IO_WINDOW_BYTES_MIN + 1, "{unused:?}");
     }
 }
 

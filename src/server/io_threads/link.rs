@@ -2,8 +2,9 @@
 //!
 //! The node thread and an I/O thread each have one end of a link. For each connection, an end may only send
 //! a *window* of bytes that the other end has not confirmed as used. So a link behaves like the buffers of a
-//! socket: a side that does not read stops the other side. Every connection has a
-//! small window, and they share some more room for large requests and replies.
+//! socket: a side that does not read stops the other side. Every connection has a small window, and they
+//! share more room for large requests and replies. Each gets only a part of the room that is left, so that
+//! connections that do not read cannot keep all of it.
 //!
 //! This file has no I/O. `tests/threads` runs it with all possible interleavings of the two threads, and with
 //! small windows.
@@ -12,7 +13,7 @@ use std::mem;
 
 use quorate_node::ConnectionId;
 
-use super::{IO_SHARED_BYTES, IO_WINDOW_BYTES_MAX, IO_WINDOW_BYTES_MIN};
+use super::{IO_SHARE_DIVISOR, IO_SHARED_BYTES, IO_WINDOW_BYTES_MAX, IO_WINDOW_BYTES_MIN};
 
 /// Used bytes are confirmed when there are this many, so that most requests and replies need no confirmation.
 /// It is less than any window, so an end that waits for room gets a confirmation.
@@ -87,8 +88,9 @@ impl<Control> Link<Control> {
     /// How many bytes of a connection can be sent now. If this is 0, [`Message::Used`] follows when the other
     /// end has used the earlier bytes.
     pub(super) fn room(&self, flow: &Flow) -> usize {
-        let window = IO_WINDOW_BYTES_MIN + flow.shared_bytes() + (IO_SHARED_BYTES - self.shared_bytes);
-        window.min(IO_WINDOW_BYTES_MAX) - flow.in_flight
+        let left_by_others = IO_SHARED_BYTES - self.shared_bytes + flow.shared_bytes();
+        let window = IO_WINDOW_BYTES_MIN + left_by_others / IO_SHARE_DIVISOR;
+        window.min(IO_WINDOW_BYTES_MAX).saturating_sub(flow.in_flight)
     }
 
     /// Adds as many of these bytes to the batch as there is room for, and returns their number.

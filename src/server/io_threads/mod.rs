@@ -7,24 +7,24 @@
 //!
 //! Like the operating system, a worker sends the rest of the output after the node has closed a connection.
 //!
-//! # Known limitations
-//!
-//! * Events on connections of different threads can reach the node in another order than they have happened,
-//!   as if the clients were connected to different nodes.
-//! * About eight connections of a thread that do not read keep all of its shared room. Large replies and
-//!   messages for its other connections are then several times slower.
+//! Events on connections of different threads can reach the node in another order than they have happened, as
+//! if the clients were connected to different nodes. [`departures`] restores the order where it matters.
 
+mod departures;
 mod link;
 mod worker;
 
 use std::collections::BTreeSet;
-use std::{io, mem};
+use std::{io, mem, thread};
 
+use departures::Departures;
 pub(super) use link::Batch;
 use link::{Flow, Link, Message};
 use mio::{Poll, Waker};
 use quorate_base::id_map::IdMap;
-use quorate_base::limits::{IO_SHARED_BYTES, IO_WINDOW_BYTES_MAX, IO_WINDOW_BYTES_MIN, MAILBOX_BATCHES_MAX};
+use quorate_base::limits::{
+    IO_SHARE_DIVISOR, IO_SHARED_BYTES, IO_WINDOW_BYTES_MAX, IO_WINDOW_BYTES_MIN, MAILBOX_BATCHES_MAX,
+};
 use quorate_base::time::{Instant, Now, Span};
 use quorate_net::Stream;
 use quorate_node::{ConnectionId, Node, Received};
@@ -36,11 +36,25 @@ use super::event_loop::{EventLoop, RETRY};
 use super::host::Host;
 use super::report::Report;
 
+/// With more I/O threads than this, the node thread is the limit even with TLS.
+const DEFAULT_THREADS_MAX: usize = 6;
+
 /// How long a client has to read the rest of its output after the node has closed its connection.
 const LINGER_TIMEOUT: Span = Span::milliseconds(30_000);
 
 /// How long a node that ends waits for I/O threads that only have to close their sockets.
 const END_TIMEOUT: Span = Span::milliseconds(1_000);
+
+/// The default number of I/O threads for the cores that this process may use.
+pub(super) fn default_threads() -> usize {
+    threads_for(thread::available_parallelism().map_or(1, usize::from))
+}
+
+/// The other half of the cores is for the node, the log, snapshots, and the network stack. A single I/O thread
+/// would be almost as busy as the node thread without it.
+fn threads_for(cores: usize) -> usize {
+    if cores < 4 { 0 } else { (cores / 2).min(DEFAULT_THREADS_MAX) }
+}
 
 /// The node thread's access to the I/O threads. They end when this is dropped.
 pub(super) struct IoThreads {
@@ -53,6 +67,8 @@ pub(super) struct IoThreads {
     open_count: usize,
     /// How many file descriptors there are for clients.
     sockets_max: usize,
+    /// `None` without threads.
+    departures: Option<Departures>,
 }
 
 struct IoThread {
@@ -91,6 +107,7 @@ impl IoThreads {
             lingering: BTreeSet::new(),
             open_count: 0,
             sockets_max,
+            departures: (count > 0).then(Departures::new).transpose()?,
         };
         for _ in 0..count {
             let poll = Poll::new()?;
@@ -102,12 +119,16 @@ impl IoThreads {
         Ok(all)
     }
 
-    /// Passes a connection to the thread with the fewest. Returns it if there are no threads.
+    /// Passes a connection to the thread with the fewest. Returns it if there are no threads, or if the system
+    /// cannot watch another socket.
     pub(super) fn add(&mut self, id: ConnectionId, stream: Stream) -> Option<Stream> {
         let threads = self.threads.iter_mut().enumerate();
         let Some((number, thread)) = threads.min_by_key(|(_, thread)| thread.connections) else {
             return Some(stream);
         };
+        if self.departures.as_ref().is_none_or(|departures| departures.watch(id, &stream).is_err()) {
+            return Some(stream);
+        }
         let (flow, host) = (Flow::default(), stream.remote_machine());
         let proxy =
             Proxy { thread: number, flow, is_full: false, has_ended: false, closed_until: None, host };
@@ -235,6 +256,14 @@ impl EventLoop {
         batch.into_iter().for_each(|(id, message)| self.take_io_message(now, id, message));
     }
 
+    /// Tells the node which clients have disconnected before the requests were sent that it has just received.
+    /// That matters for blocked clients, and after a pause of the process.
+    pub(super) fn take_departures(&mut self) -> io::Result<()> {
+        let is_needed = !self.node.group.blocked.requests.is_empty() || self.node.is_resuming();
+        let Some(departures) = self.io.departures.as_mut().filter(|_| is_needed) else { return Ok(()) };
+        departures.take(self.io.proxies.len(), |id| self.node.closed(id))
+    }
+
     fn take_io_message(&mut self, now: Now, id: ConnectionId, message: Message<Change>) {
         let Some((proxy, link)) = self.io.open(id) else {
             if let Message::Control(Change::Closed(_)) = message {
@@ -286,5 +315,25 @@ impl EventLoop {
                 Ok(_) => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_number_of_threads_follows_the_cores() {
+        assert_eq!([1, 2, 3, 4, 8, 16, 128].map(threads_for), [0, 0, 0, 2, 4, 6, 6]);
+    }
+
+    #[test]
+    fn connections_that_do_not_read_leave_room_for_others_and_stay_within_the_limit() {
+        let (mut link, bytes) = (Link::<Order>::default(), vec![0; IO_WINDOW_BYTES_MAX]);
+        let mut fill = || link.send(ConnectionId(0), &mut Flow::default(), &bytes);
+        let windows: Vec<usize> = (0..1_000).map(|_| fill()).collect();
+        assert_eq!(windows[0], IO_WINDOW_BYTES_MAX);
+        assert!(windows[100] >= 60 << 10, "{}", windows[100]);
+        assert!(windows.iter().sum::<usize>() <= IO_SHARED_BYTES + 1_000 * IO_WINDOW_BYTES_MIN);
     }
 }

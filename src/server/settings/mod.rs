@@ -232,7 +232,7 @@ static SETTINGS: &[Setting] = &[
     Setting {
         name: "io-threads",
         value: Value::Number(Unit::One, 0..=IO_THREADS_MAX as u64, |settings| &mut settings.io_threads),
-        default: DefaultValue::Text("0"),
+        default: DefaultValue::Derived("half of the cores, at most 6; 0 with fewer than 4", "4"),
         help: "threads that read, write and encrypt for clients",
     },
     Setting {
@@ -374,6 +374,9 @@ impl Settings {
         }
         if !given.has("peers") {
             self.peers = vec![(NodeId(self.id), self.peer[0].clone())];
+        }
+        if !given.has("io-threads") {
+            self.io_threads = crate::io_threads::default_threads();
         }
         if !given.has("heartbeat") {
             self.heartbeat = Span::milliseconds(self.election_timeout.0 / 10_000);

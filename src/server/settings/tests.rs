@@ -78,7 +78,7 @@ fn only_the_data_directory_is_required() {
         maxmemory_policy: EvictionPolicy::NoEviction,
         subscriber_bytes_max: 8 << 20,
         clients_max: 10_000,
-        io_threads: 0,
+        io_threads: crate::io_threads::default_threads(),
         placement: Placement::Split,
         leases: false,
         tls_cert: PathBuf::new(),

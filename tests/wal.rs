@@ -600,6 +600,27 @@ fn a_node_with_a_prepared_segment_starts_on_a_full_disk() {
 }
 
 #[test]
+fn a_log_that_has_filled_the_disk_opens_again_and_again() {
+    let (disk, _, model) = three_segments();
+    disk.set_capacity(Some(6 * TINY.segment_bytes));
+    let mut progress = Progress::at(model);
+    for _ in 0..3 {
+        let (found, mut writer) = reopen(&disk, TINY).unwrap();
+        assert_eq!(found, progress.model());
+        assert!(writer.hold_space_for_recovery().unwrap());
+        let mut model = found;
+        while progress.step(&mut writer, &Step::Batch(vec![next_entry(&model)])) {
+            model = progress.model();
+        }
+        progress.confirm(model);
+        disk.restart();
+    }
+    let (_, mut writer) = reopen(&disk, TINY).unwrap();
+    disk.set_capacity(Some(0));
+    assert!(!writer.hold_space_for_recovery().unwrap(), "too little space is no error");
+}
+
+#[test]
 fn old_segments_are_recycled() {
     let disk = SimDisk::new();
     let mut progress = Progress::new();

@@ -70,7 +70,7 @@ impl Capacity {
 }
 
 impl Group {
-    /// Measures the memory of this process if that is due, and updates the limit for the data.
+    /// Measures the memory of this process and its disk if that is due, and updates the limit for the data.
     pub fn check_capacity(&mut self, now: Instant, read: fn() -> ProcessInfo, notices: &mut Vec<Notice>) {
         let (data, id) = (self.replica.store().databases().memory() as u64, self.id());
         let capacity = &mut self.capacity;
@@ -80,7 +80,9 @@ impl Group {
         }
         capacity.measured_at = Some(now);
         let before = capacity.own();
-        capacity.measure(&read(), data);
+        let process = read();
+        capacity.measure(&process, data);
+        self.snapshots.free_bytes = process.disk.1;
         self.integrity.must_report |= capacity.own() != before;
         let membership = self.replica.membership();
         capacity.others.retain(|node, _| membership.get(*node).is_some());

@@ -7,6 +7,7 @@
 //!
 //! While data is loaded, most of the log is data that a snapshot would only write again. So a snapshot also
 //! waits until the log has grown by twice as much as the store, unless the store has grown only a little.
+//! But only snapshots let the log shrink, and they need space. So they wait only while the disk has plenty.
 //!
 //! A short entry can contain a long script, which a restart executes again. So the steps of scripts count in
 //! the same way as bytes, with a minimum of their own.
@@ -26,6 +27,10 @@ const GROWTH_FACTOR: u64 = 2;
 /// Less growth of the store than this, in bytes, does not postpone a snapshot.
 const LOADED_BYTES_MIN: u64 = 32 << 20;
 
+/// A snapshot is only postponed while the free space is this multiple of the store and of the least growth of
+/// the log. That is enough for three snapshots and the log between them, as if the disk were empty.
+const FREE_SPACE_FACTOR: u64 = 7;
+
 /// Steps of scripts in the log that trigger a snapshot of a small store. They take one or two seconds.
 const STEPS_MIN: u64 = 50_000_000;
 
@@ -42,6 +47,9 @@ pub struct SnapshotSchedule {
     /// The memory of the store when the last snapshot was begun or received, in bytes. `None` until the first
     /// call of `next` after a start with a snapshot, and after a received one.
     memory_at_start: Option<u64>,
+    /// The free space on the disk when it was last measured, minus what was written since, in bytes. 0 if it
+    /// is unknown.
+    pub(crate) free_bytes: u64,
     /// The least number of steps of scripts between two snapshots. Only the simulator changes it.
     pub steps_min: u64,
     /// The value of `Replica::entry_steps` when the last snapshot was begun or received.
@@ -83,6 +91,7 @@ impl SnapshotSchedule {
             log_bytes_at_start,
             log_bytes: log_bytes_at_start,
             memory_at_start: (last_bytes == 0).then_some(0),
+            free_bytes: 0,
             steps_min: STEPS_MIN,
             steps_at_start: 0,
             begun_for_scripts: 0,
@@ -138,6 +147,7 @@ impl SnapshotSchedule {
 
     /// The log worker has written to the log. `bytes` is the new value of `log_bytes`.
     pub(super) fn log_written(&mut self, bytes: u64) {
+        self.free_bytes = self.free_bytes.saturating_sub(bytes.saturating_sub(self.log_bytes));
         self.log_bytes = bytes;
     }
 
@@ -151,10 +161,10 @@ impl SnapshotSchedule {
         let steps = replica.entry_steps - self.steps_at_start;
         let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
         let memory = replica.store().databases().memory() as u64;
-        let loaded = memory.saturating_sub(*self.memory_at_start.get_or_insert(memory));
+        self.memory_at_start.get_or_insert(memory);
         match self.state {
             SnapshotState::Writing => None,
-            SnapshotState::Idle if !has_long_scripts && !self.is_due(applied, loaded) => None,
+            SnapshotState::Idle if !has_long_scripts && !self.is_due(applied, memory) => None,
             // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
             // this is so until the replica knows which entries are committed. But if the last snapshot is
             // damaged, another one is `requested`.
@@ -174,10 +184,12 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Whether the log has grown enough for the next snapshot, or one was requested. `loaded`: by how many
-    /// bytes the store has grown since the last one.
-    fn is_due(&self, applied: Index, loaded: u64) -> bool {
-        let bytes = self.last_bytes.max(if loaded < LOADED_BYTES_MIN { 0 } else { loaded });
+    /// Whether the log has grown enough for the next snapshot, or one was requested. `memory`: the size of the
+    /// store, in bytes.
+    fn is_due(&self, applied: Index, memory: u64) -> bool {
+        let loaded = memory.saturating_sub(self.memory_at_start.unwrap_or(memory));
+        let has_space = self.free_bytes / FREE_SPACE_FACTOR >= memory.saturating_add(self.growth_min);
+        let bytes = self.last_bytes.max(if loaded >= LOADED_BYTES_MIN && has_space { loaded } else { 0 });
         self.log_bytes - self.log_bytes_at_start >= self.growth_min.max(GROWTH_FACTOR * bytes)
             || self.requested.is_some_and(|index| index <= applied)
     }
@@ -236,7 +248,7 @@ impl SnapshotSchedule {
     /// Called when the snapshot that ends at `position` is durable. If this node has cancelled it too late,
     /// the next snapshot may be in progress already, and continues.
     fn complete(&mut self, position: Position, bytes: u64) {
-        self.last_bytes = bytes;
+        (self.last_bytes, self.free_bytes) = (bytes, self.free_bytes.saturating_sub(bytes));
         if position == self.position {
             self.state = SnapshotState::Idle;
         }
@@ -275,15 +287,25 @@ mod tests {
 
     use super::*;
 
+    /// Whether the first snapshot is due. All sizes are in MiB; `free` was measured before the log was written.
+    fn is_due(log: u64, loaded: u64, free: u64) -> bool {
+        let mut schedule = SnapshotSchedule::new(16 << 20, 0, 0);
+        schedule.free_bytes = free << 20;
+        schedule.log_written(log << 20);
+        schedule.is_due(Index(1), loaded << 20)
+    }
+
     #[test]
     fn a_snapshot_waits_while_most_of_the_log_is_new_data() {
-        let is_due = |log_mib: u64, loaded_mib: u64| {
-            let mut schedule = SnapshotSchedule::new(16 << 20, 1 << 20, 0);
-            schedule.log_written(log_mib << 20);
-            schedule.is_due(Index(1), loaded_mib << 20)
-        };
-        assert!(!is_due(15, 0) && is_due(16, 0) && is_due(16, 16));
-        assert!(!is_due(199, 100) && is_due(200, 100));
+        assert!(!is_due(15, 0, 9_000) && is_due(16, 0, 9_000) && is_due(16, 16, 9_000));
+        assert!(!is_due(199, 100, 9_000) && is_due(200, 100, 9_000));
+    }
+
+    #[test]
+    fn a_snapshot_does_not_wait_if_the_free_space_is_small_or_unknown() {
+        let needed = 7 * (100 + 16);
+        assert!(!is_due(110, 100, needed + 110) && is_due(111, 100, needed + 110));
+        assert!(is_due(110, 100, 0) && !is_due(15, 100, 0));
     }
 
     #[test]

@@ -89,6 +89,30 @@ fn a_single_node_rejects_writes_until_there_is_space() {
 }
 
 #[test]
+fn a_load_takes_snapshots_on_a_small_disk_and_the_node_starts_again_when_it_is_full() {
+    if !is_root("a file system of one's own") {
+        return;
+    }
+    let mut nodes = Nodes::new("full-of-log", 1).with_long_timeouts();
+    let Some(_mount) = Mount::new(&nodes.data(1)) else { return };
+    nodes.start_all();
+    let (mut client, value) = (nodes.client(1), "v".repeat(512 << 10));
+    let mut replies = (0..1_000).map(|key| client.run(&["SET", &key.to_string(), &value]));
+    let stored = replies.position(|reply| reply != Reply::ok()).expect("the disk is smaller than the data");
+    assert_eq!(nodes.info(1, "log_is_full"), "1");
+    let has_snapshot = |file: fs::DirEntry| file.path().extension().is_some_and(|end| end == "snapshot");
+    let files = fs::read_dir(nodes.data(1).join("snapshots")).expect("the node has created it");
+    assert!(files.flatten().any(has_snapshot), "a snapshot was postponed until there was no space for it");
+    for _ in 0..2 {
+        nodes.kill(1);
+        nodes.restart(1);
+        let last = ["STRLEN", &(stored - 1).to_string()];
+        wait_until("reads continue", || nodes.client(1).run(&last) == Reply::Integer(512 << 10));
+    }
+    drop(nodes);
+}
+
+#[test]
 fn a_follower_with_a_full_disk_does_not_block_writes() {
     let Some((mut nodes, mounts)) = small("full-follower", 3, &[1, 2, 3]) else { return };
     let full = nodes.followers()[0];

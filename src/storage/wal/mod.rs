@@ -44,7 +44,8 @@
 //! Recovery reads all segments before it changes anything. Then it makes durable what it has read: it syncs
 //! the older segments, and copies the last one to a new file without the torn write. It does not sync the old
 //! file, because after a failed fdatasync the kernel may show readers data that it will never write, and a
-//! second fdatasync reports success. Recovery can be interrupted and repeated at any point.
+//! second fdatasync reports success. Recovery can be interrupted and repeated at any point. A placeholder
+//! file holds the space for the copy, so that a node can start on a full disk.
 //!
 //! # Reading entries
 //!

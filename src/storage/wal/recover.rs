@@ -18,7 +18,9 @@ use quorate_raft::{HardState, Index, LogStart, Position};
 
 use super::error::OpenError;
 use super::record::{ALIGNMENT, EncodedEntry, Part, RECORD_HEADER_BYTES, Record, take_part};
-use super::segment::{Header, Link, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentNumber, is_recycled};
+use super::segment::{
+    Header, Link, PLACEHOLDER_NAME, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentNumber, is_recycled,
+};
 use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
 use super::terms::Terms;
 use super::writer::{ActiveSegment, LogState, OpenLog, SealedSegment, Segment, Writer};
@@ -43,7 +45,7 @@ pub fn open<D: Disk>(
     let scan =
         scan_segments(&mut disk, identity, &files.consecutive, options.new_sparse_index(), &mut buffer)?;
     let has_prepared = names.iter().any(|name| name == PREPARED_NAME);
-    delete_recycled(&mut disk, &names)?;
+    delete_unused(&mut disk, &names)?;
     let active = repair(&mut disk, options, &files, &scan, &buffer, has_prepared)?;
     let ScanResult { replay, segments: mut sealed, torn_tail, .. } = scan;
     let written = sealed.iter().map(|sealed| sealed.end - SEGMENT_HEADER_BYTES as u64).sum();
@@ -349,9 +351,9 @@ impl Replay {
 }
 
 /// Deletes old segments that an earlier process wanted to recycle. Their new names may not be durable, so
-/// writing to them is not safe. Deleting them also frees space if the disk is full.
-fn delete_recycled<D: Disk>(disk: &mut D, names: &[String]) -> Result<(), DiskFailure> {
-    for name in names.iter().filter(|name| is_recycled(name)) {
+/// writing to them is not safe. Also deletes the placeholder, whose space the repair may need.
+fn delete_unused<D: Disk>(disk: &mut D, names: &[String]) -> Result<(), DiskFailure> {
+    for name in names.iter().filter(|name| is_recycled(name) || *name == PLACEHOLDER_NAME) {
         disk.remove(name).during("remove", name)?;
     }
     Ok(())

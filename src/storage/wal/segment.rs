@@ -19,6 +19,9 @@ const MAGIC: [u8; 8] = *b"quorwal\n";
 /// it.
 pub(super) const PREPARED_NAME: &str = "spare";
 
+/// The name of the file that holds the space for that copy while the log is in use. It has no content.
+pub(super) const PLACEHOLDER_NAME: &str = "placeholder";
+
 /// The end of the names of segment files.
 const SUFFIX: &str = ".wal";
 

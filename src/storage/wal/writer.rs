@@ -21,7 +21,9 @@ use super::record::{
     HARD_STATE_BYTES, LOG_START_BYTES, PREAMBLE_BYTES, RECORD_HEADER_BYTES, RecordBuilder, record_bytes,
     write_bytes,
 };
-use super::segment::{Header, Link, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentNumber, u32_at};
+use super::segment::{
+    Header, Link, PLACEHOLDER_NAME, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentNumber, u32_at,
+};
 use super::segment_pool::{NextSegment, PreparedFile, SegmentPool};
 use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
 use super::{Identity, LogSizes};
@@ -327,6 +329,22 @@ impl<D: Disk> Writer<D> {
         self.check_failed()?;
         let step = self.segment_pool.prepare(&mut self.disk, self.options.segment_bytes);
         self.remember_failure(step)
+    }
+
+    /// Allocates the space that the next [`open`](super::open) needs for its copy of a segment, so that it
+    /// succeeds even if the disk is full by then. To be called once, before anything is written. Returns
+    /// `false` if the disk is too full already, or cannot allocate space.
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError::Failed`].
+    pub fn hold_space_for_recovery(&mut self) -> Result<bool, OpenError> {
+        let file = self.disk.create(PLACEHOLDER_NAME);
+        let allocated = file.and_then(|file| self.disk.allocate(&file, self.options.segment_bytes));
+        match allocated.during("write", PLACEHOLDER_NAME) {
+            Err(failure) if failure.is_full() => Ok(false),
+            result => Ok(result?),
+        }
     }
 
     /// Whether the next segment is ready.

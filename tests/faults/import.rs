@@ -411,6 +411,43 @@ fn redis_8_and_valkey_9_load_an_export_with_fields_that_expire() {
 }
 
 #[test]
+fn small_hashes_and_sets_keep_their_order_in_an_import_and_an_export() {
+    let nodes = Nodes::new("import-order", 1).started();
+    wait_until("the order is kept", || nodes.info(1, "cluster_version") == "6");
+    // Neither ascending nor descending.
+    let numbers: Vec<String> = (0..100).map(|number| (number * 37 % 100 - 20).to_string()).collect();
+    let read = |mut client: Client| {
+        [["HGETALL", "hash"], ["SMEMBERS", "words"], ["SMEMBERS", "numbers"]].map(|words| client.run(&words))
+    };
+    for (release, option) in [(Release::Redis8, "--redis=8.8"), (Release::Valkey9, "--valkey=9.1")] {
+        let Some(mut redis) = Redis::start_release(release, &nodes.folder, &[]) else { continue };
+        let mut source = redis.loaded_client();
+        for number in &numbers {
+            let word = format!("word{number}");
+            for add in [
+                &["HSET", "hash", &word, number][..],
+                &["SADD", "words", &word],
+                &["SADD", "numbers", number],
+            ] {
+                assert_eq!(source.run(add), Reply::Integer(1));
+            }
+        }
+        let expected = read(source);
+        redis.client().run(&["SAVE"]);
+        for from in [&["--from", "unix:redis"][..], &["dump.rdb"]] {
+            nodes.client(1).run(&["FLUSHALL"]);
+            succeed(&nodes, &[&["import", "--connect", "unix:c1"], from].concat());
+            assert_eq!(read(nodes.client(1)), expected, "{release:?}, {from:?}");
+        }
+        fs::remove_file(nodes.folder.join("dump.rdb")).unwrap();
+        succeed(&nodes, &["export", "dump.rdb", option, "--connect", "unix:c1"]);
+        redis.restart();
+        assert_eq!(read(redis.loaded_client()), expected, "{release:?}");
+        fs::remove_file(nodes.folder.join("dump.rdb")).unwrap();
+    }
+}
+
+#[test]
 fn an_export_keeps_the_messages_of_producers_or_names_their_stream() {
     let nodes = Nodes::new("export-producers", 1).started();
     wait_until("IDMP is active", || nodes.info(1, "cluster_version") == "6");

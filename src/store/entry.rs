@@ -49,7 +49,7 @@ enum Form<'a> {
 const TABLE_SIZES: Sizes = Sizes { counted: 80, real: 15 };
 
 /// The average memory for an expiry time in the index. Release 0.3.0 has a copy of the key in addition.
-const INDEX_SIZES: Sizes = Sizes { counted: 72, real: 14 };
+const INDEX_SIZES: Sizes = Sizes { counted: 72, real: 20 };
 
 /// The size of an entry that is stored whole, without its key and its allocations.
 const ENTRY_BYTES: usize = quorate_base::portable::counted_size::<Entry>(56);

@@ -184,8 +184,8 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Whether the log has grown enough for the next snapshot, or one was requested. `memory`: the size of the
-    /// store, in bytes.
+    /// Whether the log has grown enough for the next snapshot, or one was requested. `memory`: the size of
+    /// the store, in bytes.
     fn is_due(&self, applied: Index, memory: u64) -> bool {
         let loaded = memory.saturating_sub(self.memory_at_start.unwrap_or(memory));
         let has_space = self.free_bytes / FREE_SPACE_FACTOR >= memory.saturating_add(self.growth_min);
@@ -287,7 +287,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether the first snapshot is due. All sizes are in MiB; `free` was measured before the log was written.
+    /// Whether the first snapshot is due. Sizes are in MiB; `free` was measured before the log was written.
     fn is_due(log: u64, loaded: u64, free: u64) -> bool {
         let mut schedule = SnapshotSchedule::new(16 << 20, 0, 0);
         schedule.free_bytes = free << 20;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use log::{LevelFilter, info, warn};
+use log::{LevelFilter, warn};
 use quorate_base::limits::{FOLLOWER_INFLIGHT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
 use quorate_base::time::Span;
 use quorate_console::password::PASSWORD_VARIABLE;
@@ -21,7 +21,7 @@ use super::host::{EmbeddedNode, Host};
 use super::settings::Settings;
 use super::start::run_in;
 use crate::allocator::Pages;
-use crate::data_directory::{Opened, open_storage, snapshot_bytes, wal_failure};
+use crate::data_directory::{Opened, open_storage, reserve_space, snapshot_bytes};
 use crate::{Certificates, Listeners, Setup, data_directory};
 
 /// Reads the files that the settings name, in the same way as the start of the node.
@@ -84,10 +84,7 @@ fn serve_in(
     let NodeIdentity { identity, founders } = node;
     let recorded_peers = files.read_peers().map_err(|error| data_directory::file_failure(data, &error))?;
     let versions = supported_versions();
-    let mut storage = open_storage(data, identity, versions)?;
-    if !storage.writer.hold_space_for_recovery().map_err(|error| wal_failure(&error))? {
-        info!("cannot reserve disk space for the next start, which may fail if the disk is full");
-    }
+    let storage = open_storage(data, identity, versions).and_then(reserve_space)?;
     if !is_new {
         data_directory::check_peers(settings, &founders, &members(&storage.recovered, &founders))?;
         // Listen only now: clients that connected earlier would wait until the log is read.

@@ -272,6 +272,14 @@ pub(super) fn open_storage(
     Ok(storage)
 }
 
+/// Reserves the disk space that the next start needs, if that is possible.
+pub(super) fn reserve_space(mut storage: Storage<Directory>) -> Result<Storage<Directory>, Failure> {
+    if !storage.writer.hold_space_for_recovery().map_err(|error| wal_failure(&error))? {
+        info!("cannot reserve disk space for the next start, which may fail if the disk is full");
+    }
+    Ok(storage)
+}
+
 pub(super) fn storage_failure(error: StorageError) -> Failure {
     match error {
         StorageError::Log(error) => wal_failure(&error),

@@ -14,6 +14,13 @@ pub(super) fn peak_resident(process: u32) -> u64 {
     status_bytes(process, "VmHWM:")
 }
 
+/// The number of I/O threads of a node. By default, it depends on the machine.
+pub(super) fn io_threads(process: u32) -> u64 {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).expect("it runs").flatten();
+    let names = threads.filter_map(|thread| fs::read_to_string(thread.path().join("comm")).ok());
+    names.filter(|name| name == "io\n").count() as u64
+}
+
 /// A field of `/proc/PID/status` in bytes.
 fn status_bytes(process: u32, field: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");

@@ -1,6 +1,7 @@
 //! Nodes with four I/O threads. `QUORATE_IO_THREADS=4` runs all other tests with them, too.
 
 use std::io::Read;
+use std::net::Shutdown;
 use std::thread;
 use std::time::Duration;
 
@@ -45,6 +46,7 @@ fn each_client_gets_its_replies_in_order_and_idle_threads_sleep() {
         }
     });
     let process = nodes.process(1);
+    assert_eq!(figures::io_threads(process), 4);
     wait_until("no thread is in a busy loop", || {
         figures::used_during(Duration::from_millis(500), &[process])[0].1 < 50
     });
@@ -95,14 +97,33 @@ fn a_blocked_client_that_has_disconnected_gets_no_element() {
 fn a_disconnect_counts_before_a_later_push_through_another_thread() {
     let nodes = nodes("io-departure", 1).started();
     let mut producer = nodes.client(1);
-    for round in 0..40 {
-        let mut blocked = nodes.client(1);
-        blocked.send(&command(&["BLPOP", "list", "0"])).expect("the node reads");
-        wait_until("it is blocked", || nodes.info(1, "blocked_clients") == "1");
+    // It is a race, so each round has blocked clients on all threads.
+    for round in 0..60 {
+        let mut blocked = [(); 16].map(|()| nodes.client(1));
+        for client in &mut blocked {
+            client.send(&command(&["BLPOP", "list", "0"])).expect("the node reads");
+        }
+        wait_until("they are blocked", || nodes.info(1, "blocked_clients") == "16");
         drop(blocked);
         producer.run(&["RPUSH", "list", "element"]);
         assert_eq!(producer.run(&["LPOP", "list"]), Reply::bulk("element"), "round {round}");
     }
+}
+
+#[test]
+fn a_client_that_has_closed_its_side_gets_all_replies_while_another_is_blocked() {
+    let (nodes, value) = (nodes("io-half-closed", 1).started(), "x".repeat(100_000));
+    let (mut blocked, mut client) = (nodes.client(1), nodes.client(1));
+    blocked.send(&command(&["BLPOP", "list", "0"])).expect("the node reads");
+    wait_until("it is blocked", || nodes.info(1, "blocked_clients") == "1");
+    assert_eq!(client.run(&["SET", "large", &value]), Reply::ok());
+    let requests = [command(&["GET", "large"]).repeat(50), command(&["RPUSH", "list", "element"])];
+    client.send(&requests.concat()).expect("the node reads");
+    client.stream().shutdown(Shutdown::Write).expect("it is connected");
+    (0..50).for_each(|_| assert!(client.read_reply().expect("a reply") == Reply::bulk(&value)));
+    assert_eq!(client.read_reply().expect("a reply"), Reply::Integer(1));
+    assert!(client.is_closed());
+    assert!(matches!(blocked.read_reply().expect("a reply"), Reply::Array(_)));
 }
 
 #[test]

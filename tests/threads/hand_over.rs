@@ -85,10 +85,10 @@ impl Side {
                 Message::Control(End) => self.ends[number].1 = true,
             }
         }
-        let unused = self.flows.each_ref().map(|flow| flow.unused().len());
-        assert!(unused.iter().all(|bytes| *bytes <= IO_WINDOW_BYTES_MAX), "{unused:?}");
+        let memory = self.flows.each_ref().map(Flow::memory);
+        assert!(memory.iter().all(|bytes| *bytes <= IO_WINDOW_BYTES_MAX), "{memory:?}");
         // If one connection has a byte of the shared room, too little is left for the other one.
-        assert!(unused.iter().sum::<usize>() <= 2 * IO_WINDOW_BYTES_MIN + 1, "{unused:?}");
+        assert!(memory.iter().sum::<usize>() <= 2 * IO_WINDOW_BYTES_MIN + 1, "{memory:?}");
     }
 }
 
@@ -112,17 +112,21 @@ fn run_both(capacity: usize, bug: Bug) {
     let mut worker = side(for_worker, worker_waker, to_node, true);
     let node = thread::spawn(move || {
         node.run(|link, id, flow, has_ended| {
-            let input = flow.unused().to_vec();
-            let count = link.send(id, flow, &input);
-            link.mark_used(id, flow, count);
-            has_ended && count == input.len()
+            while let count @ 1.. = link.room(flow).min(flow.unused().len()) {
+                let input = flow.unused()[..count].to_vec();
+                assert_eq!(link.send(id, flow, &input), count);
+                link.mark_used(id, flow, count);
+            }
+            has_ended && flow.unused_bytes() == 0
         });
     });
     let (mut unsent, mut replies) = (REQUESTS, [Vec::new(), Vec::new()]);
     worker.run(|link, id, flow, _| {
         unsent[id.0] = &unsent[id.0][link.send(id, flow, unsent[id.0])..];
-        replies[id.0].extend_from_slice(flow.unused());
-        link.mark_used(id, flow, flow.unused().len());
+        while !flow.unused().is_empty() {
+            replies[id.0].extend_from_slice(flow.unused());
+            link.mark_used(id, flow, flow.unused().len());
+        }
         unsent[id.0].is_empty()
     });
     assert_eq!(replies, REQUESTS, "bytes were lost, duplicated or reordered");

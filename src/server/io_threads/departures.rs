@@ -1,9 +1,9 @@
 //! Tells the node thread which clients have closed their connections, without waiting for their I/O threads.
 //!
-//! If a worker that waits in BLPOP is stopped, and a producer then adds an element, the node must learn these
-//! two events in this order. But they may reach it through different I/O threads, one of which is late. So all
-//! sockets are also registered with a second event queue. Nobody waits for it. The node thread checks it after
-//! it has taken the requests of the I/O threads, and only while the order matters.
+//! If a client that waits in BLPOP is stopped, and a producer then adds an element, the node must learn these
+//! two events in this order. But they may reach it through different I/O threads, one of which is late. So
+//! all sockets are also registered with a second event queue. Nobody waits for it. The node thread checks it
+//! after it has taken the requests of the I/O threads, and only while the order matters.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -34,8 +34,8 @@ impl Departures {
         self.poll.registry().register(&mut SourceFd(&descriptor), Token(id.0), Interest::READABLE)
     }
 
-    /// Calls `report` for each client that has closed its side since the last call. `sockets` is the number of
-    /// open sockets, each of which can have an event.
+    /// Calls `report` for each client that has closed its side since the last call. `sockets` is the number
+    /// of open sockets, each of which can have an event.
     pub(super) fn take(&mut self, sockets: usize, mut report: impl FnMut(ConnectionId)) -> io::Result<()> {
         for _ in 0..sockets.div_ceil(EVENTS_MAX) {
             await_events(&mut self.poll, &mut self.events, Duration::ZERO)?;

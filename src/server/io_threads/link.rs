@@ -9,6 +9,7 @@
 //! This file has no I/O. `tests/threads` runs it with all possible interleavings of the two threads, and with
 //! small windows.
 
+use std::collections::VecDeque;
 use std::mem;
 
 use quorate_node::ConnectionId;
@@ -19,12 +20,16 @@ use super::{IO_SHARE_DIVISOR, IO_SHARED_BYTES, IO_WINDOW_BYTES_MAX, IO_WINDOW_BY
 /// It is less than any window, so an end that waits for room gets a confirmation.
 const CONFIRMED_BYTES_MIN: usize = IO_WINDOW_BYTES_MIN / 2;
 
+/// The maximum size of a [`Message::Data`]. The receiver does not join large pieces: a buffer that grows
+/// needs several times the memory of its window.
+const PIECE_BYTES_MAX: usize = IO_WINDOW_BYTES_MAX.div_ceil(4);
+
 /// What one end tells the other about a connection.
 #[derive(Debug)]
 pub(crate) enum Message<Control> {
     /// The next bytes of the connection.
     Data(Vec<u8>),
-    /// This many more bytes were used.
+    /// This many more bytes were used and freed.
     Used(usize),
     Control(Control),
 }
@@ -37,31 +42,48 @@ pub(crate) type Batch<Control> = Vec<(ConnectionId, Message<Control>)>;
 pub(super) struct Flow {
     /// The number of bytes that were sent, and not confirmed yet.
     in_flight: usize,
-    received: Vec<u8>,
-    /// Where the unused bytes begin in `received`.
+    /// The oldest piece that was received. It is only empty if there is no other one.
+    piece: Vec<u8>,
+    /// Where the unused bytes begin in `piece`.
     start: usize,
-    /// The number of bytes that were used, and not confirmed yet.
+    later_pieces: VecDeque<Vec<u8>>,
+    /// The number of bytes that were used and freed, and not confirmed yet.
     used: usize,
 }
 
 impl Flow {
     /// Handles [`Message::Data`].
     pub(super) fn receive(&mut self, bytes: Vec<u8>) {
-        if self.received.is_empty() {
-            self.received = bytes;
+        let last = self.later_pieces.back_mut().unwrap_or(&mut self.piece);
+        if last.is_empty() {
+            *last = bytes;
+        } else if last.len() + bytes.len() <= IO_WINDOW_BYTES_MIN {
+            last.reserve_exact(bytes.len());
+            last.extend_from_slice(&bytes);
         } else {
-            self.received.extend_from_slice(&bytes);
+            self.later_pieces.push_back(bytes);
         }
     }
 
-    /// The bytes that were received, and not used yet.
+    /// The next bytes that were received, and not used yet. More can follow when these are used.
     pub(super) fn unused(&self) -> &[u8] {
-        &self.received[self.start..]
+        &self.piece[self.start..]
+    }
+
+    /// The number of all bytes that were received, and not used yet.
+    pub(super) fn unused_bytes(&self) -> usize {
+        self.unused().len() + self.later_pieces.iter().map(Vec::len).sum::<usize>()
+    }
+
+    /// The memory for the received bytes.
+    #[cfg(test)]
+    pub(super) fn memory(&self) -> usize {
+        self.piece.capacity() + self.later_pieces.iter().map(Vec::capacity).sum::<usize>()
     }
 
     /// Frees the bytes that were received, because they will not be used.
     pub(super) fn discard(&mut self) {
-        (self.received, self.start) = (Vec::new(), 0);
+        (self.piece, self.start, self.later_pieces) = Default::default();
     }
 
     /// How much of the shared room this connection takes, in bytes.
@@ -96,10 +118,10 @@ impl<Control> Link<Control> {
     /// Adds as many of these bytes to the batch as there is room for, and returns their number.
     pub(super) fn send(&mut self, id: ConnectionId, flow: &mut Flow, bytes: &[u8]) -> usize {
         let count = bytes.len().min(self.room(flow));
-        if count > 0 {
-            self.batch.push((id, Message::Data(bytes[..count].to_vec())));
-            self.set_in_flight(flow, flow.in_flight + count);
+        for piece in bytes[..count].chunks(PIECE_BYTES_MAX) {
+            self.batch.push((id, Message::Data(piece.to_vec())));
         }
+        self.set_in_flight(flow, flow.in_flight + count);
         count
     }
 
@@ -111,11 +133,14 @@ impl<Control> Link<Control> {
     /// The first `count` bytes of [`Flow::unused`] were used.
     pub(super) fn mark_used(&mut self, id: ConnectionId, flow: &mut Flow, count: usize) {
         flow.start += count;
-        // A connection keeps no memory that its window does not cover.
+        // Bytes are only confirmed when they are freed, so the window covers all memory of a connection.
         if flow.start >= flow.unused().len() {
-            (flow.received, flow.start) = (flow.unused().to_vec(), 0);
+            flow.piece = match flow.unused() {
+                [] => flow.later_pieces.pop_front().unwrap_or_default(),
+                rest => rest.to_vec(),
+            };
+            flow.used += mem::take(&mut flow.start);
         }
-        flow.used += count;
         if flow.used >= CONFIRMED_BYTES_MIN {
             self.batch.push((id, Message::Used(mem::take(&mut flow.used))));
         }

@@ -50,8 +50,8 @@ pub(super) fn default_threads() -> usize {
     threads_for(thread::available_parallelism().map_or(1, usize::from))
 }
 
-/// The other half of the cores is for the node, the log, snapshots, and the network stack. A single I/O thread
-/// would be almost as busy as the node thread without it.
+/// The other half of the cores is for the node, the log, snapshots, and the network stack. A single I/O
+/// thread would be almost as busy as the node thread without it.
 fn threads_for(cores: usize) -> usize {
     if cores < 4 { 0 } else { (cores / 2).min(DEFAULT_THREADS_MAX) }
 }
@@ -119,8 +119,8 @@ impl IoThreads {
         Ok(all)
     }
 
-    /// Passes a connection to the thread with the fewest. Returns it if there are no threads, or if the system
-    /// cannot watch another socket.
+    /// Passes a connection to the thread with the fewest. Returns it if there are no threads, or if the
+    /// system cannot watch another socket.
     pub(super) fn add(&mut self, id: ConnectionId, stream: Stream) -> Option<Stream> {
         let threads = self.threads.iter_mut().enumerate();
         let Some((number, thread)) = threads.min_by_key(|(_, thread)| thread.connections) else {
@@ -152,16 +152,23 @@ impl IoThreads {
     }
 
     /// Passes up to `budget` bytes of a connection's input to the node.
-    pub(super) fn read(&mut self, id: ConnectionId, budget: usize, node: &mut Node) {
+    pub(super) fn read(&mut self, id: ConnectionId, mut budget: usize, node: &mut Node) {
         let Some((proxy, link)) = self.open(id) else { return };
-        let input = proxy.flow.unused();
-        let count = input.len().min(budget);
-        let has_more = count < input.len() || proxy.has_ended;
-        node.receive(id, &input[..count], if has_more { Received::More } else { Received::All });
-        if proxy.has_ended && count < budget {
+        let mut waiting = proxy.flow.unused_bytes();
+        loop {
+            let input = proxy.flow.unused();
+            let count = input.len().min(budget);
+            (waiting, budget) = (waiting - count, budget - count);
+            let has_more = waiting > 0 || proxy.has_ended;
+            node.receive(id, &input[..count], if has_more { Received::More } else { Received::All });
+            link.mark_used(id, &mut proxy.flow, count);
+            if waiting == 0 || budget == 0 {
+                break;
+            }
+        }
+        if proxy.has_ended && budget > 0 {
             node.receive(id, &[], Received::End);
         }
-        link.mark_used(id, &mut proxy.flow, count);
     }
 
     /// Takes as much of the node's output for a connection as its window has room for.
@@ -256,8 +263,8 @@ impl EventLoop {
         batch.into_iter().for_each(|(id, message)| self.take_io_message(now, id, message));
     }
 
-    /// Tells the node which clients have disconnected before the requests were sent that it has just received.
-    /// That matters for blocked clients, and after a pause of the process.
+    /// Tells the node which clients have disconnected before the requests were sent that it has just
+    /// received. That matters for blocked clients, and after a pause of the process.
     pub(super) fn take_departures(&mut self) -> io::Result<()> {
         let is_needed = !self.node.group.blocked.requests.is_empty() || self.node.is_resuming();
         let Some(departures) = self.io.departures.as_mut().filter(|_| is_needed) else { return Ok(()) };
@@ -335,5 +342,34 @@ mod tests {
         assert_eq!(windows[0], IO_WINDOW_BYTES_MAX);
         assert!(windows[100] >= 60 << 10, "{}", windows[100]);
         assert!(windows.iter().sum::<usize>() <= IO_SHARED_BYTES + 1_000 * IO_WINDOW_BYTES_MIN);
+    }
+
+    #[test]
+    fn a_slow_reader_gets_all_bytes_in_order_and_keeps_no_more_than_its_window() {
+        let (id, bytes) = (ConnectionId(0), (0..=250).cycle().take(2_000_000).collect::<Vec<u8>>());
+        let [(mut writer, mut output), (mut reader, mut input)] =
+            [(); 2].map(|()| (Link::<Order>::default(), Flow::default()));
+        let (mut sent, mut read) = (0, Vec::with_capacity(bytes.len()));
+        let deliver = |from: &mut Link<Order>, link: &mut Link<Order>, flow: &mut Flow| {
+            from.flush(|batch| {
+                batch.into_iter().for_each(|(_, message)| match message {
+                    Message::Data(bytes) => flow.receive(bytes),
+                    Message::Used(count) => link.confirm(flow, count),
+                    Message::Control(_) => {}
+                });
+                None
+            });
+        };
+        for length in [1, 100, 5_000, 300_000].into_iter().cycle().take(3_000) {
+            sent += writer.send(id, &mut output, &bytes[sent..bytes.len().min(sent + length)]);
+            deliver(&mut writer, &mut reader, &mut input);
+            assert_eq!(input.unused_bytes(), sent - read.len());
+            assert!(input.memory() <= IO_WINDOW_BYTES_MAX, "{}", input.memory());
+            let count = input.unused().len().min(3_000);
+            read.extend_from_slice(&input.unused()[..count]);
+            reader.mark_used(id, &mut input, count);
+            deliver(&mut reader, &mut writer, &mut output);
+        }
+        assert!(read == bytes && input.memory() == 0);
     }
 }

@@ -18,7 +18,7 @@ use quorate_base::text::closest;
 use quorate_console::arguments::{self, asks_for_help, switch};
 use quorate_console::{Failure, did_you_mean, panic_hook, show, to_utf8};
 use quorate_migrate::{archive, backup, export, import, import_config};
-use quorate_tools::{bench, demo, member, repl, status};
+use quorate_tools::{bench, demo, member, repl, shard, status};
 
 const NOTES: &str = "\
 Try it:
@@ -43,13 +43,14 @@ share/doc/quorate of /usr or /usr/local.";
 type Subcommand = (fn() -> Command, fn(&ArgMatches) -> Result<ExitCode, Failure>);
 
 /// The subcommands, in the order of the help text.
-const SUBCOMMANDS: [Subcommand; 16] = [
+const SUBCOMMANDS: [Subcommand; 17] = [
     (demo::command, demo::run),
     (serve::command, serve::run),
     (bootstrap::command, bootstrap::run),
     (repl::command, repl::run),
     (status::command, status::run),
     (member::command, member::run),
+    (shard::command, shard::run),
     (backup::command, backup::run),
     (archive::command, archive::run),
     (restore::command, restore::run),
@@ -93,7 +94,9 @@ fn run(mut words: Vec<OsString>) -> Result<ExitCode, Failure> {
         let texts = words.iter().cloned().map(to_utf8).collect::<Result<Vec<_>, _>>()?;
         match (name.as_str(), texts.as_slice()) {
             _ if asks_for_help(&texts) => return show(&help(&name, &texts)?),
-            ("help" | "--help" | "-h", [first, rest @ ..]) if first == "member" || first == "archive" => {
+            ("help" | "--help" | "-h", [first, rest @ ..])
+                if ["member", "shard", "archive"].contains(&&**first) =>
+            {
                 return show(&help(first, rest)?);
             }
             ("help" | "--help" | "-h", _) => return show(&help(texts.last().unwrap_or(&name), &[])?),

@@ -1,5 +1,13 @@
 //! Reads the reply to INFO.
 
+use std::collections::BTreeMap;
+
+/// The fields of the reply, which has lines like `NAME:VALUE`.
+pub fn parse_info(info: &str) -> BTreeMap<String, String> {
+    let field = |line: &str| line.split_once(':').map(|(name, value)| (name.to_owned(), value.to_owned()));
+    info.lines().filter(|line| !line.starts_with('#')).filter_map(field).collect()
+}
+
 /// Parses a field of INFO like `db1:keys=3,expires=0`. Returns the number of the database and its size.
 pub fn parse_database<'a>(name: &'a str, text: &str) -> Option<(&'a str, u64)> {
     let keys = text.strip_prefix("keys=")?.split(',').next()?;

@@ -7,11 +7,12 @@ use std::fmt::Write;
 
 use quorate_base::hexadecimal;
 use quorate_base::histogram::Histogram;
+use quorate_base::time::Instant;
 
 use super::connection::REDIS_VERSION;
 use super::context::statistics::UnsuccessfulCalls;
 use super::context::subscriptions::Kind;
-use super::context::{Call, Condition, Member, NodeHealth, NodeInfo, ProcessInfo};
+use super::context::{Call, Condition, Member, NodeHealth, NodeInfo, ProcessInfo, ShardCounts};
 use super::spec::Command;
 
 /// A section of the reply.
@@ -41,7 +42,7 @@ const SECTIONS: [Section; 14] = [
     Section { title: "Commandstats", is_default: false, write: |node, _| command_stats(node) },
     section("Errorstats", |node, _| error_stats(node)),
     Section { title: "Latencystats", is_default: false, write: |node, _| latency_stats(node) },
-    section("Cluster", |node, _| format!("cluster_enabled:{}\r\n", u8::from(node.shard.is_some()))),
+    section("Cluster", |node, _| cluster(node)),
     section("Keyspace", |node, _| keyspace(node)),
     section("Raft", |node, _| raft(node)),
 ];
@@ -250,6 +251,30 @@ fn latency_stats(node: &NodeInfo) -> String {
         format!("latency_percentiles_usec_{name}:{}\r\n", values.join(","))
     };
     node.statistics.borrow().commands().map(|(command, latencies)| line(command.name, latencies)).collect()
+}
+
+fn cluster(node: &NodeInfo) -> String {
+    let Some(shard) = &node.shard else { return format!("cluster_enabled:0\r\n{}", unfit_for_shards(node)) };
+    let ShardCounts { shards, owned, planned, sealed, arriving, progress } = ShardCounts::of(shard);
+    format!(
+        "cluster_enabled:1\r\nshard:{}\r\nshards:{shards}\r\nshard_slots:{owned}\r\n\
+         shard_slots_planned:{planned}\r\nshard_slots_sealed:{sealed}\r\nshard_slots_arriving:{arriving}\r\n\
+         shard_arrival_percent:{}\r\nshard_problem:{}\r\nshard_failure:{}\r\n",
+        shard.id,
+        progress / 10,
+        shard.problem,
+        shard.failure,
+    )
+}
+
+/// When this node last had requests that shards would reject. Empty if it had none.
+fn unfit_for_shards(node: &NodeInfo) -> String {
+    let statistics = node.statistics.borrow();
+    let seconds = |time: Instant| node.now.0.saturating_sub(time.0) / 1_000_000;
+    let commands = statistics.cross_slot.iter().map(|(name, time)| format!("{name}={}", seconds(*time)));
+    let commands = Some(commands.collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty());
+    let etcd = statistics.last_etcd_request.map(|at| format!("etcd_request_seconds_ago:{}\r\n", seconds(at)));
+    commands.map(|list| format!("cross_slot_seconds_ago:{list}\r\n")).into_iter().chain(etcd).collect()
 }
 
 /// The databases that have keys.

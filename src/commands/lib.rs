@@ -23,6 +23,7 @@
 //! | `server`, `info`, `cluster`, `sentinel` | commands about the node and its cluster |
 //! | `topology`, `shards` | the replies of Redis Cluster; commands that move slots |
 //! | `memory_limit`, `growth` | what happens when the memory is full; how much memory commands need |
+//! | `cross_slot` | finds requests that shards would reject |
 //! | `scripts` | the stored scripts and functions |
 //! | `table`, `acl`, `introspection`, `monitoring` | all rows, found by name; the commands that search them |
 //! | `batch` | commands as they are forwarded and logged |
@@ -39,6 +40,7 @@ mod cluster;
 mod cluster_settings;
 mod connection;
 mod context;
+mod cross_slot;
 mod error;
 pub mod etcd;
 mod execute;
@@ -84,9 +86,10 @@ pub use context::{
     AuthenticatedUser, Call, ClientState, ClientsInfo, ClockInfo, CommandCounts, Condition, DenialLog,
     DenialSource, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeHealth,
     NodeInfo, NodeProcess, Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode,
-    SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, SlowCommand, Statistics,
+    ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, SlowCommand, Statistics,
     SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking,
 };
+pub use cross_slot::record_cross_slot;
 pub use error::CommandError;
 pub use execute::{
     KeyListing, Slots, apply, apply_some, change_nothing, large, may_only_read, must_wait, prefetch, read,

@@ -302,6 +302,11 @@ impl ClusterView<'_> {
         self.shared.clients.statistics.borrow_mut().reject(rejection);
     }
 
+    /// Records that a client uses the etcd API, which shards do not have.
+    pub fn count_etcd_request(&self, now: Now) {
+        self.shared.clients.statistics.borrow_mut().last_etcd_request = Some(now.monotonic);
+    }
+
     /// Counts work for clients that is not a request. A busy node does not spin before it sleeps.
     pub fn count_activity(&mut self, amount: usize) {
         self.group.activity += amount;

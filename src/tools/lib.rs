@@ -8,5 +8,6 @@ pub mod load;
 pub mod member;
 mod options;
 pub mod repl;
+pub mod shard;
 pub mod status;
 mod table;

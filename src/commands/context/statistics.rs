@@ -67,6 +67,10 @@ pub struct Statistics {
     pub slow_log: SlowLog,
     /// Events that took long.
     pub latency_events: LatencyEvents,
+    /// Without shards: the commands that had keys of several hash slots, and when that last happened.
+    pub cross_slot: BTreeMap<&'static str, Instant>,
+    /// When a client of the etcd API last sent a request.
+    pub last_etcd_request: Option<Instant>,
 }
 
 /// Like the fields of [`Statistics`] with the same names, but finer, and for a few seconds.
@@ -201,6 +205,11 @@ impl CommandCounts {
             Some((_, count)) => *count += 1,
             None => self.0.push((command, 1)),
         }
+    }
+
+    /// The different commands.
+    pub fn commands(&self) -> impl Iterator<Item = &'static Command> {
+        self.0.iter().map(|(command, _)| *command)
     }
 
     /// The first command.

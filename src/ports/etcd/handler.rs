@@ -188,6 +188,7 @@ impl Handler<'_> {
 
     /// Begins to execute a command.
     pub(crate) fn execute(&mut self, now: Now, client: ConnectionId, batch: ClientBatch) -> RequestNumber {
+        self.cluster.count_etcd_request(now);
         self.cluster.submit(now, Requester::Client(client), batch)
     }
 

@@ -284,6 +284,7 @@ impl Clients {
                 continue;
             }
             if !batch.is_empty() {
+                quorate_commands::record_cross_slot(node, &client.session.counts, &batch.request.batch);
                 client.begin(now.monotonic, &mut batch);
                 client.in_progress = Some(submit(*connection, batch));
             } else if client.session.counts.total() > 0 {

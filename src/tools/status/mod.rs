@@ -506,8 +506,8 @@ mod tests {
     use std::os::unix::net::UnixListener;
     use std::time::Instant;
 
-    use super::query::fields;
     use super::*;
+    use quorate_client::parse_info as fields;
 
     fn report(node: u16, term: u64, leader: &str, commit: u64) -> Report {
         let info = format!(

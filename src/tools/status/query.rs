@@ -8,7 +8,7 @@ use std::io::{
 };
 use std::time::Duration;
 
-use quorate_client::{Access, Client, InvalidReply, Reply};
+use quorate_client::{Access, Client, InvalidReply, Reply, parse_info};
 use quorate_net::{Address, TlsConnector};
 use quorate_wire::resp::errors::NO_LEADER;
 
@@ -97,14 +97,8 @@ pub(super) fn query(
     if let Some(login) = &access.login {
         check(client.authenticate(login))?;
     }
-    let found = fields(&check(client.request(&[b"INFO"]))?.text().unwrap_or_default());
+    let found = parse_info(&check(client.request(&[b"INFO"]))?.text().unwrap_or_default());
     if found.contains_key("term") { Ok(found) } else { Err(Problem::NotQuorate) }
-}
-
-/// Parses the reply to INFO, which has lines like `NAME:VALUE`.
-pub(super) fn fields(info: &str) -> BTreeMap<String, String> {
-    let field = |line: &str| line.split_once(':').map(|(name, value)| (name.to_owned(), value.to_owned()));
-    info.lines().filter(|line| !line.starts_with('#')).filter_map(field).collect()
 }
 
 /// Whether the error was caused by bytes that are not a RESP reply. Errors of TLS have the same kind,

@@ -1,0 +1,167 @@
+//! `quorate shard add`: checks the clusters, and makes them shards.
+
+use std::hash::{BuildHasher, RandomState};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use quorate_base::codec;
+use quorate_client::{Access, RequestError, ShardClient, Shards};
+use quorate_console::{Failure, show};
+use quorate_net::Address;
+use quorate_store::shards::{Shard, ShardId};
+
+use super::operator::Operator;
+use super::progress::note;
+use super::requests::{change, failed, failure_of, first_state, repeat};
+use super::survey::{Finding, Survey};
+
+const REMINDER: &str = "All clients must use cluster mode from the first split on: others fail with MOVED. \
+Scripts must declare their keys.";
+
+/// A cluster that the user has named.
+pub(super) struct Cluster {
+    name: String,
+    pub(super) client: ShardClient,
+    /// `None` if it is not a shard.
+    pub(super) state: Option<Shard>,
+}
+
+/// The clusters for `quorate shard add`.
+pub(super) struct Addition {
+    existing: Cluster,
+    new: Vec<Cluster>,
+    access: Access,
+    timeout: Duration,
+}
+
+fn random() -> u64 {
+    RandomState::new().hash_one(0)
+}
+
+fn random_id() -> String {
+    ShardId(u32::try_from(random() >> 32).expect("it has 32 bits").max(1)).to_string()
+}
+
+impl Cluster {
+    pub(super) fn open(
+        addresses: Vec<Address>,
+        access: &Access,
+        timeout: Duration,
+    ) -> Result<Cluster, Failure> {
+        let name = format!("the cluster at {}", addresses[0]);
+        let mut client = ShardClient::new(addresses, access);
+        let state = first_state(&mut client, timeout).map_err(|error| match error {
+            RequestError::Connection(text) => Failure::io(text),
+            error => failure_of(&name, &error),
+        })?;
+        Ok(Cluster { name, client, state })
+    }
+
+    /// Sends a command that makes it a shard, unless it is one. Returns its state.
+    fn make_shard(&mut self, words: &[&[u8]], timeout: Duration) -> Result<Shard, Failure> {
+        let changed = change(&mut self.client, words, timeout, |state| state.is_some());
+        let state = changed.and_then(|()| repeat(timeout, || self.client.state()));
+        let state = state.map_err(|error| failure_of(&self.name, &error))?;
+        let state = state.ok_or_else(|| failed(format!("{} is not a shard any more", self.name)))?;
+        note(&format!("{} is the shard {}", self.name, state.id));
+        Ok(state)
+    }
+
+    fn survey(&mut self, access: &Access, timeout: Duration) -> Result<Survey, Failure> {
+        Survey::of(&mut self.client, access, timeout).map_err(|error| failure_of(&self.name, &error))
+    }
+}
+
+impl Addition {
+    /// Connects to all clusters. Fails if one of them is a shard that cannot be used.
+    pub(super) fn open(
+        existing: Cluster,
+        new: Vec<Vec<Address>>,
+        access: Access,
+        timeout: Duration,
+    ) -> Result<Addition, Failure> {
+        let new = new.into_iter().map(|addresses| Cluster::open(addresses, &access, timeout));
+        let new = new.collect::<Result<Vec<_>, _>>()?;
+        let set = existing.state.as_ref().map(|state| state.set);
+        for Cluster { name, state, .. } in new.iter().chain([&existing]) {
+            match state {
+                Some(state) if state.has_left() => {
+                    let text = "is a shard that was removed; start its nodes with empty data directories";
+                    return Err(failed(format!("{name} {text}")));
+                }
+                Some(state) if Some(state.set) != set => {
+                    let text = "of other clusters. --connect names the cluster that has the data";
+                    return Err(failed(format!("{name} is the shard {} {text}", state.id)));
+                }
+                _ => {}
+            }
+        }
+        Ok(Addition { existing, new, access, timeout })
+    }
+
+    /// What would break, and whether this is the first split of a cluster that has keys.
+    fn findings(&mut self) -> Result<(Vec<Finding>, bool), Failure> {
+        let (mut findings, mut surveys) = (Vec::new(), Vec::new());
+        if self.existing.state.is_none() {
+            surveys.push(self.existing.survey(&self.access, self.timeout)?);
+            findings = surveys[0].findings_for_first();
+        }
+        let is_in_use = surveys.iter().any(|survey| survey.keys() > 0);
+        for cluster in self.new.iter_mut().filter(|cluster| cluster.state.is_none()) {
+            let survey = cluster.survey(&self.access, self.timeout)?;
+            if surveys.iter().any(|other| survey.is_same_cluster(other)) {
+                let text = "is named twice; each shard needs nodes of its own";
+                return Err(failed(format!("{} {text}", cluster.name)));
+            }
+            findings.extend(survey.findings_for_new(&cluster.name));
+            surveys.push(survey);
+        }
+        Ok((findings, is_in_use))
+    }
+
+    /// Reports what would break. Fails unless the clusters may be changed.
+    pub(super) fn check(&mut self, is_forced: bool, is_only_check: bool) -> Result<ExitCode, Failure> {
+        let (findings, is_in_use) = self.findings()?;
+        findings.iter().try_for_each(|finding| show(&format!("- {}\n", finding.text)).map(drop))?;
+        if self.existing.state.is_none() {
+            show(&format!("{REMINDER}\n"))?;
+        }
+        if findings.iter().any(|finding| !finding.can_be_forced) {
+            Err(failed("nothing was changed; --force cannot override keys that are in the way"))
+        } else if is_only_check && findings.is_empty() {
+            show("nothing else was found, and nothing was changed\n")
+        } else if is_only_check || (!is_forced && (is_in_use || !findings.is_empty())) {
+            Err(failed("nothing was changed; if the clients are ready for this, add the shard with --force"))
+        } else {
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+
+    /// Makes all clusters shards, and waits until they know each other.
+    pub(super) fn join(mut self) -> Result<Operator, Failure> {
+        let (existing, timeout) = (&mut self.existing, self.timeout);
+        let (id, set) = (random_id(), (random() >> 1).to_string());
+        let first = match existing.state.take() {
+            Some(state) => state,
+            None => existing.make_shard(&[b"SHARD.ENABLE", id.as_bytes(), set.as_bytes()], timeout)?,
+        };
+        let first_id = first.id;
+        let mut operator = Operator { shards: Shards::find(&existing.client, first), timeout };
+        // A new shard needs the addresses of the others, and they must be available for it.
+        operator.wait(&operator.shards.found.keys().copied().collect::<Vec<_>>(), |shard, _| {
+            let has_nodes = shard.directory.claim(shard.id).is_some_and(|claim| !claim.nodes.is_empty());
+            (!has_nodes).then_some("has not published its addresses")
+        })?;
+        let state = operator.shards.states().find(|state| state.id == first_id).map(codec::encode);
+        let state = state.ok_or_else(|| failed(format!("the shard {first_id} was removed meanwhile")))?;
+        for cluster in &mut self.new {
+            let joined = cluster.make_shard(&[b"SHARD.JOIN", random_id().as_bytes(), &state], timeout)?;
+            if joined.set != operator.shards.set() {
+                return Err(failed(format!("{} has joined other clusters meanwhile", cluster.name)));
+            }
+            operator.shards.add(&cluster.client, joined);
+        }
+        operator.await_agreement()?;
+        Ok(operator)
+    }
+}

@@ -1,0 +1,150 @@
+//! `quorate shard`, and the other tools with several shards.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use super::client::{Reply, command};
+use super::nodes::{Nodes, wait_until};
+use super::shard_set::{ShardSet, id, state_at};
+
+fn cluster(name: &str, size: u16) -> Nodes {
+    Nodes::new(name, size).for_shard().with_election_timeout(500)
+}
+
+fn address(nodes: &Nodes) -> String {
+    format!("unix:{}", nodes.socket(1).display())
+}
+
+fn tool(nodes: &Nodes, line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.args(line.split(' ')).env("QUORATE_CONNECT", address(nodes)).env_remove("QUORATE_PASSWORD");
+    command
+}
+
+/// Runs a tool, and checks its exit code. Returns stdout and stderr.
+#[track_caller]
+fn run(nodes: &Nodes, line: &str, code: i32) -> String {
+    let output = tool(nodes, line).output().expect("the binary starts");
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("it is text");
+    assert_eq!(output.status.code(), Some(code), "{line}: {text}");
+    text
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    parts.iter().for_each(|part| assert!(text.contains(part), "{part:?} is missing in: {text}"));
+}
+
+/// The ids of the shards, with the numbers of their slots and keys.
+fn list(nodes: &Nodes) -> Vec<(String, u64, u64)> {
+    let shards: Vec<serde_json::Value> = serde_json::from_str(&run(nodes, "shard list --json", 0)).unwrap();
+    let number = |shard: &serde_json::Value, name: &str| shard[name].as_u64().unwrap();
+    shards
+        .iter()
+        .map(|it| (it["shard"].as_str().unwrap().into(), number(it, "slots"), number(it, "keys")))
+        .collect()
+}
+
+fn fill(nodes: &Nodes, count: usize) {
+    let mut client = nodes.client(nodes.leader());
+    let sets: Vec<_> =
+        (0..count).map(|number| command(&["SET", &format!("key:{number}"), "value"])).collect();
+    client.send(&sets.concat()).expect("the node reads");
+    (0..count).for_each(|_| assert_eq!(client.read_reply().expect("a reply"), Reply::ok()));
+}
+
+#[test]
+fn a_cluster_grows_and_shrinks_with_one_command_each() {
+    let [first, second, third] = [(); 3].map(|()| cluster("shard-grow", 1).started());
+    fill(&first, 1_000);
+    let add = format!("shard add {} {}", address(&second), address(&third));
+    assert_has(&run(&first, &add, 1), &["cluster mode", "nothing was changed"]);
+    run(&first, &format!("{add} --check"), 0);
+    assert_eq!((state_at(&first, 1), state_at(&second, 1)), (None, None));
+    run(&first, &format!("{add} --force"), 0);
+    let shards = list(&third);
+    assert_eq!(shards.iter().map(|it| it.1).collect::<Vec<_>>(), [5_462, 5_461, 5_461]);
+    assert!(shards.iter().all(|it| it.2 > 250) && shards.iter().map(|it| it.2).sum::<u64>() == 1_000);
+    assert!(!run(&first, &add, 0).contains("moving"), "nothing is left to do");
+    let [one, two, three] = [&first, &second, &third].map(|nodes| state_at(nodes, 1).unwrap().id);
+    assert_has(&run(&second, &format!("shard move 0-9 {two}"), 0), &["10 slots have moved"]);
+    assert_has(&run(&second, "shard balance", 0), &["9 slots have moved"]);
+    assert_has(&run(&second, "shard remove 00000000", 1), &["there is no shard 00000000"]);
+    for _ in 0..2 {
+        assert_has(&run(&first, &format!("shard remove {one}"), 0), &["can be stopped"]);
+    }
+    assert_has(&run(&second, &format!("shard add {}", address(&first)), 1), &["was removed"]);
+    drop(first);
+    run(&third, &format!("shard remove {two}"), 0);
+    assert_eq!(list(&third), [(three.to_string(), 16_384, 1_000)]);
+    assert_has(&run(&third, &format!("shard remove {three}"), 0), &["no shards any more"]);
+    assert_eq!(third.client(1).run(&["EXISTS", "key:1", "key:2"]), Reply::Integer(2));
+}
+
+#[test]
+fn the_first_split_reports_what_would_break() {
+    let (first, new) = (cluster("shard-check", 3).started(), cluster("shard-check", 1).started());
+    let (add, (leader, followers)) = (format!("shard add {}", address(&new)), first.roles());
+    assert_has(&run(&new, &add, 1), &["named twice"]);
+    assert_has(&run(&first, &format!("shard add unix:{}", new.socket(2).display()), 74), &["cannot connect"]);
+    let send = |nodes: &Nodes, node, lines: &str| {
+        let mut client = nodes.client(node);
+        lines.split('|').for_each(|it| assert!(!client.run(&it.split(' ').collect::<Vec<_>>()).is_error("")));
+    };
+    send(&first, leader, "MGET a b|DEL {a}1 {a}2|ONCE token UNLINK a b|EVAL return 2 {a}1 {a}2");
+    send(&first, followers[0], "MULTI|GET a|GET b|EXEC|SET {a}1 1|BLPOP c d 0.001");
+    let text = run(&first, &format!("{add} --check"), 1);
+    assert_has(&text, &["CROSSSLOT: BLPOP (", "EXEC (", "MGET (", "UNLINK ("]);
+    assert!(!text.contains("DEL") && !text.contains("EVAL") && !text.contains("- node"), "{text}");
+    send(&first, leader, "SELECT 3|SET a 1");
+    send(&new, 1, "SET a 1");
+    assert_has(&run(&first, &format!("{add} --force"), 1), &["database 3 has 1 keys", "must be empty"]);
+    assert_eq!((state_at(&first, leader), state_at(&new, 1)), (None, None));
+    let hidden = Nodes::new("shard-check", 1).started();
+    assert_has(&run(&hidden, &add, 1), &["node 1 has no known TCP address"]);
+}
+
+#[test]
+fn another_secret_and_a_full_receiver_are_reported() {
+    let [first, mut new] = ["the first secret", "a different secret"].map(|secret| {
+        let nodes = cluster("shard-secret", 1).with(&["--peer-secret-file", "secret"]);
+        fs::write(nodes.folder.join("secret"), secret.repeat(3)).unwrap();
+        nodes.started()
+    });
+    fill(&first, 1_000);
+    let add = format!("shard add {} --force", address(&new));
+    assert_has(&run(&first, &format!("{add} --timeout 2"), 1), &["no progress", "cannot reach", "secret"]);
+    new.kill(1);
+    fs::copy(first.folder.join("secret"), new.folder.join("secret")).unwrap();
+    new.restart(1);
+    run(&first, &format!("{add} --no-balance"), 0);
+    wait_until("the limit is set", || {
+        assert_eq!(new.client(1).run(&["CONFIG", "SET", "maxmemory", "1"]), Reply::ok());
+        new.info(1, "maxmemory") == "1"
+    });
+    let slots = format!("shard move 0-16383 {}", state_at(&new, 1).unwrap().id);
+    assert_eq!(first.client(1).run(&["CONFIG", "SET", "maxmemory", "0"]), Reply::ok());
+    assert_has(&run(&first, &slots, 1), &["have not moved", "OOM"]);
+}
+
+#[test]
+fn an_interrupted_removal_continues_after_a_leader_has_failed() {
+    let mut set =
+        ShardSet::of(vec![cluster("shard-again", 3).started(), cluster("shard-again", 1).started()]);
+    fill(&set.0[0], 1_000);
+    set.0[1].kill(1);
+    set.plan(0, 1, "0-99");
+    let remove = format!("shard remove {}", id(0));
+    assert_has(&run(&set.0[0], &format!("{remove} --timeout 0.2"), 1), &["shard 00000002: cannot connect"]);
+    assert_has(&run(&set.0[0], "shard list", 1), &["100 slots to 00000002"]);
+    run(&set.0[0], "shard cancel --timeout 0.2", 74);
+    assert_eq!(set.state(0).plan, []);
+    set.plan(0, 1, "0-99");
+    let mut removal = tool(&set.0[0], &remove).stdout(Stdio::null()).spawn().unwrap();
+    wait_until("the problem is known", || !set.state(0).problem.is_empty());
+    let leader = set.0[0].leader();
+    set.0[0].kill(leader);
+    set.0[1].restart(1);
+    assert!(removal.wait().unwrap().success());
+    assert_eq!(list(&set.0[1]), [(id(1).to_string(), 16_384, 1_000)]);
+}

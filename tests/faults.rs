@@ -74,6 +74,7 @@ mod faults {
     mod scripts;
     #[path = "../support/shard_set.rs"]
     mod shard_set;
+    mod shard_sharing;
     mod shard_tools;
     mod shards;
     mod signals;

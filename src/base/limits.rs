@@ -244,6 +244,22 @@ pub const SLOT_KEYS_VISITED_PER_STEP: usize = 16_384;
 /// How many keys of slots that have moved one log entry deletes.
 pub const SLOT_KEYS_DELETED_PER_STEP: usize = 4_096;
 
+/// The size from which a request with users, functions or messages for another shard is full, in bytes.
+pub const SHARED_REQUEST_BYTES: usize = 256 << 10;
+
+/// Maximum number of users, libraries, settings and scripts in such a request. Storing one of them can take
+/// time in proportion to all users.
+pub const SHARED_ITEMS_PER_REQUEST: usize = 32;
+
+/// Maximum size of the names of deleted users and libraries that a shard remembers, in bytes.
+pub const TOMBSTONES_BYTES_MAX: usize = 1 << 20;
+
+/// Maximum size of the published messages that a node keeps for other shards, in bytes.
+pub const RELAY_BYTES_MAX: usize = 32 << 20;
+
+/// How long a published message may wait for another shard. That is enough for an election on each side.
+pub const RELAY_MILLISECONDS_MAX: u64 = 10_000;
+
 /// Maximum length of the text with which a shard reports a problem, in bytes.
 pub const SHARD_PROBLEM_BYTES_MAX: usize = 2 << 10;
 

@@ -1,12 +1,13 @@
 //! CONFIG SET for the settings that hold for the whole cluster. They are changed through the log.
 
+use quorate_store::shards::ItemName;
 use quorate_store::{Setting, Store, Value};
 
 use super::arguments::Arguments;
 use super::context::NodeInfo;
 use super::error::CommandError;
-use super::settings;
 use super::spec::{Command, Keys, Outcome, Run, commands};
+use super::{settings, sharing};
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "_config" -3 [WRITE INTERNAL VERSION_4] [] Keys::None,
@@ -67,6 +68,7 @@ pub(super) fn check_duplicates(pairs: &[[&[u8]; 2]]) -> Result<(), CommandError>
 
 /// `_config name value [name value]...`
 fn change_settings(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    sharing::check_joined(store)?;
     let mut settings = *store.databases().settings();
     for pair in args.chunks(2) {
         let [name, value] = pair else { return Err(CommandError::syntax()) };
@@ -74,6 +76,8 @@ fn change_settings(store: &mut Store, args: &Arguments<'_>) -> Outcome {
         settings.set(&name, &value).map_err(|reason| CommandError::new(&reason))?;
     }
     store.change_settings(settings);
+    let changed = args.iter().step_by(2).filter_map(|name| Setting::find(name));
+    store.share(changed.map(|setting| ItemName::Setting(setting.name.into())));
     Ok(Value::Okay)
 }
 

@@ -193,6 +193,7 @@ impl fmt::Debug for Credentials<'_> {
 pub struct Hello {
     protocol: Protocol,
     name: Option<Vec<u8>>,
+    is_in_shard: bool,
 }
 
 impl<'a> Handshake<'a> {
@@ -238,11 +239,17 @@ impl<'a> Handshake<'a> {
                 }
             };
         }
-        Ok(Handshake { credentials, hello: Some(Hello { protocol, name }) })
+        Ok(Handshake { credentials, hello: Some(Hello { protocol, name, is_in_shard: false }) })
     }
 }
 
 impl Hello {
+    /// Sets whether the reply names the mode `cluster`.
+    #[must_use]
+    pub fn in_shard(self, is_in_shard: bool) -> Hello {
+        Hello { is_in_shard, ..self }
+    }
+
     /// Applies the settings to the connection, and writes the reply to HELLO.
     pub fn finish(self, client: &mut ClientState, is_leader: bool, output: &mut Vec<u8>) {
         client.protocol = self.protocol;
@@ -260,7 +267,7 @@ impl Hello {
         reply.bulk(b"id");
         reply.integer(i64::try_from(client.id).unwrap_or(i64::MAX));
         reply.bulk(b"mode");
-        reply.bulk(b"standalone");
+        reply.bulk(if self.is_in_shard { b"cluster" } else { b"standalone" });
         reply.bulk(b"role");
         reply.bulk(if is_leader { b"master" } else { b"replica" });
         reply.bulk(b"modules");

@@ -22,6 +22,7 @@
 //! | `settings`, `cluster_settings` | CONFIG GET and SET; CONFIG SET for the whole cluster |
 //! | `server`, `info`, `cluster`, `sentinel` | commands about the node and its cluster |
 //! | `topology`, `shards` | the replies of Redis Cluster; commands that move slots |
+//! | `sharing` | changes of users, functions and settings that other shards get, too |
 //! | `memory_limit`, `growth` | what happens when the memory is full; how much memory commands need |
 //! | `cross_slot` | finds requests that shards would reject |
 //! | `scripts` | the stored scripts and functions |
@@ -60,6 +61,7 @@ mod sentinel;
 mod server;
 mod settings;
 mod shards;
+mod sharing;
 mod spec;
 mod subcommands;
 mod syntax;
@@ -92,8 +94,8 @@ pub use context::{
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;
 pub use execute::{
-    KeyListing, Slots, apply, apply_some, change_nothing, large, may_only_read, must_wait, prefetch, read,
-    redirection, replies_without_change, slots_of,
+    KeyListing, Slots, apply, apply_some, change_nothing, common_slot, large, may_only_read, must_wait,
+    prefetch, read, redirection, replies_without_change, slots_of,
 };
 pub use growth::Growth;
 pub use hot_keys::HotKeys;
@@ -104,7 +106,7 @@ pub use keyspace::streams::message_of_fields;
 pub use keyspace::transactions::{WatchedKey, revision_of};
 pub use leader_state::{LeaderState, leader_states};
 pub use migrate::{MigrateRequest, first_migrate_secret};
-pub use pubsub::write_message;
+pub use pubsub::{end_moved_subscriptions, write_message};
 pub use sentinel::switch_master;
 pub use server::{Wait, parse_wait};
 pub use shards::shard_operation;

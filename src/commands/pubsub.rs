@@ -5,6 +5,9 @@
 //! messages in the same order, and no subscriber gets a message before it is committed: see
 //! docs/guarantees.md.
 //!
+//! With shards, the leader also sends the messages of PUBLISH to the other shards. A shard channel belongs to
+//! the owner of its hash slot.
+//!
 //! Each node stores the subscriptions of its own clients, so subscribing needs no leader.
 //!
 //! Differences from Redis:
@@ -16,13 +19,15 @@
 
 use quorate_base::limits::KEYS_PER_COMMAND_MAX;
 use quorate_store::Message;
+use quorate_store::shards::{SlotSet, SlotState};
 use quorate_wire::resp::number::matches;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::arguments::{to_key, to_pattern};
-use super::context::subscriptions::Kind;
+use super::context::subscriptions::{Kind, SubscriptionCounts, Subscriptions};
 use super::context::{Call, ClientState};
 use super::error::CommandError;
+use super::execute::{common_slot, redirection};
 use super::spec::{Command, Flags, Keys, Run, commands};
 use super::subcommands::{container, help};
 
@@ -154,7 +159,7 @@ fn check_in_subscription(command: &Command) -> Result<(), CommandError> {
 /// `SUBSCRIBE channel ...` and its variants
 fn subscribe(call: &mut Call<'_, '_>, kind: Kind) {
     let names = &call.words[1..];
-    if let Err(CommandError(error)) = check_names(names, kind) {
+    if let Err(CommandError(error)) = check_names(names, kind).and_then(|()| check_slot(call, kind)) {
         return call.reply.error(&error);
     }
     if !call.node.subscriptions.borrow().has_room_for(names) {
@@ -164,6 +169,31 @@ fn subscribe(call: &mut Call<'_, '_>, kind: Kind) {
     for name in names {
         call.node.subscriptions.borrow_mut().add(call.client.id, kind, name);
         confirm(call, kind, "subscribe", Some(name));
+    }
+}
+
+/// Checks that this shard owns the shard channels to which a client subscribes.
+fn check_slot(call: &Call<'_, '_>, kind: Kind) -> Result<(), CommandError> {
+    let Some(shard) = call.node.shard.as_ref().filter(|_| kind == Kind::ShardChannel) else { return Ok(()) };
+    let slot = common_slot(call.words[1..].iter().copied())?;
+    let foreign = slot.filter(|slot| shard.state_of(*slot) == SlotState::Foreign);
+    foreign.map_or(Ok(()), |slot| Err(redirection(shard, slot, call.client.is_tls)))
+}
+
+/// Removes the subscriptions of a client to shard channels that are not in `slots`, and appends a message
+/// about each to `output`. Libraries then subscribe at the new owner.
+pub fn end_moved_subscriptions(
+    subscriptions: &mut Subscriptions,
+    client: &mut ClientState,
+    slots: &SlotSet,
+    output: &mut Vec<u8>,
+) {
+    let mut reply = ReplyWriter::new(output, client.protocol);
+    for name in subscriptions.names(client.id, Kind::ShardChannel).iter().filter(|it| !slots.contains_key(it))
+    {
+        subscriptions.remove(client.id, Kind::ShardChannel, name);
+        client.subscriptions = subscriptions.counts(client.id);
+        write_change(client.subscriptions, Kind::ShardChannel, "unsubscribe", Some(name), &mut reply);
     }
 }
 
@@ -203,19 +233,30 @@ fn check_names(names: &[&[u8]], kind: Kind) -> Result<(), CommandError> {
 fn confirm(call: &mut Call<'_, '_>, kind: Kind, action: &str, name: Option<&[u8]>) {
     let counts = call.node.subscriptions.borrow().counts(call.client.id);
     call.client.subscriptions = counts;
+    write_change(counts, kind, action, name, call.reply);
+}
+
+/// Writes such a reply. `counts` are those after the change.
+fn write_change(
+    counts: SubscriptionCounts,
+    kind: Kind,
+    action: &str,
+    name: Option<&[u8]>,
+    reply: &mut ReplyWriter<'_>,
+) {
     // As in Redis, the number of subscriptions in the reply includes both channels and patterns.
     let (prefix, count) = match kind {
         Kind::Channel => ("", counts[0] + counts[1]),
         Kind::Pattern => ("p", counts[0] + counts[1]),
         Kind::ShardChannel => ("s", counts[2]),
     };
-    call.reply.push(3);
-    call.reply.bulk(format!("{prefix}{action}").as_bytes());
+    reply.push(3);
+    reply.bulk(format!("{prefix}{action}").as_bytes());
     match name {
-        Some(name) => call.reply.bulk(name),
-        None => call.reply.null(),
+        Some(name) => reply.bulk(name),
+        None => reply.null(),
     }
-    call.reply.integer(to_i64(count));
+    reply.integer(to_i64(count));
 }
 
 fn to_i64(count: usize) -> i64 {

@@ -5,10 +5,13 @@
 //! publishes `+switch-master` to its own subscribers.
 //!
 //! During an election there is no master. Client libraries then repeat the command, or ask another node.
+//!
+//! A shard that lacks some slots refuses these commands: such libraries cannot follow `MOVED`.
 
 use quorate_raft::NodeId;
 use quorate_store::Message;
 use quorate_wire::resp::ReplyWriter;
+use quorate_wire::resp::hash_slot::SLOTS;
 
 use super::context::{Call, Member, NodeInfo};
 use super::spec::{Command, Keys, Run, commands};
@@ -68,12 +71,19 @@ pub(super) const COMMANDS: &[Command] = commands! {
 /// The message that Sentinels publish when the master has changed. `former` is the leader before the change.
 /// `None` if clients cannot reach the new leader.
 pub fn switch_master(node: &NodeInfo, former: NodeId) -> Option<Message> {
-    let (host, port) = leader(node)?.host_and_port();
+    let (host, port) = leader(node).filter(|_| has_all_slots(node))?.host_and_port();
     let former = node.members.iter().find(|member| member.id == former);
     let (former_host, former_port) = former.map(Member::host_and_port).unwrap_or_default();
     let payload = format!("{} {former_host} {former_port} {host} {port}", node.cluster);
     let channel = Box::from(*b"+switch-master");
     Some(Message { is_sharded: false, channel, payload: payload.into_bytes().into() })
+}
+
+const HAS_SHARDS: &str =
+    "ERR this cluster has several shards; use the cluster mode of the client, not Sentinel";
+
+fn has_all_slots(node: &NodeInfo) -> bool {
+    node.shard.as_ref().is_none_or(|shard| shard.slots().len() == usize::from(SLOTS))
 }
 
 /// The leader, if clients can reach it.
@@ -88,7 +98,9 @@ fn is_master_name(call: &Call<'_, '_>) -> bool {
 /// Replies to a command whose argument is the name of a master: with the output of `write` if this is the
 /// name of this cluster, and otherwise with an error.
 fn answer(call: &mut Call<'_, '_>, write: fn(&NodeInfo, &mut ReplyWriter<'_>)) {
-    if is_master_name(call) {
+    if !has_all_slots(call.node) {
+        call.reply.error(HAS_SHARDS);
+    } else if is_master_name(call) {
         write(call.node, call.reply);
     } else {
         let name = &call.node.cluster;
@@ -98,6 +110,9 @@ fn answer(call: &mut Call<'_, '_>, write: fn(&NodeInfo, &mut ReplyWriter<'_>)) {
 
 /// `SENTINEL GET-MASTER-ADDR-BY-NAME name`
 fn master_address(call: &mut Call<'_, '_>) {
+    if !has_all_slots(call.node) {
+        return call.reply.error(HAS_SHARDS);
+    }
     let Some(leader) = leader(call.node).filter(|_| is_master_name(call)) else {
         return call.reply.null_array();
     };
@@ -109,6 +124,9 @@ fn master_address(call: &mut Call<'_, '_>) {
 
 /// `SENTINEL MASTERS`: a list with the only master. It is empty if this node was removed from the cluster.
 fn masters(call: &mut Call<'_, '_>) {
+    if !has_all_slots(call.node) {
+        return call.reply.error(HAS_SHARDS);
+    }
     let found = find_master(call.node);
     call.reply.array(usize::from(found.is_some()));
     found.into_iter().for_each(|found| write_master(call.node, found, call.reply));

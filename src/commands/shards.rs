@@ -101,7 +101,8 @@ fn plan_move(store: &mut Store, args: &Arguments<'_>) -> Outcome {
 /// `_shard operation`
 fn execute(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let operation = codec::decode(args[0]).map_err(|_| CommandError::new("invalid operation"))?;
-    let may_lose_slots = !matches!(operation, Operation::Store(_) | Operation::Clean);
+    let may_lose_slots =
+        !matches!(operation, Operation::Store(_) | Operation::Clean) && !operation.is_about_sharing();
     let reply = store.execute_on_shard(operation);
     // Keys that move cause no keyspace notifications.
     store.take_changes(None);

@@ -90,6 +90,11 @@ impl Scripts {
         self.scripts.get(hash).is_some_and(|script| script.is_shared)
     }
 
+    /// The hashes of these scripts, ascending.
+    pub fn shared(&self) -> impl Iterator<Item = ScriptHash> {
+        self.scripts.iter().filter(|(_, script)| script.is_shared).map(|(hash, _)| *hash)
+    }
+
     /// Adds a script, or marks it as shared. Removes old scripts if there are too many.
     pub fn add(&mut self, hash: ScriptHash, text: &[u8], is_shared: bool) {
         let known = self.scripts.get(&hash);

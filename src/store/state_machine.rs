@@ -16,7 +16,7 @@ use super::messages::{Message, Messages};
 use super::scripts::{Interpreter, Scripts};
 use super::session::ClientSessions;
 use super::settings::Settings;
-use super::shards::{Shard, ShardError};
+use super::shards::{Relay, Shard, ShardError, Versions};
 use super::snapshot::{Block, Header};
 use super::types::{ClusterTime, Database, Origin, RequestId, WallOffset};
 use super::users::Users;
@@ -37,6 +37,9 @@ pub struct Store {
     shard: Option<Arc<Shard>>,
     /// The digest of `shard`; 0 without one.
     shard_digest: u64,
+    /// These two are empty without shards.
+    pub(super) versions: Versions,
+    pub(super) relay: Relay,
     interpreter: Interpreter,
     /// The snapshot in progress, if there is one.
     snapshot: Option<SnapshotInProgress>,
@@ -60,6 +63,8 @@ struct SnapshotInProgress {
     /// The scripts and functions, encoded.
     scripts: Option<Vec<u8>>,
     shard: Option<Arc<Shard>>,
+    /// What the shard has exchanged with others, encoded.
+    sharing: Option<Vec<u8>>,
     /// The size of a block, in bytes.
     bytes: usize,
 }
@@ -75,6 +80,7 @@ enum NextPart {
     Scripts,
     /// The block of the shard with this number.
     Shard(usize),
+    Sharing,
     Keys,
     Replies,
 }
@@ -134,6 +140,9 @@ impl Store {
     pub fn set_shard(&mut self, shard: Option<Shard>) {
         self.shard_digest = shard.as_ref().map_or(0, Shard::digest);
         self.databases.hide(shard.as_ref().and_then(Shard::hidden));
+        if shard.is_none() {
+            (self.versions, self.relay) = Default::default();
+        }
         self.shard = shard.map(Arc::new);
     }
 
@@ -256,6 +265,7 @@ impl Store {
     /// [`Databases::undo`]).
     pub fn attempt<R, E>(&mut self, change: impl FnOnce(&mut Store) -> Result<R, E>) -> (Result<R, E>, bool) {
         let (messages, ready) = (self.messages.len(), self.blocked.ready_count());
+        let relayed = self.relay.positions.published;
         self.databases.record_old_entries();
         let result = change(self);
         if result.is_ok() {
@@ -267,6 +277,7 @@ impl Store {
             // Restoring the keys must not cause keyspace notifications.
             self.take_changes(None);
             self.messages.truncate(messages);
+            self.relay.truncate(relayed);
             self.blocked.truncate_ready(ready);
         }
         (result, is_undone)
@@ -343,7 +354,8 @@ impl Store {
         let version = self.version.0 - ClusterVersion::default().0;
         let others =
             self.users.digest().wrapping_add(self.blocked.digest()).wrapping_add(self.scripts.digest());
-        digest.wrapping_add(others).wrapping_add(version.into()).wrapping_add(self.shard_digest)
+        let shard = self.shard_digest.wrapping_add(self.sharing_digest()).wrapping_add(self.relay.digest());
+        digest.wrapping_add(others).wrapping_add(version.into()).wrapping_add(shard)
     }
 
     /// The replies to a request that has taken effect, if they are still remembered.
@@ -364,7 +376,9 @@ impl Store {
         let blocked = Block::of_blocked(&self.blocked);
         let scripts = Block::of_scripts(&self.scripts);
         let (settings, shard) = (*self.databases.settings(), self.shard.clone());
-        self.snapshot = Some(SnapshotInProgress { next, settings, users, blocked, scripts, shard, bytes });
+        let sharing = shard.is_some().then(|| Block::of_sharing(&self.versions, &self.relay.positions));
+        self.snapshot =
+            Some(SnapshotInProgress { next, settings, users, blocked, scripts, shard, sharing, bytes });
         self.databases.begin_snapshot(bytes);
         self.sessions.begin_snapshot();
     }
@@ -381,6 +395,7 @@ impl Store {
                 NextPart::Blocked => snapshot.blocked.take(),
                 NextPart::Scripts => snapshot.scripts.take(),
                 NextPart::Shard(number) => snapshot.shard.as_ref().and_then(|it| Block::of_shard(it, number)),
+                NextPart::Sharing => snapshot.sharing.take(),
                 NextPart::Keys => self.databases.next_snapshot_block(),
                 NextPart::Replies => self.sessions.next_snapshot_block(snapshot.bytes),
             };
@@ -392,7 +407,8 @@ impl Store {
                 (NextPart::Blocked, _) => snapshot.next = NextPart::Scripts,
                 (NextPart::Scripts, _) => snapshot.next = NextPart::Shard(0),
                 (NextPart::Shard(number), Some(_)) => snapshot.next = NextPart::Shard(number + 1),
-                (NextPart::Shard(_), None) => snapshot.next = NextPart::Keys,
+                (NextPart::Shard(_), None) => snapshot.next = NextPart::Sharing,
+                (NextPart::Sharing, _) => snapshot.next = NextPart::Keys,
                 (NextPart::Keys, None) => snapshot.next = NextPart::Replies,
                 (NextPart::Replies, None) => self.snapshot = None,
                 // More blocks of keys or replies may follow.
@@ -462,6 +478,7 @@ impl PartialEq for Store {
         (databases, sessions, users, version)
             == (&other.databases, &other.sessions, &other.users, &other.version)
             && (blocked, scripts, shard) == (&other.blocked, &other.scripts, &other.shard)
+            && (&self.versions, &self.relay.positions) == (&other.versions, &other.relay.positions)
     }
 }
 

@@ -47,7 +47,7 @@ pub struct UserId<'a> {
 /// A user. The default has no permissions.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct User {
-    /// The revision of [`Users`] when the user was created.
+    /// The revision of [`Users`] when the user was created. It is equal on all shards.
     pub created: u64,
     /// Whether clients can use this user (`on` in ACL SETUSER).
     pub is_enabled: bool,
@@ -214,6 +214,21 @@ impl Users {
         user.created = self.get(name).map_or(revision, |known| known.created);
         let mut users = self.users.clone();
         users.insert(name.into(), user);
+        *self = Users::of(users, revision).ok_or(TooManyUsers)?;
+        Ok(())
+    }
+
+    /// Sets or deletes users as another shard has them, each with its [`User::created`]. After an error,
+    /// nothing has changed.
+    pub(super) fn replace(&mut self, changes: Vec<(&str, Option<User>)>) -> Result<(), TooManyUsers> {
+        let (mut users, mut revision) = (self.users.clone(), self.revision + 1);
+        for (name, user) in changes {
+            revision = revision.max(user.as_ref().map_or(0, |user| user.created));
+            match user {
+                Some(user) => users.insert(name.into(), user),
+                None => users.remove(name),
+            };
+        }
         *self = Users::of(users, revision).ok_or(TooManyUsers)?;
         Ok(())
     }

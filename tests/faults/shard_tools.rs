@@ -116,14 +116,11 @@ fn another_secret_and_a_full_receiver_are_reported() {
     assert_has(&run(&first, &format!("{add} --timeout 2"), 1), &["no progress", "cannot reach", "secret"]);
     new.kill(1);
     fs::copy(first.folder.join("secret"), new.folder.join("secret")).unwrap();
-    new.restart(1);
+    // CONFIG SET would change the limit of both shards.
+    new.start(1, &["--maxmemory", "1"]);
+    new.await_ready(1);
     run(&first, &format!("{add} --no-balance"), 0);
-    wait_until("the limit is set", || {
-        assert_eq!(new.client(1).run(&["CONFIG", "SET", "maxmemory", "1"]), Reply::ok());
-        new.info(1, "maxmemory") == "1"
-    });
     let slots = format!("shard move 0-16383 {}", state_at(&new, 1).unwrap().id);
-    assert_eq!(first.client(1).run(&["CONFIG", "SET", "maxmemory", "0"]), Reply::ok());
     assert_has(&run(&first, &slots, 1), &["have not moved", "OOM"]);
 }
 

@@ -7,6 +7,7 @@ use quorate_store::{Keyspace, Store, Value};
 
 use crate::arguments::Arguments;
 use crate::invocation::Invocation;
+use crate::keyspace::cluster_scan::cluster_scan;
 use crate::spec::{Flags, Keys, Outcome};
 
 /// Executes a command that reads, and counts its keys. `is_local`: it is not part of a log entry.
@@ -20,7 +21,10 @@ pub(super) fn read(
     let (hits_before, misses_before) = space.lookups();
     let mut arguments = invocation.arguments();
     arguments.is_local = is_local;
-    let outcome = run(space, &arguments);
+    let outcome = match store.shard() {
+        Some(shard) if arguments.command == "clusterscan" => cluster_scan(shard, space, &arguments),
+        _ => run(space, &arguments),
+    };
     if invocation.command.flags.has(Flags::INTERNAL) {
         return outcome;
     }

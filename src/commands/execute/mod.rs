@@ -31,7 +31,7 @@ use quorate_base::limits::{
     SCRIPT_STEPS_PER_ENTRY, STORABLE_REPLY_BYTES_MAX,
 };
 use quorate_store::{ClusterVersion, Database, Key, Store, Value};
-pub use routing::{Slots, must_wait, redirection, slots_of};
+pub use routing::{Slots, common_slot, must_wait, redirection, slots_of};
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
 use super::batch::{Commands, Update};
@@ -292,10 +292,7 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
         Run::WriteDatabases(run) => run(store.databases_mut(), database, &invocation.arguments()),
         Run::ReadGuarded(run) => run(store, invocation),
         Run::ReadUsers(run) => run(store.users(), &invocation.arguments()),
-        Run::WriteUsers(run) => {
-            let version = store.version();
-            run(store.users_mut(), version, &invocation.arguments())
-        }
+        Run::WriteUsers(run) => crate::sharing::change_users(store, &invocation.arguments(), run),
         Run::WriteGuarded(run, _) => run(store, invocation),
         Run::Transaction => transaction::execute(store, invocation),
         Run::WriteStore(run) => run(store, &invocation.arguments()),
@@ -309,6 +306,9 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
             let args = invocation.arguments();
             // Every node compares the channel with the patterns of its subscribers, so its length is limited.
             store.publish(is_sharded, args.key(0)?.as_bytes(), args[1]);
+            if !is_sharded {
+                store.relay(args[0], args[1]);
+            }
             // The node that the client is connected to replaces this with the number of its subscribers.
             Ok(Value::Integer(0))
         }

@@ -49,6 +49,9 @@ pub fn slots_of(invocation: &Invocation<'_>) -> Slots {
                 .chain(watched.iter().step_by(2).map(|key| Slots::of_key(key)))
                 .fold(Slots::None, Slots::union)
         }
+        (Keys::None, _) if command.name == "clusterscan" => {
+            words.first().filter(|cursor| tag(cursor).is_some()).map_or(Slots::None, |it| Slots::of_key(it))
+        }
         (Keys::None, _) => Slots::None,
         _ if command.name == "_evict" => Slots::None,
         (keys, _) => {
@@ -132,6 +135,19 @@ pub(super) fn check(shard: &Shard, invocation: &Invocation<'_>) -> Result<(), Co
 }
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
+
+/// The common slot of keys or shard channels in a command that a node handles by itself.
+///
+/// # Errors
+///
+/// If they have different slots.
+pub fn common_slot<'a>(names: impl Iterator<Item = &'a [u8]>) -> Result<Option<u16>, CommandError> {
+    match names.map(Slots::of_key).fold(Slots::None, Slots::union) {
+        Slots::None => Ok(None),
+        Slots::One(slot) => Ok(Some(slot)),
+        Slots::Several => Err(CommandError(CROSS_SLOT.into())),
+    }
+}
 
 /// Shards only have database 0.
 fn check_database(invocation: &Invocation<'_>) -> Result<(), CommandError> {

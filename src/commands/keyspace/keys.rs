@@ -51,7 +51,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Read(scan);
     "clusterscan" -2 [READONLY VERSION_6] [KEYSPACE] Keys::None,
         "generic" "9.1.0" "O(1) for a call, O(N) for all N keys"
-        "Like SCAN, because each node has all keys; can select those of a hash slot."
+        "Like SCAN, for the keys of all shards; can select those of a hash slot."
         syntax "cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]"
         => Run::Read(scan);
     "randomkey" 1 [READONLY] [KEYSPACE] Keys::None,
@@ -103,6 +103,12 @@ fn list(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let cursor = std::str::from_utf8(args[0]).ok().and_then(|text| text.parse().ok());
     let cursor = cursor.ok_or_else(|| CommandError::new("invalid cursor"))?;
+    let (filter, count) = scan_options(args)?;
+    Ok(scan::scan(store, cursor, count, &filter))
+}
+
+/// The filter and the count in the arguments of SCAN or CLUSTERSCAN.
+pub(super) fn scan_options<'a>(args: &Arguments<'a>) -> Result<(Filter<'a>, u64), CommandError> {
     let (mut filter, mut count) = (Filter::default(), SCAN_COUNT);
     let mut rest = args[1..].iter();
     while let Some(option) = rest.next() {
@@ -112,7 +118,8 @@ fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
             "type" => filter.value_type = Some(argument?),
             "slot" if args.command == "clusterscan" => {
                 let slot = u16::try_from(to_integer(argument?)?).ok().filter(|slot| *slot < SLOTS);
-                filter.slot = Some(slot.ok_or_else(|| CommandError::new("Invalid or out of range slot"))?);
+                let slot = slot.ok_or_else(|| CommandError::new("Invalid or out of range slot"))?;
+                filter.slots = Some((slot, slot));
             }
             "count" => {
                 count = u64::try_from(to_integer(argument?)?).unwrap_or(0);
@@ -123,7 +130,7 @@ fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
             _ => return Err(CommandError::syntax()),
         }
     }
-    Ok(scan::scan(store, cursor, count, &filter))
+    Ok((filter, count))
 }
 
 fn random_key(store: &Keyspace, _: &Arguments<'_>) -> Outcome {

@@ -11,12 +11,14 @@
 //! | `geo`, `geohash` | sorted sets of positions |
 //! | `blocking` | commands that wait for an element |
 //! | `keys`, `expiry`, `objects`, `payloads`, `sort`, `transactions` | commands for all types |
+//! | `cluster_scan` | iterates over the keys of all shards |
 //! | `work` | estimates how long a command takes |
 //! | `options`, `decimal`, `scan`, `collections` | what several commands share |
 
 pub(super) mod bitfields;
 pub(super) mod bitmaps;
 pub(super) mod blocking;
+pub(super) mod cluster_scan;
 pub(super) mod collections;
 pub(super) mod counters;
 pub(super) mod decimal;

@@ -22,7 +22,8 @@ use crate::spec::Outcome;
 pub(super) struct Filter<'a> {
     pub(super) pattern: Option<&'a [u8]>,
     pub(super) value_type: Option<&'a [u8]>,
-    pub(super) slot: Option<u16>,
+    /// The first and the last hash slot.
+    pub(super) slots: Option<(u16, u16)>,
 }
 
 impl Filter<'_> {
@@ -31,7 +32,8 @@ impl Filter<'_> {
             value_type.eq_ignore_ascii_case(entry.value().object_type().name().as_bytes())
         });
         let has_name = || self.pattern.is_none_or(|pattern| matches(pattern, key.as_bytes()));
-        let has_slot = self.slot.is_none_or(|slot| slot == hash_slot(key.as_bytes()));
+        let has_slot =
+            self.slots.is_none_or(|(first, last)| (first..=last).contains(&hash_slot(key.as_bytes())));
         has_type && has_slot && is_visible(space, key, entry) && has_name()
     }
 }
@@ -43,6 +45,12 @@ fn is_visible(space: &Keyspace, key: KeyRef<'_>, entry: EntryRef<'_>) -> bool {
 /// Executes one call of SCAN. Returns the next cursor, and the keys that the filter accepts. `count` is the
 /// number of keys to visit, not to return.
 pub(super) fn scan(space: &Keyspace, cursor: u64, count: u64, filter: &Filter<'_>) -> Value {
+    let (next_cursor, found) = visit(space, cursor, count, filter);
+    Value::Array(vec![Value::Bytes(next_cursor.to_string().into()), Value::Array(found)])
+}
+
+/// The two parts of the reply of [`scan`].
+pub(super) fn visit(space: &Keyspace, cursor: u64, count: u64, filter: &Filter<'_>) -> (u32, Vec<Value>) {
     let visited_max = count.min(SCAN_VISITED_MAX);
     let (mut found, mut bytes, mut visited, mut last_hash) = (Vec::new(), 0, 0, None);
     let mut next_cursor = 0;
@@ -61,7 +69,7 @@ pub(super) fn scan(space: &Keyspace, cursor: u64, count: u64, filter: &Filter<'_
             }
         }
     }
-    Value::Array(vec![Value::Bytes(next_cursor.to_string().into()), Value::Array(found)])
+    (next_cursor, found)
 }
 
 /// The error of KEYS in a database with more than [`KEYS_VISITED_MAX`] keys.

@@ -9,6 +9,7 @@ use super::{NOT_BUSY, shebang};
 use crate::arguments::{Arguments, to_option};
 use crate::error::CommandError;
 use crate::server::check_flush_mode;
+use crate::sharing::{change_libraries, was_deleted};
 use crate::spec::{Command, Keys, Outcome, Run, commands};
 use crate::subcommands::{container, help};
 
@@ -27,12 +28,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "scripting" "7.0.0" "O(1)"
         "Removes a library."
         syntax "library"
-        => Run::WriteStore(delete);
+        => Run::WriteStore(|store, args| change_libraries(store, |store| delete(store, args)));
     "function|flush" -2 [WRITE NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with N functions"
         "Removes all libraries."
         syntax "[ASYNC | SYNC]"
-        => Run::WriteStore(flush);
+        => Run::WriteStore(|store, args| change_libraries(store, |store| flush(store, args)));
     "function|list" -2 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with N functions"
         "Returns the libraries and their functions."
@@ -74,7 +75,7 @@ fn dump(store: &Store, _: &Arguments<'_>) -> Outcome {
 /// `FUNCTION DELETE library`
 fn delete(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let name = String::from_utf8_lossy(args[0]);
-    if !store.scripts().libraries().contains_key(&*name) {
+    if !store.scripts().libraries().contains_key(&*name) && !was_deleted(store, &name) {
         return Err(CommandError::new("Library not found"));
     }
     store.scripts_mut().set_library(&name, None).expect("it gets smaller");

@@ -23,6 +23,7 @@ mod replay;
 mod script_costs;
 mod script_isolation;
 mod scripts;
+mod sharing;
 mod snapshots;
 mod sort;
 mod streams;

@@ -15,7 +15,7 @@ use quorate_wire::resp::errors::REMOVED;
 use serde_json::json;
 
 use super::calls::Kind;
-use super::failure::{Failure, INVALID_ARGUMENT};
+use super::failure::{FAILED_PRECONDITION, Failure, INVALID_ARGUMENT};
 use super::large_lists::LARGE_BYTES;
 use super::lists::List;
 use super::locks::{
@@ -97,6 +97,12 @@ impl Handler<'_> {
         Ok(Answer::Done(form.object().message(("header", 1), header).text(("token", 2), &token)))
     }
 
+    /// Refuses calls in a shard, with a code for which clients do not try again.
+    fn check_unsharded(&self) -> Result<(), Failure> {
+        let text = "etcdserver: this cluster is a shard; the etcd API needs a cluster without shards";
+        self.cluster.store().shard().map_or(Ok(()), |_| Err(Failure::new(FAILED_PRECONDITION, text)))
+    }
+
     /// Decides how to answer a call of the API. `path` is the part of the URL after `/v3`.
     pub(super) fn answer_call(
         &self,
@@ -106,6 +112,7 @@ impl Handler<'_> {
         body: &[u8],
         is_local: bool,
     ) -> Result<Answer, Failure> {
+        self.check_unsharded()?;
         if path == "/auth/authenticate" {
             return self.authenticate(form, body);
         }

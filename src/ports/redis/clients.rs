@@ -508,7 +508,7 @@ impl Clients {
         // A user can also be missing because this node has not applied the entry yet that creates it.
         let is_deleted = |user: &AuthenticatedUser| {
             user.created <= users.revision()
-                && users.get(&user.name).is_none_or(|it| it.created > user.created)
+                && users.get(&user.name).is_none_or(|it| it.created != user.created)
         };
         let mut deleted: Vec<_> = self
             .connections

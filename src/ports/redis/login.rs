@@ -36,6 +36,7 @@ impl Login {
         if node.awaits_password {
             return Err(awaits_password());
         }
+        let hello = hello.map(|hello| hello.in_shard(node.shard.is_some()));
         let login = Login { user: None, hello, is_leader: node.is_leader() };
         let Some(Credentials { user, password }) = credentials else {
             return if client.user.is_some() || node.needs_no_password() {

@@ -16,6 +16,7 @@ use quorate_store::shards::Shard;
 use crate::client::Client;
 use crate::clients::Clients;
 use crate::long_replies::LongReplies;
+use crate::subscribers::OwnSlots;
 use crate::up_to_date::UpToDateCheck;
 
 /// The reply to a client that connects when there are too many.
@@ -57,6 +58,7 @@ pub struct RedisPort {
     pub up_to_date: UpToDateCheck,
     /// The latest denied requests.
     denials: Arc<DenialLog>,
+    pub(crate) own_slots: OwnSlots,
 }
 
 impl RedisPort {
@@ -68,6 +70,7 @@ impl RedisPort {
             long_replies: LongReplies::default(),
             up_to_date: UpToDateCheck::default(),
             denials: Arc::default(),
+            own_slots: OwnSlots::default(),
         }
     }
 
@@ -295,6 +298,7 @@ impl ClientPort for RedisPort {
         self.count_script_calls(cluster);
         self.deliver_invalidations(changes, cluster);
         self.deliver_messages(changes, cluster);
+        self.end_moved_subscriptions(cluster.store());
         cluster.count_clients(self.counts());
     }
 

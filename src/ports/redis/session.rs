@@ -13,10 +13,12 @@ use quorate_base::time::{Instant, WallClock};
 use quorate_commands as commands;
 use quorate_commands::{
     AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, DenialSource,
-    Flags, NodeInfo, Rejection, Run, Special, WatchedKey, Words,
+    Flags, NodeInfo, Rejection, Run, Special, Subscriptions, WatchedKey, Words,
 };
 use quorate_group::{AdminRequest, Administration, ClientBatch};
-use quorate_store::{ClusterVersion, DEFAULT_USER, Key, RequestId, Token, Users, Value};
+use quorate_store::shards::SlotSet;
+use quorate_store::{ClusterVersion, DEFAULT_USER, Database, Key, RequestId, Token, Users, Value};
+use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{ReplyWriter, Request};
 
 use crate::client_commands::ClientsRequest;
@@ -135,6 +137,17 @@ impl Session {
     /// Records that the client uses TLS, so that replies contain the TLS addresses of nodes.
     pub(super) fn set_tls(&mut self) {
         self.state.is_tls = true;
+    }
+
+    /// Ends the subscriptions to shard channels that are not in `slots`. Returns the messages for the client.
+    pub(super) fn keep_shard_channels(
+        &mut self,
+        slots: &SlotSet,
+        subscriptions: &mut Subscriptions,
+    ) -> Vec<u8> {
+        let mut messages = Vec::new();
+        commands::end_moved_subscriptions(subscriptions, &mut self.state, slots, &mut messages);
+        messages
     }
 
     pub(super) fn is_closing(&self) -> bool {
@@ -451,7 +464,7 @@ impl Session {
             Special::Multi => self.multi(node, output),
             Special::Exec => self.exec(node, batch, output),
             Special::Discard => self.discard(output),
-            Special::Watch => self.watch(request, batch, output),
+            Special::Watch => self.watch(request, node, batch, output),
             Special::Expect => self.expect(request, output),
             Special::Unwatch if self.transaction.is_some() => self.queue_request(request, 0, output),
             Special::Unwatch => {
@@ -472,7 +485,7 @@ impl Session {
             Special::Migrate => self.migrate(request, batch, output),
             Special::Shutdown => self.shut_down(request, node, output),
             Special::Sync => self.begin_transfer(node, batch, output),
-            Special::Select => self.select(request, output),
+            Special::Select => self.select(request, node, output),
             Special::Reset => {
                 node.subscriptions.borrow_mut().remove_client(self.state.id);
                 node.tracking.borrow_mut().remove(self.state.id);
@@ -588,8 +601,8 @@ impl Session {
 
     /// SELECT. In a transaction, it changes the database of the connection only if EXEC executes the
     /// transaction.
-    fn select(&mut self, request: Request<'_>, output: &mut Vec<u8>) {
-        let selected = commands::to_database(request.get(1).expect("SELECT has an argument"));
+    fn select(&mut self, request: Request<'_>, node: &NodeInfo, output: &mut Vec<u8>) {
+        let selected = to_selected(request.get(1).expect("SELECT has an argument"), node);
         match &mut self.transaction {
             Some(transaction) => {
                 transaction.database = selected.unwrap_or(transaction.database);
@@ -677,6 +690,14 @@ impl Session {
         }
         Handled::Done
     }
+}
+
+/// The database in the argument of SELECT. Shards have only database 0.
+fn to_selected(word: &[u8], node: &NodeInfo) -> Result<Database, CommandError> {
+    if node.shard.is_some() && parse_i64(word).is_some_and(|number| number != 0) {
+        return Err(CommandError::new("SELECT is not allowed in cluster mode"));
+    }
+    commands::to_database(word)
 }
 
 /// The number of this node's subscribers that get a message on this channel.

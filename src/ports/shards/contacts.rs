@@ -29,6 +29,8 @@ const PAUSE_MAX: Span = Span::milliseconds(1_000);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
     Announcement,
+    Sharing,
+    Relay,
     /// A step of the departure with this number.
     Move(u64),
     /// The verdict on the departure with this number.

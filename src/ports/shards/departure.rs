@@ -23,6 +23,8 @@ const PAUSE: Span = Span::milliseconds(100);
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
     step: Step,
+    /// Whether the receiver may still lack users, functions or scripts of this shard.
+    pub(crate) is_held: bool,
     /// Nothing is begun or asked again before this time.
     paused_until: Option<Instant>,
     /// Why the plan must be given up.
@@ -160,7 +162,7 @@ impl Departures {
                 None
             }
             (Step::Idle, Some(departure)) => Some(Operation::Conclude(departure.number, None)),
-            (Step::Departed(_), Some(departure)) => {
+            (Step::Departed(_), Some(departure)) if !self.is_held => {
                 let Departure { number, to, slots, .. } = departure.clone();
                 let begin = Operation::Begin(shard.id, number, slots, shard.directory.clone());
                 contacts.send(to, Purpose::Move(number), begin);

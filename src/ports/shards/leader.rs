@@ -9,6 +9,8 @@ use crate::announcements::{Announcements, own_nodes};
 use crate::contacts::{Contacts, Purpose, Response};
 use crate::departure::Departures;
 use crate::own_requests::{OwnRequests, Task};
+use crate::relay::Relay;
+use crate::sharing::Sharing;
 
 /// How often the leader compares the nodes of its shard with its claim.
 const CHECK_INTERVAL: Span = Span::milliseconds(250);
@@ -23,6 +25,8 @@ pub(crate) struct Leader {
     pub(crate) own: OwnRequests,
     pub(crate) departures: Departures,
     announcements: Announcements,
+    sharing: Sharing,
+    relay: Relay,
     next_check: Instant,
     /// The sender, the number and the count of parts of the arrival, and since when they are the same.
     arrival: Option<((ShardId, u64, u64), Instant)>,
@@ -36,6 +40,8 @@ impl Leader {
             own: OwnRequests::default(),
             departures: Departures::default(),
             announcements: Announcements::default(),
+            sharing: Sharing::default(),
+            relay: Relay::default(),
             next_check: Instant(0),
             arrival: None,
         }
@@ -48,8 +54,12 @@ impl Leader {
     }
 
     pub(crate) fn turn(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
-        for (_, reply) in self.own.take_ended(now.monotonic).iter().filter(|(task, _)| *task == Task::Move) {
-            self.departures.handle_own(reply.as_ref());
+        for (task, reply) in self.own.take_ended(now.monotonic) {
+            match task {
+                Task::Move => self.departures.handle_own(reply.as_ref()),
+                Task::Share => self.sharing.handle_own(reply.as_ref()),
+                _ => {}
+            }
         }
         for Response { from, purpose, reply } in self.contacts.turn(now.monotonic, shard, cluster) {
             match purpose {
@@ -57,15 +67,22 @@ impl Leader {
                 Purpose::Move(_) | Purpose::Verdict(_) => {
                     self.departures.handle(now.monotonic, purpose, reply, shard);
                 }
+                Purpose::Sharing => self.sharing.handle(from, reply.as_ref(), cluster.store()),
+                Purpose::Relay => self.relay.handle(from, reply.as_ref()),
                 Purpose::None => {}
             }
         }
         if self.next_check <= now.monotonic {
             self.next_check = now.monotonic + CHECK_INTERVAL;
             self.announcements.retry();
+            self.sharing.retry();
+            self.relay.retry();
             self.refuse_stalled_arrival(now, shard, cluster);
             self.report_problem(now, shard, cluster);
         }
+        self.sharing.proceed(now, shard, (&mut self.own, &mut self.contacts), cluster);
+        self.relay.send(cluster.time(now.monotonic), shard, cluster.store(), &mut self.contacts);
+        self.departures.is_held = self.sharing.holds_departure();
         self.departures.proceed(now, shard, (&mut self.own, &mut self.contacts), cluster);
         let claimed = shard.directory.claim(shard.id).map_or(&[][..], |claim| &claim.nodes);
         let nodes = own_nodes(&cluster.info(now), claimed);
@@ -94,7 +111,7 @@ impl Leader {
     /// Writes to the log and to the replicated state when a problem begins, and to the state when it ends.
     fn report_problem(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
         let problem = self.contacts.problem(shard).or_else(|| self.announcements.problem(shard));
-        let problem = Shard::shorten(&problem.unwrap_or_default());
+        let problem = Shard::shorten(&problem.or_else(|| self.sharing.problem()).unwrap_or_default());
         if problem != shard.problem
             && self.own.submit(now, Task::Report, &Operation::Report(problem.clone()), cluster)
             && !problem.is_empty()

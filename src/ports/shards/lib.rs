@@ -12,6 +12,8 @@
 //! | `own_requests` | the operations that this leader writes to its own log |
 //! | `announcements` | tells the other shards about the nodes and slots of this one |
 //! | `departure` | moves slots away |
+//! | `sharing` | gives all shards the same users, functions and settings |
+//! | `relay` | sends published messages to the other shards |
 //! | `leader` | what a leader does, and when |
 //! | `port` | what the node calls |
 
@@ -23,5 +25,7 @@ mod leader;
 mod link;
 mod own_requests;
 mod port;
+mod relay;
+mod sharing;
 
 pub use port::ShardPort;

@@ -18,6 +18,7 @@ use quorate_group::{Buffers, ClusterView, ConnectionId, Outcome, Read, Received}
 use quorate_store::shards::{Operation, SetId, ShardId};
 use quorate_store::{ClusterVersion, Value};
 use quorate_wire::frame::{Frames, append_frame_of};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// Longest frame before the other side is authenticated, in bytes.
@@ -77,6 +78,11 @@ pub(crate) fn reply_of(outcome: Outcome) -> Result<Value, String> {
         Outcome::Failed(error) => Err(error.into_owned()),
         _ => Err("the leader has sent an invalid reply".to_owned()),
     }
+}
+
+/// What is encoded in a reply.
+pub(crate) fn decode_reply<T: DeserializeOwned>(reply: &Value) -> Option<T> {
+    if let Value::Bytes(bytes) = reply { codec::decode(bytes).ok() } else { None }
 }
 
 /// One end of a connection.

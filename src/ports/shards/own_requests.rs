@@ -21,6 +21,8 @@ pub(crate) enum Task {
     Clean,
     Refuse,
     Report,
+    Share,
+    Join,
 }
 
 /// The operations in progress.

@@ -70,7 +70,7 @@ impl ShardPort {
 
     /// Called after entries were executed.
     pub fn deliver_changes(&mut self, changes: &Changes, cluster: &ClusterView<'_>) {
-        let digest = cluster.store().shard_digest();
+        let digest = cluster.store().shard_digest().wrapping_add(cluster.store().sharing_digest());
         self.has_news |= std::mem::replace(&mut self.shard_digest, digest) != digest
             || term_led(cluster) != self.leader.as_ref().map(|leader| leader.term);
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.departures.is_copying()) else {

@@ -1,7 +1,8 @@
 //! What an operator can ask a shard to do. These functions only change its state; its leader does the rest.
 
 use super::directory::{Directory, ShardId};
-use super::operations::ShardError;
+use super::error::ShardError;
+use super::items::Versions;
 use super::state::{Move, SetId, Shard};
 use crate::state_machine::Store;
 use crate::types::Database;
@@ -19,6 +20,7 @@ impl Store {
             return Err(ShardError::new(format!("database {number} has keys; shards only have database 0")));
         }
         self.set_shard(Some(Shard::new(id, set, Directory::of_first(id))));
+        self.share_all();
         Ok(())
     }
 
@@ -45,6 +47,7 @@ impl Store {
         let mut shard = Shard::new(id, other.set, other.directory.clone());
         shard.change_claim(|_| {});
         self.set_shard(Some(shard));
+        self.versions = Versions::of_new_shard();
         Ok(())
     }
 

@@ -20,7 +20,7 @@ use quorate_base::lower_limits;
 use serde::{Deserialize, Serialize};
 
 use super::directory::ShardId;
-use super::operations::ShardError;
+use super::error::ShardError;
 use super::state::{Arrival, Departure};
 use crate::bytes::Bytes;
 use crate::entry::Revision;

@@ -10,17 +10,29 @@
 //! | `state` | the [`Shard`], with its moves |
 //! | `administration` | what an operator can ask a shard to do |
 //! | `operations` | the log entries by which the leaders do that |
+//! | `error` | why a shard has not done something |
 //! | `copy` | the keys of the slots that move, in parts |
+//! | `items`, `sharing` | the users, functions and settings that all shards have in common |
+//! | `relay` | published messages for the subscribers of other shards |
 
 mod administration;
 mod copy;
 mod directory;
+mod error;
+mod items;
 mod operations;
+mod relay;
+mod sharing;
 mod slot_set;
 mod state;
 
 pub use copy::{Part, SlotCopy};
 pub use directory::{Claim, Directory, ShardId, ShardNode};
-pub use operations::{Operation, ShardError};
+pub use error::ShardError;
+pub use items::{Item, ItemName, Version, Versions};
+pub use operations::Operation;
+pub(crate) use relay::{Relay, RelayPositions};
+pub use relay::{RelayPosition, RelayedMessage};
+pub use sharing::{Exchange, Items, Summary};
 pub use slot_set::SlotSet;
 pub use state::{Arrival, Cleanup, Departure, Move, SetId, Shard, SlotState};

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::copy::Part;
 use super::directory::{Directory, ShardId, ShardNode};
+use super::error::ShardError;
+use super::relay::RelayedMessage;
+use super::sharing::Exchange;
 use super::slot_set::SlotSet;
 use super::state::{Arrival, Cleanup, Departure, Move, Shard};
 use crate::key::{Key, KeyRef};
@@ -47,25 +50,10 @@ pub enum Operation {
     Store(Part),
     /// Ends the moves from this shard up to this number, for ever. Returns the directory.
     Close(ShardId, u64),
-}
-
-/// Why a shard has not done something.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ShardError(pub String);
-
-impl ShardError {
-    pub(super) fn new(text: impl Into<String>) -> ShardError {
-        ShardError(text.into())
-    }
-
-    /// The cluster has no shards.
-    pub fn no_shard() -> ShardError {
-        ShardError::new("this cluster is not a shard")
-    }
-
-    pub(super) fn ended() -> ShardError {
-        ShardError::new("the move has ended")
-    }
+    /// Compares, returns or stores users, functions and settings.
+    Share(Exchange),
+    /// Publishes the messages of this shard that are new. Returns the position of its last one.
+    Publish(ShardId, #[serde(deserialize_with = "quorate_base::bounded::list")] Vec<RelayedMessage>),
 }
 
 impl Operation {
@@ -74,7 +62,12 @@ impl Operation {
         matches!(
             self,
             Operation::Merge(_) | Operation::Begin(..) | Operation::Store(_) | Operation::Close(..)
-        )
+        ) || self.is_about_sharing() && *self != Operation::Share(Exchange::Complete)
+    }
+
+    /// Whether it is about users, functions, settings or messages, and not about slots.
+    pub fn is_about_sharing(&self) -> bool {
+        matches!(self, Operation::Share(_) | Operation::Publish(..))
     }
 }
 
@@ -110,6 +103,10 @@ impl Store {
             }
             Operation::Begin(from, number, slots, directory) => {
                 self.merge_directory(&directory)?;
+                // Otherwise it could serve the slots without their password, or without their functions.
+                if self.versions().is_joining {
+                    return Ok(Value::Nil);
+                }
                 return self.change_shard(|shard| shard.begin_arrival(from, number, slots))?;
             }
             Operation::Store(part) => {
@@ -119,6 +116,11 @@ impl Store {
                     return self.encoded_directory();
                 }
             }
+            Operation::Share(_) | Operation::Publish(..) if self.shard().is_none() => {
+                return Err(ShardError::no_shard());
+            }
+            Operation::Share(exchange) => return Ok(self.exchange(exchange)),
+            Operation::Publish(from, messages) => return Ok(self.receive_messages(from, &messages)),
             Operation::Close(from, number) => {
                 self.change_shard(|shard| shard.close(from, number))?;
                 return self.encoded_directory();

@@ -13,7 +13,7 @@ use crate::object::{ObjectType, Removed, Score};
 use crate::scripts::Scripts;
 use crate::session::Placement;
 use crate::settings::Settings;
-use crate::shards::Shard;
+use crate::shards::{RelayPositions, Shard, Versions};
 use crate::types::{ClientId, ClusterTime, Database, Token, WallOffset};
 use crate::users::Users;
 use crate::value::Value;
@@ -34,6 +34,7 @@ const KIND_DELETED: u8 = 11;
 const KIND_SCRIPTS: u8 = 12;
 const KIND_SHARD: u8 = 13;
 const KIND_PIECE: u8 = 14;
+const KIND_SHARING: u8 = 15;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -160,6 +161,11 @@ impl Block {
             None => Some([&[KIND_SHARD][..], &codec::encode(shard)].concat()),
             Some(piece) => Some([&[KIND_PIECE][..], shard.arrival.as_ref()?.pieces.get(piece)?].concat()),
         }
+    }
+
+    /// The block with what a shard has exchanged with others.
+    pub(crate) fn of_sharing(versions: &Versions, positions: &RelayPositions) -> Vec<u8> {
+        codec::encode(&(KIND_SHARING, versions, positions))
     }
 
     /// Encodes the next part of an extension. `None` after the last one.
@@ -354,6 +360,7 @@ pub(super) enum Content<'a> {
     Scripts(Scripts),
     Shard(Box<Shard>),
     Piece(&'a [u8]),
+    Sharing((Versions, RelayPositions)),
 }
 
 impl<'a> Content<'a> {
@@ -383,6 +390,7 @@ impl<'a> Content<'a> {
             KIND_BLOCKED => BlockedClients::decode(rest).map(Content::Blocked),
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),
             KIND_SHARD => codec::decode(rest).map(Content::Shard),
+            KIND_SHARING => codec::decode(rest).map(Content::Sharing),
             KIND_PIECE => Ok(Content::Piece(rest)),
             KIND_SETTINGS => Settings::decode(rest).map(Content::Settings),
             KIND_EXTENSION => Ok(Content::Extension(rest)),

@@ -44,6 +44,8 @@
 //! * 13, the state of the shard; omitted without shards. The encoding is that of `util::codec`; see
 //!   `store::shards`.
 //! * 14, after type 13: a piece of a collection that is arriving from another shard, as in type 6.
+//! * 15, after type 13: the versions of the users, functions and settings, and the positions of the messages
+//!   between shards. The encoding is that of `util::codec`.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.

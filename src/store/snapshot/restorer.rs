@@ -15,7 +15,7 @@ use crate::object::Builder;
 use crate::scripts::Scripts;
 use crate::session::ClientSessions;
 use crate::settings::Settings;
-use crate::shards::{Arrival, Shard};
+use crate::shards::{Arrival, Relay, RelayPositions, Shard, Versions};
 use crate::state_machine::Store;
 use crate::types::Database;
 use crate::users::Users;
@@ -32,6 +32,7 @@ pub struct Restorer {
     blocked: BlockedClients,
     scripts: Option<Scripts>,
     shard: Option<Box<Shard>>,
+    sharing: Option<(Versions, RelayPositions)>,
     /// A collection of which only some elements were read; the next record has more of them.
     incomplete: Option<(Database, Key, Builder)>,
 }
@@ -95,6 +96,9 @@ impl Restorer {
             (Content::Shard(shard), Some(_)) if self.shard.is_none() => {
                 self.shard = Some(shard);
                 Ok(())
+            }
+            (Content::Sharing(sharing), Some(_)) if self.shard.is_some() && self.sharing.is_none() => {
+                self.sharing.insert(sharing).0.is_intact().then_some(()).ok_or(DecodeError)
             }
             (Content::Piece(piece), Some(_)) => {
                 let arrival = self.shard.as_mut().and_then(|shard| shard.arrival.as_mut());
@@ -165,6 +169,8 @@ impl Restorer {
             return Err(DecodeError);
         }
         store.set_shard(self.shard.map(|shard| *shard));
+        let (versions, positions) = self.sharing.unwrap_or_default();
+        (store.versions, store.relay) = (versions, Relay::of(positions));
         if store.header() == header || store.header_of_old_build() == header {
             Ok(store)
         } else {

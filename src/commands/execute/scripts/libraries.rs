@@ -20,6 +20,7 @@ use crate::batch::Batch;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::scripts::shebang;
+use crate::sharing::is_name_taken;
 use crate::spec::Outcome;
 
 /// The state of `math.random` while a library is executed.
@@ -116,7 +117,7 @@ fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, Command
     // With the mark, Redis would not load an exported file that contains the library.
     let code = without_byte_order_mark(code);
     let name = shebang::library_name(code, store.version())?;
-    if !replaces && store.scripts().libraries().contains_key(&*name) {
+    if !replaces && is_name_taken(store, &name, code) {
         return Err(CommandError::new(&format!("Library '{name}' already exists")));
     }
     let library = read_library(store, code)?;
@@ -161,7 +162,7 @@ pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
             if !is_version_5
                 && policy != "replace"
                 && let Ok(name) = shebang::library_name(&code, store.version())
-                && store.scripts().libraries().contains_key(&*name)
+                && is_name_taken(store, &name, &code)
             {
                 return Err(CommandError::new(&format!("Library {name} already exists")));
             }

@@ -49,6 +49,7 @@ use crate::arguments::{Arguments, to_integer};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::scripts::missing_script;
+use crate::sharing::change_libraries;
 use crate::spec::{Outcome, Run};
 
 /// The hash by which clients call a script.
@@ -178,8 +179,8 @@ fn load_script(store: &mut Store, args: &Arguments<'_>) -> Outcome {
 pub(super) fn load(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     match args.command {
         "script|load" => load_script(store, args),
-        "function|load" => libraries::load(store, args),
-        _ => libraries::restore(store, args),
+        "function|load" => change_libraries(store, |store| libraries::load(store, args)),
+        _ => change_libraries(store, |store| libraries::restore(store, args)),
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
         "publish" | "spublish" if !is_version_5 => of_storing(argument_bytes),
         "restore" if is_version_5 => return own,
         "keys" => ELEMENT * keys.stored().0,
-        "scan" | "hscan" | "sscan" | "zscan" => ELEMENT * scanned(&arguments),
+        "scan" | "clusterscan" | "hscan" | "sscan" | "zscan" => ELEMENT * scanned(&arguments),
         "bitcount" | "bitop" | "bitpos" | "lpos" | "lrem" | "linsert" => ELEMENT * content(),
         "pfadd" => HYPERLOGLOG,
         "pfcount" | "pfmerge" => HYPERLOGLOG * arguments.len(),

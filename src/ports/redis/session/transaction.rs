@@ -15,7 +15,7 @@ use quorate_wire::resp::{OwnedRequest, ReplyWriter, Request};
 use crate::client::bounds;
 use crate::encoding::write_value;
 use crate::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected};
-use crate::session::{Session, count_receivers};
+use crate::session::{Session, count_receivers, to_selected};
 
 /// A WATCH whose keys have no revisions yet.
 #[derive(Debug)]
@@ -241,7 +241,7 @@ impl Session {
             Ok((_, Run::Local(run))) => self.call(run, &words, node),
             Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
             Ok((_, Run::Special(Special::Select))) => {
-                self.encode(|writer| write_selected(writer, commands::to_database(words[1])))
+                self.encode(|writer| write_selected(writer, to_selected(words[1], node)))
             }
             Ok((command, Run::Special(Special::Wait))) => match commands::Wait::parse(command, &words[1..]) {
                 Ok(wait) => {
@@ -267,9 +267,20 @@ impl Session {
 
     /// WATCH: requests the present revisions of the keys from the store. The reply is written when they have
     /// arrived.
-    pub(super) fn watch(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) {
+    pub(super) fn watch(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) {
         if self.transaction.is_some() {
             return self.reply(output, |writer| writer.error("ERR WATCH inside MULTI is not allowed"));
+        }
+        if node.shard.is_some()
+            && let Err(error) = commands::common_slot(request.iter().skip(1))
+        {
+            return self.reject(&error, output);
         }
         let keys = match request.iter().skip(1).map(commands::to_key).collect::<Result<VecDeque<Key>, _>>() {
             Ok(keys) => keys,

@@ -1,0 +1,77 @@
+//! Records which users, functions and settings a command changes, so that the other shards get them, too.
+
+use std::collections::BTreeMap;
+
+use quorate_store::scripts::ScriptHash;
+use quorate_store::shards::ItemName;
+use quorate_store::{ClusterVersion, DEFAULT_USER, Store, Users, Value};
+
+use super::arguments::Arguments;
+use super::error::CommandError;
+use super::spec::Outcome;
+
+/// Refuses a change that the items of the other shards would replace.
+pub(super) fn check_joined(store: &Store) -> Result<(), CommandError> {
+    let text =
+        "TRYAGAIN nothing was done: this shard waits for the users, functions and settings of the others";
+    if store.versions().is_joining { Err(CommandError(text.into())) } else { Ok(()) }
+}
+
+/// Executes a command that changes users.
+pub(super) fn change_users(
+    store: &mut Store,
+    args: &Arguments<'_>,
+    change: fn(&mut Users, ClusterVersion, &Arguments<'_>) -> Outcome,
+) -> Outcome {
+    // A first password protects a new shard until it has the users of the others.
+    if args.command != "_password" {
+        check_joined(store)?;
+    }
+    let (version, revision) = (store.version(), store.users().revision());
+    let reply = change(store.users_mut(), version, args)?;
+    if store.shard().is_none() || store.users().revision() == revision {
+        return Ok(reply);
+    }
+    let names = match args.command {
+        "acl|setuser" => &args[..1],
+        "acl|deluser" => &args[..],
+        _ => &[DEFAULT_USER.as_bytes()],
+    };
+    let names = || names.iter().filter_map(|name| std::str::from_utf8(name).ok());
+    if let Some(new) = names().find(|name| store.users().get(name).is_some_and(|it| it.created > revision)) {
+        store.date_new_user(new);
+    }
+    store.share(names().map(|name| ItemName::User(name.into())));
+    Ok(reply)
+}
+
+/// Executes a command that changes libraries of functions.
+pub(super) fn change_libraries(store: &mut Store, change: impl FnOnce(&mut Store) -> Outcome) -> Outcome {
+    if store.shard().is_none() {
+        return change(store);
+    }
+    check_joined(store)?;
+    let hashes = |store: &Store| -> BTreeMap<Box<str>, ScriptHash> {
+        store.scripts().libraries().iter().map(|(name, library)| (name.clone(), library.hash)).collect()
+    };
+    let before = hashes(store);
+    let reply = change(store)?;
+    let after = hashes(store);
+    // FUNCTION LOAD returns the name. Even with the same code, it must win over earlier changes elsewhere.
+    let is_loaded = |name: &str| matches!(&reply, Value::Bytes(loaded) if **loaded == *name.as_bytes());
+    let names = before.keys().chain(after.keys());
+    let changed = names.filter(|name| before.get(*name) != after.get(*name) || is_loaded(name));
+    store.share(changed.cloned().map(ItemName::Library));
+    Ok(reply)
+}
+
+/// Whether adding a library fails because one with its name exists. Cluster clients send the command to all
+/// shards, so the same code may have arrived from another one.
+pub(super) fn is_name_taken(store: &Store, name: &str, code: &[u8]) -> bool {
+    store.scripts().libraries().get(name).is_some_and(|known| store.shard().is_none() || *known.code != *code)
+}
+
+/// Whether a shard has deleted this library, possibly for the same call of a cluster client.
+pub(super) fn was_deleted(store: &Store, name: &str) -> bool {
+    store.versions().get(&ItemName::Library(name.into())).is_some_and(|version| version.is_deleted)
+}

@@ -378,7 +378,9 @@ fn list(call: &mut Call<'_, '_>) {
 /// `COMMAND GETKEYS command [argument ...]`. If `with_usage` is set: `COMMAND GETKEYSANDFLAGS`, which also
 /// returns how the command uses each key.
 fn keys(call: &mut Call<'_, '_>, with_usage: bool) {
-    let words = Words::new(call.words[2..].iter().copied());
+    // The keys of ONCE are those of the command after its token.
+    let first = if call.is_option(2, "once") && call.words.len() > 4 { 4 } else { 2 };
+    let words = Words::new(call.words[first..].iter().copied());
     let Ok(command) = find_any_arity(&words) else {
         return call.reply.error("ERR Invalid command specified");
     };

@@ -41,6 +41,7 @@ use super::log_handle::LogHandle;
 use super::report::Report;
 use super::service_manager::ServiceState;
 use super::spin::SpinPolicy;
+use super::test_steps::TestSteps;
 
 /// The longest wait for an event.
 pub(super) const IDLE: Span = Span::milliseconds(3_600_000);
@@ -116,6 +117,7 @@ pub(super) struct LoopState {
     is_halted: bool,
     spin: SpinPolicy,
     commit_wait: CommitWait,
+    test_steps: Option<TestSteps>,
     /// The buffer for every read from a socket.
     scratch: Vec<u8>,
 }
@@ -163,6 +165,7 @@ impl Default for LoopState {
             is_halted: false,
             spin: SpinPolicy::default(),
             commit_wait: CommitWait::default(),
+            test_steps: TestSteps::from_environment(),
             scratch: vec![0; SCRATCH_BYTES],
         }
     }
@@ -504,6 +507,7 @@ impl Surroundings for EventLoop {
     // If the mailbox of the log thread is full, the node keeps the requests for the log, and the next turn
     // sends them again.
     fn request_storage(&mut self, _: Step) -> io::Result<()> {
+        self.state.test_steps.iter_mut().for_each(|steps| steps.check(&self.node.group));
         let storage = &mut self.node.storage;
         // Reads are sent first. Otherwise they would never find space while the node writes in every turn.
         for (follower, first_index) in std::mem::take(&mut storage.reads) {

@@ -43,6 +43,7 @@ pub mod settings;
 mod snapshot_thread;
 mod spin;
 mod start;
+mod test_steps;
 
 pub use certificates::Certificates;
 pub use cluster::{Cluster, ClusterBuilder};

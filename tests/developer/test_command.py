@@ -98,6 +98,7 @@ STEPS = (
     unit_tests("tests of run.py sim", "tests/sim"),
     unit_tests("tests of run.py clients", "tests/clients"),
     unit_tests("tests of run.py queue", "tests/queues"),
+    unit_tests("tests of run.py shards", "tests/shards"),
     unit_tests("tests of run.py bench", "tests/bench"),
     unit_tests("tests of run.py patroni", "tests/patroni"),
     Step("real Redis clients", CLIENTS, BINARIES, needs="installing the clients"),

@@ -1,11 +1,12 @@
 //! Shards, and slots that move between them.
 
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
+use std::{fs, thread};
 
 use super::client::{Client, Reply, command};
-use super::nodes::wait_until;
-use super::shard_set::ShardSet;
+use super::nodes::{Nodes, wait_until};
+use super::shard_set::{ShardSet, id};
 
 const ALL: &str = "0-16383";
 
@@ -64,37 +65,148 @@ fn every_type_moves_with_its_expiry_times_groups_and_stored_replies() {
     assert_eq!(run(&mut one, "ONCE new LPOP queue"), Reply::Nil, "the refusal was not stored");
 }
 
-#[test]
-fn no_write_is_lost_or_doubled_while_slots_move() {
-    let set = ShardSet::started("shards-load", 3, 3);
-    fill(&mut set.client(0), 20_000);
-    let is_over = AtomicBool::new(false);
+/// Runs `moves` while clients increment counters and read them. Returns the number of counters.
+fn under_load(set: &mut ShardSet, moves: impl FnOnce(&mut ShardSet)) -> i64 {
+    /// Ends the clients also if `moves` fails.
+    struct End<'a>(&'a AtomicBool);
+    impl Drop for End<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let is_over = &AtomicBool::new(false);
     thread::scope(|scope| {
-        for number in 0..4 {
-            let (mut router, is_over) = (set.router(), &is_over);
+        let _end = End(is_over);
+        for number in 0..3 {
+            let mut router = set.router();
             scope.spawn(move || {
-                for round in (1..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                    for key in (0..8).map(|key| format!("counter:{number}:{key}")) {
-                        let words = ["ONCE", &format!("{key}:{round}"), "INCR", &key];
-                        let replies = std::iter::repeat_with(|| router.run(&words));
-                        let reply = replies.into_iter().find(|reply| !reply.is_error("UNCERTAIN"));
-                        assert_eq!(reply, Some(Reply::Integer(round)), "{key}");
-                        assert_eq!(router.run(&["GET", &key]), Reply::bulk(round.to_string()));
+                for round in (1..).take_while(|round| *round == 1 || !is_over.load(Ordering::Relaxed)) {
+                    for key in (0..16).map(|key| format!("counter:{number}:{key}")) {
+                        let once = ["ONCE", &format!("{key}:{round}"), "INCR", &key];
+                        assert_eq!(router.repeat(&once), Reply::Integer(round), "{key}");
+                        assert_eq!(router.repeat(&["GET", &key]), Reply::bulk(round.to_string()), "{key}");
                     }
                 }
             });
         }
-        let moves = scope.spawn(|| {
-            set.plan(0, 1, "0-5000");
-            set.move_slots(0, 2, "5001-11000");
-            set.plan(2, 1, "5001-11000");
-            set.plan(0, 1, "11001-13000");
-            set.move_slots(1, 0, "0-3000");
-        });
-        let result = moves.join();
-        is_over.store(true, Ordering::Relaxed);
-        result.expect("the slots have moved");
+        moves(set);
     });
-    let sizes = [0, 1, 2].map(|at| integer(&set.client(at).run(&["DBSIZE"])));
-    assert_eq!((sizes[0] + sizes[1], sizes[2]), (20_000 + 32, 0));
+    3 * 16
+}
+
+fn sizes(set: &ShardSet) -> Vec<i64> {
+    (0..set.0.len()).map(|at| integer(&set.client(at).run(&["DBSIZE"]))).collect()
+}
+
+#[test]
+fn no_write_is_lost_or_doubled_while_several_moves_wait_for_each_other() {
+    let mut set = ShardSet::started("shards-load", 3, 1);
+    fill(&mut set.client(0), 20_000);
+    let counters = under_load(&mut set, |set| {
+        set.plan(0, 1, "0-5000");
+        set.move_slots(0, 2, "5001-11000");
+        set.plan(2, 1, "5001-11000");
+        set.plan(0, 1, "11001-13000");
+        set.move_slots(1, 0, "0-3000");
+    });
+    let sizes = sizes(&set);
+    assert_eq!((sizes[0] + sizes[1], sizes[2]), (20_000 + counters, 0));
+}
+
+/// Starts two shards whose leaders stop in the steps that have a file in this folder.
+fn with_steps(name: &str, size: u16, folder: &Path) -> ShardSet {
+    let nodes = || Nodes::new(name, size).for_shard().with_test_steps(folder).started();
+    ShardSet::of(vec![nodes(), nodes()])
+}
+
+/// Begins a move, and waits until a leader has stopped in this step. Deleting the result lets it continue.
+fn stop_in(step: &str, folder: &Path, plan: impl FnOnce()) -> PathBuf {
+    fs::write(folder.join(step), "").expect("this test has created the folder");
+    plan();
+    let reached = folder.join("reached");
+    wait_until(step, || reached.exists());
+    reached
+}
+
+#[test]
+fn a_move_ends_if_a_leader_of_either_side_is_killed_in_any_step() {
+    let folder = tempfile::tempdir().expect("a folder for temporary files");
+    let mut set = with_steps("shards-kills", 3, folder.path());
+    fill(&mut set.client(0), 10_000);
+    let counters = under_load(&mut set, |set| {
+        for step in ["depart", "begin", "store", "seal", "adopt", "release"] {
+            // The sender is killed in the first move, and the receiver in the second one.
+            for (from, to) in [(0, 1), (1, 0)] {
+                let leader = set.0[0].leader();
+                let reached = stop_in(step, folder.path(), || set.plan(from, to, "0-12000"));
+                set.0[0].kill(leader);
+                fs::remove_file(reached).expect("the leader has created it");
+                set.settle();
+                assert_eq!(set.state(to).directory.owner(0), id(to), "{step}");
+                set.0[0].restart(leader);
+            }
+        }
+    });
+    assert_eq!(sizes(&set), [10_000 + counters, 0]);
+}
+
+#[test]
+fn sealed_slots_wait_for_the_verdict_while_all_others_are_served() {
+    let folder = tempfile::tempdir().expect("a folder for temporary files");
+    let mut set = with_steps("shards-verdict", 1, folder.path());
+    let mut client = set.client(0);
+    // The slots of these keys are 3300 and 15495.
+    ["SET b 1", "SET a 2"].into_iter().for_each(|line| assert_eq!(run(&mut client, line), Reply::ok()));
+    let reached = stop_in("adopt", folder.path(), || set.plan(0, 1, "0-8191"));
+    set.0[1].kill(1);
+    fs::remove_file(reached).expect("the leader has created it");
+    assert_eq!(client.run(&["SHARD.CANCEL"]), Reply::ok());
+    set.0[0].kill(1);
+    set.0[0].restart(1);
+    let mut client = set.client(0);
+    assert_eq!(run(&mut client, "INCR a"), Reply::Integer(3));
+    let reply = client.run_once(&["GET", "b"]);
+    assert!(reply.is_error("TRYAGAIN nothing was done: the slot is moving"), "{reply:?}");
+    assert!(set.state(0).problem.starts_with("cannot reach the shard 00000002"));
+    set.0[1].restart(1);
+    assert!(run(&mut client, "INCR b").is_error("MOVED 3300"));
+    assert_eq!(set.router().run(&["INCR", "b"]), Reply::Integer(2));
+}
+
+#[test]
+fn commands_with_keys_of_other_slots_or_databases_are_refused() {
+    let set = ShardSet::started("shards-refusals", 2, 1);
+    set.move_slots(0, 1, "0-8191");
+    let mut client = set.client(0);
+    for (line, error) in [
+        ("MSET a 1 d 2", "CROSSSLOT"),
+        ("BLPOP a d 0", "CROSSSLOT"),
+        ("SORT a BY weight:*", "CROSSSLOT"),
+        ("SORT_RO a GET {d}:*", "CROSSSLOT"),
+        ("SPUBLISH b text", "MOVED 3300"),
+        ("EVAL return(1) 1 b", "MOVED 3300"),
+        ("EVAL return(redis.call('GET','b')) 1 a", "ERR Script attempted to access a non local key"),
+        ("MOVE a 1", "ERR MOVE is not allowed"),
+        ("COPY a {a}2 DB 1", "ERR Copying to another database"),
+        ("SHARD.MOVE 00000002 0", "ERR the shard 00000001 does not own"),
+        ("SHARD.LEAVE", "ERR the shard 00000001 still owns slots"),
+    ] {
+        let reply = run(&mut client, line);
+        assert!(reply.is_error(error), "{line}: {reply:?}");
+    }
+    for line in ["MSET a 1 {a}2 2", "SORT {a}3 BY {a}:* GET #", "EVAL return(redis.call('GET','d')) 1 a"] {
+        assert!(!run(&mut client, line).is_error(""), "{line}");
+    }
+    assert_eq!(run(&mut client, "COMMAND GETKEYS ONCE token INCR a"), Reply::Array(vec![Reply::bulk("a")]));
+}
+
+#[test]
+fn a_move_to_a_full_shard_is_given_up_without_a_trace() {
+    let full = Nodes::new("shards-full", 1).for_shard().with(&["--maxmemory", "300k"]).started();
+    let set = ShardSet::of(vec![Nodes::new("shards-full", 1).for_shard().started(), full]);
+    fill(&mut set.client(0), 20_000);
+    set.plan(0, 1, ALL);
+    set.settle();
+    assert!(set.state(0).failure.contains("OOM"), "{:?}", set.state(0));
+    assert_eq!(sizes(&set), [20_000, 0]);
 }

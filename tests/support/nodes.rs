@@ -132,6 +132,12 @@ impl Nodes {
         self
     }
 
+    /// Lets files in this folder stop a move of slots; see `src/server/test_steps.rs`.
+    pub(super) fn with_test_steps(mut self, folder: &Path) -> Nodes {
+        self.prelude = Some(format!("export TEST_STEPS='{}'", folder.display()));
+        self
+    }
+
     /// Starts the nodes in the control group with this file `cgroup.procs`.
     pub(super) fn in_group(mut self, processes: &Path) -> Nodes {
         self.prelude = Some(format!("echo $$ > {}", processes.display()));

@@ -102,6 +102,25 @@ impl ShardSet {
 }
 
 impl Router {
+    /// Like [`Router::run`], but repeats the command after any failure, if necessary at another node.
+    pub(super) fn repeat<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
+        let (mut reply, mut others) = (Reply::Nil, self.sockets.iter().cycle());
+        wait_until("a shard executes the command", || {
+            reply = self.client.request(words).unwrap_or_else(|_| Reply::Error("UNCERTAIN".to_owned()));
+            let Reply::Error(error) = &reply else { return true };
+            let next = match error.split(' ').collect::<Vec<_>>()[..] {
+                ["MOVED", _, address] => self.sockets.iter().find(|(tcp, _)| tcp == address),
+                ["UNCERTAIN" | "TRYAGAIN" | "CLUSTERDOWN", ..] => others.next(),
+                _ => return true,
+            };
+            if let Ok(client) = Client::connect(&next.expect("it names a node").1) {
+                self.client = client;
+            }
+            false
+        });
+        reply
+    }
+
     /// Sends a command to the shard that owns its keys.
     pub(super) fn run<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
         let mut reply = Reply::Nil;

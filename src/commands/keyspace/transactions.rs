@@ -52,7 +52,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "transactions" "1.0.0" "O(1)"
         "Returns the revision of a key for WATCH."
         => Run::Read(watched_revision);
-    "once" -3 [WRITE] [] Keys::None,
+    "once" -3 [WRITE MOVABLEKEYS] [] Keys::None,
         "transactions" "1.0.0" "Depends on the command"
         "Executes a command that takes effect only once, however often it is repeated with this token."
         syntax "token command [argument ...]"

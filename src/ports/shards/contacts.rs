@@ -21,6 +21,10 @@ const CONNECT_TIMEOUT: Span = Span::milliseconds(2_000);
 /// How long a reply may take after the one before it. The other node reports a slow leader earlier.
 const REPLY_TIMEOUT: Span = Span::milliseconds(10_000);
 
+/// A connection is closed when it was not needed for this time. So many shards that do not change cost
+/// neither file descriptors nor time.
+const IDLE_TIMEOUT: Span = Span::milliseconds(10_000);
+
 /// The pause after the first failure. It doubles with each further one.
 const PAUSE_MIN: Span = Span::milliseconds(5);
 const PAUSE_MAX: Span = Span::milliseconds(1_000);
@@ -48,7 +52,7 @@ pub(crate) struct Response {
     pub(crate) reply: Option<Value>,
 }
 
-/// The other shards to which this leader has sent something.
+/// The other shards to which this leader has recently sent something.
 #[derive(Debug, Default)]
 pub(crate) struct Contacts {
     contacts: BTreeMap<ShardId, Contact>,
@@ -69,6 +73,8 @@ struct Contact {
     cause: String,
     /// Without a connection: when the next one may be opened. With one: when it has taken too long.
     deadline: Instant,
+    /// When there last was a request without a response.
+    needed_at: Instant,
     /// The leader of the shard, as far as it is known.
     leader: Option<ShardNode>,
 }
@@ -130,9 +136,13 @@ impl Contacts {
             let claim = shard.directory.claim(*to).filter(|claim| !claim.has_left);
             let nodes = claim.map_or(&[][..], |claim| &claim.nodes);
             let mut respond = |purpose, reply| responses.push(Response { from: *to, purpose, reply });
-            let served = match claim {
+            if !contact.queue.is_empty() || !contact.awaited.is_empty() {
+                contact.needed_at = now;
+            }
+            let is_kept = claim.is_some() && now < contact.needed_at + IDLE_TIMEOUT;
+            let served = match claim.filter(|_| is_kept) {
                 Some(_) => contact.serve(now, (shard.id, *to), nodes, &mut respond, cluster),
-                None => Err("it was removed".to_owned()),
+                None => Err("it is not needed any more".to_owned()),
             };
             if let Some(connection) = &contact.connection {
                 self.shards.insert(connection.link.id, *to);
@@ -144,7 +154,7 @@ impl Contacts {
                     cluster.close(id, Vec::new());
                 });
             }
-            claim.is_some()
+            is_kept
         });
         responses
     }

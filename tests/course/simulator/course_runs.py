@@ -31,6 +31,7 @@ Builds, tests, benchmarks and runs quorate.
   ./run.py monitoring  test Prometheus and other monitoring tools with a cluster
   ./run.py patroni     test Patroni and PostgreSQL with a cluster, with faults
   ./run.py queue       compare a job queue with Redis and Sentinel while leaders are killed
+  ./run.py shards      move slots under load, and compare that with a cluster of Valkey
   ./run.py sim         test simulated clusters with random faults (deterministic simulation)
   ./run.py bench       compare the performance with Redis and etcd
   ./run.py profile     create flame graphs of a cluster under load
@@ -51,7 +52,7 @@ def parser() -> argparse.ArgumentParser:
     made = command_options.Parser(
         prog="run.py",
         usage="run.py CONFIG [CONFIG...] | all | random | cluster | clients | monitoring | "
-        "patroni | queue | sim | bench | profile | build | test",
+        "patroni | queue | shards | sim | bench | profile | build | test",
         description=DESCRIPTION, epilog=common_options.EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("configs", metavar="CONFIG", nargs="+",

@@ -1,0 +1,1 @@
+"""Shards with real clients and processes: `run.py shards`."""

@@ -238,6 +238,10 @@ pub const SHARDS_MAX: usize = 1_000;
 /// milliseconds, for which clients wait.
 pub const SLOT_PART_BYTES: usize = 128 << 10;
 
+/// Maximum size of the edits with which a stream in another shard is updated, in bytes. With more, the whole
+/// stream is sent again.
+pub const STREAM_PATCH_BYTES_MAX: usize = 8 << 20;
+
 /// How many keys one step visits to find those of slots that move.
 pub const SLOT_KEYS_VISITED_PER_STEP: usize = 16_384;
 

@@ -40,6 +40,7 @@ fn every_type_moves_with_its_expiry_times_groups_and_stored_replies() {
     writes.split('|').for_each(|line| assert!(!run(&mut one, line).is_error(""), "{line}"));
     let elements: Vec<String> = (0..60_000).map(|number| format!("element {number}")).collect();
     one.run(&[vec!["RPUSH".to_owned(), "long".to_owned()], elements].concat());
+    assert_eq!(run(&mut one, "PEXPIRE long 900000"), Reply::Integer(1));
     let reads = "GET string|LRANGE list 0 -1|HGETALL hash|SMEMBERS set|ZRANGE sorted 0 -1 WITHSCORES|\
                  XRANGE stream - +|XINFO GROUPS stream|XPENDING stream g|ONCE token INCR once|GET once|\
                  LRANGE long 0 -1";
@@ -54,6 +55,7 @@ fn every_type_moves_with_its_expiry_times_groups_and_stored_replies() {
     assert!(read_all(&mut other) == before);
     assert!(integer(&run(&mut other, "REVISION string")) > revision);
     assert!((expires_at - 1..expires_at + 60_000).contains(&integer(&run(&mut other, "PEXPIRETIME string"))));
+    assert!(integer(&run(&mut other, "PTTL long")) > 0);
     let Reply::Array(times) = run(&mut other, "HPTTL hash FIELDS 2 z a") else { panic!("it is a list") };
     assert!(integer(&times[0]) == -1 && integer(&times[1]) > 0);
     let moved = Reply::Error(format!("MOVED 13011 {}", set.0[1].tcp_address(1).expect("it has one")));

@@ -15,7 +15,7 @@ use super::large_map::{
 use super::name::{Name, to_integer};
 use super::packed::{Element, Packed};
 use super::small::{Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
-use super::tree::{Removed, TreeRange};
+use super::tree::{Removed, Tree, TreeRange};
 use crate::key::Key;
 use crate::sizes::{Sizes, allocated};
 use crate::version::ClusterVersion;
@@ -326,6 +326,15 @@ impl<'a> MapRef<'a> {
         self.iter()
             .for_each(|(name, value)| Element { key: &to_tree_key(&name), value }.append_to(&mut bytes));
         (Cow::Owned(bytes), self.len())
+    }
+
+    /// The tree, if the map is so long that its order cannot depend on its history.
+    pub(super) fn long_tree(self) -> Option<&'a Tree> {
+        if let Form::Large(large) = self.0 {
+            Some(&large.tree).filter(|it| it.len() > LISTED_MAX)
+        } else {
+            None
+        }
     }
 }
 

@@ -16,6 +16,7 @@
 //! collection is large.
 
 mod builder;
+mod edits;
 mod expiring_hash;
 mod large_map;
 mod large_sorted_set;
@@ -34,6 +35,8 @@ mod view;
 use std::ops::{Deref, DerefMut};
 
 pub(super) use builder::Builder;
+pub use edits::Edit;
+pub(super) use edits::{Editable, Edits};
 pub use expiring_hash::ExpiringHash;
 pub use large_map::{LISTED_BYTES_MAX, LISTED_MAX};
 pub use list::List;

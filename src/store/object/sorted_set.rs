@@ -13,7 +13,7 @@ use super::map::Form;
 use super::packed::{Element, Packed};
 use super::score::{SCORE_BYTES, Score};
 use super::small::{Gap, Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
-use super::tree::{Removed, TreeRange};
+use super::tree::{Removed, Tree, TreeRange};
 use crate::key::Key;
 use crate::sizes::{Sizes, allocated};
 
@@ -362,6 +362,11 @@ impl<'a> SortedSetRef<'a> {
             Element { key: &to_tree_key(member), value: &score.to_bytes() }.append_to(&mut bytes);
         }
         (Cow::Owned(bytes), self.len())
+    }
+
+    /// The tree with the score of each member, unless the set is small.
+    pub(super) fn tree_of_scores(self) -> Option<&'a Tree> {
+        if let Form::Large(large) = self.0 { Some(&large.scores.tree) } else { None }
     }
 }
 

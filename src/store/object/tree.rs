@@ -22,9 +22,11 @@ use super::packed::{Element, Elements, Layout, OVERHEAD_BYTES, Packed};
 use crate::sizes::allocated;
 use digests::CachedDigest;
 
+mod comparison;
 mod digests;
 mod removal;
 
+pub(super) use comparison::{Difference, Replacement};
 pub use removal::Removed;
 
 /// Maximum size of a leaf with several elements, in bytes. A larger one is split, because a search in a leaf

@@ -8,8 +8,8 @@
 //!
 //! # Known limitations
 //!
-//! * A collection that has changed is sent again as a whole. If a large one changes all the time, the
-//!   requests for all slots of the move wait while the last round sends it.
+//! * If a hash with fields that expire changes, it is sent again as a whole, unlike other large collections
+//!   (see `patch`). The requests for all slots of the move wait while the last round does that.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -21,10 +21,11 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::ShardId;
 use super::error::ShardError;
+use super::patch::{Form, Patch, Patcher};
 use super::state::{Arrival, Departure};
 use crate::bytes::Bytes;
-use crate::entry::Revision;
-use crate::key::Key;
+use crate::entry::{Entry, EntryRef, Revision};
+use crate::key::{Key, KeyRef};
 use crate::keyspace::{Expiry, Keyspace};
 use crate::object::Object;
 use crate::snapshot::{Item, PartWriter, read_part};
@@ -52,6 +53,9 @@ pub struct Part {
     /// Keys and stored replies, in the format of snapshots.
     #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub blocks: Vec<Bytes>,
+    /// Edits of large collections.
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
+    pub patches: Vec<Patch>,
     /// Whether the slots are sealed, and the receiver has all their data with this part.
     pub is_last: bool,
 }
@@ -62,6 +66,9 @@ pub struct SlotCopy {
     from: ShardId,
     departure: Departure,
     writer: PartWriter,
+    patcher: Patcher,
+    /// The patches for the present part.
+    patches: Vec<Patch>,
     /// During the first round: the key at which it continues.
     next: Option<Key>,
     /// The keys that a later round still has to send.
@@ -84,6 +91,8 @@ impl SlotCopy {
             from,
             departure,
             writer: PartWriter::new(lower_limits::for_work(SLOT_PART_BYTES).max(1)),
+            patcher: Patcher::default(),
+            patches: Vec::new(),
             next: Some(Key::first_of(0)),
             round: BTreeSet::new(),
             changed: BTreeSet::new(),
@@ -116,6 +125,7 @@ impl SlotCopy {
             self.begin_round(store, space);
         }
         self.writer.continue_collection();
+        self.add_patch();
         let mut deleted = Vec::new();
         let has_replies =
             store.sessions().write_moving(&self.departure.slots, &mut self.last_reply, &mut self.writer);
@@ -124,15 +134,16 @@ impl SlotCopy {
             && let Some(key) = self.round.pop_first()
         {
             match space.peek(&key) {
-                Some(entry) => self.writer.add_key(key.view(), entry),
+                Some(entry) => self.add_key(key.view(), entry),
                 None => {
-                    self.writer.count_deleted(&key);
+                    self.writer.count(key.memory());
+                    self.patcher.forget(&key);
                     deleted.push(key);
                 }
             }
         }
-        self.is_round_over =
-            has_replies && self.next.is_none() && self.round.is_empty() && !self.writer.has_collection();
+        let has_collections = !self.writer.has_collection() && !self.patcher.is_busy();
+        self.is_round_over = has_replies && has_collections && self.next.is_none() && self.round.is_empty();
         self.round_parts.0 += 1;
         self.parts += 1;
         let visited = self.next.as_ref().map_or(1 << 32, |next| u64::from(next.hash()));
@@ -145,6 +156,7 @@ impl SlotCopy {
             progress: u16::try_from((visited * 1_000) >> 32).expect("it is at most 1,000"),
             deleted,
             blocks: self.writer.take_blocks(),
+            patches: mem::take(&mut self.patches),
             is_last: self.is_round_over && self.is_last_round,
         }
     }
@@ -155,6 +167,8 @@ impl SlotCopy {
             // Clients have found these keys missing, but their copies may not have expired yet.
             let expired = space.expirations().take_while(|(time, _)| *time <= space.clock());
             expired.for_each(|(_, key)| self.note_change(&key.to_key()));
+            let expires = |key: &&Key| space.peek(key).is_some_and(|entry| entry.expires_at().is_some());
+            self.changed.extend(self.patcher.keys().filter(expires).cloned());
         }
         self.round = mem::take(&mut self.changed);
         self.round_parts = (0, self.round_parts.0);
@@ -170,8 +184,28 @@ impl SlotCopy {
                 return;
             }
             if self.departure.slots.contains_key(key.as_bytes()) && !entry.is_expired(space.clock()) {
-                self.writer.add_key(key, entry);
+                self.add_key(key, entry);
             }
+        }
+    }
+
+    fn add_key(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
+        match self.patcher.begin(key, entry, self.writer.bytes_max, self.is_last_round) {
+            Form::Whole => self.writer.add_key(key, entry),
+            Form::Lasting => {
+                let lasting = Entry::new(&key.to_key(), entry.to_object(), None, entry.revision());
+                self.writer.add_key(key, lasting.view());
+            }
+            Form::Edits => self.add_patch(),
+        }
+    }
+
+    /// Adds the next edits of a large collection, if there are any. Unless they are its last ones, they fill
+    /// the part.
+    fn add_patch(&mut self) {
+        if let Some(patch) = self.patcher.next_patch(self.writer.bytes_max) {
+            self.writer.count(patch.bytes());
+            self.patches.push(patch);
         }
     }
 }
@@ -210,6 +244,12 @@ impl Store {
         let clock = self.clock();
         let convert =
             |time: ClusterTime| ClusterTime(time.0.saturating_add(clock.0).saturating_sub(part.time.0));
+        let to_expiry =
+            |time: Option<ClusterTime>| time.map_or(Expiry::Never, |time| Expiry::At(convert(time)));
+        for patch in &part.patches {
+            arrival.slots.contains_key(patch.key.as_bytes()).then_some(())?;
+            self.databases_mut().change(database, |space| patch.apply(space, to_expiry(patch.expires_at)))?;
+        }
         let Arrival { slots, pieces, pieces_hash, .. } = arrival;
         read_part(&part.blocks, (pieces, pieces_hash), |item| {
             match item {
@@ -219,8 +259,8 @@ impl Store {
                     if let Object::ExpiringHash(hash) = &mut value {
                         hash.convert_times(convert);
                     }
-                    let expiry = expires_at.map_or(Expiry::Never, |time| Expiry::At(convert(time)));
-                    self.databases_mut().change(database, |space| space.put(key, value, expiry));
+                    self.databases_mut()
+                        .change(database, |space| space.put(key, value, to_expiry(expires_at)));
                 }
             }
             Some(())

@@ -14,6 +14,7 @@
 //! | `copy` | the keys of the slots that move, in parts |
 //! | `items`, `sharing` | the users, functions and settings that all shards have in common |
 //! | `relay` | published messages for the subscribers of other shards |
+//! | `patch` | the same for large collections, by their edits |
 
 mod administration;
 mod copy;
@@ -21,6 +22,7 @@ mod directory;
 mod error;
 mod items;
 mod operations;
+mod patch;
 mod relay;
 mod sharing;
 mod slot_set;
@@ -31,8 +33,11 @@ pub use directory::{Claim, Directory, ShardId, ShardNode};
 pub use error::ShardError;
 pub use items::{Item, ItemName, Version, Versions};
 pub use operations::Operation;
+pub use patch::Patch;
 pub(crate) use relay::{Relay, RelayPositions};
 pub use relay::{RelayPosition, RelayedMessage};
 pub use sharing::{Exchange, Items, Summary};
 pub use slot_set::SlotSet;
 pub use state::{Arrival, Cleanup, Departure, Move, SetId, Shard, SlotState};
+
+pub use crate::object::Edit;

@@ -14,12 +14,12 @@ use crate::types::{ClusterTime, Database};
 #[derive(Debug)]
 pub(crate) struct PartWriter {
     /// A part is full when it has this size.
-    bytes_max: usize,
+    pub(crate) bytes_max: usize,
     strings: Block,
     collections: Block,
     pub(crate) replies: Block,
-    /// The size of the deleted keys in this part.
-    deleted_bytes: usize,
+    /// The size of what this part has besides its blocks.
+    other_bytes: usize,
     /// A collection that continues in the next part, as it was when its first piece was written.
     collection: Option<PartialCollection>,
 }
@@ -37,14 +37,14 @@ impl PartWriter {
             strings: Block::of_strings(Database::default(), bytes_max),
             collections: Block::of_collections(Database::default(), bytes_max),
             replies: Block::of_replies(bytes_max),
-            deleted_bytes: 0,
+            other_bytes: 0,
             collection: None,
         }
     }
 
     /// Whether more can be added to this part.
     pub(crate) fn has_room(&self) -> bool {
-        let bytes = self.strings.size() + self.collections.size() + self.replies.size() + self.deleted_bytes;
+        let bytes = self.strings.size() + self.collections.size() + self.replies.size() + self.other_bytes;
         bytes < self.bytes_max && !self.has_collection()
     }
 
@@ -70,9 +70,9 @@ impl PartWriter {
         }
     }
 
-    /// A deleted key takes room in this part.
-    pub(crate) fn count_deleted(&mut self, key: &Key) {
-        self.deleted_bytes += key.memory();
+    /// Something else than a block takes room in this part.
+    pub(crate) fn count(&mut self, bytes: usize) {
+        self.other_bytes += bytes;
     }
 
     /// Ends this part.

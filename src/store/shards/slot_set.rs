@@ -86,7 +86,20 @@ impl SlotSet {
     /// The slots that the other set lacks.
     #[must_use]
     pub fn without(&self, other: &SlotSet) -> SlotSet {
-        self.iter().filter(|slot| !other.contains(*slot)).collect()
+        self.complement().union(other).complement()
+    }
+
+    /// All other slots.
+    fn complement(&self) -> SlotSet {
+        let firsts = std::iter::once(0).chain(self.0.iter().map(|(_, last)| last + 1));
+        let ends = self.0.iter().map(|(first, _)| *first).chain([SLOTS]);
+        SlotSet(
+            firsts
+                .zip(ends)
+                .filter(|(first, end)| first < end)
+                .map(|(first, end)| (first, end - 1))
+                .collect(),
+        )
     }
 
     /// Whether a slot is in both sets.
@@ -141,6 +154,8 @@ mod tests {
         assert_eq!((slots.to_string(), slots.len()), ("0-4,7-10,16383".to_owned(), 10));
         assert_eq!([4, 5, 7, 11, 16383].map(|slot| slots.contains(slot)), [true, false, true, false, true]);
         assert_eq!(slots.without(&set("1-8")), set("0,9-10,16383"));
+        assert_eq!(SlotSet::all().without(&slots), set("5-6,11-16382"));
+        assert!(slots.without(&SlotSet::all()).is_empty() && slots.without(&SlotSet::default()) == slots);
         assert!(slots.overlaps(&set("10-20")) && !slots.overlaps(&set("5-6,11-20")));
         assert_eq!(codec::decode(&codec::encode(&slots)), Ok(slots));
     }

@@ -24,23 +24,25 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 /// Prints the seed if an assertion in a node fails.
-struct SeedReport(u64);
+struct SeedReport(u64, Option<(u16, u16)>);
 
 impl Drop for SeedReport {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let seed = self.0;
-            eprintln!(
-                "seed {seed} fails; QUORATE_SEED={seed} cargo test --test simulation replay -- --nocapture"
-            );
+            let SeedReport(seed, shards) = self;
+            let command = match shards {
+                Some((fewest, most)) => format!("quorate-sim --seed {seed} --shards {fewest}-{most}"),
+                None => format!("QUORATE_SEED={seed} cargo test --test simulation replay -- --nocapture"),
+            };
+            eprintln!("seed {seed} fails; {command}");
         }
     }
 }
 
 /// Runs one seed. Every hundredth one is run twice to compare the traces.
-fn run_clean(seed: u64) -> RunStatistics {
-    let report = SeedReport(seed);
-    let options = RunOptions { seed, ..RunOptions::default() };
+fn run_clean(seed: u64, shards: Option<(u16, u16)>) -> RunStatistics {
+    let report = SeedReport(seed, shards);
+    let options = RunOptions { seed, shards, ..RunOptions::default() };
     let outcome = run(&options);
     if let Some(violation) = outcome.violation {
         panic!("seed {seed}: {violation}");
@@ -52,7 +54,7 @@ fn run_clean(seed: u64) -> RunStatistics {
     outcome.summary
 }
 
-fn run_all(seeds: u64) -> RunStatistics {
+fn run_all(seeds: u64, shards: Option<(u16, u16)>) -> RunStatistics {
     let next = AtomicU64::new(0);
     let run_seeds = || {
         let mut sum = RunStatistics::default();
@@ -61,7 +63,7 @@ fn run_all(seeds: u64) -> RunStatistics {
             if seed >= seeds {
                 return sum;
             }
-            sum += run_clean(seed);
+            sum += run_clean(seed, shards);
         }
     };
     std::thread::scope(|scope| {
@@ -76,16 +78,30 @@ fn run_all(seeds: u64) -> RunStatistics {
 
 #[test]
 fn no_seed_violates_an_invariant() {
-    let sum = run_all(number("QUORATE_SEEDS").unwrap_or(SEEDS));
+    let sum = run_all(number("QUORATE_SEEDS").unwrap_or(SEEDS), None);
     println!("{sum:#?}");
 }
 
 #[test]
 #[ignore = "takes minutes, depending on QUORATE_SEEDS; see the head of the file"]
 fn many_seeds_violate_no_invariant() {
-    let sum = run_all(number("QUORATE_SEEDS").unwrap_or(5_000));
+    let sum = run_all(number("QUORATE_SEEDS").unwrap_or(5_000), None);
     println!("{sum:#?}");
     assert_eq!(sum.sometimes.missing(), [""; 0], "these situations never occurred");
+}
+
+#[test]
+fn slots_move_between_shards_without_a_violation() {
+    let situations = run_all(SEEDS, Some((2, 5))).shards.all();
+    assert!(situations.iter().any(|(text, count)| text == "moves completed" && *count >= SEEDS));
+}
+
+#[test]
+#[ignore = "takes minutes, depending on QUORATE_SEEDS; see the head of the file"]
+fn many_seeds_reach_each_step_of_a_move_with_each_fault() {
+    let mut situations = run_all(number("QUORATE_SEEDS").unwrap_or(10_000), Some((2, 5))).shards.all();
+    situations.retain(|(_, count)| *count == 0);
+    assert_eq!(situations, [], "these situations never occurred");
 }
 
 /// The number of seeds until a bug is found, and the violation; `None` if it is not found.

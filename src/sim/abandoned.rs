@@ -1,5 +1,7 @@
 //! Clients that close their connections while their node is paused (C19).
 
+use quorate_group::ConnectionKind;
+
 use super::bug::Bug;
 use super::oracle::{Checked, fail};
 use super::settings::ELECTION_TIMEOUT;
@@ -15,7 +17,9 @@ impl World {
         let is_hidden = matches!(self.bug, Some(Bug::ClockStopsInPause | Bug::UseTimeBeforePause));
         let Some(process) = machine.process.as_ref().filter(|_| is_long && !is_hidden) else { return };
         for (connection, (wire, side)) in &machine.wires {
-            if self.network.wires.get(wire).is_some_and(|wire| wire.pipes[*side].has_ended) {
+            // Each request of another shard is checked against the state of its move, however late it is.
+            let is_client = connection.kind() != ConnectionKind::Peer;
+            if is_client && self.network.wires.get(wire).is_some_and(|wire| wire.pipes[*side].has_ended) {
                 let mut requests = process.node.group.pending.requests.iter();
                 let in_progress = requests.find(|(_, request)| request.client.client() == Some(*connection));
                 machine.abandoned.insert(*connection, in_progress.map(|(number, _)| *number));

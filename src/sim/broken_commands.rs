@@ -199,10 +199,12 @@ impl World {
     }
 
     /// Does what the manual tells an administrator, but only where the cluster cannot help itself: if nodes
-    /// stay unreachable, or after several bugs.
+    /// stay unreachable, after several bugs, or if one of two nodes is wrong.
     pub(crate) fn help_if_stuck(&mut self, majority: &[usize]) -> Checked {
-        let needs_help =
-            majority.len() < self.machines.len() || self.broken.changed.len() > 1 || !self.must_end_right();
+        let changed_max = usize::from(self.machines.len() != 2);
+        let needs_help = majority.len() < self.machines.len()
+            || self.broken.changed.len() > changed_max
+            || !self.must_end_right();
         let visit = *self.broken.next_visit.get_or_insert(self.now + ADMINISTRATOR_INTERVAL);
         if !self.has_broken_commands()
             || self.now < visit

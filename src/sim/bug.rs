@@ -334,10 +334,51 @@ named! {
     KeepLeadAfterPanic = "keep-lead-after-panic",
     /// Nodes do not tell the others that an entry has failed.
     HidePanic = "hide-panic",
+    /// The leader does not learn which keys change while it copies slots.
+    ForgetChangedKeys = "forget-changed-keys",
+    /// The receiver of slots does not learn that keys were deleted after they were sent.
+    LoseDeletions = "lose-deletions",
+    /// The stored replies to requests with `ONCE` do not move with their slots.
+    LoseStoredReplies = "lose-stored-replies",
+    /// Only the last piece of a large collection is moved.
+    LosePiece = "lose-piece",
+    /// The edits of large collections are not moved.
+    LoseEdits = "lose-edits",
+    /// The receiver of slots does not raise its revision to that of the sender.
+    KeepOwnRevision = "keep-own-revision",
+    /// Keys that move expire 200 ms too early.
+    ShortenTimeToLive = "shorten-time-to-live",
+    /// Keys that move expire 200 ms too late.
+    ExtendTimeToLive = "extend-time-to-live",
+    /// The receiver adopts the slots after the first round, before they are sealed.
+    AdoptBeforeSeal = "adopt-before-seal",
+    /// The sender ends a seal without a verdict.
+    UnsealWithoutVerdict = "unseal-without-verdict",
+    /// The receiver says that it has not adopted slots, but still accepts their last part.
+    AskWithoutClosing = "ask-without-closing",
+    /// Shards that take no part in a move do not learn of it.
+    LoseAnnouncements = "lose-announcements",
+    /// Entries that follow a seal in the log change keys of its slots.
+    WriteBehindSeal = "write-behind-seal",
+    /// A node answers reads of sealed slots.
+    ReadBehindSeal = "read-behind-seal",
+    /// Blocked clients keep waiting in a shard that has lost their slot.
+    KeepBlockedClients = "keep-blocked-clients",
+    /// The keys of slots that have moved are not deleted.
+    SkipCleanup = "skip-cleanup",
+    /// `MOVED` is stored as the reply to a request with `ONCE`.
+    StoreRedirection = "store-redirection",
+    /// A snapshot lacks the move that is in progress.
+    OmitMoveFromSnapshots = "omit-move-from-snapshots",
 }
 
 // The ranges in these functions depend on the order of the variants.
 impl Bug {
+    /// Whether the bug only has an effect on shards. Then the run has several.
+    pub(super) fn is_about_shards(self) -> bool {
+        (Bug::ForgetChangedKeys..=Bug::OmitMoveFromSnapshots).contains(&self)
+    }
+
     /// Whether the bug only has an effect if there are clients of the etcd port.
     pub(super) fn is_about_etcd(self) -> bool {
         (Bug::LoseWatchedChanges..=Bug::BeginWatchTooEarly).contains(&self)

@@ -174,6 +174,7 @@ impl World {
             Bug::ServeAfterDiverging => {
                 node.group.replica.set_condition(quorate_commands::Condition::Serving);
             }
+            Bug::ForgetChangedKeys => node.group.output.outdated.clear(),
             Bug::IgnoreMessageGap => node.group.output.has_message_gap = false,
             Bug::SwapMessages => node.group.output.messages.reverse(),
             Bug::InvalidateOnLeaderOnly if !node.group.leads() => node.group.output.outdated.clear(),

@@ -4,10 +4,12 @@ use quorate_base::time::{Instant, Span};
 use quorate_group::JobResult;
 use quorate_group::workers::{LogReport, SnapshotReport};
 
+use super::fault::Fault;
 use super::wires::{Path, Side, WireId};
 
 // The numbers in events.
 type MachineNumber = usize;
+type ShardNumber = usize;
 type ClientNumber = usize;
 type ProcessNumber = u64;
 type AttemptNumber = u64;
@@ -66,6 +68,22 @@ pub(super) enum Event {
     Start(MachineNumber),
     /// An administrator upgrades a node, unless that has happened already.
     Upgrade(MachineNumber),
+}
+
+/// What the world of a shard reports to the set of all shards.
+pub(super) enum OutsideEvent {
+    /// A node opens a connection to this machine of this other shard.
+    Dialed(WireId, ShardNumber, MachineNumber),
+    /// A node has accepted the connection of another shard.
+    Connected(WireId),
+    /// A node has sent data to another shard.
+    ToShard(WireId, Vec<u8>),
+    /// A node has sent data to a client.
+    ToClient(WireId, Vec<u8>),
+    /// A connection with a client or another shard was refused, closed or reset.
+    Closed(WireId),
+    /// A fault was injected.
+    Fault(Fault),
 }
 
 /// A report of a storage worker or a job, which the node processes in its next turn.

@@ -78,4 +78,9 @@ impl Fault {
     pub fn is_injected(self) -> bool {
         self < Fault::Lose
     }
+
+    /// Whether runs with shards have this fault. Older releases cannot be shards.
+    pub(crate) fn can_affect_shards(self) -> bool {
+        self != Fault::ChangeRelease
+    }
 }

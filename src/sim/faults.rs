@@ -7,7 +7,7 @@ use quorate_base::time::Span;
 use quorate_storage::disk::{SimDisk, Survival};
 
 use super::bug::Bug;
-use super::events::Event;
+use super::events::{Event, OutsideEvent};
 use super::fault::Fault;
 use super::machine::Process;
 use super::oracle::Checked;
@@ -45,6 +45,7 @@ impl World {
         self.trace.add_event(&[100, at as u64, kind as u64]);
         let name = fault.map_or("heal", Fault::name);
         self.trace_line(|| format!("-- fault {number}: {name}, node {at}"));
+        self.outside.extend(self.settings.shard.and(fault).map(OutsideEvent::Fault));
         match fault {
             None => self.heal(),
             Some(Fault::Crash) => self.crash(at)?,

@@ -57,6 +57,13 @@ impl History {
         self.operations.push(quorate_lincheck::Operation { client, invoked, action, outcome });
     }
 
+    /// Adds the deletion of a key by `FLUSHALL`, which takes effect at some time after this event.
+    pub(super) fn add_deletion(&mut self, client: usize, key: &[u8], event: u64) {
+        let (client, invoked) = (client as u64, Instant(event * 1_000));
+        let (action, outcome) = (Action::Delete { key: key.into() }, quorate_lincheck::Outcome::Unknown);
+        self.operations.push(quorate_lincheck::Operation { client, invoked, action, outcome });
+    }
+
     /// C1: checks the history. Returns `false` if it is too complex to decide.
     pub(super) fn is_linearizable(&self) -> Result<bool, super::Violation> {
         match quorate_lincheck::check(&self.operations, STEPS_MAX) {

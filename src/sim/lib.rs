@@ -23,6 +23,8 @@
 //! limits of queues and messages, and `catch_up.rs` how much data followers receive. At the end, `history.rs`
 //! passes the requests and replies of all clients to the linearizability checker.
 //!
+//! `shards/` connects several such clusters as shards, and moves slots between them.
+//!
 //! The types of options, settings, events, faults and traces do not depend on the rest, and the oracle only
 //! on them. Most other files add functions to the `World`, and use its state.
 //!
@@ -71,9 +73,12 @@ mod run;
 mod script_bugs;
 mod scripts;
 mod settings;
+mod shard_counters;
+mod shards;
 mod shrink;
 mod sometimes;
 mod start;
+mod statistics;
 mod stream_bugs;
 mod streams;
 mod subscriber;
@@ -91,7 +96,9 @@ pub use fault::Fault;
 pub use options::RunOptions;
 pub use oracle::{INVARIANTS, Violation};
 pub use random_scripts::{RANDOM_FUNCTION, random_library, random_script};
-pub use run::{RunResult, RunStatistics, run};
+pub use run::run;
+pub use shard_counters::ShardCounters;
 pub use shrink::{FailingRun, RunFailure, shrink};
 pub use sometimes::Sometimes;
+pub use statistics::{RunResult, RunStatistics};
 pub use trace::{RunSize, TraceBuffer};

@@ -16,7 +16,7 @@ use quorate_storage::wal::Identity;
 use crate::bug_state::BugState;
 use crate::data_directory::{DataDirectory, NodeSettings, Workers};
 use crate::events::{Event, Report};
-use crate::settings::{CLUSTER, Settings};
+use crate::settings::Settings;
 use crate::wires::{Side, WireId};
 
 /// A running node.
@@ -153,7 +153,7 @@ impl Machine {
         }
         let data = DataDirectory::new(NodeSettings {
             config,
-            identity: Identity { cluster: CLUSTER, node: NodeId(id), incarnation },
+            identity: Identity { cluster: settings.cluster(), node: NodeId(id), incarnation },
             options: settings.options,
             snapshot_bytes: settings.snapshot_bytes,
             chunk_bytes: settings.chunk_bytes,

@@ -5,6 +5,8 @@ use quorate_raft::{Change, MemberRole, Membership, NodeId, Term};
 use quorate_replica::{AdminRequest, Event, ReplyTo, RequestNumber};
 
 use super::oracle::Checked;
+use super::settings::Settings;
+use super::wires::address_of;
 use super::world::World;
 
 /// The number of the administrator's requests. No client request has this number, so the node drops the
@@ -19,7 +21,7 @@ impl World {
         }
         for at in self.leaders() {
             let Some(process) = &self.machines[at].process else { continue };
-            let change = random_change(&mut self.prng, process.replica().membership(), self.settings.nodes);
+            let change = random_change(&mut self.prng, process.replica().membership(), &self.settings);
             self.send_change(at, &change);
         }
         Ok(())
@@ -76,7 +78,7 @@ impl World {
 }
 
 /// A membership change that is usually valid: adds a member, or promotes learners and removes members.
-fn random_change(prng: &mut Prng, membership: &Membership, nodes: u16) -> Change {
+fn random_change(prng: &mut Prng, membership: &Membership, settings: &Settings) -> Change {
     let with_role = |is_wanted: fn(MemberRole) -> bool| -> Vec<NodeId> {
         let found = membership.members().iter().filter(|member| is_wanted(member.role));
         found.map(|member| member.id).collect()
@@ -84,8 +86,8 @@ fn random_change(prng: &mut Prng, membership: &Membership, nodes: u16) -> Change
     let learners = with_role(MemberRole::is_learner);
     let voters = with_role(|role| !role.is_learner());
     if learners.is_empty() && prng.chance(700) {
-        let id = u16::try_from(prng.below(u64::from(nodes))).expect("few nodes");
-        let note = format!("unix:/{id}").into();
+        let id = u16::try_from(prng.below(u64::from(settings.nodes))).expect("few nodes");
+        let note = address_of(settings.shard, id.into()).to_string().into();
         return match id % 3 {
             0 => Change::Add { id: NodeId(id), note },
             1 => Change::AddVoter { id: NodeId(id), note, replaces: None },

@@ -19,10 +19,10 @@ use quorate_raft::Transport;
 use quorate_wire::frame::{FRAME_HEAD_BYTES, append_frame};
 
 use super::bug::Bug;
-use super::events::Event;
+use super::events::{Event, OutsideEvent};
 use super::oracle::{Checked, fail};
 use super::settings::{ELECTION_TIMEOUT, NetworkSettings, SECRET, up_to};
-use super::wires::{Chunk, End, Side, Wire, WireId, frames, is_raft, machine_at};
+use super::wires::{Chunk, End, Side, WireId, frames, is_raft, machine_at};
 use super::world::World;
 
 /// After an interruption of this length, a connection is reset.
@@ -37,17 +37,22 @@ const OTHER_CLUSTER: ClusterId = ClusterId(0x0ddba11);
 impl World {
     /// A node opens a connection.
     pub(super) fn node_connects(&mut self, at: usize, connection: ConnectionId, address: &Address) {
-        let to = machine_at(address).expect("all addresses come from `address_of`");
-        let wire = self.open(End::Node { at, connection }, to);
+        let (shard, to) = machine_at(address).expect("all addresses come from `address_of`");
+        let from = End::Node { at, connection };
+        let wire = match shard.filter(|_| shard != self.settings.shard) {
+            Some(other) => {
+                let wire = self.network.add_wire([from, End::OtherShard]);
+                self.outside.push(OutsideEvent::Dialed(wire, other, to));
+                wire
+            }
+            None => self.open(from, to),
+        };
         self.machines[at].wires.insert(connection, (wire, 0));
     }
 
     /// Opens a connection to a machine.
     pub(super) fn open(&mut self, from: End, to: usize) -> WireId {
-        self.network.last_wire += 1;
-        let id = WireId(self.network.last_wire);
-        let ends = [from, End::NotAccepted { at: to }];
-        self.network.wires.insert(id, Wire { ends, opener: from, pipes: Default::default() });
+        let id = self.network.add_wire([from, End::NotAccepted { at: to }]);
         let delay = self.random_delay(id, 1);
         self.enqueue(delay, Event::Connect(id));
         id
@@ -91,7 +96,7 @@ impl World {
         let machine = &mut self.machines[at];
         let Some(process) = &mut machine.process else { return self.refuse(id) };
         let connection = match opener {
-            End::Client(_) | End::Subscriber | End::CachingClient => {
+            End::Client(_) | End::Subscriber | End::CachingClient | End::ShardClient => {
                 process.node.accept_client(now, "", true)
             }
             End::Etcd(_) => process.node.accept_etcd(true),
@@ -106,7 +111,7 @@ impl World {
     }
 
     /// Refuses a connection because no process listens, or because of a firewall.
-    fn refuse(&mut self, id: WireId) {
+    pub(super) fn refuse(&mut self, id: WireId) {
         let wire = self.network.wires.remove(&id).expect("the caller has found the connection");
         match wire.ends[0] {
             End::Node { at, connection } => {
@@ -121,6 +126,7 @@ impl World {
             End::Subscriber => self.subscriber_disconnected(id),
             End::CachingClient => self.caching_client_disconnected(id),
             End::Etcd(client) => self.etcd_disconnected(client, id),
+            End::ShardClient | End::OtherShard => self.outside.push(OutsideEvent::Closed(id)),
             _ => {}
         }
     }
@@ -139,6 +145,7 @@ impl World {
             Some(End::Subscriber) => self.subscriber_connected(id),
             Some(End::CachingClient) => self.caching_client_connected(id),
             Some(End::Etcd(client)) => self.etcd_connected(client, id),
+            Some(End::OtherShard) => self.outside.push(OutsideEvent::Connected(id)),
             Some(End::OtherCluster) => self.send_foreign_hello(id),
             _ => {}
         }
@@ -279,7 +286,7 @@ impl World {
     }
 
     /// Sends data to one end of a connection. It arrives after everything that was sent before.
-    fn transmit(&mut self, id: WireId, to: Side, chunk: Chunk) {
+    pub(super) fn transmit(&mut self, id: WireId, to: Side, chunk: Chunk) {
         let delay = self.random_delay(id, to);
         let Some(wire) = self.network.wires.get_mut(&id) else { return };
         let pipe = &mut wire.pipes[to];
@@ -369,6 +376,12 @@ impl World {
             End::Subscriber => self.subscriber_receive(id, bytes),
             End::CachingClient => self.caching_client_receive(id, bytes),
             End::Etcd(client) => self.etcd_receive(client, id, bytes),
+            end @ (End::ShardClient | End::OtherShard) if !bytes.is_empty() => {
+                let event =
+                    if end == End::OtherShard { OutsideEvent::ToShard } else { OutsideEvent::ToClient };
+                self.outside.push(event(id, bytes.to_vec()));
+                Ok(())
+            }
             _ => Ok(()),
         }
     }
@@ -398,6 +411,7 @@ impl World {
             End::Subscriber => self.subscriber_disconnected(id),
             End::CachingClient => self.caching_client_disconnected(id),
             End::Etcd(client) => self.etcd_disconnected(client, id),
+            End::ShardClient | End::OtherShard => self.outside.push(OutsideEvent::Closed(id)),
             _ => self.forget(id),
         }
     }

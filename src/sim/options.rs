@@ -9,7 +9,9 @@ use super::trace::TraceBuffer;
 pub struct RunOptions {
     /// The seed of the random number generator.
     pub seed: u64,
-    /// The number of nodes.
+    /// The lowest and the highest number of shards, both at least 2. `None`: one cluster without shards.
+    pub shards: Option<(u16, u16)>,
+    /// The number of nodes; with shards, that of each.
     pub nodes: Option<u16>,
     /// The number of clients.
     pub clients: Option<u64>,

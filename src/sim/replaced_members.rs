@@ -49,7 +49,7 @@ impl World {
             added_by: Some(Index(0)),
             known: None,
             process: Process { number, pid: 0 },
-            address: address_of(from).to_string().into(),
+            address: address_of(self.settings.shard, from).to_string().into(),
             versions: NodeVersions::default(),
         }
     }
@@ -87,7 +87,10 @@ impl World {
         self.sometimes.members_replaced_during_partition += u64::from(!self.network.cut.is_empty());
         self.trace_line(|| format!("node {at} is replaced, with an empty disk"));
         self.enqueue(Span(0), Event::Start(at));
-        self.request_change(&Change::Add { id, note: address_of(at).to_string().into() });
+        self.request_change(&Change::Add {
+            id,
+            note: address_of(self.settings.shard, at).to_string().into(),
+        });
         Ok(true)
     }
 

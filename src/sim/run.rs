@@ -10,54 +10,14 @@ use quorate_base::time::Span;
 use quorate_raft::{NodeId, Status, Term};
 use quorate_storage::disk::SimDisk;
 
+use super::bug::Bug;
 use super::events::Event;
 use super::options::RunOptions;
 use super::oracle::{Checked, Violation, fail};
 use super::settings::ELECTION_TIMEOUT;
-use super::sometimes::Sometimes;
-use super::trace::{RunSize, Trace};
+use super::statistics::{RunResult, RunStatistics};
+use super::trace::Trace;
 use super::world::World;
-
-/// The result of a run.
-#[derive(Clone, Debug)]
-pub struct RunResult {
-    /// The violated invariant, if any.
-    pub violation: Option<Violation>,
-    /// The size of the run when it ended.
-    pub size: RunSize,
-    /// The duration of the run, and counters such as the number of events.
-    pub summary: RunStatistics,
-    /// A hash of all events. Runs with equal options have equal hashes.
-    pub trace: u64,
-}
-
-/// Statistics of one run, or the sum of several.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RunStatistics {
-    /// Number of runs.
-    pub runs: u64,
-    /// Number of simulated events.
-    pub events: u64,
-    /// Virtual time.
-    pub time: Span,
-    /// The longest time from the last fault to the last reply.
-    pub recovery_max: Span,
-    /// Number of committed entries.
-    pub committed: u64,
-    /// How often each rare situation occurred.
-    pub sometimes: Sometimes,
-}
-
-impl std::ops::AddAssign for RunStatistics {
-    fn add_assign(&mut self, other: RunStatistics) {
-        self.runs += other.runs;
-        self.events += other.events;
-        self.time = self.time + other.time;
-        self.recovery_max = self.recovery_max.max(other.recovery_max);
-        self.committed += other.committed;
-        self.sometimes += other.sometimes;
-    }
-}
 
 /// The maximum duration of the phase with faults, in election timeouts.
 const FAULT_PHASE_MAX: u64 = 40;
@@ -82,6 +42,9 @@ const CACHE_PHASE: Span = Span(2_000_000);
 ///
 /// When an assertion in a node fails.
 pub fn run(options: &RunOptions) -> RunResult {
+    if options.shards.is_some() || options.bug.is_some_and(Bug::is_about_shards) {
+        return super::shards::run(options);
+    }
     let trace = Trace::new(options.trace.clone());
     let mut world = World::new(options, trace);
     let mut recovery_time = Span(0);
@@ -98,6 +61,7 @@ pub fn run(options: &RunOptions) -> RunResult {
         recovery_max: recovery_time,
         committed: world.oracle.committed(),
         sometimes: world.sometimes,
+        ..RunStatistics::default()
     };
     if let Some(violation) = &violation {
         world.trace_line(|| format!("!! {violation}"));
@@ -176,7 +140,7 @@ fn run_for(world: &mut World, span: Span) -> Checked {
 impl World {
     /// Stops all faults on a random majority of the nodes and returns it. Each of the other nodes is healthy,
     /// down or disconnected for the rest of the run.
-    fn stop_faults(&mut self) -> Result<Vec<usize>, Violation> {
+    pub(crate) fn stop_faults(&mut self) -> Result<Vec<usize>, Violation> {
         self.faults_stopped = true;
         self.settings.stop_faults();
         self.heal();
@@ -265,7 +229,7 @@ impl World {
         self.clients.iter().all(super::clients::Client::is_idle)
     }
 
-    fn is_recovered(&self, nodes: &[usize]) -> bool {
+    pub(crate) fn is_recovered(&self, nodes: &[usize]) -> bool {
         self.are_clients_idle()
             && self.has_converged(nodes)
             && !self.has_blocked(nodes)
@@ -279,7 +243,7 @@ impl World {
     }
 
     /// The invariant that is violated when these nodes have not recovered in time.
-    fn recovery_violation(&self, nodes: &[usize]) -> Checked {
+    pub(crate) fn recovery_violation(&self, nodes: &[usize]) -> Checked {
         let (is_changing, committed) =
             (self.has_joint_configuration(&self.members_among(nodes)), self.oracle.committed());
         // L8: the queue of blocked clients is not empty. L3: a request has no reply. L6: a node has a joint

@@ -78,6 +78,11 @@ impl World {
         if self.bug == Some(Bug::OmitScriptsFromSnapshots) {
             store.scripts_mut().clear_scripts();
         }
+        if let Some(shard) = store.shard().filter(|_| self.bug == Some(Bug::OmitMoveFromSnapshots)) {
+            let mut shard = (**shard).clone();
+            (shard.departure, shard.arrival) = (None, None);
+            store.set_shard(Some(shard));
+        }
         alter_snapshot(self.bug, store);
     }
 

@@ -19,7 +19,7 @@ use super::options::RunOptions;
 pub(super) const ELECTION_TIMEOUT: Span = Span::milliseconds(300);
 
 /// The id of the simulated cluster.
-pub(super) const CLUSTER: ClusterId = ClusterId(0x51ed);
+const CLUSTER: ClusterId = ClusterId(0x51ed);
 
 /// The cluster secret, by which nodes recognize each other.
 pub(super) const SECRET: &[u8] = b"secret";
@@ -88,6 +88,8 @@ const HARMLESS_FAULTS: &[Fault] = &[Fault::LongScript, Fault::Refuse];
 /// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
+    /// The number of this shard, in a run with shards.
+    pub(super) shard: Option<usize>,
     pub(super) nodes: u16,
     /// The configuration of the consensus core. Equal on all nodes except for the id.
     pub(super) config: Config,
@@ -219,8 +221,7 @@ pub(super) enum AfterPipeline {
 impl Settings {
     /// Chooses the parameters that `options` leaves open.
     pub(super) fn random(prng: &mut Prng, options: &RunOptions) -> Settings {
-        let (nodes, bug) = (options.nodes, options.bug);
-        let random_size = prng.pick(&SIZES);
+        let (bug, random_size) = (options.bug, prng.pick(&SIZES));
         // Many bugs have no effect in a cluster of one or two nodes.
         let default_size = match bug {
             None => random_size,
@@ -229,10 +230,11 @@ impl Settings {
             Some(Bug::UnconfirmedReadIndex) => 5,
             Some(_) => random_size.clamp(3, 5),
         };
-        let nodes = nodes.unwrap_or(default_size);
+        let nodes = options.nodes.unwrap_or(default_size);
         let config = random_config(prng, nodes, bug);
         let rates = random_rates(prng, nodes, config.reads);
         let mut settings = Settings {
+            shard: None,
             nodes,
             options: random_options(prng),
             snapshot_bytes: prng.pick(&[600, 3_000, 20_000, 1 << 30]),
@@ -388,6 +390,11 @@ impl Settings {
             (self.snapshot_bytes, self.chunk_bytes) = (600, 100);
             (self.clients.count, self.clients.reads, self.clients.gap) = (8, 100, Span(5_000));
         }
+    }
+
+    /// The id of the cluster. Each shard has another one.
+    pub(super) fn cluster(&self) -> ClusterId {
+        ClusterId(CLUSTER.0 + self.shard.unwrap_or_default() as u64)
     }
 
     pub(super) fn changes_members(&self) -> bool {

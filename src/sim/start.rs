@@ -16,8 +16,8 @@ use crate::data_directory::{Workers, with_whole_log};
 use crate::events::Event;
 use crate::machine::Process;
 use crate::oracle::{Checked, fail};
-use crate::settings::{CLUSTER, ELECTION_TIMEOUT, SECRET, up_to};
-use crate::wires::address_of;
+use crate::settings::{ELECTION_TIMEOUT, SECRET, up_to};
+use crate::wires::{address_for_clients, address_of};
 use crate::world::World;
 
 impl World {
@@ -152,16 +152,17 @@ impl World {
             *other == at || settings.config.voters.contains(&NodeId(self.machines[*other].id()))
         };
         let addresses = (0..self.machines.len()).filter(is_known);
+        let tcp = self.settings.shard.map(|shard| address_for_clients(shard, at)).unwrap_or_default();
         let peers = PeerSettings {
-            key: ClusterKey::new(CLUSTER, SECRET),
+            key: ClusterKey::new(self.cluster(), SECRET),
             cluster_name: "simulated".into(),
-            client_addresses: ClientAddresses::default(),
+            client_addresses: ClientAddresses { tcp: tcp.into(), ..ClientAddresses::default() },
             etcd_url: Box::default(),
             id: settings.config.id,
             identities,
             process: ProcessId { number: seed, pid: 0 },
             addresses: addresses
-                .map(|other| (NodeId(self.machines[other].id()), address_of(other)))
+                .map(|other| (NodeId(self.machines[other].id()), address_of(self.settings.shard, other)))
                 .collect(),
             election_timeout: settings.config.election_timeout,
         };

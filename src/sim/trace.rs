@@ -71,11 +71,18 @@ impl TraceBuffer {
 pub(super) struct Trace {
     hash: u64,
     lines: Option<TraceBuffer>,
+    /// The beginning of each line.
+    prefix: String,
 }
 
 impl Trace {
     pub(super) fn new(lines: Option<TraceBuffer>) -> Trace {
-        Trace { hash: 0, lines }
+        Trace { hash: 0, lines, prefix: String::new() }
+    }
+
+    /// Begins each line with the number of a shard.
+    pub(super) fn of_shard(self, shard: usize) -> Trace {
+        Trace { prefix: format!("shard {shard}: "), ..self }
     }
 
     /// The hash of all events so far.
@@ -106,7 +113,7 @@ impl Trace {
     pub(super) fn trace_line(&self, now: Instant, line: impl FnOnce() -> String) {
         if let Some(lines) = &self.lines {
             let (seconds, micros) = (now.0 / 1_000_000, now.0 % 1_000_000);
-            lines.add(format!("{seconds:>5}.{micros:06}  {}", line()));
+            lines.add(format!("{seconds:>5}.{micros:06}  {}{}", self.prefix, line()));
         }
     }
 }

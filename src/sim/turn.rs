@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use quorate_base::time::{Now, Span};
 use quorate_base::work;
 use quorate_commands::Condition;
-use quorate_group::{Action, ConnectionId, Job, Notice, test_faults};
+use quorate_group::{Action, ConnectionId, Job, Notice, Port, test_faults};
 use quorate_node::Node;
 use quorate_node::turn::{
     Step, Surroundings, {self},
@@ -369,11 +369,15 @@ impl World {
     /// returns what was sent to other nodes, which `SendOutputAgain` and `SendOutputOnce` need later in the
     /// turn. Also returns the result of checking the replies.
     fn send_output(&mut self, at: usize) -> (Vec<(ConnectionId, Vec<u8>)>, Checked) {
-        let Process { node, .. } = self.running(at);
+        let Machine { process, wires, .. } = &mut self.machines[at];
+        let node = &mut process.as_mut().expect("the node is running").node;
         // All output is collected before it is sent, because an injected bug can exchange the replies.
         let (mut replies, mut messages) = (Vec::new(), Vec::new());
         let mut unsent = Vec::new();
         node.take_unsent(&mut unsent);
+        // A leader writes to another shard before it connects. That is sent when the connection is open.
+        unsent
+            .retain(|connection| wires.contains_key(connection) || !node.ports.shards.contains(*connection));
         for connection in unsent {
             let mut bytes = Vec::new();
             loop {

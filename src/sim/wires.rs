@@ -34,6 +34,10 @@ pub(super) enum End {
     Etcd(usize),
     /// A node of another cluster.
     OtherCluster,
+    /// A client of a set of shards.
+    ShardClient,
+    /// A node of another shard.
+    OtherShard,
     /// The machine that is to accept the connection.
     NotAccepted {
         at: usize,
@@ -89,10 +93,18 @@ pub(super) struct Network {
     /// Paths on which all messages take longer, and by how much.
     pub(super) latencies: BTreeMap<Path, Span>,
     pub(super) wires: BTreeMap<WireId, Wire>,
-    pub(super) last_wire: u64,
+    last_wire: u64,
 }
 
 impl Network {
+    /// Adds a connection. The first end opens it.
+    pub(super) fn add_wire(&mut self, ends: [End; 2]) -> WireId {
+        self.last_wire += 1;
+        let id = WireId(self.last_wire);
+        self.wires.insert(id, Wire { ends, opener: ends[0], pipes: Default::default() });
+        id
+    }
+
     /// Interrupts a path until this time.
     pub(super) fn clog(&mut self, path: Path, until: Instant) {
         self.clogged.insert(path, until);
@@ -121,19 +133,35 @@ impl End {
             | End::CachingClient
             | End::Etcd(_)
             | End::OtherCluster
+            | End::ShardClient
+            | End::OtherShard
             | End::Closed => None,
         }
     }
 }
 
-/// The simulated address of a machine, which contains its number.
-pub(super) fn address_of(machine: usize) -> Address {
-    Address::Unix(format!("/{machine}").into())
+/// The simulated address of a machine, which contains its number, and that of its shard if it has one.
+pub(super) fn address_of(shard: Option<usize>, machine: usize) -> Address {
+    Address::Unix(shard.map_or(format!("/{machine}"), |shard| format!("/{shard}/{machine}")).into())
 }
 
-/// The number of the machine with this address; see [`address_of`].
-pub(super) fn machine_at(address: &Address) -> Option<usize> {
-    address.to_string().strip_prefix("unix:/")?.parse().ok()
+/// The shard and the machine with this address; see [`address_of`].
+pub(super) fn machine_at(address: &Address) -> Option<(Option<usize>, usize)> {
+    let address = address.to_string();
+    let mut numbers = address.strip_prefix("unix:/")?.rsplit('/').map(|number| number.parse().ok());
+    let machine = numbers.next()??;
+    Some((numbers.next().flatten(), machine))
+}
+
+/// The address that a machine of a shard announces to clients.
+pub(super) fn address_for_clients(shard: usize, machine: usize) -> String {
+    format!("shard{shard}:{}", machine + 1)
+}
+
+/// The shard and the machine with this address; see [`address_for_clients`].
+pub(super) fn machine_for_clients(address: &str) -> Option<(usize, usize)> {
+    let (shard, port) = address.strip_prefix("shard")?.split_once(':')?;
+    Some((shard.parse().ok()?, port.parse::<usize>().ok()?.checked_sub(1)?))
 }
 
 /// The frames in the output of a node.

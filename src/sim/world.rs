@@ -20,13 +20,13 @@ use crate::catch_up::Transfers;
 use crate::clients::Client;
 use crate::data_directory::with_whole_log;
 use crate::etcd_clients::{ETCD_CLIENTS, EtcdClient};
-use crate::events::{Event, Report};
+use crate::events::{Event, OutsideEvent, Report};
 use crate::fault::Fault;
 use crate::history::History;
 use crate::machine::Machine;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, Oracle, fail};
-use crate::settings::{CLUSTER, ELECTION_TIMEOUT, Settings, up_to};
+use crate::settings::{ELECTION_TIMEOUT, Settings, up_to};
 use crate::sometimes::Sometimes;
 use crate::subscriber::Subscriber;
 use crate::trace::{RunSize, Trace};
@@ -90,6 +90,8 @@ pub(super) struct World {
     /// For each node, the status that was last written to the trace. It is written again only after it has
     /// changed.
     pub(super) traced_status: BTreeMap<usize, Status>,
+    /// In a run with shards: what the set has not handled yet.
+    pub(super) outside: Vec<OutsideEvent>,
 }
 
 /// The maximum additional delay of a turn on a slow node.
@@ -107,8 +109,27 @@ const CLOCK_ERROR_MAX: i64 = 300;
 
 impl World {
     pub(super) fn new(options: &RunOptions, trace: Trace) -> World {
+        let mut world = World::adjusted(options, trace, |_| {});
+        for client in 0..world.clients.len() {
+            world.enqueue(Span(0), Event::CreateRequests(client));
+        }
+        world.enqueue(Span(0), Event::Subscribe);
+        if world.settings.clients.has_cache {
+            world.enqueue(Span(0), Event::UseCache);
+        }
+        if world.settings.clients.use_etcd {
+            world.etcd = (0..ETCD_CLIENTS).map(|_| EtcdClient::default()).collect();
+            (0..ETCD_CLIENTS).for_each(|client| world.enqueue(Span(0), Event::EtcdStep(client, 0)));
+        }
+        world.enqueue(Span(0), Event::InjectFault);
+        world
+    }
+
+    /// A world that starts its nodes, but neither clients nor faults. `adjust` changes its random settings.
+    pub(super) fn adjusted(options: &RunOptions, trace: Trace, adjust: impl FnOnce(&mut Settings)) -> World {
         let mut prng = Prng::new(options.seed);
-        let settings = Settings::random(&mut prng, options);
+        let mut settings = Settings::random(&mut prng, options);
+        adjust(&mut settings);
         let (injection_seed, faults) = (prng.next_u64(), settings.faults());
         let machines = (0..settings.nodes).map(|id| Machine::new(&settings, id, &mut prng)).collect();
         let administrators = u64::from(settings.clients.has_users);
@@ -146,6 +167,7 @@ impl World {
             idle_traffic: None,
             history: History::default(),
             traced_status: BTreeMap::new(),
+            outside: Vec::new(),
         };
         world.sometimes.clocks_drifting = world.settings.drifting_clocks();
         world.trace_line(|| format!("{:#?}", world.settings).replace("\n", "\n               "));
@@ -160,19 +182,11 @@ impl World {
             world.machines[at].write_identity();
             world.enqueue(Span(0), Event::Start(at));
         }
-        for client in 0..world.clients.len() {
-            world.enqueue(Span(0), Event::CreateRequests(client));
-        }
-        world.enqueue(Span(0), Event::Subscribe);
-        if world.settings.clients.has_cache {
-            world.enqueue(Span(0), Event::UseCache);
-        }
-        if world.settings.clients.use_etcd {
-            world.etcd = (0..ETCD_CLIENTS).map(|_| EtcdClient::default()).collect();
-            (0..ETCD_CLIENTS).for_each(|client| world.enqueue(Span(0), Event::EtcdStep(client, 0)));
-        }
-        world.enqueue(Span(0), Event::InjectFault);
         world
+    }
+
+    pub(super) fn next_event_at(&self) -> Option<Instant> {
+        self.queue.peek().map(|next| next.0.0)
     }
 
     /// Handles the next event if it is due by `end`. Returns whether there was one.
@@ -269,7 +283,7 @@ impl World {
     }
 
     pub(super) fn cluster(&self) -> ClusterId {
-        CLUSTER
+        self.settings.cluster()
     }
 
     /// The current time on the clocks of a node.

@@ -25,6 +25,7 @@ are deterministic.
 
 EPILOG = """\
 Options after -- are passed to each 'quorate-sim': ./run.py sim -- --nodes 5 --faults crash
+To simulate shards between which slots move: ./run.py sim -- --shards 2-5
 
 exit status: 0 all seeds passed, 1 a seed failed, 64 invalid arguments
 """

@@ -31,7 +31,13 @@ pub(super) fn command() -> Command {
         ])
         .next_help_heading("Parameters (default: chosen by the seed)")
         .args([
-            number("nodes", 1..=7_u16, "number of nodes, 1 to 7"),
+            option(
+                "shards",
+                "N|A-B",
+                "number of shards between which slots move, 2 to 9 (default: no shards)",
+            )
+            .value_parser(parse_shards),
+            number("nodes", 1..=7_u16, "number of nodes, 1 to 7; with --shards, of each shard"),
             number("clients", 1..=100_u64, "number of clients, 1 to 100"),
             number("operations", 0..=u64::MAX, "maximum number of client operations"),
             number("events", 0..=u64::MAX, "number of events before the faults end"),
@@ -62,6 +68,7 @@ impl SimOptions {
     pub(super) fn parse(words: &[String]) -> Result<SimOptions, String> {
         let matches = &arguments::parse(command(), words)?;
         let run = RunOptions {
+            shards: value(matches, "shards"),
             nodes: value(matches, "nodes"),
             clients: value(matches, "clients"),
             operations: value(matches, "operations"),
@@ -158,6 +165,15 @@ fn parse_faults(text: &str) -> Result<Vec<Fault>, String> {
     words.map(parse).collect()
 }
 
+/// Parses the value of `--shards`: a number, or a range like `2-5`.
+fn parse_shards(text: &str) -> Result<(u16, u16), String> {
+    let (fewest, most) = text.split_once('-').unwrap_or((text, text));
+    match (fewest.parse(), most.parse()) {
+        (Ok(fewest @ 2..), Ok(most @ ..=9)) if fewest <= most => Ok((fewest, most)),
+        _ => Err(format!("--shards is {text:?}, must be a number from 2 to 9 or a range like 2-5")),
+    }
+}
+
 /// Parses the value of `--injections`: numbers and ranges like `3,7-9`, or `none`.
 fn parse_injections(text: &str) -> Result<Vec<u64>, String> {
     let mut numbers = Vec::new();
@@ -187,6 +203,7 @@ pub(super) fn arguments(run: &RunOptions) -> Vec<String> {
             arguments.extend([format!("--{flag}"), value]);
         }
     };
+    add("shards", run.shards.map(|(fewest, most)| format!("{fewest}-{most}")));
     add("nodes", run.nodes.map(|number| number.to_string()));
     add("clients", run.clients.map(|number| number.to_string()));
     add("operations", run.operations.map(|number| number.to_string()));
@@ -244,8 +261,16 @@ mod tests {
         for (_, name) in OLD_NAMES {
             assert!(Bug::named(name).is_some() || Fault::named(name).is_some(), "{name}");
         }
-        for nonsense in ["--bug nothing", "--nodes 8", "--seed x", "seven", "--faults x", "--injections 9-3"]
-        {
+        for nonsense in [
+            "--bug nothing",
+            "--shards 1",
+            "--shards 5-2",
+            "--nodes 8",
+            "--seed x",
+            "seven",
+            "--faults x",
+            "--injections 9-3",
+        ] {
             assert!(SimOptions::parse(&split(nonsense)).is_err(), "{nonsense}");
         }
     }
@@ -254,6 +279,7 @@ mod tests {
     fn arguments_reproduce_a_run() {
         for text in [
             "--seed 7",
+            "--seed 7 --shards 2-5",
             "--seed 7 --nodes 3 --clients 2 --operations 9 --events 800 --faults none --injections none",
             "--seed 1 --faults crash,lose --injections 0-3,5,7-8 --bug forget-vote --defused",
         ] {

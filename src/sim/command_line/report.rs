@@ -75,7 +75,7 @@ pub(super) fn describe(size: &RunSize) -> String {
 /// The statistics and the failure as one line of JSON. `repeated` is the number of seeds that were run twice.
 pub(super) fn json(sum: &RunStatistics, repeated: u64, real_micros: u64, failed: Option<&Failed>) -> String {
     let sometimes: serde_json::Map<String, Value> =
-        sum.sometimes.all().into_iter().map(|(text, count)| (text.to_owned(), count.into())).collect();
+        sum.situations().into_iter().map(|(text, count)| (text, count.into())).collect();
     let document = json!({
         "seeds": sum.runs,
         "repeated": repeated,
@@ -113,7 +113,7 @@ pub(super) fn table(sum: &RunStatistics, repeated: u64, real_micros: u64) -> Str
         sum.committed,
         hours(sum.recovery_max.0) * 3_600.0,
     );
-    for (situation, count) in sum.sometimes.all() {
+    for (situation, count) in sum.situations() {
         text.push_str(&format!("{count:>12}  {situation}\n"));
     }
     text

@@ -158,7 +158,7 @@ impl Oracle {
             committed: Vec::new(),
             newest_seen: 0,
             client_states: BTreeMap::new(),
-            model: ReferenceModel::new(*memory_limit, bug),
+            model: ReferenceModel::new(*memory_limit, bug, settings.shard.is_some()),
             elapsed: TimestampCheck::new(rates),
         }
     }
@@ -177,6 +177,16 @@ impl Oracle {
     /// The right digest after this entry, if it is committed.
     pub(super) fn digest_at(&self, index: Index) -> Option<u64> {
         self.model.digest(index.0)
+    }
+
+    /// The commands of the committed entry at this index, and when they got their timestamp. `None` if it has
+    /// none, or if no node can execute them.
+    pub(super) fn committed_update(&self, index: u64) -> Option<(Update<'_>, StampInterval)> {
+        let term = self.committed_at(Index(index))?.link.term;
+        let Written { entry, stamped, .. } = &self.chain[&(Index(index), term)];
+        let Payload::Command(bytes) = &entry.payload else { return None };
+        let update = Update::decode(bytes).expect("a leader encoded it");
+        (!model::has_key_prefix(entry, b"test:panic:all")).then_some((update, *stamped))
     }
 
     /// The committed entry at this index.

@@ -61,6 +61,8 @@ pub(super) struct ReferenceModel {
     pub(super) store: Store,
     /// A bug in the commands, which also affects `store`.
     pub(super) bug: Option<Bug>,
+    /// Whether the cluster is a shard. Then only the real store is used, and `shards/` checks the requests.
+    is_shard: bool,
     memory_limit: MemoryLimit,
     /// The highest memory usage of all keys together since the last eviction, in bytes.
     memory_peak: usize,
@@ -92,9 +94,9 @@ pub(super) fn has_key_prefix(entry: &Entry, prefix: &[u8]) -> bool {
 }
 
 impl ReferenceModel {
-    pub(super) fn new(memory_limit: MemoryLimit, bug: Option<Bug>) -> ReferenceModel {
+    pub(super) fn new(memory_limit: MemoryLimit, bug: Option<Bug>, is_shard: bool) -> ReferenceModel {
         let digests = vec![Store::default().digest()];
-        ReferenceModel { memory_limit, bug, digests, ..ReferenceModel::default() }
+        ReferenceModel { memory_limit, bug, is_shard, digests, ..ReferenceModel::default() }
     }
 
     /// The store's clock, in milliseconds.
@@ -174,6 +176,10 @@ impl ReferenceModel {
             let steps_before = self.store.interpreter().steps();
             let values = apply_with_bug(self.bug, &mut self.store, &update);
             self.note_script_usage(index, self.store.interpreter().steps() - steps_before, update.commands);
+            if self.is_shard {
+                self.digests.push(self.store.digest());
+                return Ok(());
+            }
             let mut messages = Vec::new();
             self.store.take_messages(&mut messages);
             self.messages.extend(messages.into_iter().map(|message| message.payload));

@@ -1,0 +1,387 @@
+//! Checks the rules for shards (M1 to M8) after each committed entry.
+//!
+//! The checker executes the entries of each shard in a store of its own. The oracle of a shard checks that
+//! its nodes have the state that these entries give.
+
+use std::collections::BTreeMap;
+
+use quorate_base::codec;
+use quorate_base::time::Instant;
+use quorate_commands::{Batch, Slots, Update, slots_of};
+use quorate_store::shards::{Departure, Operation, Shard, ShardId, SlotSet};
+use quorate_store::{ClusterTime, Database, RequestId, Store, Value};
+use quorate_wire::resp::hash_slot::hash_slot;
+
+use super::contents::Contents;
+use super::store_bugs::{apply_with_bug, has_piece};
+use super::workload::key;
+use crate::bug::Bug;
+use crate::oracle::{Checked, StampInterval, fail};
+use crate::shard_counters::{MoveStep, ShardCounters, Situation};
+use crate::world::World;
+
+/// Timestamps and clock readings are in whole milliseconds.
+const ROUNDING_MS: i64 = 10;
+
+/// The committed state of all shards.
+pub(super) struct Checker {
+    shards: Vec<Record>,
+    /// The slot and the shard of each request with `ONCE` that has taken effect.
+    executed: BTreeMap<RequestId, (u16, usize)>,
+    /// The checked keys that `FLUSHALL` has deleted, until the caller takes them.
+    pub(super) flushed: Vec<Vec<u8>>,
+    pub(super) counters: ShardCounters,
+    bug: Option<Bug>,
+}
+
+#[derive(Default)]
+struct Record {
+    store: Store,
+    /// The slots that it serves: those that it owns and has not sealed.
+    served: SlotSet,
+    /// The slots that it has ceased to serve, and when.
+    given_up: Vec<(SlotSet, Instant)>,
+    /// The slots that it has ceased to own, and when.
+    lost: Vec<(SlotSet, Instant)>,
+    /// Its clock when its last departure began.
+    departed_at: ClusterTime,
+    /// The sealed keys, and when the seal got its timestamp. `None` after their adoption.
+    sealed: Option<(Contents, StampInterval)>,
+    /// For each other shard: the last move from it about which this one has given a verdict.
+    decided: BTreeMap<ShardId, u64>,
+}
+
+/// An entry that was just executed.
+struct Executed<'a> {
+    at: usize,
+    update: &'a Update<'a>,
+    /// The name of its first command.
+    name: &'static str,
+    stamped: StampInterval,
+    /// The state of the shard before it.
+    before: &'a Shard,
+    replies: &'a [Value],
+}
+
+pub(super) fn id_of(shard: usize) -> ShardId {
+    ShardId(u32::try_from(shard).expect("there are few shards"))
+}
+
+pub(super) fn slot_of(tag: usize) -> u16 {
+    hash_slot(key(tag, "").as_bytes())
+}
+
+impl Checker {
+    /// The first cluster serves all slots even before it becomes a shard.
+    pub(super) fn new(count: usize, bug: Option<Bug>) -> Checker {
+        let mut shards: Vec<Record> = (0..count).map(|_| Record::default()).collect();
+        shards[0].served = SlotSet::all();
+        Checker {
+            shards,
+            executed: BTreeMap::new(),
+            flushed: Vec::new(),
+            counters: ShardCounters::default(),
+            bug,
+        }
+    }
+
+    pub(super) fn store(&self, at: usize) -> &Store {
+        &self.shards[at].store
+    }
+
+    /// `None` if the cluster is not a shard yet.
+    pub(super) fn shard(&self, at: usize) -> Option<&Shard> {
+        self.store(at).shard().map(|shard| &**shard)
+    }
+
+    /// The clusters to which clients may connect.
+    pub(super) fn members(&self) -> Vec<usize> {
+        (0..self.shards.len()).filter(|at| self.shard(*at).map_or(*at == 0, |it| !it.has_left())).collect()
+    }
+
+    /// The shard that serves a slot; `None` while it is sealed.
+    pub(super) fn owner(&self, slot: u16) -> Option<usize> {
+        self.shards.iter().position(|record| record.served.contains(slot))
+    }
+
+    /// Whether a shard has the stream of this hash tag.
+    pub(super) fn has_keys(&self, tag: usize) -> bool {
+        let stream = key(tag, "t").as_str().into();
+        self.shards.iter().any(|it| it.store.databases().get(Database::default()).peek(&stream).is_some())
+    }
+
+    /// A departure from this shard or to it, with its sender.
+    fn move_of(&self, at: usize) -> Option<(usize, &Departure)> {
+        let departure = |from: usize| Some((from, self.shard(from)?.departure.as_ref()?));
+        departure(at)
+            .or_else(|| (0..self.shards.len()).filter_map(departure).find(|(_, it)| it.to == id_of(at)))
+    }
+
+    /// The other shard of a move in which this one takes part.
+    pub(super) fn partner_of(&self, at: usize) -> Option<usize> {
+        self.move_of(at).map(|(from, departure)| if from == at { departure.to.0 as usize } else { from })
+    }
+
+    /// The step of a move in which this shard takes part.
+    pub(super) fn step_of(&self, at: usize) -> Option<MoveStep> {
+        let Some((from, departure)) = self.move_of(at) else {
+            return self.shard(at)?.cleanup.as_ref().map(|_| MoveStep::Cleaning);
+        };
+        let arrival = self.shard(departure.to.0 as usize).and_then(|receiver| receiver.arrival.as_ref());
+        Some(match departure.is_sealed {
+            true if self.shards[from].sealed.is_some() => MoveStep::Sealed,
+            true => MoveStep::Adopted,
+            false if arrival.is_some_and(|arrival| arrival.number == departure.number) => MoveStep::Copying,
+            false => MoveStep::Departed,
+        })
+    }
+
+    /// M2: a shard has answered a request, so it must have served the slot at some time since that was sent.
+    pub(super) fn check_served(&self, at: usize, tag: usize, sent_at: Instant) -> Checked {
+        let (Record { served, given_up, .. }, slot) = (&self.shards[at], slot_of(tag));
+        if served.contains(slot)
+            || given_up.iter().any(|(slots, time)| *time >= sent_at && slots.contains(slot))
+        {
+            return Ok(());
+        }
+        fail("M2", format!("shard {at} answers a request for slot {slot}, which it does not serve"))
+    }
+
+    /// Like [`Checker::check_served`], for a refusal, which may also be about a sealed slot.
+    pub(super) fn check_owned(&self, at: usize, tag: usize, sent_at: Instant) -> Checked {
+        let was_lost = |(slots, time): &(SlotSet, Instant)| *time >= sent_at && slots.contains(slot_of(tag));
+        let is_owned = self.shard(at).is_some_and(|shard| shard.slots().contains(slot_of(tag)));
+        if is_owned || self.shards[at].lost.iter().any(was_lost) {
+            return Ok(());
+        }
+        self.check_served(at, tag, sent_at)
+    }
+
+    /// Executes and checks the committed entry of a shard with this index.
+    pub(super) fn check_entry(&mut self, worlds: &[World], at: usize, index: u64) -> Checked {
+        let Some((update, stamped)) = worlds[at].oracle.committed_update(index) else { return Ok(()) };
+        worlds[at].trace_line(|| format!("commits {index}: {:.200}", describe(&update)));
+        let name = { update.commands }.next().map_or("", |first| first.command.name);
+        let (step, Record { store, served, .. }) = (self.step_of(at), &mut self.shards[at]);
+        store.advance(update.stamp);
+        let before = store.shard().cloned();
+        // The slots whose keys this entry must not change.
+        let guarded = match &before {
+            Some(shard) if name.starts_with("_shard") || name.starts_with("shard.") => shard.slots(),
+            Some(shard) if name == "flushall" => shard.sealed().cloned().unwrap_or_default(),
+            Some(_) => SlotSet::all().without(served),
+            None => SlotSet::default(),
+        };
+        let contents = Contents::of(store, &guarded);
+        let is_repeated = update.once.as_ref().is_some_and(|id| store.recorded_replies(id).is_some());
+        let waiting = store.blocked().waiting().count();
+        let replies = apply_with_bug(self.bug, store, &update);
+        let after = Contents::of(store, &guarded);
+        let what = |text: &str| format!("entry {index} of shard {at} ({name}): {text:.600}");
+        if let Some(change) = contents.change_to(&after) {
+            return fail("M2", what(&change));
+        }
+        if after.revision < contents.revision {
+            return fail("M6", what("the revision of the shard goes back"));
+        }
+        let is_woken = name == "_shard" && store.blocked().waiting().count() < waiting;
+        if name == "flushall" && replies == [Value::Okay] {
+            let keys = (0..8).flat_map(|tag| ["v", "c", "q"].map(|name| key(tag, name).into_bytes()));
+            self.flushed.extend(keys.filter(|key| served.contains_key(key)));
+        }
+        self.counters.count(Situation::BlockedMoved, is_woken);
+        self.counters.count(Situation::HeldBack, replies.is_empty());
+        self.counters.count(Situation::Flushed, name == "flushall" && step.is_some());
+        self.counters.count(Situation::Cancelled, name == "shard.cancel" && step.is_some());
+        let checked = self.check_once(at, &update, is_repeated, &replies).and_then(|()| match &before {
+            Some(before) => self.check_shard(
+                worlds,
+                &Executed { at, update: &update, name, stamped, before, replies: &replies },
+            ),
+            None => {
+                self.counters.count(Situation::Joined, self.shard(at).is_some());
+                Ok(())
+            }
+        });
+        checked.or_else(|violation| fail(violation.id, what(&violation.detail)))
+    }
+
+    /// M5: a request with `ONCE` is executed only if no shard has done that before.
+    fn check_once(
+        &mut self,
+        at: usize,
+        update: &Update<'_>,
+        is_repeated: bool,
+        replies: &[Value],
+    ) -> Checked {
+        let (Some(id), Some(first)) = (&update.once, { update.commands }.next()) else { return Ok(()) };
+        let Slots::One(slot) = slots_of(&first) else { return Ok(()) };
+        let earlier = self.executed.get(id).map(|(_, shard)| *shard);
+        let is_error = matches!(replies, [Value::Error(_)]);
+        if is_repeated {
+            self.counters.count(Situation::RepeatedElsewhere, earlier.is_some_and(|shard| shard != at));
+            if matches!(replies, [Value::Error(text)] if text.starts_with("MOVED")) {
+                return fail("M5", format!("the stored reply to {id:?} is a redirection"));
+            }
+        } else if !replies.is_empty() && !is_error && self.executed.insert(id.clone(), (slot, at)).is_some() {
+            return fail("M5", format!("{id:?} has taken effect before, in shard {earlier:?}"));
+        }
+        Ok(())
+    }
+
+    /// Checks what an entry has done with the state of its shard.
+    fn check_shard(&mut self, worlds: &[World], executed: &Executed<'_>) -> Checked {
+        let Executed { at, before, .. } = *executed;
+        let Some(after) = self.store(at).shard().cloned() else {
+            return fail("M1", "it is not a shard any more".to_owned());
+        };
+        let gained = after.slots().without(&before.slots());
+        if !gained.is_empty() {
+            self.check_adoption(worlds, executed, &gained)?;
+        }
+        self.note_operation(executed, &after);
+        self.note_departure(executed, &after);
+        let served = after.slots().without(&after.sealed().cloned().unwrap_or_default());
+        let record = &mut self.shards[at];
+        let given_up = std::mem::replace(&mut record.served, served).without(&record.served);
+        record.given_up.extend((!given_up.is_empty()).then_some((given_up, worlds[at].now)));
+        let lost = before.slots().without(&after.slots());
+        record.lost.extend((!lost.is_empty()).then_some((lost, worlds[at].now)));
+        let mut awaited = record.store.blocked().waiting().flat_map(|(_, keys)| keys);
+        if let Some(key) = awaited.find(|key| !after.slots().contains_key(key.as_bytes())) {
+            return fail("M7", format!("a client still waits for {key:?}, which belongs to another shard"));
+        }
+        drop(awaited);
+        let planned = |shard: &Shard| {
+            let possible = shard.plan.iter().filter(|planned| after.directory.contains(planned.to));
+            possible.fold(SlotSet::default(), |all, planned| all.union(&planned.slots))
+        };
+        let is_full = after.failure.contains("OOM") && before.failure != after.failure;
+        self.counters.count(Situation::GivenUp, is_full);
+        if executed.name != "shard.cancel"
+            && !is_full
+            && planned(before).without(&planned(&after)).overlaps(&after.slots())
+        {
+            return fail("M8", format!("the plan {:?} was given up: {}", before.plan, after.failure));
+        }
+        check_hidden_keys(self.store(at), &after)?;
+        self.check_owners(at)
+    }
+
+    /// M1: no other shard serves a slot of this one, and each slot has an owner.
+    fn check_owners(&self, at: usize) -> Checked {
+        let mut unowned = SlotSet::all();
+        for (other, record) in self.shards.iter().enumerate() {
+            if other != at && record.served.overlaps(&self.shards[at].served) {
+                return fail(
+                    "M1",
+                    format!("it serves {}, and shard {other} {}", self.shards[at].served, record.served),
+                );
+            }
+            unowned = unowned.without(&self.shard(other).map(Shard::slots).unwrap_or_default());
+        }
+        if unowned.is_empty() { Ok(()) } else { fail("M1", format!("no shard owns the slots {unowned}")) }
+    }
+
+    /// Records verdicts, and counts rare operations.
+    fn note_operation(&mut self, executed: &Executed<'_>, after: &Shard) {
+        self.counters.count(Situation::Left, after.has_left() && !executed.before.has_left());
+        match operation_in(executed.update) {
+            Some(Operation::Close(from, number)) => {
+                let decided = self.shards[executed.at].decided.entry(from).or_default();
+                *decided = number.max(*decided);
+            }
+            Some(Operation::Store(part)) => {
+                let is_split = part.blocks.iter().any(|block| has_piece(block));
+                self.counters.count(Situation::Piece, is_split);
+                self.counters.count(Situation::Edits, !part.patches.is_empty());
+                self.counters.count(Situation::DeletedKey, !part.deleted.is_empty());
+                self.counters.count(Situation::LatePart, matches!(executed.replies, [Value::Error(_)]));
+            }
+            _ => {}
+        }
+    }
+
+    /// Records when a departure begins, and its keys when they are sealed.
+    fn note_departure(&mut self, executed: &Executed<'_>, after: &Shard) {
+        let (record, before) = (&mut self.shards[executed.at], executed.before);
+        match (&before.departure, &after.departure) {
+            (None, Some(_)) => record.departed_at = record.store.clock(),
+            (Some(old), Some(new)) if new.is_sealed && !old.is_sealed => {
+                record.sealed = Some((Contents::of(&record.store, &new.slots), executed.stamped));
+            }
+            (Some(old), None) => {
+                self.counters.count(Situation::EndedBeforeSeal, !old.is_sealed);
+                self.counters.count(Situation::Refused, record.sealed.take().is_some());
+            }
+            _ => {}
+        }
+    }
+
+    /// M3 to M6: a shard gets only slots that were sealed for it, and with all their contents.
+    fn check_adoption(&mut self, worlds: &[World], executed: &Executed<'_>, slots: &SlotSet) -> Checked {
+        let (at, arrival) = (executed.at, executed.before.arrival.as_ref());
+        let Some((from, number)) = arrival.map(|arrival| (arrival.from.0 as usize, arrival.number)) else {
+            return fail("M1", format!("it gets the slots {slots} without a move"));
+        };
+        if self.shards[at].decided.insert(id_of(from), number).is_some_and(|decided| decided >= number) {
+            return fail("M4", format!("it adopts move {number} of shard {from} after a verdict about it"));
+        }
+        let expected = Departure { number, to: id_of(at), slots: slots.clone(), is_sealed: true };
+        let departure = self.shard(from).and_then(|sender| sender.departure.clone());
+        let Some((sealed, stamped)) = self.shards[from].sealed.take().filter(|_| departure == Some(expected))
+        else {
+            return fail("M4", format!("it adopts move {number} of shard {from}, which has {departure:?}"));
+        };
+        // A key gets the time that it had left when it was sent, which was after the departure had begun.
+        let gain_max = sealed.clock.0.cast_signed() - self.shards[from].departed_at.0.cast_signed();
+        // With exact clocks, it loses no more than the time that has passed between the two entries.
+        let elapsed = ((executed.stamped.until - stamped.from).0 / 1_000).cast_signed();
+        let is_exact = [from, at].iter().all(|shard| worlds[*shard].oracle.is_cluster_time_exact());
+        let gain_min = if is_exact { -elapsed - ROUNDING_MS } else { i64::MIN };
+        let Record { store, given_up, .. } = &self.shards[at];
+        if let Some((id, loss)) = sealed.loss_in(&Contents::of(store, slots), &(gain_min..=gain_max)) {
+            return fail(id, format!("in the move from shard {from}, {loss}"));
+        }
+        let mut moved = self.executed.iter().filter(|(_, (slot, _))| slots.contains(*slot));
+        if let Some((id, _)) = moved.find(|(id, _)| store.recorded_replies(id).is_none()) {
+            return fail("M5", format!("the reply to {id:?} is missing after the move from shard {from}"));
+        }
+        self.counters.count(Situation::Adopted, true);
+        self.counters.count(Situation::ExpiryMoved, is_exact && sealed.expiring() > 0);
+        self.counters.count(Situation::Returned, given_up.iter().any(|(earlier, _)| earlier.overlaps(slots)));
+        Ok(())
+    }
+}
+
+/// M2: commands that list keys show none that is arriving, or that has left and is not deleted yet.
+fn check_hidden_keys(store: &Store, shard: &Shard) -> Checked {
+    fn shows_foreign(reply: &Value, own: &SlotSet) -> bool {
+        match reply {
+            Value::Bytes(key) => key.starts_with(b"{") && !own.contains_key(key),
+            Value::Array(values) => values.iter().any(|value| shows_foreign(value, own)),
+            _ => false,
+        }
+    }
+    if shard.arrival.is_none() && shard.cleanup.is_none() {
+        return Ok(());
+    }
+    for words in [&["keys", "*"][..], &["scan", "0"], &["randomkey"]] {
+        let batch = Batch::one(words);
+        if batch.commands().any(|it| shows_foreign(&quorate_commands::read(store, &it), &shard.slots())) {
+            return fail("M2", format!("{} shows a key of another shard", words[0]));
+        }
+    }
+    Ok(())
+}
+
+/// The operation in an entry, if it has one.
+fn operation_in(update: &Update<'_>) -> Option<Operation> {
+    let first = { update.commands }.next().filter(|first| first.command.name.starts_with("_shard"))?;
+    codec::decode(first.arguments()[0]).ok()
+}
+
+/// An entry in the trace.
+fn describe(update: &Update<'_>) -> String {
+    operation_in(update).map_or_else(|| format!("{:?}", Batch::from(update.commands)), |it| format!("{it:?}"))
+}

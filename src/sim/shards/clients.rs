@@ -1,0 +1,304 @@
+//! Clients that follow `MOVED`. Each remembers a node for every hash tag, and keeps its connections open.
+//!
+//! A client sends a pipeline to the node of its first request, whatever tags the others have. It repeats
+//! requests as described in docs/guarantees.md.
+
+use std::collections::BTreeMap;
+
+use quorate_base::time::{Instant, Span};
+use quorate_store::Value;
+
+use super::links::ShardWire;
+use super::set::{SetEvent, ShardSet};
+use super::workload::{self, Kind, Request};
+use crate::clients::{encode, parse};
+use crate::history::RequestOutcome;
+use crate::oracle::{Checked, fail};
+use crate::settings::up_to;
+use crate::shard_counters::Situation;
+use crate::wires::{End, WireId, machine_for_clients};
+
+/// The number of attempts after which a client gives up while faults are active.
+const ATTEMPTS_MAX: u64 = 8;
+
+/// A shard, and a machine in it.
+type Place = (usize, usize);
+
+/// A client or the operator.
+#[derive(Default)]
+pub(super) struct Client {
+    /// The unfinished requests. Those that wait for a reply come first.
+    requests: Vec<Unfinished>,
+    /// The node for each tag.
+    routes: BTreeMap<usize, Place>,
+    connections: BTreeMap<Place, WireId>,
+    /// The node from which replies are expected, and since when.
+    awaited: Option<(Place, Instant)>,
+    input: Vec<u8>,
+    /// Increases with each attempt, so that the events of earlier ones are ignored.
+    attempt: u64,
+}
+
+struct Unfinished {
+    number: u64,
+    request: Request,
+    /// The number of the event at which it was created.
+    invoked: u64,
+    attempts: u64,
+    /// The replies so far; `None` unless it waits for more.
+    replies: Option<Vec<Value>>,
+    /// Whether an earlier attempt may have taken effect.
+    is_uncertain: bool,
+}
+
+impl Client {
+    pub(super) fn is_idle(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    /// The connection on which replies are expected.
+    fn awaited_wire(&self) -> Option<ShardWire> {
+        let (place, _) = self.awaited?;
+        Some((place.0, *self.connections.get(&place)?))
+    }
+}
+
+impl ShardSet {
+    /// Lets a client send its requests within this time.
+    pub(super) fn schedule_attempt(&mut self, client: usize, delay_max: Span) {
+        self.clients[client].attempt += 1;
+        let attempt = self.clients[client].attempt;
+        self.enqueue_within(delay_max, SetEvent::ClientSend { client, attempt });
+    }
+
+    /// Gives a client a request, which it sends in its next attempt.
+    pub(super) fn add_request(&mut self, client: usize, request: Request) {
+        self.last_request += 1;
+        let (number, invoked) = (self.last_request, self.events);
+        self.trace_line(|| {
+            let commands = request.commands.iter().map(|words| words.join(&b' '));
+            let text = commands.collect::<Vec<_>>().join(&b'|');
+            format!("client {client} creates request {number}: {:.160}", text.escape_ascii().to_string())
+        });
+        let unfinished =
+            Unfinished { number, request, invoked, attempts: 0, replies: None, is_uncertain: false };
+        self.clients[client].requests.push(unfinished);
+    }
+
+    fn create_requests(&mut self, client: usize) {
+        if client + 1 == self.clients.len() {
+            return self.next_administration().into_iter().for_each(|it| self.add_request(client, it));
+        }
+        // Until the first move is near, requests would only use up events.
+        if self.checker.shard(0).is_none() && self.prng.chance(700) {
+            return;
+        }
+        for _ in 0..=self.prng.below(self.settings.pipeline) {
+            let number = self.last_request + 1;
+            let request = match (0..self.settings.tags).find(|tag| !self.checker.has_keys(*tag)) {
+                _ if self.options.operations.is_some_and(|max| number > max) => return,
+                Some(tag) if client == 0 && self.clients[client].is_idle() => {
+                    workload::first_request(&mut self.prng, &self.settings, tag, number)
+                }
+                _ => workload::random_request(&mut self.prng, &self.settings, number),
+            };
+            self.add_request(client, request);
+        }
+    }
+
+    /// Sends the unfinished requests of a client, or new ones.
+    pub(super) fn client_send(&mut self, at: usize, attempt: u64) -> Checked {
+        if self.clients[at].attempt != attempt {
+            return Ok(());
+        }
+        if self.clients[at].is_idle() && !self.faults_stopped {
+            self.create_requests(at);
+        }
+        let Some(place) = self.destination(at) else {
+            self.continue_client(at);
+            return Ok(());
+        };
+        if let Some(reply) = self.premature_reply_by_bug(place, &self.clients[at].requests[0].request) {
+            let first = Unfinished { replies: Some(vec![reply]), ..self.clients[at].requests.remove(0) };
+            self.clients[at].awaited = Some((place, self.now));
+            self.complete_request(at, first)?;
+            self.continue_client(at);
+            return Ok(());
+        }
+        let (client, world) = (&mut self.clients[at], &mut self.worlds[place.0]);
+        let mut bytes = Vec::new();
+        for unfinished in &mut client.requests {
+            (unfinished.attempts, unfinished.replies) = (unfinished.attempts + 1, Some(Vec::new()));
+            unfinished.request.commands.iter().for_each(|command| encode(command, &mut bytes));
+        }
+        let wire = *client.connections.entry(place).or_insert_with(|| world.open(End::ShardClient, place.1));
+        world.send_to_node(wire, &bytes);
+        client.awaited = Some((place, self.now));
+        self.enqueue(self.settings.client_timeout, SetEvent::ClientTimeout { client: at, attempt });
+        Ok(())
+    }
+
+    /// The node for the first request of a client, if it has one. Sometimes it tries another one.
+    fn destination(&mut self, at: usize) -> Option<Place> {
+        let Request { tag, kind, .. } = &self.clients[at].requests.first()?.request;
+        let (tag, route) = (*tag, self.clients[at].routes.get(tag).copied());
+        let shard = match (kind, route) {
+            (Kind::Administration(shard), _) => {
+                return Some((*shard, self.prng.place(self.worlds[*shard].machines.len())));
+            }
+            (_, Some(place)) if !self.prng.chance(150) => return Some(place),
+            (_, Some((shard, _))) => shard,
+            (_, None) => self.prng.pick(&self.checker.members()),
+        };
+        let place = (shard, self.prng.place(self.worlds[shard].machines.len()));
+        self.clients[at].routes.insert(tag, place);
+        Some(place)
+    }
+
+    /// Parses the replies that arrive on a connection.
+    pub(super) fn client_receive(&mut self, wire: ShardWire, bytes: &[u8]) -> Checked {
+        let Some(at) = self.clients.iter().position(|client| client.awaited_wire() == Some(wire)) else {
+            return fail(
+                "C8",
+                format!("a client receives a reply without a request: {}", bytes.escape_ascii()),
+            );
+        };
+        self.clients[at].input.extend_from_slice(bytes);
+        while let Some((reply, used)) = parse(&self.clients[at].input) {
+            let client = &mut self.clients[at];
+            client.input.drain(..used);
+            let Some(Unfinished { replies: Some(replies), request, .. }) = client.requests.first_mut() else {
+                return fail("C8", format!("client {at} receives a reply without a request: {reply:?}"));
+            };
+            replies.push(reply);
+            if replies.len() == request.commands.len() {
+                let unfinished = client.requests.remove(0);
+                self.complete_request(at, unfinished)?;
+            }
+        }
+        if self.clients[at].requests.first().is_none_or(|first| first.replies.is_none()) {
+            self.continue_client(at);
+        }
+        Ok(())
+    }
+
+    /// Handles a request that has all its replies.
+    fn complete_request(&mut self, at: usize, mut unfinished: Unfinished) -> Checked {
+        let replies = unfinished.replies.take().unwrap_or_default();
+        let (Unfinished { number, request, .. }, client) = (&unfinished, &mut self.clients[at]);
+        let ((shard, _), sent_at) = client.awaited.expect("it has waited for these replies");
+        let error =
+            replies.iter().find_map(|it| if let Value::Error(text) = it { Some(&**text) } else { None });
+        self.trace
+            .trace_line(self.now, || format!("client {at}, request {number}, shard {shard}: {replies:?}"));
+        let Some(error) = error.filter(|_| !matches!(request.kind, Kind::Administration(_))) else {
+            if request.is_read() {
+                self.checker.check_served(shard, request.tag, sent_at)?;
+            }
+            if !request.is_read() && request.is_repeatable() && !self.faults_stopped && self.prng.chance(100)
+            {
+                // The client loses the reply, and repeats the request when the slot may have moved.
+                (unfinished.is_uncertain, unfinished.attempts) =
+                    (true, unfinished.attempts + ATTEMPTS_MAX / 2);
+                self.retry_or_give_up(at, unfinished);
+                return Ok(());
+            }
+            self.worlds[shard].sometimes.replies_received += 1;
+            self.record_outcome(at, &unfinished, RequestOutcome::Done(&replies[replies.len() - 1]));
+            return Ok(());
+        };
+        if let Some(place) =
+            error.strip_prefix("MOVED ").and_then(|it| machine_for_clients(it.split_once(' ')?.1))
+        {
+            self.checker.counters.count(Situation::Redirected, true);
+            client.routes.insert(request.tag, place);
+        } else if workload::is_result(error) {
+            return Ok(());
+        } else if error.contains("OOM ") {
+            // A shard must send the client to the owner, however full its own memory is.
+            if request.commands.len() == 1 && request.commands[0][0] != b"eval" {
+                self.checker.check_owned(shard, request.tag, sent_at)?;
+            }
+            self.give_up(at, &unfinished);
+            return Ok(());
+        } else if error.starts_with("UNCERTAIN")
+            || error.contains("nothing was done")
+            || error.starts_with("CLUSTERDOWN Hash slot not served")
+        {
+            client.routes.remove(&request.tag);
+            unfinished.is_uncertain |= error.starts_with("UNCERTAIN");
+        } else {
+            return fail(
+                "C8",
+                format!("client {at} receives an unexpected error for request {number}: {error}"),
+            );
+        }
+        self.retry_or_give_up(at, unfinished);
+        Ok(())
+    }
+
+    fn retry_or_give_up(&mut self, at: usize, unfinished: Unfinished) {
+        let Unfinished { request, attempts, is_uncertain, .. } = &unfinished;
+        if (!is_uncertain || request.is_repeatable()) && (self.faults_stopped || *attempts < ATTEMPTS_MAX) {
+            return self.clients[at].requests.push(unfinished);
+        }
+        self.give_up(at, &unfinished);
+    }
+
+    fn give_up(&mut self, at: usize, unfinished: &Unfinished) {
+        let outcome = if unfinished.is_uncertain { RequestOutcome::Unknown } else { RequestOutcome::Nothing };
+        self.record_outcome(at, unfinished, outcome);
+    }
+
+    fn record_outcome(&mut self, at: usize, unfinished: &Unfinished, outcome: RequestOutcome<'_>) {
+        match &unfinished.request.kind {
+            Kind::Checked(batch) => self.history.add(at, batch, (unfinished.invoked, self.events), outcome),
+            Kind::Push | Kind::Pop => self.queues.add(unfinished.number, &unfinished.request, outcome),
+            Kind::Unchecked | Kind::Administration(_) => {}
+        }
+    }
+
+    /// Schedules the next attempt of a client that waits for no reply.
+    fn continue_client(&mut self, at: usize) {
+        let is_operator = at + 1 == self.clients.len();
+        let client = &mut self.clients[at];
+        (client.awaited, client.attempt) = (None, client.attempt + 1);
+        client.input.clear();
+        match client.requests.first() {
+            Some(first) => {
+                let pause = Span(4_000 << first.attempts.min(6));
+                self.schedule_attempt(at, pause);
+            }
+            None if self.faults_stopped => {}
+            None if is_operator => self.schedule_attempt(at, self.settings.operator_gap),
+            None => self.schedule_attempt(at, self.settings.client_gap),
+        }
+    }
+
+    /// Handles the end of a connection, if it is that of a client.
+    pub(super) fn client_disconnected(&mut self, wire: ShardWire) {
+        for client in 0..self.clients.len() {
+            if self.clients[client].awaited_wire() == Some(wire) {
+                let (attempt, wait) = (self.clients[client].attempt, up_to(&mut self.prng, Span(50_000)));
+                self.enqueue(wait, SetEvent::ClientTimeout { client, attempt });
+            } else {
+                self.clients[client].connections.retain(|place, it| (place.0, *it) != wire);
+            }
+        }
+    }
+
+    /// After a timeout or a lost connection, repeats the requests of a client or gives them up.
+    pub(super) fn client_timeout(&mut self, at: usize, attempt: u64) {
+        let client = &mut self.clients[at];
+        let Some((place, _)) = client.awaited.filter(|_| client.attempt == attempt) else { return };
+        client.routes.retain(|_, route| *route != place);
+        if let Some(wire) = client.connections.remove(&place) {
+            self.worlds[place.0].close_end(wire, 0, End::Closed);
+        }
+        for mut unfinished in std::mem::take(&mut client.requests) {
+            unfinished.is_uncertain |= unfinished.replies.take().is_some();
+            self.retry_or_give_up(at, unfinished);
+        }
+        self.continue_client(at);
+    }
+}

@@ -1,0 +1,63 @@
+//! Faults in a set of shards. A move is short, so many faults follow one of its steps at once.
+
+use quorate_base::time::Span;
+
+use super::set::{SetEvent, ShardSet};
+use crate::fault::Fault;
+use crate::oracle::Checked;
+use crate::settings::ELECTION_TIMEOUT;
+use crate::shard_counters::{MoveStep, Situation};
+
+impl ShardSet {
+    /// Called when a move has reached another step in this shard.
+    pub(super) fn plan_fault_after_step(&mut self, shard: usize) {
+        if self.checker.step_of(shard).is_none() && self.prng.chance(500) {
+            // A part that was held back is most dangerous right after the end of its move.
+            (0..self.worlds.len()).for_each(|other| self.restore_path(shard, other));
+        }
+        // The two steps behind the seal are the shortest ones, and decide the move.
+        let is_sealed = matches!(self.checker.step_of(shard), Some(MoveStep::Sealed | MoveStep::Adopted));
+        if self.prng.chance(self.settings.faults_after_steps * if is_sealed { 3 } else { 1 }) {
+            let partner = self.checker.partner_of(shard).filter(|_| self.prng.chance(400));
+            let delay_max = Span(self.prng.pick(&[1, 2_000, 20_000]));
+            self.enqueue_within(delay_max, SetEvent::Fault(partner.unwrap_or(shard)));
+        }
+    }
+
+    /// Injects one of the faults of a shard, or one between it and another shard.
+    pub(super) fn inject_fault(&mut self, shard: usize) -> Checked {
+        if !self.prng.chance(300) {
+            self.enqueue_within(ELECTION_TIMEOUT.times(6), SetEvent::Heal(shard));
+            return self.worlds[shard].inject_next_fault();
+        }
+        let other = self.checker.partner_of(shard).unwrap_or(self.prng.place(self.worlds.len()));
+        let fault = self.prng.pick(&[Fault::Partition, Fault::Refuse, Fault::Clog]);
+        if other == shard || self.options.faults.as_ref().is_some_and(|faults| !faults.contains(&fault)) {
+            return Ok(());
+        }
+        self.trace_line(|| format!("-- fault: {} from shard {shard} to shard {other}", fault.name()));
+        match fault {
+            Fault::Refuse => self.reset_links(shard, other),
+            // The sender gives up its connection, but what it has sent arrives later.
+            Fault::Clog => {
+                self.stall_links(shard, other);
+                self.enqueue_within(Span(30_000), SetEvent::ResetLinks(shard, other));
+            }
+            _ => {
+                self.checker.counters.count(Situation::LinkCut, true);
+                self.links.cut.insert((shard, other));
+            }
+        }
+        if fault != Fault::Refuse {
+            self.enqueue_within(ELECTION_TIMEOUT.times(8), SetEvent::RestorePath(shard, other));
+        }
+        Ok(())
+    }
+
+    /// Counts a fault if its shard takes part in a move.
+    pub(super) fn count_fault(&mut self, shard: usize, fault: Fault) {
+        if let Some(step) = self.checker.step_of(shard) {
+            self.checker.counters.count_fault(fault, step);
+        }
+    }
+}

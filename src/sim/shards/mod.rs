@@ -1,0 +1,35 @@
+//! Runs with several shards, between which slots move.
+//!
+//! Each shard is a [`World`](crate::world::World) with its own machines, faults and oracle, but without
+//! clients. All worlds share one virtual clock, so the entries of all logs are committed in one order.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `settings` | the parameters of the run and of its shards |
+//! | `set` | the worlds, and the order of their events |
+//! | `faults` | injects faults, often right after a step of a move |
+//! | `links` | the connections between shards |
+//! | `workload` | the requests of the clients |
+//! | `clients` | clients that follow `MOVED` |
+//! | `operator` | lets shards join and leave, plans and cancels moves, and deletes all keys |
+//! | `checker` | checks each committed entry against the rules for shards |
+//! | `contents` | compares the keys of slots |
+//! | `queues` | checks that blocked clients lose no element |
+//! | `phases` | the phases of a run, and the checks at its end |
+//! | `bugs`, `store_bugs` | injected bugs |
+
+mod bugs;
+mod checker;
+mod clients;
+mod contents;
+mod faults;
+mod links;
+mod operator;
+mod phases;
+mod queues;
+mod set;
+mod settings;
+mod store_bugs;
+mod workload;
+
+pub(crate) use phases::run;

@@ -1,0 +1,233 @@
+//! The worlds of all shards on one clock, and the events that belong to none of them.
+
+use std::collections::BTreeMap;
+
+use quorate_base::prng::Prng;
+use quorate_base::time::{Instant, Span};
+
+use super::checker::Checker;
+use super::clients::Client;
+use super::links::Links;
+use super::queues::Queues;
+use super::settings::SetSettings;
+use crate::bug::Bug;
+use crate::events::OutsideEvent;
+use crate::fault::Fault;
+use crate::history::History;
+use crate::options::RunOptions;
+use crate::oracle::Checked;
+use crate::settings::up_to;
+use crate::shard_counters::Situation;
+use crate::trace::{RunSize, Trace};
+use crate::world::World;
+
+/// An event outside of the shards. One with the number of an attempt is ignored if a later one has begun.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SetEvent {
+    /// A client creates requests, or repeats its unfinished ones.
+    ClientSend {
+        client: usize,
+        attempt: u64,
+    },
+    ClientTimeout {
+        client: usize,
+        attempt: u64,
+    },
+    /// A fault in a random shard. Another one follows.
+    RandomFault,
+    /// A fault in this shard.
+    Fault(usize),
+    /// The network within this shard works again.
+    Heal(usize),
+    /// The path from one shard to another works again.
+    RestorePath(usize, usize),
+    /// A shard loses its connections with another one.
+    ResetLinks(usize, usize),
+}
+
+/// The state of a run with shards.
+pub(super) struct ShardSet {
+    pub(super) settings: SetSettings,
+    pub(super) options: RunOptions,
+    pub(super) bug: Option<Bug>,
+    pub(super) prng: Prng,
+    pub(super) now: Instant,
+    pub(super) worlds: Vec<World>,
+    /// The future events by their time, and by the value of `queued` when they were added.
+    queue: BTreeMap<(Instant, u64), SetEvent>,
+    queued: u64,
+    /// The number of events so far, including those of the worlds.
+    pub(super) events: u64,
+    pub(super) links: Links,
+    /// The last one is the operator.
+    pub(super) clients: Vec<Client>,
+    pub(super) last_request: u64,
+    pub(super) checker: Checker,
+    pub(super) history: History,
+    pub(super) queues: Queues,
+    pub(super) faults_stopped: bool,
+    /// The kinds of faults that the run began with.
+    faults: Vec<Fault>,
+    pub(super) trace: Trace,
+}
+
+impl ShardSet {
+    pub(super) fn new(options: &RunOptions) -> ShardSet {
+        let mut prng = Prng::new(options.seed);
+        let settings = SetSettings::random(&mut prng, options);
+        let bug = options.bug.filter(|_| !options.is_bug_disabled);
+        let trace = Trace::new(options.trace.clone());
+        trace.trace_line(Instant(0), || format!("{settings:#?}").replace("\n", "\n               "));
+        let create = |(shard, nodes): (usize, &u16)| {
+            let options =
+                RunOptions { seed: prng.next_u64(), nodes: Some(*nodes), bug: None, ..options.clone() };
+            let trace = Trace::new(options.trace.clone()).of_shard(shard);
+            let mut world = World::adjusted(&options, trace, |own| own.adjust_for_shard(shard, &settings));
+            world.bug = bug.filter(|bug| matches!(bug, Bug::ForgetChangedKeys | Bug::OmitMoveFromSnapshots));
+            world
+        };
+        let worlds: Vec<World> = settings.nodes.iter().enumerate().map(create).collect();
+        let is_used = |fault: &Fault| worlds.iter().any(|world| world.size().faults.contains(fault));
+        let mut set = ShardSet {
+            faults: Fault::ALL.iter().copied().filter(is_used).collect(),
+            clients: (0..=settings.clients).map(|_| Client::default()).collect(),
+            checker: Checker::new(worlds.len(), bug),
+            options: options.clone(),
+            settings,
+            bug,
+            prng,
+            now: Instant(0),
+            worlds,
+            queue: BTreeMap::new(),
+            queued: 0,
+            events: 0,
+            links: Links::default(),
+            last_request: 0,
+            history: History::default(),
+            queues: Queues::default(),
+            faults_stopped: false,
+            trace,
+        };
+        (0..set.clients.len()).for_each(|client| set.schedule_attempt(client, Span(100_000)));
+        set.enqueue_within(set.settings.fault_gap, SetEvent::RandomFault);
+        set
+    }
+
+    pub(super) fn enqueue(&mut self, delay: Span, event: SetEvent) {
+        self.queued += 1;
+        self.queue.insert((self.now + delay, self.queued), event);
+    }
+
+    /// Adds an event after a random delay.
+    pub(super) fn enqueue_within(&mut self, delay_max: Span, event: SetEvent) {
+        let delay = up_to(&mut self.prng, delay_max);
+        self.enqueue(delay, event);
+    }
+
+    pub(super) fn trace_line(&self, line: impl FnOnce() -> String) {
+        self.trace.trace_line(self.now, line);
+    }
+
+    pub(super) fn size(&self) -> RunSize {
+        RunSize {
+            nodes: self.settings.nodes.iter().copied().max().unwrap_or_default(),
+            clients: self.settings.clients,
+            operations: self.last_request,
+            events: self.events,
+            faults: self.faults.clone(),
+            injections: self.worlds.iter().map(|world| world.injections).max().unwrap_or_default(),
+        }
+    }
+
+    /// Handles the next event if it is due by `end`. Returns whether there was one.
+    pub(super) fn step(&mut self, end: Instant) -> Result<bool, crate::Violation> {
+        let own = self.queue.first_key_value().map(|((at, _), _)| (*at, None));
+        let others =
+            self.worlds.iter().enumerate().filter_map(|(at, it)| Some((it.next_event_at()?, Some(at))));
+        let next = others.chain(own).min().filter(|(at, _)| *at <= end);
+        self.now = next.map_or(end, |(at, _)| at);
+        self.worlds.iter_mut().for_each(|world| world.now = self.now);
+        let Some((_, shard)) = next else { return Ok(false) };
+        self.events += 1;
+        match shard {
+            Some(shard) => self.step_in(shard)?,
+            None => {
+                let (_, event) = self.queue.pop_first().expect("it was found above");
+                self.handle_event(event)?;
+            }
+        }
+        for shard in 0..self.worlds.len() {
+            for event in std::mem::take(&mut self.worlds[shard].outside) {
+                self.handle_outside(shard, event)?;
+            }
+        }
+        if self.trace.is_recorded() {
+            self.trace.set_size(self.size());
+        }
+        Ok(true)
+    }
+
+    /// Handles the next event of a shard, and checks the entries that it commits.
+    fn step_in(&mut self, shard: usize) -> Checked {
+        let snapshots = |world: &World| {
+            let counters = &world.sometimes;
+            [counters.snapshots_taken, counters.snapshots_received, counters.snapshots_loaded_at_start]
+        };
+        let world = &mut self.worlds[shard];
+        let (before, committed) = (snapshots(world), world.oracle.committed());
+        world.step(self.now)?;
+        if snapshots(world) != before && self.checker.step_of(shard).is_some() {
+            let situations =
+                [Situation::SnapshotTaken, Situation::SnapshotReceived, Situation::SnapshotLoaded];
+            for ((situation, before), after) in situations.into_iter().zip(before).zip(snapshots(world)) {
+                self.checker.counters.count(situation, after > before);
+            }
+        }
+        for index in committed + 1..=world.oracle.committed() {
+            let step = self.checker.step_of(shard);
+            self.checker.check_entry(&self.worlds, shard, index)?;
+            for key in self.checker.flushed.drain(..) {
+                self.history.add_deletion(self.clients.len(), &key, self.events);
+                self.queues.note_deletion(&key);
+            }
+            if self.checker.step_of(shard) != step {
+                self.plan_fault_after_step(shard);
+                self.inject_bugs_after_step(shard);
+            }
+        }
+        Ok(())
+    }
+
+    fn handle_event(&mut self, event: SetEvent) -> Checked {
+        match event {
+            SetEvent::ClientSend { client, attempt } => return self.client_send(client, attempt),
+            SetEvent::ClientTimeout { client, attempt } => self.client_timeout(client, attempt),
+            SetEvent::RestorePath(from, to) => self.restore_path(from, to),
+            _ if self.faults_stopped => {}
+            SetEvent::RandomFault => {
+                self.enqueue_within(self.settings.fault_gap, SetEvent::RandomFault);
+                let shard = self.prng.place(self.worlds.len());
+                return self.inject_fault(shard);
+            }
+            SetEvent::Fault(shard) => return self.inject_fault(shard),
+            SetEvent::ResetLinks(shard, other) => self.reset_links(shard, other),
+            SetEvent::Heal(shard) => self.worlds[shard].heal(),
+        }
+        Ok(())
+    }
+
+    fn handle_outside(&mut self, shard: usize, event: OutsideEvent) -> Checked {
+        match event {
+            OutsideEvent::Fault(fault) => self.count_fault(shard, fault),
+            OutsideEvent::Dialed(wire, to, node) => self.open_link((shard, wire), to, node),
+            OutsideEvent::Connected(wire) => self.link_connected((shard, wire)),
+            OutsideEvent::ToShard(wire, bytes) => self.link_receive((shard, wire), bytes),
+            OutsideEvent::ToClient(wire, bytes) => return self.client_receive((shard, wire), &bytes),
+            OutsideEvent::Closed(wire) => {
+                self.link_closed((shard, wire));
+                self.client_disconnected((shard, wire));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,115 @@
+//! The parameters of a run with shards, chosen by its seed.
+
+use quorate_base::prng::Prng;
+use quorate_base::time::Span;
+use quorate_raft::Replication;
+use quorate_store::{EvictionPolicy, MemoryLimit, SupportedVersions};
+
+use crate::bug::Bug;
+use crate::options::RunOptions;
+use crate::settings::{ELECTION_TIMEOUT, Settings};
+
+/// The parameters that do not belong to a single shard. Rates are per 1,000.
+#[derive(Clone, Debug)]
+pub(super) struct SetSettings {
+    /// The number of nodes of each shard.
+    pub(super) nodes: Vec<u16>,
+    pub(super) clients: u64,
+    /// The number of hash tags. Each has one key of every kind.
+    pub(super) tags: usize,
+    /// The maximum pause of a client between its requests.
+    pub(super) client_gap: Span,
+    /// The maximum pause of the operator between its commands.
+    pub(super) operator_gap: Span,
+    pub(super) client_timeout: Span,
+    /// The maximum number of requests in a pipeline.
+    pub(super) pipeline: u64,
+    pub(super) has_scripts: bool,
+    pub(super) has_large_collections: bool,
+    /// The rate of `SHARD.CANCEL` among the commands of the operator.
+    pub(super) cancels: u64,
+    /// The rate of `FLUSHALL` among them.
+    pub(super) flushes: u64,
+    /// The number of shards that join before the first move. The others join at any time.
+    pub(super) first_shards: usize,
+    /// The shard that gives away its slots and leaves in the second half of the run.
+    pub(super) leaver: Option<usize>,
+    /// The shard whose memory has room for only a few keys.
+    pub(super) small_shard: Option<usize>,
+    /// The size of a part in bytes, and the number of keys that a step visits.
+    pub(super) work_max: usize,
+    /// The number of events after which the faults stop.
+    pub(super) events: u64,
+    /// The maximum time between two faults at random times.
+    pub(super) fault_gap: Span,
+    /// The rate of the steps of moves that are followed by a fault.
+    pub(super) faults_after_steps: u64,
+    /// For how long the shards must send each other nothing at the end.
+    pub(super) idle_phase: Span,
+}
+
+impl SetSettings {
+    pub(super) fn random(prng: &mut Prng, options: &RunOptions) -> SetSettings {
+        // Small sets are more frequent: they have more moves in the same time.
+        let (fewest, most) = options.shards.unwrap_or((2, 3));
+        let mut any = || usize::from(fewest) + prng.place(usize::from(most - fewest) + 1);
+        let shards = any().min(any());
+        let mut size = || options.nodes.unwrap_or(prng.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 5]));
+        let nodes = (0..shards).map(|_| size()).collect();
+        let mut settings = SetSettings {
+            nodes,
+            clients: options.clients.unwrap_or(prng.pick(&[2, 3, 5])),
+            tags: prng.pick(&[1, 2, 4]),
+            client_gap: Span(prng.pick(&[20_000, 60_000, 200_000])),
+            operator_gap: Span(prng.pick(&[30_000, 200_000])),
+            client_timeout: ELECTION_TIMEOUT.times(prng.pick(&[1, 3, 8])),
+            pipeline: prng.pick(&[1, 1, 3]),
+            has_scripts: prng.chance(100),
+            has_large_collections: prng.chance(300),
+            cancels: prng.pick(&[0, 0, 150]),
+            flushes: prng.pick(&[0, 0, 0, 100]),
+            first_shards: 2 + prng.place(shards - 1),
+            leaver: Some(prng.place(shards)).filter(|_| prng.chance(300)),
+            work_max: prng.pick(&[12, 150, 600, 600, 3_000, 3_000]),
+            events: options.events.unwrap_or(2_000 + prng.below(4_000)),
+            fault_gap: Span(prng.pick(&[500_000, 2_000_000, 5_000_000])),
+            faults_after_steps: prng.pick(&[50, 150, 300]),
+            idle_phase: ELECTION_TIMEOUT.times(if prng.chance(10) { 70 } else { 2 }),
+            small_shard: Some(prng.place(shards)).filter(|_| prng.chance(100)),
+        };
+        match options.bug {
+            Some(Bug::LosePiece) => (settings.has_large_collections, settings.work_max) = (true, 600),
+            Some(Bug::AskWithoutClosing) => (settings.faults_after_steps, settings.work_max) = (300, 3_000),
+            _ => {}
+        }
+        settings
+    }
+}
+
+impl Settings {
+    /// Makes a cluster a shard without clients of its own. A move needs two shards that work for dozens of
+    /// round trips, so the faults that are active throughout the run are milder.
+    pub(super) fn adjust_for_shard(&mut self, shard: usize, set: &SetSettings) {
+        self.shard = Some(shard);
+        let clients = &mut self.clients;
+        (clients.count, clients.has_users, clients.has_cache, clients.use_etcd) = (0, false, false, false);
+        (clients.has_large_values, self.is_fast, self.hides_failures) = (false, false, false);
+        let bytes = if set.small_shard == Some(shard) { 2_500 } else { 0 };
+        self.memory_limit = MemoryLimit { bytes, policy: EvictionPolicy::NoEviction };
+        (self.versions, self.work_max) = (SupportedVersions::default(), Some(set.work_max));
+        self.injected_faults.retain(|fault| fault.can_affect_shards());
+        self.heal_weight = 1;
+        let network = &mut self.network;
+        (network.lost, network.delayed) = (network.lost / 5, network.delayed / 20);
+        (network.delay, network.delay_min) = (network.delay.divided(4), network.delay_min.divided(4));
+        (self.disk.sync, self.disk.stalls) = (self.disk.sync.divided(3), self.disk.stalls.min(5));
+        // As in the server: a leader must notice which followers have failed, to tell the other shards.
+        if self.config.replication == Replication::Majority {
+            self.config.replication = Replication::All { batch_interval: Span(4_000) };
+        }
+        // Fewer heartbeats and chunks leave more of the events for moves.
+        self.config.heartbeat = ELECTION_TIMEOUT.divided(3);
+        self.chunk_bytes = self.chunk_bytes.max(1_000);
+        self.snapshot_bytes = self.snapshot_bytes.max(2_000);
+    }
+}

@@ -493,9 +493,8 @@ impl Group {
         self.replica.status().leader.filter(|leader| *leader == self.id || peers.is_connected(*leader))
     }
 
-    /// Submits the requests that wait for a leader, if there is one now, and those whose seal has ended.
+    /// Submits the requests that wait for a leader, if there is one now.
     pub fn submit_queue(&mut self, now: Now, peers: &mut Peers) {
-        self.submit_unsealed(now, peers);
         if !self.pending.queue.is_empty() && self.leader(now.monotonic, peers).is_some() {
             for (number, batch) in self.pending.take_queue() {
                 self.submit(now, number, batch, peers);

@@ -232,9 +232,15 @@ impl PendingRequests {
         self.put_in_queue(number, batch);
     }
 
-    fn put_in_queue(&mut self, number: RequestNumber, mut batch: ClientBatch) {
-        if let Some(pending) = self.requests.get_mut(&number) {
-            (pending.sent_to, pending.may_take_effect, pending.attempt) = (None, false, None);
+    /// Records that no node executes a request at the moment. Returns it, unless it has ended.
+    pub(crate) fn record_unsent(&mut self, number: RequestNumber) -> Option<&Pending> {
+        let pending = self.requests.get_mut(&number)?;
+        (pending.sent_to, pending.may_take_effect, pending.attempt) = (None, false, None);
+        Some(pending)
+    }
+
+    pub(crate) fn put_in_queue(&mut self, number: RequestNumber, mut batch: ClientBatch) {
+        if let Some(pending) = self.record_unsent(number) {
             // A request that the replica has returned no longer has its own limit.
             batch.request.reply_bytes_max = pending.reply_bytes_max;
             self.queued_bytes += batch.bytes();

@@ -3,10 +3,9 @@
 //!
 //! A request that was on its way at the time of the seal is not executed, and comes back here.
 
-use quorate_base::time::{Instant, Now};
+use quorate_base::time::Instant;
 use quorate_replica::RequestNumber;
 
-use crate::peers::Peers;
 use crate::{ClientBatch, Group};
 
 const STILL_MOVING: &str = "TRYAGAIN nothing was done: the slot is moving to a shard that does not answer";
@@ -24,25 +23,12 @@ impl Group {
         if self.sealed.requests.is_empty() {
             self.sealed.shard_digest = self.replica.store().shard_digest();
         }
+        self.pending.record_unsent(number);
         self.sealed.requests.push((number, batch));
     }
 
-    fn may_be_unsealed(&self) -> bool {
-        !self.sealed.requests.is_empty() && self.sealed.shard_digest != self.replica.store().shard_digest()
-    }
-
-    /// Submits the requests again if the state of the shard has changed.
-    pub(crate) fn submit_unsealed(&mut self, now: Now, peers: &mut Peers) {
-        if self.may_be_unsealed() {
-            for (number, batch) in std::mem::take(&mut self.sealed.requests) {
-                if self.is_pending(number) {
-                    self.submit(now, number, batch, peers);
-                }
-            }
-        }
-    }
-
-    /// Called at the end of a turn. Ends the requests that have timed out.
+    /// Called at the end of a turn. Ends the requests that have timed out, and queues the others again if the
+    /// state of the shard has changed.
     pub(crate) fn check_sealed(&mut self, now: Instant) {
         self.sealed.requests.retain(|(number, _)| {
             let is_waiting = self.pending.requests.get(number).is_some_and(|pending| now < pending.deadline);
@@ -51,6 +37,11 @@ impl Group {
             }
             is_waiting
         });
-        self.has_new_requests |= self.may_be_unsealed();
+        if self.sealed.shard_digest != self.replica.store().shard_digest() {
+            for (number, batch) in self.sealed.requests.drain(..) {
+                self.pending.put_in_queue(number, batch);
+                self.has_new_requests = true;
+            }
+        }
     }
 }

@@ -80,7 +80,7 @@ pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
     Attempt, Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password,
     new_version, new_wall_offset, password_reset, replica_count, skipped_entry, skipping, transaction,
-    unblocking, without_growth,
+    unblocking, without_growth, without_growth_of,
 };
 pub use cluster_settings::{cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};

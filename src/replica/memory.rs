@@ -11,8 +11,9 @@ use std::collections::VecDeque;
 
 use quorate_base::limits::UNCOMMITTED_BYTES_MAX;
 use quorate_base::time::{Instant, Now, Span};
-use quorate_commands::{Batch, Growth};
+use quorate_commands::{Batch, Growth, Invocation, Slots, slots_of};
 use quorate_raft::{Index, ProposalOutcome};
+use quorate_store::shards::SlotState;
 use quorate_store::{ClusterVersion, MemoryLimit};
 
 use super::write_window::WriteWindow;
@@ -98,7 +99,12 @@ impl Replica {
     /// error. Otherwise returns the batch unchanged.
     pub(super) fn within_memory_limit(&self, batch: Batch) -> Batch {
         if !batch.is_read_only() && self.is_out_of_memory() {
-            return quorate_commands::without_growth(&batch);
+            // A client must learn that a slot has moved, even if this shard is still full.
+            let is_served = |invocation: &Invocation<'_>| match (self.store.shard(), slots_of(invocation)) {
+                (Some(shard), Slots::One(slot)) => shard.state_of(slot) == SlotState::Owned,
+                _ => true,
+            };
+            return quorate_commands::without_growth_of(&batch, is_served);
         }
         batch
     }

@@ -75,6 +75,12 @@ pub fn eviction(victims: &Victims) -> Batch {
 /// the commands in it may need more memory.
 #[must_use]
 pub fn without_growth(batch: &Batch) -> Batch {
+    without_growth_of(batch, |_| true)
+}
+
+/// Like [`without_growth`], but keeps the commands that are not selected.
+#[must_use]
+pub fn without_growth_of(batch: &Batch, is_selected: impl Fn(&Invocation<'_>) -> bool) -> Batch {
     let (oom, mut altered) = (find_name(b"_oom").expect("it is in the table"), batch.for_same_client());
     for invocation in batch.commands() {
         let is_script = |invocation: &Invocation<'_>| matches!(invocation.command.run, Run::Script { .. });
@@ -89,7 +95,7 @@ pub fn without_growth(batch: &Batch) -> Batch {
             Some(mut inner) => inner.any(|invocation| invocation.may_grow()),
             None => invocation.may_grow(),
         };
-        let pushed = if is_rejected {
+        let pushed = if is_rejected && is_selected(&invocation) {
             // With the argument `exec`, `_oom` returns the error of a transaction.
             let arguments: &[&[u8]] = if invocation.transaction().is_some() { &[b"exec"] } else { &[] };
             altered.push(oom, arguments)

@@ -5,10 +5,12 @@ use std::process::ExitCode;
 use std::{fs, io};
 
 use clap::{ArgMatches, Command};
-use quorate_console::arguments::{self, number, operand, option, required};
+use quorate_client::AccessOptions;
+use quorate_console::arguments::{self, number, operand, option, required, value};
 use quorate_console::{EXIT_FAILED, Failure, ownership, show_progress};
 use quorate_migrate::snapshot::Backup;
-use quorate_migrate::{archive, etcd_file, import};
+use quorate_migrate::{archive, etcd_file, import, shards};
+use quorate_net::Address;
 use quorate_raft::{Index, NodeId, Position, Term};
 use quorate_runtime::Clock;
 use quorate_server::data_directory::new_cluster;
@@ -20,19 +22,24 @@ when it runs. The nodes of the old cluster are not changed, and cannot join the 
 is read from stdin. The data must fit into memory.
 
 FILE can also be an archive (the directory of 'quorate backup --follow'), a file of 'etcdctl snapshot save', \
-or an RDB file (dump.rdb) or append-only files, as for 'quorate import'.";
+or an RDB file (dump.rdb) or append-only files, as for 'quorate import'.
+
+Each shard is restored from its own file. It becomes a part of a new set of shards, unless --rejoin is set.";
 
 const NOTES: &str = "\
-Exit codes: 0 success, 1 some data of Redis or etcd could not be restored, or the archive lacks the \
+Exit codes: 0 success, 1 some data of Redis, etcd or a shard could not be restored, or the archive lacks the \
 requested time, 64 invalid arguments, or DIR is not empty, 65 the file is damaged, 74 input/output error";
 
 pub(crate) fn command() -> Command {
+    let rejoin = "put a lost shard back into its running set, of which this is a node";
     arguments::command("restore", "create a new cluster from a backup, or from a file of Redis or etcd")
         .before_help(DESCRIPTION)
         .arg(operand("file", "FILE", "the backup").required(true))
         .arg(option("data", "DIR", "the data directory").required(true))
         .arg(number("id", 0..=u16::MAX, "the id of the node").default_value("1"))
         .args(archive::point_options())
+        .arg(option("rejoin", "ADDRESS", rejoin).value_parser(|text: &str| text.parse::<Address>()))
+        .args(AccessOptions::arguments().map(|option| option.requires("rejoin")))
         .after_help(NOTES)
 }
 
@@ -49,13 +56,19 @@ pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
     let (data, id) = (PathBuf::from(required::<String>(matches, "data")), NodeId(required(matches, "id")));
     let existed = check_empty(&data)?;
+    shards::check_is_one_shard(Path::new(&file))?;
+    let live: Option<Address> = value(matches, "rejoin");
+    let access = live.as_ref().map(|address| AccessOptions::of(matches).read([address])).transpose()?;
     let loaded = load(&file, matches);
     show_progress("");
-    let Loaded { store, last, summary, is_complete } = loaded?;
+    let Loaded { mut store, last, summary, is_complete } = loaded?;
+    let shard = shards::restore(&mut store, live.as_ref().zip(access.as_ref()))?;
+    let is_complete = is_complete && shard.as_ref().is_none_or(|shard| shard.is_complete);
     new_cluster::create(&data, id, last, store).inspect_err(|_| remove(&data, existed))?;
     ownership::give_to_owner(&data)?;
     summary.inspect(|summary| eprintln!("{summary}"));
     eprint!("restored {file} to {}. {}", data.display(), new_cluster::next_steps(&data, id));
+    shard.inspect(|shard| eprintln!("{}", shard.text));
     Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 

@@ -17,15 +17,16 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
 use quorate_base::time::{Instant, Span};
-use quorate_client::{AccessOptions, Client, Reply, default_addresses, parse_addresses};
+use quorate_client::{Access, AccessOptions, Client, Reply, default_addresses, parse_addresses};
 use quorate_console::arguments::{self, operand, option, required, switch, value};
 use quorate_console::{Failure, show_bytes, show_progress, stdout_is_terminal};
 use quorate_net::Address;
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
+use quorate_store::shards::Shard;
 use quorate_wire::resp::errors::REMOVED;
 
-use crate::archive;
+use crate::{archive, shards, snapshot};
 
 const DESCRIPTION: &str = "\
 FILE is replaced when the backup is complete and verified. Until then, the data is in a file \
@@ -34,9 +35,12 @@ can read and write meanwhile. The backup contains all writes that were confirmed
 node can be used; followers have less other work than the leader. To restore the backup, use 'quorate \
 restore'.
 
+If the node belongs to a shard, all shards are backed up, and FILE is a directory with a file for each.
+
 With --follow, FILE is a directory: an archive, from which the data of any time can be restored. The \
 command runs until it is ended, and continues the archive when it is started again. --connect can then have \
-several addresses, separated by commas; if a node fails, the next one is used.";
+several addresses, separated by commas; if a node fails, the next one is used. An archive has only one \
+shard.";
 
 const NOTES: &str = "\
 Exit codes: 0 success, 64 invalid arguments, 65 damaged data, 74 any other error";
@@ -49,6 +53,7 @@ pub fn command() -> Command {
         .arg(operand("file", "FILE", "the backup").required(true))
         .arg(switch("follow", "copy all later writes, too"))
         .arg(option("keep", "DURATION", keep).value_parser(retention).requires("follow"))
+        .arg(switch("one-shard", "back up only the shard of the node, to a single file"))
         .arg(node_option())
         .args(AccessOptions::arguments())
         .after_help(NOTES)
@@ -106,9 +111,23 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         return Err(Failure::usage_of("backup", "a backup cannot be shown on a terminal"));
     }
     let access = AccessOptions::of(matches).read([&address])?;
-    let connected = Client::connect(&address, &access, Some(TIMEOUT)).and_then(Download::begin);
+    let begun = Download::of_node(&address, &access);
     show_progress("");
-    let download = connected.map_err(|error| Failure::io(format!("cannot back up {address}: {error}")))?;
+    let (shard, download) = begun.map_err(|it| prefixed(&format!("cannot back up {address}"), it))?;
+    let name = match shard {
+        Some(shard) if matches.get_flag("one-shard") => format!("only {}", shards::describe(&shard)),
+        Some(_) if file == STDOUT => {
+            let text = "the cluster has shards, so the backup is a directory. Name one, or use --one-shard";
+            return Err(Failure::usage_of("backup", text));
+        }
+        Some(shard) => {
+            let copied = shards::back_up(&file, || shards::begin_all((shard, download), &address, &access));
+            show_progress("");
+            eprintln!("backed up {}", copied?);
+            return Ok(ExitCode::SUCCESS);
+        }
+        None => address.to_string(),
+    };
     let (index, bytes) = (download.snapshot.index(), download.snapshot.bytes);
     let mut output = Output::create(&file).map_err(|error| cannot_write(&file, &error))?;
     let copied = download.copy_to(&mut output, &file);
@@ -118,7 +137,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         output.discard();
         return Err(Failure { code, message: format!("the backup of {address} has failed: {message}") });
     }
-    eprintln!("backed up {address}: {bytes} bytes, verified, with all log entries up to {index}");
+    eprintln!("backed up {name}: {bytes} bytes, verified, with all log entries up to {index}");
     Ok(ExitCode::SUCCESS)
 }
 
@@ -142,15 +161,23 @@ pub(super) fn cannot_write(file: &str, error: &io::Error) -> Failure {
     Failure::io(format!("cannot write {file}: {error}"))
 }
 
-/// Reads a whole snapshot and verifies it. `source` is a [`Tee`], which also writes it to the output.
-fn copy(source: impl Read) -> Result<(), Failure> {
-    let failure = |error: StreamError| match error {
+fn received_failure(error: StreamError) -> Failure {
+    match error {
         StreamError::Failed(error) => Failure::io(error.to_string()),
         other => Failure::damaged(format!("the received data is {other}")),
-    };
-    let (mut stream, mut block) = (SnapshotStream::open(source).map_err(failure)?, Vec::new());
-    while stream.next_block(&mut block).map_err(failure)? {}
+    }
+}
+
+/// Reads a whole snapshot and verifies it. `source` is a [`Tee`], which also writes it to the output.
+fn copy(source: impl Read) -> Result<(), Failure> {
+    let (mut stream, mut block) = (SnapshotStream::open(source).map_err(received_failure)?, Vec::new());
+    while stream.next_block(&mut block).map_err(received_failure)? {}
     Ok(())
+}
+
+/// Puts a text before the message of a failure.
+pub(super) fn prefixed(text: &str, Failure { code, message }: Failure) -> Failure {
+    Failure { code, message: format!("{text}: {message}") }
 }
 
 /// The last log entry that the leader has applied.
@@ -198,11 +225,20 @@ pub(super) struct Download {
     chunk: Vec<u8>,
     /// How many bytes of the chunk were passed on.
     consumed: usize,
+    /// Whether further chunks are appended to `chunk`, because they will be read again.
+    is_peeking: bool,
 }
 
 impl Download {
-    /// Waits until the node has a snapshot that includes all writes confirmed so far.
-    pub(super) fn begin(mut client: Client) -> io::Result<Download> {
+    /// Waits until the node has a snapshot that includes all writes confirmed so far. Also returns the state
+    /// of its shard.
+    pub(super) fn of_node(address: &Address, access: &Access) -> Result<(Option<Shard>, Download), Failure> {
+        let begun = Client::connect(address, access, Some(TIMEOUT)).and_then(Download::begin);
+        let mut download = begun.map_err(|error| Failure::io(error.to_string()))?;
+        Ok((download.read_shard()?, download))
+    }
+
+    fn begin(mut client: Client) -> io::Result<Download> {
         let index = latest_index(&mut client)?;
         loop {
             if let Some(snapshot) = Snapshot::find(&mut client, index)? {
@@ -214,7 +250,29 @@ impl Download {
     }
 
     pub(super) fn new(client: Client, snapshot: Snapshot) -> Download {
-        Download { client, snapshot, offset: 0, chunk: Vec::new(), consumed: 0 }
+        Download { client, snapshot, offset: 0, chunk: Vec::new(), consumed: 0, is_peeking: false }
+    }
+
+    /// The size of the snapshot.
+    pub(super) fn bytes(&self) -> i64 {
+        self.snapshot.bytes
+    }
+
+    /// Returns the state of the shard in the snapshot. Reading then begins again.
+    pub(super) fn read_shard(&mut self) -> Result<Option<Shard>, Failure> {
+        self.is_peeking = true;
+        let found = SnapshotStream::open(&mut *self).and_then(|mut stream| {
+            stream.next_block(&mut Vec::new())?;
+            snapshot::read_shard(&mut stream)
+        });
+        (self.is_peeking, self.consumed) = (false, 0);
+        found.map_err(received_failure)
+    }
+
+    /// Prevents for a minute that the node deletes the snapshot.
+    pub(super) fn keep(&mut self) -> io::Result<()> {
+        let (index, term) = self.snapshot.last;
+        request(&mut self.client, &[index, term, 0]).map(drop)
     }
 
     /// Writes the snapshot to an output with the name `file`, and verifies it on the way.
@@ -230,7 +288,12 @@ impl Read for Download {
             let Snapshot { last: (index, term), bytes } = self.snapshot;
             let reply = request(&mut self.client, &[index, term, offset])?;
             let Reply::Bulk(chunk) = reply else { return Err(invalid_reply()) };
-            (self.offset, self.chunk, self.consumed) = (self.offset + chunk.len(), chunk, 0);
+            self.offset += chunk.len();
+            if self.is_peeking {
+                self.chunk.extend(chunk);
+            } else {
+                (self.chunk, self.consumed) = (chunk, 0);
+            }
             show_progress(&format!("{} of {} MB", self.offset / 1_000_000, bytes / 1_000_000));
         }
         let count = buffer.len().min(self.chunk.len() - self.consumed);

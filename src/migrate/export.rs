@@ -1,30 +1,36 @@
 //! `quorate export`: writes all keys to an RDB file that Redis or Valkey loads.
 //!
 //! The keys come from a snapshot, like those of a backup, so the file contains the data at one point in time.
-//! Each block of the snapshot is converted when it arrives.
+//! Each block of the snapshot is converted when it arrives. The snapshots of shards take turns.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
 use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
-use quorate_client::{AccessOptions, Client};
+use quorate_client::AccessOptions;
 use quorate_commands::visit;
-use quorate_console::arguments::{self, operand, option, required, value};
+use quorate_console::arguments::{self, operand, option, required, switch, value};
 use quorate_console::{EXIT_FAILED, Failure, show_progress, stdout_is_terminal};
 use quorate_rdb::FileWriter;
+use quorate_store::scripts::Scripts;
+use quorate_store::shards::{Shard, SlotSet};
 use quorate_store::{KeyReader, Store};
 
 use super::archive;
-use super::backup::{Download, Output, STDOUT, TIMEOUT, cannot_write, node_address, node_option};
+use super::backup::{Download, Output, STDOUT, cannot_write, node_address, node_option, prefixed};
 use super::import::Report;
+use super::shards::{self, ShardFiles};
 use super::snapshot::Backup;
 
 const DESCRIPTION: &str = "\
 The file contains all databases and functions of a running cluster at one point in time, or those of a \
 backup. Clients can read and write meanwhile. Redis loads the file when it starts with it as dump.rdb in \
 its directory, and without append-only files. FILE is replaced when the export is complete. With - the \
-file goes to stdout.";
+file goes to stdout.
+
+The keys of all shards go to one file, each shard with its own point in time.";
 
 const NOTES: &str = "\
 Exit codes: 0 success, 1 some keys could not be exported, or the archive lacks the requested time, \
@@ -34,7 +40,7 @@ Exit codes: 0 success, 1 some keys could not be exported, or the archive lacks t
 pub fn command() -> Command {
     let redis = "the version of Redis that loads the file. Fields that expire need 7.4, XADD IDMP 8.6";
     let valkey = "the version of Valkey that loads the file. Hashes with fields that expire need 9.0";
-    let backup = "export this file or archive of 'quorate backup' instead of a running cluster";
+    let backup = "export this file, directory or archive of 'quorate backup' instead of a running cluster";
     arguments::command("export", "write all keys to an RDB file that Redis or Valkey loads")
         .before_help(DESCRIPTION)
         .arg(operand("file", "FILE", "the RDB file").required(true))
@@ -42,6 +48,7 @@ pub fn command() -> Command {
         .arg(option("valkey", "VERSION", valkey).value_parser(valkey_format_version).conflicts_with("redis"))
         .arg(option("backup", "FILE", backup).conflicts_with("connect"))
         .args(archive::point_options().map(|option| option.requires("backup").conflicts_with("connect")))
+        .arg(switch("one-shard", "export only the shard of the node, the file or the archive"))
         .arg(node_option())
         .args(AccessOptions::arguments())
         .after_help(NOTES)
@@ -83,41 +90,66 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("export", "an RDB file cannot be shown on a terminal"));
     }
-    let (name, blocks): (String, Blocks) = match value::<String>(matches, "backup") {
-        Some(path) => {
-            let blocks = match archive::load(Path::new(&path), matches, "export")? {
-                Some(state) => {
-                    eprintln!("{}", state.describe());
-                    blocks_of_store(state.store)
-                }
-                None => blocks_of_backup(Backup::open(Path::new(&path))?),
-            };
-            (path, blocks)
-        }
-        None => {
-            let usage = |message| Failure::usage_of("export", message);
-            let address = node_address(matches).map_err(usage)?;
-            let access = AccessOptions::of(matches).read([&address])?;
-            let download = Client::connect(&address, &access, Some(TIMEOUT)).and_then(Download::begin);
-            let download = download.map_err(|error| Failure::io(format!("cannot export {address}: {error}")));
-            show_progress("");
-            (address.to_string(), blocks_of_backup(Backup::new(download?, "the snapshot".to_owned())?))
-        }
+    let is_one_shard = matches.get_flag("one-shard");
+    let opened = match value::<String>(matches, "backup") {
+        Some(path) => open_backup(Path::new(&path), matches).map(|snapshots| (path, snapshots)),
+        None => open_cluster(matches, is_one_shard),
     };
+    show_progress("");
+    let (name, snapshots) = opened?;
     let mut output = Output::create(&file).map_err(|error| cannot_write(&file, &error))?;
     let written =
-        convert(blocks, version, |bytes| output.write(bytes).map_err(|error| cannot_write(&file, &error)));
-    let report = written.and_then(|report| {
+        convert(snapshots, version, |bytes| output.write(bytes).map_err(|error| cannot_write(&file, &error)));
+    let written = written.and_then(|converted| {
         output.complete().map_err(|error| cannot_write(&file, &error))?;
-        Ok(report)
+        Ok(converted)
     });
     show_progress("");
-    let report = report.map_err(|Failure { code, message }| {
+    let (mut report, states) = written.map_err(|Failure { code, message }| {
         output.discard();
         Failure { code, message: format!("the export of {name} has failed: {message}") }
     })?;
+    if let [shard] = &states[..]
+        && shard.slots() != SlotSet::all()
+    {
+        let only = format!("this is only {}", shards::describe(shard));
+        if is_one_shard {
+            eprintln!("{only}");
+        } else {
+            report
+                .omit(&format!("the keys of the other shards: {only}. If that is intended, add --one-shard"));
+        }
+    }
     eprintln!("{report}");
     Ok(if report.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
+}
+
+/// The snapshots in a file, an archive, or a backup of all shards.
+fn open_backup(path: &Path, matches: &ArgMatches) -> Result<Vec<Blocks>, Failure> {
+    if let Some(state) = archive::load(path, matches, "export")? {
+        eprintln!("{}", state.describe());
+        return Ok(vec![blocks_of_store(state.store)]);
+    }
+    let Some(files) = ShardFiles::find(path) else { return Ok(vec![blocks_of_backup(Backup::open(path)?)]) };
+    if matches.get_flag("one-shard") {
+        return Err(Failure::usage_of("export", "with --one-shard, name the file of that shard"));
+    }
+    files.check_slots()?;
+    files.paths().map(|file| Backup::open(file).map(blocks_of_backup)).collect()
+}
+
+/// The address of the node, and the snapshots of its cluster or of all shards.
+fn open_cluster(matches: &ArgMatches, is_one_shard: bool) -> Result<(String, Vec<Blocks>), Failure> {
+    let address = node_address(matches).map_err(|message| Failure::usage_of("export", message))?;
+    let access = AccessOptions::of(matches).read([&address])?;
+    let downloads = Download::of_node(&address, &access).and_then(|(shard, download)| {
+        let Some(shard) = shard.filter(|_| !is_one_shard) else { return Ok(vec![download]) };
+        let all = shards::begin_all((shard, download), &address, &access)?;
+        Ok(all.into_values().map(|(_, download)| download).collect())
+    });
+    let downloads = downloads.map_err(|failure| prefixed(&format!("cannot export {address}"), failure))?;
+    let open = |download| Backup::new(download, "the snapshot".to_owned()).map(blocks_of_backup);
+    Ok((address.to_string(), downloads.into_iter().map(open).collect::<Result<_, _>>()?))
 }
 
 /// Writes the next block of a snapshot to its argument. Returns `false` at the end.
@@ -132,17 +164,50 @@ fn blocks_of_store(mut store: Store) -> Blocks {
     Box::new(move |block| Ok(store.next_snapshot_block().map(|next| *block = next).is_some()))
 }
 
-/// Converts a snapshot to an RDB file, and passes the file to `write` in chunks. `version` is that of the RDB
-/// format.
+/// Converts snapshots to an RDB file, and passes the file to `write` in chunks. `version` is that of the RDB
+/// format. Also returns the states of their shards.
 fn convert(
-    mut next_block: Blocks,
+    snapshots: Vec<Blocks>,
     version: u16,
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
-) -> Result<Report, Failure> {
-    let (mut reader, mut writer, mut block) = (KeyReader::default(), FileWriter::new(version), Vec::new());
-    let mut report = Report::default();
-    while next_block(&mut block)? {
-        let read = reader.read(&block, |database, keys, key, entry| {
+) -> Result<(Report, Vec<Shard>), Failure> {
+    let mut converter =
+        Converter { writer: FileWriter::new(version), report: Report::default(), libraries: BTreeMap::new() };
+    let mut open: Vec<_> = snapshots.into_iter().map(|blocks| (blocks, KeyReader::default())).collect();
+    let (mut block, mut states, mut ended_keys) = (Vec::new(), Vec::new(), 0);
+    // A node deletes a snapshot that is not read for a minute, so none waits for the others.
+    while !open.is_empty() {
+        for (mut next_block, mut reader) in std::mem::take(&mut open) {
+            if next_block(&mut block)? {
+                converter.add(&block, &mut reader)?;
+                open.push((next_block, reader));
+            } else {
+                states.extend(reader.shard().cloned());
+                ended_keys += reader.keys();
+            }
+        }
+        if converter.writer.pending_bytes() >= CHUNK_BYTES {
+            write(&converter.writer.take())?;
+            let keys = open.iter().map(|(_, reader)| reader.keys()).sum::<u64>() + ended_keys;
+            show_progress(&format!("{} of {keys} keys", converter.report.copied));
+        }
+    }
+    write(&converter.writer.finish())?;
+    Ok((converter.report, states))
+}
+
+struct Converter {
+    writer: FileWriter,
+    report: Report,
+    /// The code of the libraries that were written, by name. Each shard has them, but Redis accepts one.
+    libraries: BTreeMap<Box<str>, Vec<u8>>,
+}
+
+impl Converter {
+    /// Converts the next block of a snapshot.
+    fn add(&mut self, block: &[u8], reader: &mut KeyReader) -> Result<(), Failure> {
+        let Converter { writer, report, libraries } = self;
+        let read = reader.read(block, |database, keys, key, entry| {
             let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
             let (database, name) = (database.number(), key.as_bytes());
             if writer.key(database, name, expires_at, |give| visit(keys, entry.value(), give)) {
@@ -156,14 +221,15 @@ fn convert(
             }
         });
         read.map_err(|_| Failure::damaged("the data is not valid; is this program as new as the nodes?"))?;
-        for library in reader.take_scripts().iter().flat_map(|scripts| scripts.libraries().values()) {
-            writer.function(&library.code);
+        for (name, library) in reader.take_scripts().iter().flat_map(Scripts::libraries) {
+            let written = libraries.entry(name.clone()).or_insert_with(|| {
+                writer.function(&library.code);
+                library.code.to_vec()
+            });
+            if written[..] != library.code[..] {
+                report.omit(&format!("functions: the shards have different versions of {name:?}"));
+            }
         }
-        if writer.pending_bytes() >= CHUNK_BYTES {
-            write(&writer.take())?;
-            show_progress(&format!("{} of {} keys", report.copied, reader.keys()));
-        }
+        Ok(())
     }
-    write(&writer.finish())?;
-    Ok(report)
 }

@@ -8,4 +8,5 @@ pub mod etcd_file;
 pub mod export;
 pub mod import;
 pub mod import_config;
+pub mod shards;
 pub mod snapshot;

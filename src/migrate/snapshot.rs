@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
+use std::ops::ControlFlow;
 use std::path::Path;
 
 use quorate_base::identity::ClusterId;
@@ -9,7 +10,8 @@ use quorate_base::time::WallClock;
 use quorate_console::{Failure, show_progress};
 use quorate_raft::Position;
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
-use quorate_store::{ClusterVersion, Restorer, Store, SupportedVersions};
+use quorate_store::shards::Shard;
+use quorate_store::{ClusterVersion, Restorer, Store, SupportedVersions, find_shard};
 
 /// A backup that is being read.
 pub struct Backup {
@@ -64,6 +66,11 @@ impl Backup {
         Err(self.invalid())
     }
 
+    /// Reads the first blocks. Returns the state of the shard; `None` without shards.
+    pub(crate) fn read_shard(&mut self) -> Result<Option<Shard>, Failure> {
+        read_shard(&mut self.stream).map_err(|error| failure(&self.name, error))
+    }
+
     /// Loads all data into memory.
     pub fn load(mut self) -> Result<Store, Failure> {
         let (mut restorer, mut block) = (Restorer::new(), Vec::new());
@@ -85,6 +92,18 @@ impl Backup {
     fn invalid(&self) -> Failure {
         Failure::damaged(format!("{} is damaged: its data is not valid", self.name))
     }
+}
+
+/// See [`Backup::read_shard`]. The block with the members must have been read.
+pub(crate) fn read_shard(stream: &mut SnapshotStream<impl Read>) -> Result<Option<Shard>, StreamError> {
+    let (mut block, what) = (Vec::new(), "the state of the shard is not valid");
+    while stream.next_block(&mut block)? {
+        let found = find_shard(&block).map_err(|_| StreamError::Damaged { offset: stream.offset(), what })?;
+        if let ControlFlow::Break(shard) = found {
+            return Ok(shard);
+        }
+    }
+    Ok(None)
 }
 
 /// Fails if data of this cluster version needs a later release.

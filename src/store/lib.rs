@@ -77,7 +77,7 @@ pub use object::{
     ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
 };
 pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
-pub use snapshot::{KeyReader, Restorer};
+pub use snapshot::{KeyReader, Restorer, find_shard};
 pub use state_machine::Store;
 pub use types::{ClientId, ClusterTime, Database, Origin, RequestId, Token, WallOffset};
 pub use users::{

@@ -8,6 +8,7 @@ use quorate_base::time::WallClock;
 use quorate_console::Failure;
 
 use super::format::FileHeader;
+use crate::shards;
 use crate::snapshot::{Backup, cannot_read};
 
 /// The extension of a base backup. Its name is the index of the last entry that it includes.
@@ -87,6 +88,13 @@ impl Archive {
     /// The time of the last entry that a base backup includes.
     pub(super) fn base_time(&self, index: u64) -> Result<WallClock, Failure> {
         self.base(index)?.read_time()
+    }
+
+    /// Says that the archive has only a part of the data, if this base backup is that of a shard.
+    pub(super) fn shard_note(&self, index: u64) -> Option<String> {
+        // Damage is reported when the base backup is verified or loaded.
+        let shard = self.base(index).ok()?.read_shard().ok()??;
+        Some(format!("the archive covers only {}; each shard needs its own", shards::describe(&shard)))
     }
 
     /// The header of a file with entries, if it can be read.

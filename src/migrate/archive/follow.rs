@@ -227,6 +227,7 @@ impl Follower {
             && self.writer.next.is_some_and(|next| next.first > *index)
         {
             self.writer.add_base(*index, output)?;
+            self.writer.archive.shard_note(*index).inspect(|note| warn!("{note}"));
             (self.base, self.base_retry) = (NextBase::Idle(now.monotonic), BASE_RETRY_MIN);
         }
         self.writer.delete_old_files(now.wall)

@@ -23,16 +23,18 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command};
 use directory::Archive;
 pub(crate) use follow::follow;
 use point::Point;
-use quorate_console::Failure;
 use quorate_console::arguments::{self, operand, required, value};
+use quorate_console::{Failure, show, show_progress};
 pub use replay::State;
+
+use crate::shards::ShardFiles;
 
 const NOTES: &str = "\
 A TIME without an offset is in the time zone of this machine: '2026-03-01 14:30:05', 14:30 (today), \
@@ -49,7 +51,7 @@ pub fn command() -> Command {
     arguments::command("archive", "list or verify what 'quorate backup --follow' has stored")
         .subcommands([
             subcommand("list", "show writes with their position, time, user and keys").args(list::options()),
-            subcommand("verify", "check all files, and show which times can be restored"),
+            subcommand("verify", "check all files of an archive, or of a backup of shards"),
         ])
         .after_help(NOTES)
 }
@@ -58,7 +60,13 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (name, matches) =
         matches.subcommand().ok_or_else(|| Failure::usage_of("archive", "archive needs list or verify"))?;
-    let archive = Archive::open(Path::new(&required::<String>(matches, "directory")), "archive")?;
+    let path = PathBuf::from(required::<String>(matches, "directory"));
+    if let Some(files) = ShardFiles::find(&path).filter(|_| name == "verify") {
+        let verified = files.verify();
+        show_progress("");
+        return show(&verified?);
+    }
+    let archive = Archive::open(&path, "archive")?;
     if name == "list" { list::run(&archive, matches) } else { verify::run(&archive) }
 }
 

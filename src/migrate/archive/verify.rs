@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use quorate_base::identity::ClusterId;
 use quorate_base::time::WallClock;
+use quorate_commands::Update;
 use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
 
 use super::directory::Archive;
@@ -48,12 +49,15 @@ pub(super) fn verify(archive: &Archive) -> Findings {
         findings.add(EXIT_FAILED, "nothing can be restored: there is no intact base backup");
         return findings;
     };
-    let mut next = oldest + 1;
+    let (mut next, mut shard_note) = (oldest + 1, archive.shard_note(findings.bases[0].0));
     for record in Records::new(archive, next) {
         match record {
             Ok(record) => {
                 next = next.max(record.end());
                 findings.reach(next);
+                if shard_note.is_none() && record.entries().any(|entry| is_of_shard(entry.bytes)) {
+                    shard_note = Some(format!("at position {next}, the archive covers only one shard"));
+                }
                 let time = record.entries().filter_map(|entry| entry.time).last().map_or(0, |time| time.0);
                 if let Some((_, last)) = &mut findings.range {
                     *last = (next - 1, WallClock(last.1.0.max(time).max(record.complete_until)));
@@ -70,10 +74,16 @@ pub(super) fn verify(archive: &Archive) -> Findings {
         findings.report(&Problem::gap(next, newest + 1));
     }
     findings.end_range(u64::MAX);
+    shard_note.inspect(|note| findings.add(0, note));
     if findings.exit_code == 0 {
         findings.add(0, "verified: no gaps and no damage");
     }
     findings
+}
+
+/// Whether only a shard has such a log entry. Its leader writes one at once.
+fn is_of_shard(entry: &[u8]) -> bool {
+    Update::decode(entry).is_ok_and(|mut update| update.commands.any(|it| it.command.name == "_shard"))
 }
 
 /// Reads a whole base backup, and returns its time.

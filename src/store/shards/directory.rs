@@ -150,6 +150,13 @@ impl Directory {
         }
     }
 
+    /// Removes all addresses. The counters begin again, so that the next claim of each shard wins.
+    pub(super) fn forget_nodes(&mut self) {
+        for (_, claim) in &mut self.claims {
+            *claim = Claim { counter: claim.has_left.into(), has_left: claim.has_left, nodes: Vec::new() };
+        }
+    }
+
     /// Gives slots to a shard, each with its next epoch.
     pub(super) fn assign(&mut self, slots: &SlotSet, shard: ShardId) {
         let bounds = slots.ranges().flat_map(|range| [*range.start(), range.end() + 1]);

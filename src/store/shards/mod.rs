@@ -12,9 +12,10 @@
 //! | `operations` | the log entries by which the leaders do that |
 //! | `error` | why a shard has not done something |
 //! | `copy` | the keys of the slots that move, in parts |
+//! | `patch` | the same for large collections, by their edits |
 //! | `items`, `sharing` | the users, functions and settings that all shards have in common |
 //! | `relay` | published messages for the subscribers of other shards |
-//! | `patch` | the same for large collections, by their edits |
+//! | `restore` | a shard from a backup |
 
 mod administration;
 mod copy;
@@ -24,6 +25,7 @@ mod items;
 mod operations;
 mod patch;
 mod relay;
+mod restore;
 mod sharing;
 mod slot_set;
 mod state;

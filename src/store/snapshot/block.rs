@@ -1,5 +1,7 @@
 //! Encodes and decodes the blocks of a snapshot. `mod.rs` describes the format.
 
+use std::ops::ControlFlow;
+
 use quorate_base::bounded;
 use quorate_base::codec::{self, DecodeError};
 use quorate_base::limits::LIST_DEPTH_MAX;
@@ -361,6 +363,22 @@ pub(super) enum Content<'a> {
     Shard(Box<Shard>),
     Piece(&'a [u8]),
     Sharing((Versions, RelayPositions)),
+}
+
+/// Looks for the state of the shard in the next block of a snapshot, without decoding other blocks. Breaks
+/// when it is found, or with `None` when the keys begin without it.
+///
+/// # Errors
+///
+/// If the state is invalid.
+pub fn find_shard(block: &[u8]) -> Result<ControlFlow<Option<Shard>>, DecodeError> {
+    Ok(match block {
+        [KIND_SHARD, state @ ..] => ControlFlow::Break(Some(codec::decode(state)?)),
+        [KIND_STRINGS | KIND_COLLECTIONS | KIND_DATABASE | KIND_EXTENSION | KIND_REPLIES, ..] => {
+            ControlFlow::Break(None)
+        }
+        _ => ControlFlow::Continue(()),
+    })
 }
 
 impl<'a> Content<'a> {

@@ -60,6 +60,7 @@ mod keys;
 mod parts;
 mod restorer;
 
+pub use block::find_shard;
 pub(super) use block::{Block, DecodedReply, Header};
 pub(super) use iterator::SnapshotIterator;
 pub(super) use keys::KeySnapshot;

@@ -147,6 +147,10 @@ impl Addition {
         };
         let first_id = first.id;
         let mut operator = Operator { shards: Shards::find(&existing.client, first), timeout };
+        // Shards that were restored from a backup do not know each other's addresses.
+        for Cluster { client, state, .. } in &self.new {
+            state.iter().for_each(|state| operator.shards.add(client, state.clone()));
+        }
         // A new shard needs the addresses of the others, and they must be available for it.
         operator.wait(&operator.shards.found.keys().copied().collect::<Vec<_>>(), |shard, _| {
             let has_nodes = shard.directory.claim(shard.id).is_some_and(|claim| !claim.nodes.is_empty());
@@ -155,7 +159,14 @@ impl Addition {
         let state = operator.shards.states().find(|state| state.id == first_id).map(codec::encode);
         let state = state.ok_or_else(|| failed(format!("the shard {first_id} was removed meanwhile")))?;
         for cluster in &mut self.new {
-            let joined = cluster.make_shard(&[b"SHARD.JOIN", random_id().as_bytes(), &state], timeout)?;
+            let id = random_id();
+            let words = [b"SHARD.JOIN", id.as_bytes(), &state];
+            if cluster.state.is_some() {
+                let told = repeat(timeout, || cluster.client.request(&words));
+                told.map_err(|error| failure_of(&cluster.name, &error))?;
+                continue;
+            }
+            let joined = cluster.make_shard(&words, timeout)?;
             if joined.set != operator.shards.set() {
                 return Err(failed(format!("{} has joined other clusters meanwhile", cluster.name)));
             }

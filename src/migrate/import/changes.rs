@@ -88,7 +88,8 @@ pub(super) struct Changes {
 impl Changes {
     /// Converts the complete commands at the start of `input` to commands for the cluster. Leaves out a
     /// transaction whose `EXEC` has not arrived. `database` is the one that is selected at the start, and
-    /// `now` the Unix time in milliseconds. `is_one_of_many`: whether other masters have a part of the keys.
+    /// `now` the Unix time in milliseconds. `is_one_of_many`: whether the keys are divided among masters
+    /// or shards, so that a command for all keys cannot be repeated in one step.
     pub(super) fn read(
         input: &[u8],
         database: u64,

@@ -13,8 +13,9 @@ use super::content::{Content, has_expired, is_same_expiry};
 use super::progress::PROGRESS_KEY;
 use super::report::{Report, number_of_keys, short_name};
 use super::requests::{Words, scan_page, words};
+use super::slot_marks::on_all_marks;
 use super::syntax::field;
-use super::target::Target;
+use super::target::{Part, Target};
 
 /// The sample of a database ends with this number of keys, or when their values have this size, in bytes.
 const SAMPLE_KEYS: u64 = 100_000;
@@ -187,7 +188,9 @@ impl Comparison<'_> {
             }
             (compared, total) = (compared + sample.unwrap_or(keys).min(keys), total + keys);
         }
-        self.compare_functions(infos)?;
+        for part in self.target.parts() {
+            self.compare_functions(part, infos)?;
+        }
         // `--follow` reports indexes, except in builds up to 06f8c339.
         if let Some(count @ 1..) = self.source().count_search_indexes()? {
             self.report.omit(&format!("search indexes: the source has {count}"));
@@ -197,19 +200,22 @@ impl Comparison<'_> {
 
     /// The database of the cluster with this number. If there is none, reports its keys.
     fn database(&mut self, number: u64, keys: u64) -> Option<u8> {
-        let database = Database::new(number).map(Database::number);
-        if database.is_none() {
-            self.report.skip(&format!("database {number} does not exist in the cluster"), keys, None);
-        }
-        database
+        let database = self.target.database(number);
+        database.as_ref().err().filter(|_| keys > 0).inspect(|reason| self.report.skip(reason, keys, None));
+        database.ok()
     }
 
     /// The number of keys that the cluster has copied into a database.
     fn count_keys(&mut self, database: u8) -> Result<u64, Failure> {
-        match self.target.run(database, &[b"DBSIZE"])? {
-            Reply::Integer(count) => Ok(count.unsigned_abs().saturating_sub((database == 0).into())),
-            other => Err(self.target.unexpected(&other)),
+        let mut count = 0;
+        for part in self.target.parts() {
+            match self.target.run_on(part, database, &[b"DBSIZE"])? {
+                Reply::Integer(keys) => count += keys.unsigned_abs(),
+                other => return Err(self.target.unexpected(&other)),
+            }
         }
+        let of_import = if database == 0 { 1 + on_all_marks(self.target, b"EXISTS")? } else { 0 };
+        Ok(count.saturating_sub(of_import))
     }
 
     fn compare_count(&mut self, database: u8, expected: u64) -> Result<(), Failure> {
@@ -322,15 +328,25 @@ impl Comparison<'_> {
 
     /// Reports the keys that only the cluster has. Returns whether all keys were checked.
     fn find_additional_keys(&mut self, database: u8) -> Result<bool, Stop> {
+        let (parts, mut is_complete) = (self.target.parts(), true);
+        for part in &parts {
+            is_complete &= self.find_additional_keys_in(*part, database, SAMPLE_KEYS / parts.len() as u64)?;
+        }
+        Ok(is_complete)
+    }
+
+    /// The same for one part. `sample` is its share of the sample.
+    fn find_additional_keys_in(&mut self, part: Part, database: u8, sample: u64) -> Result<bool, Stop> {
         let (mut cursor, mut count) = (Some(b"0".to_vec()), 0);
         while let Some(position) = cursor {
-            if !self.is_complete && count >= SAMPLE_KEYS {
+            if !self.is_complete && count >= sample {
                 return Ok(false);
             }
-            let scanned = self.target.run(database, &[b"SCAN", &position[..], b"COUNT", GROUP_LENGTH])?;
+            let scanned =
+                self.target.run_on(part, database, &[b"SCAN", &position[..], b"COUNT", GROUP_LENGTH])?;
             let (next, mut keys) = scan_page(scanned).map_err(|reply| self.target.unexpected(&reply))?;
             (cursor, count) = (next, count + keys.len() as u64);
-            keys.retain(|key| database != 0 || key != PROGRESS_KEY);
+            keys.retain(|key| database != 0 || !key.starts_with(PROGRESS_KEY));
             self.for_each_master(|it| it.remove_existing(&mut keys))?;
             let times = self.target.run_all_or_fail(database, &for_each(&[b"PEXPIRETIME"], &keys))?;
             let now = self.source().time()?;
@@ -356,8 +372,8 @@ impl Comparison<'_> {
 
     /// Compares the code of the libraries, or only their number if the source does not show it. `infos` are
     /// the replies of its masters to INFO.
-    fn compare_functions(&mut self, infos: &[&str]) -> Result<(), Failure> {
-        let listed = self.target.run(0, &[&b"FUNCTION"[..], b"LIST", b"WITHCODE"])?;
+    fn compare_functions(&mut self, part: Part, infos: &[&str]) -> Result<(), Failure> {
+        let listed = self.target.run_on(part, 0, &[&b"FUNCTION"[..], b"LIST", b"WITHCODE"])?;
         let copies = library_codes(&listed).ok_or_else(|| self.target.unexpected(&listed))?;
         let mut libraries = Vec::new();
         for source in &mut *self.sources {

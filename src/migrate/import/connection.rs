@@ -1,22 +1,29 @@
-//! A connection to one server, which ends with the first failure.
+//! A connection to one server, or to each shard, which ends with the first failure.
 
 use std::thread;
 
-use quorate_client::{Access, Client, Reply};
+use quorate_client::{Access, Client, Reply, encode};
 use quorate_console::Failure;
 use quorate_net::Address;
 
+use super::nodes::Nodes;
 use super::report::{Report, short_name};
 use super::requests::{
     ATTEMPTS_MAX, RETRY_INTERVAL, TIMEOUT, Words, check_is_quorate, is_temporary, temporary_key, unexpected,
     words,
 };
+use super::router::Router;
 use super::syntax::field;
+
+/// Maximum number of requests that shards get before their replies are read.
+const ROUTED_REQUESTS_MAX: usize = 2_000;
 
 /// A connection and its address, for errors.
 pub(super) struct Server {
     pub(super) address: Address,
     client: Client,
+    /// If the target has shards, this sends all requests.
+    pub(super) router: Option<Router>,
     pub(super) is_source: bool,
     /// Whether the keys of this server are not replaced (`--keep-existing`).
     pub(super) keeps_existing: bool,
@@ -26,13 +33,23 @@ impl Server {
     /// Connects to a server, which counts as the source. For the target, the caller then clears `is_source`.
     pub(super) fn connect(address: Address, access: &Access) -> Result<Server, Failure> {
         match Client::connect(&address, access, Some(TIMEOUT)) {
-            Ok(client) => Ok(Server { address, client, is_source: true, keeps_existing: false }),
+            Ok(client) => {
+                Ok(Server { address, client, router: None, is_source: true, keeps_existing: false })
+            }
             Err(error) => Err(Failure::io(format!("cannot connect to {address}: {error}"))),
         }
     }
 
     /// Sends requests in a pipeline, and returns their replies.
     pub(super) fn run(&mut self, requests: &[Words]) -> Result<Vec<Reply>, Failure> {
+        if let Some(router) = &mut self.router {
+            let mut replies = Vec::new();
+            for some in requests.chunks(ROUTED_REQUESTS_MAX) {
+                replies
+                    .extend(router.exchange(&some.iter().flat_map(|it| encode(it)).collect::<Vec<_>>(), 1)?);
+            }
+            return Ok(replies);
+        }
         let replies = self.client.pipeline(requests);
         replies
             .map_err(|error| Failure::io(format!("the connection to {} has failed: {error}", self.address)))
@@ -41,6 +58,14 @@ impl Server {
     /// Sends a request, and returns its reply.
     pub(super) fn request(&mut self, request: &[&[u8]]) -> Result<Reply, Failure> {
         Ok(self.run(&[words(request)])?.remove(0))
+    }
+
+    /// Sends a request without keys to the server, or to each shard.
+    pub(super) fn request_on_each(&mut self, request: &[&[u8]]) -> Result<Vec<Reply>, Failure> {
+        match &mut self.router {
+            Some(router) => router.run_on_each(request),
+            None => Ok(vec![self.request(request)?]),
+        }
     }
 
     /// The source code of all libraries of functions. Adds to the report if there may be some that cannot be
@@ -84,9 +109,12 @@ impl Server {
         Ok(self.request(&[b"INFO", b"modules"])?.text().and_then(|info| search_index_count(&info)))
     }
 
-    pub(super) fn check_is_quorate(&mut self) -> Result<(), Failure> {
+    /// Checks that this is a node of quorate, and finds the shards.
+    pub(super) fn check_is_quorate(&mut self, access: &Access) -> Result<(), Failure> {
         let info = self.request(&[b"INFO"])?;
-        check_is_quorate(&self.address, &info)
+        check_is_quorate(&self.address, &info)?;
+        self.router = Router::find(Nodes::new(vec![self.address.clone()], access.clone()), &info)?;
+        Ok(())
     }
 
     /// The clock of this server: Unix time in milliseconds.

@@ -7,7 +7,7 @@ use quorate_console::Failure;
 use quorate_store::Database;
 
 use super::expiry::{DELAY, DELAYED_END};
-use super::requests::{Words, scan_page, words};
+use super::requests::{ATTEMPTS_MAX, Words, scan_page, words};
 use super::target::Target;
 
 /// Number of keys or fields whose times are checked together.
@@ -39,7 +39,20 @@ end";
 
 /// Gives all keys and fields of the cluster their real expiry times.
 pub(super) fn restore(target: &mut Target) -> Result<(), Failure> {
-    for database in Database::all().map(Database::number) {
+    for _ in 0..ATTEMPTS_MAX {
+        let before = target.layout()?.owners;
+        restore_found(target)?;
+        // A key may have moved to a shard that was scanned already.
+        if target.layout()?.owners == before {
+            return Ok(());
+        }
+    }
+    Err(Failure::io("slots keep moving between the shards. Repeat --switch when they have moved"))
+}
+
+fn restore_found(target: &mut Target) -> Result<(), Failure> {
+    let databases = (0..Database::COUNT as u64).filter_map(|number| target.database(number).ok());
+    for database in databases.collect::<Vec<_>>() {
         scan(target, database, &[], restore_keys)?;
         scan(target, database, &[b"TYPE", b"hash"], |target, database, hashes| {
             hashes.chunks(HASHES_MAX).try_for_each(|hashes| restore_fields(target, database, hashes))
@@ -55,13 +68,15 @@ fn scan(
     options: &[&[u8]],
     visit: impl Fn(&mut Target, u8, &[Vec<u8>]) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let mut cursor = Some(b"0".to_vec());
-    while let Some(position) = cursor {
-        let scanned =
-            target.run(database, &[&[b"SCAN", &position[..], b"COUNT", GROUP_LENGTH], options].concat())?;
-        let (next, keys) = scan_page(scanned).map_err(|reply| target.unexpected(&reply))?;
-        visit(target, database, &keys)?;
-        cursor = next;
+    for part in target.parts() {
+        let mut cursor = Some(b"0".to_vec());
+        while let Some(position) = cursor {
+            let scan = [&[b"SCAN", &position[..], b"COUNT", GROUP_LENGTH], options].concat();
+            let scanned = target.run_on(part, database, &scan)?;
+            let (next, keys) = scan_page(scanned).map_err(|reply| target.unexpected(&reply))?;
+            visit(target, database, &keys)?;
+            cursor = next;
+        }
     }
     Ok(())
 }
@@ -85,7 +100,11 @@ fn script_call(hash: Option<&[u8]>, names: &[Vec<u8>], times: &[Reply]) -> Optio
 fn restore_keys(target: &mut Target, database: u8, keys: &[Vec<u8>]) -> Result<(), Failure> {
     let requests: Vec<Words> = keys.iter().map(|key| words(&[b"PEXPIRETIME", key])).collect();
     let times = target.run_all_or_fail(database, &requests)?;
-    target.run_all_or_fail(database, script_call(None, keys, &times).as_slice()).map(drop)
+    // In a shard, the keys of a script must have one slot.
+    let length = if target.has_shards() { 1 } else { keys.len().max(1) };
+    let groups = keys.chunks(length).zip(times.chunks(length));
+    let calls: Vec<Words> = groups.filter_map(|(keys, times)| script_call(None, keys, times)).collect();
+    target.run_all_or_fail(database, &calls).map(drop)
 }
 
 /// Removes the delay from the expiry times of all fields of these hashes.

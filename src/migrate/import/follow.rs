@@ -10,6 +10,8 @@
 //!
 //! Of a Redis Cluster, all masters are followed, and their changes take turns. If one of them must be copied
 //! again, all are: the cluster does not know which of its keys came from which master.
+//!
+//! In shards, `slot_marks` executes the changes, and a transaction of its own then stores the progress.
 
 use std::fs::File;
 use std::io::{
@@ -29,16 +31,17 @@ use super::changes::{Change, Changes, transaction_length};
 use super::connection::Server;
 use super::file::Input;
 use super::loader::{KeySink, Loader};
+use super::master_changes::{MasterChanges, Next};
 use super::progress::{Details, PROGRESS_KEY, Position, Progress, Stage};
 use super::receiver::{may_receive_later, receive, receive_later};
 use super::redis_cluster::{RESHARDING, Topology};
 use super::replication::{Link, Offset, Request, Start};
 use super::report::{Origin, printable};
-use super::requests::{ATTEMPTS_MAX, RETRY_INTERVAL, Words, words};
-use super::shard::{Next, Shard};
+use super::requests::{ATTEMPTS_MAX, RETRY_INTERVAL, Words, may_repeat, words};
+use super::slot_marks::Marks;
 use super::spool::temporary_file;
 use super::syntax::field;
-use super::target::{TAKEN_OVER, Target, may_repeat};
+use super::target::{Condition, TAKEN_OVER, Target};
 use super::translate::always_succeeds;
 use super::{Report, file, topology};
 
@@ -82,6 +85,9 @@ struct Follower {
     needs_new_copy: bool,
     /// The revision of the key with the progress.
     revision: i64,
+    /// Its value at that revision.
+    stored: Option<Progress>,
+    marks: Marks,
     /// Whether this process has written that key.
     has_written: bool,
     /// Whether the source has accepted a connection, so that later failures can be temporary.
@@ -106,6 +112,8 @@ pub(super) fn follow(from: Address, access: Access, mut target: Target) -> Resul
         access,
         target,
         revision: 0,
+        stored: None,
+        marks: Marks::default(),
         has_written: false,
         was_connected: false,
         uses_one_connection: false,
@@ -181,7 +189,7 @@ impl Follower {
             _ => &[],
         };
         // `copied` is `None` as long as all masters continue with their changes.
-        let (mut shards, mut copied) = (Vec::new(), None::<Report>);
+        let (mut masters, mut copied) = (Vec::new(), None::<Report>);
         for (at, master) in self.topology.masters.clone().into_iter().enumerate() {
             let position = known.get(at).filter(|_| copied.is_none());
             let (link, start, source) = match self.open(&master.address, position, inspected.take()) {
@@ -190,9 +198,12 @@ impl Follower {
             };
             match (start, position.cloned()) {
                 (Start::Continue(id), Some(mut position)) => {
+                    // Slots may have changes beyond the progress, which a new master has never had.
+                    let is_new = id.as_ref().is_some_and(|id| *id != position.offset.id);
+                    self.details.may_differ |= is_new && !self.has_written && self.target.has_shards();
                     position.offset.id = id.unwrap_or(position.offset.id);
                     let spool = receive(link, position.offset.bytes).map_err(|error| cannot_spool(&error))?;
-                    shards.push(Shard::new(master.address, position, spool));
+                    masters.push(MasterChanges::new(master.address, position, spool));
                 }
                 (Start::Continue(_), None) => {
                     return Err(Failure::io(format!("{} has sent no snapshot", master.address)).into());
@@ -206,8 +217,8 @@ impl Follower {
                         self.check_source(progress.as_ref(), &offset)?;
                     }
                     match self.copy_snapshot((at, master.address), link, offset, source)? {
-                        Ok((shard, report)) => {
-                            shards.push(shard);
+                        Ok((master, report)) => {
+                            masters.push(master);
                             copied.get_or_insert_default().merge(report);
                         }
                         Err(error) => return Ok(error.to_string()),
@@ -215,8 +226,8 @@ impl Follower {
                 }
             }
         }
-        self.begin_following(&mut shards, copied)?;
-        self.apply_changes(&mut shards)
+        self.begin_following(&mut masters, copied)?;
+        self.apply_changes(&mut masters)
     }
 
     /// Updates the masters of the source. Returns the reason if they cannot be followed now. If the source is
@@ -265,15 +276,15 @@ impl Follower {
 
     /// Stores the positions from which the masters are followed. `copied`: what their snapshots contained, if
     /// they have sent some.
-    fn begin_following(&mut self, shards: &mut [Shard], copied: Option<Report>) -> Result<(), End> {
-        self.details.last_changes.resize(shards.len(), 0);
+    fn begin_following(&mut self, masters: &mut [MasterChanges], copied: Option<Report>) -> Result<(), End> {
+        self.details.last_changes.resize(masters.len(), 0);
         copied.iter().for_each(|report| self.details.losses.merge(report.losses(usize::MAX)));
-        self.execute(&[], &following(shards))?;
+        self.execute(&[], &following(masters))?;
         if let Some(report) = copied {
-            shards.iter_mut().for_each(|shard| shard.acknowledge(0, true));
-            let masters =
-                if shards.len() > 1 { format!("the {} masters of ", shards.len()) } else { String::new() };
-            eprintln!("{report}; following {masters}{}", self.from);
+            masters.iter_mut().for_each(|master| master.acknowledge(0, true));
+            let of =
+                if masters.len() > 1 { format!("the {} masters of ", masters.len()) } else { String::new() };
+            eprintln!("{report}; following {of}{}", self.from);
         }
         Ok(())
     }
@@ -321,10 +332,10 @@ impl Follower {
     fn read_progress(&mut self) -> Result<Option<Progress>, End> {
         let (revision, progress) = Progress::read(&mut self.target)?;
         let is_first = !self.has_written;
-        if !is_first && self.revision != revision {
+        if !is_first && !self.is_unchanged(revision, progress.as_ref()) {
             return Err(End::Replaced);
         }
-        self.revision = revision;
+        (self.revision, self.stored) = (revision, progress.clone());
         match &progress {
             None => self.check_empty()?,
             Some(Progress { stage: Stage::Switched, .. }) => {
@@ -335,6 +346,7 @@ impl Follower {
             Some(Progress { details, .. }) if is_first => {
                 self.details.losses = details.losses.clone();
                 self.details.last_changes.clone_from(&details.last_changes);
+                self.details.executed.clone_from(&details.executed);
                 self.details.division = details.division;
                 self.details.may_differ = details.may_differ || details.is_unconfirmed;
                 if !details.losses.is_complete() {
@@ -346,14 +358,38 @@ impl Follower {
         Ok(progress)
     }
 
+    /// Whether no other process has written the progress. In shards, it also gets a new revision when its
+    /// slot moves, which is then remembered.
+    fn is_unchanged(&mut self, revision: i64, progress: Option<&Progress>) -> bool {
+        if self.target.has_shards() && progress == self.stored.as_ref() {
+            self.revision = revision;
+        }
+        self.revision == revision
+    }
+
+    /// Reads the progress, and fails if another process has written it.
+    fn check_is_unchanged(&mut self) -> Result<(), End> {
+        let (revision, progress) = Progress::read(&mut self.target)?;
+        if self.is_unchanged(revision, progress.as_ref()) { Ok(()) } else { Err(End::Replaced) }
+    }
+
+    /// It is met until the progress changes.
+    fn condition(&self) -> Condition {
+        let value = self.stored.iter().flat_map(|progress| progress.encode().into_bytes()).collect();
+        Condition { key: PROGRESS_KEY, revision: self.revision, value }
+    }
+
     /// Following replaces everything in the cluster, so it must not contain other keys.
     fn check_empty(&mut self) -> Result<(), End> {
-        let keyspace = self.target.run(0, &[&b"INFO"[..], b"keyspace"])?;
-        let keyspace = keyspace.text().ok_or_else(|| self.target.unexpected(&keyspace))?;
-        if keyspace.lines().any(|line| line.starts_with("db")) {
+        self.target.layout()?;
+        let replies = self.target.run_on_each(&[&b"INFO"[..], b"keyspace"])?;
+        let text = |reply: &Reply| reply.text().ok_or_else(|| self.target.unexpected(reply));
+        let keyspaces = replies.iter().map(text).collect::<Result<Vec<_>, _>>()?;
+        if keyspaces.iter().flat_map(|text| text.lines()).any(|line| line.starts_with("db")) {
             let text = "the cluster contains keys, and --follow makes it a copy of the other server. If \
                         nobody needs the keys, delete them with 'quorate cli FLUSHALL'";
-            return Err(Failure::usage_of("import", text).into());
+            let place = if self.target.has_shards() { " on each shard" } else { "" };
+            return Err(Failure::usage_of("import", format!("{text}{place}")).into());
         }
         Ok(())
     }
@@ -362,10 +398,39 @@ impl Follower {
     fn begin_loading(&mut self, offset: &Offset) -> Result<(), End> {
         (self.details.losses, self.details.division) = (Report::default(), self.topology.division());
         let commands = [words(&[b"FLUSHALL"]), words(&[b"FUNCTION", b"FLUSH"])].map(Change::new);
-        self.execute(&commands.each_ref(), &Stage::Loading(offset.id.clone()))?;
+        let stage = Stage::Loading(offset.id.clone());
+        // Shards cannot refuse the last batch of a process that this one replaces.
+        let may_differ = self.target.has_shards() && !self.has_written && self.stored.is_some();
+        if self.target.has_shards() {
+            self.empty_shards(&commands[0], &stage)?;
+        } else {
+            self.execute(&commands.each_ref(), &stage)?;
+        }
         (self.details.may_differ, self.details.last_changes, self.needs_new_copy) =
-            (false, Vec::new(), false);
+            (may_differ, Vec::new(), false);
+        (self.details.executed, self.marks) = Default::default();
         Ok(())
+    }
+
+    /// Deletes all keys and functions of all shards. The progress says so first.
+    fn empty_shards(&mut self, flush: &Change, stage: &Stage) -> Result<(), End> {
+        for _ in 0..ATTEMPTS_MAX {
+            let before = self.target.layout()?.owners;
+            self.execute(&[flush], stage)?;
+            let mut replies = self.target.run_on_each(&["FUNCTION", "FLUSH"])?;
+            let emptied = self.target.part_of(PROGRESS_KEY);
+            for part in self.target.parts().into_iter().filter(|part| *part != emptied) {
+                replies.push(self.target.run_on(part, 0, &["FLUSHALL"])?);
+            }
+            if let Some(error) = replies.iter().find(|reply| reply.is_error()) {
+                return Err(self.target.unexpected(error).into());
+            }
+            // Keys may have moved to a shard that was emptied already.
+            if self.target.layout()?.owners == before {
+                return Ok(());
+            }
+        }
+        Err(Failure::io("slots keep moving between the shards; try again later").into())
     }
 
     /// Stores the snapshot of the source in a temporary file, because `load` reads it twice: to check it, and
@@ -390,7 +455,7 @@ impl Follower {
         mut link: Link,
         mut offset: Offset,
         source: Option<Server>,
-    ) -> Result<io::Result<(Shard, Report)>, End> {
+    ) -> Result<io::Result<(MasterChanges, Report)>, End> {
         let (access, is_loaded) = (self.access.clone(), AtomicBool::new(false));
         let mut spool = None;
         let (loaded, later) = thread::scope(|scope| {
@@ -431,7 +496,7 @@ impl Follower {
         };
         offset.id = id.unwrap_or(offset.id);
         self.details.last_changes.push(offset.bytes);
-        Ok(Ok((Shard::new(address, Position { offset, database, done: 0 }, spool), report)))
+        Ok(Ok((MasterChanges::new(address, Position { offset, database, done: 0 }, spool), report)))
     }
 
     /// Loads a snapshot. Returns what was copied, and the database that the source has selected.
@@ -439,7 +504,7 @@ impl Follower {
         let open = || Input::of_file("the snapshot".to_owned(), snapshot);
         let summary = file::check(open()?)?;
         // If another process has begun to follow, it has deleted everything, and must not get older values.
-        let target = self.target.another().with_condition(PROGRESS_KEY, self.revision);
+        let target = self.target.another().with_condition(self.condition());
         let mut loader = Loader::start(target, false)?.with_expiry_delay();
         loader.report().total = summary.keys;
         let copied = file::copy(open()?, &mut loader, &Clock::start());
@@ -450,26 +515,28 @@ impl Follower {
     }
 
     /// Applies changes until a connection is lost. Returns the reason.
-    fn apply_changes(&mut self, shards: &mut [Shard]) -> Result<String, End> {
-        let (have_masters_changed, is_sharded) = (self.topology.watch(&self.access), shards.len() > 1);
-        let mut idle_time = Duration::ZERO;
+    fn apply_changes(&mut self, masters: &mut [MasterChanges]) -> Result<String, End> {
+        let (have_masters_changed, is_sharded) = (self.topology.watch(&self.access), masters.len() > 1);
+        let (mut idle_time, is_one_of_many) = (Duration::ZERO, is_sharded || self.target.has_shards());
         while !have_masters_changed.load(Ordering::Relaxed) {
             let mut is_idle = true;
-            for at in 0..shards.len() {
-                match shards[at].next(if is_sharded { Duration::ZERO } else { IDLE_INTERVAL }, is_sharded)? {
+            for at in 0..masters.len() {
+                match masters[at]
+                    .next(if is_sharded { Duration::ZERO } else { IDLE_INTERVAL }, is_one_of_many)?
+                {
                     Next::Changes(Changes { needs_new_copy: Some(command), .. }) => {
                         self.needs_new_copy = true;
                         return Ok(format!(
                             "after {command} on {}, all keys are copied again",
-                            shards[at].address
+                            masters[at].address
                         ));
                     }
                     Next::Changes(changes) => {
-                        self.apply(shards, at, &changes)?;
+                        self.apply(masters, at, &changes)?;
                         is_idle = false;
                     }
                     Next::Nothing => {}
-                    Next::End(reason) => return self.check_while_idle(shards).map(|()| reason),
+                    Next::End(reason) => return self.check_while_idle(masters).map(|()| reason),
                 }
             }
             if is_idle && is_sharded {
@@ -478,25 +545,25 @@ impl Follower {
             }
             if is_idle && (!is_sharded || idle_time >= IDLE_INTERVAL) {
                 idle_time = Duration::ZERO;
-                self.check_while_idle(shards)?;
+                self.check_while_idle(masters)?;
             }
         }
-        self.check_while_idle(shards).map(|()| "the masters or their hash slots have changed".to_owned())
+        self.check_while_idle(masters).map(|()| "the masters or their hash slots have changed".to_owned())
     }
 
     /// Stores the results of the last transaction, if that is necessary. Fails if another process has changed
     /// the progress.
-    fn check_while_idle(&mut self, shards: &[Shard]) -> Result<(), End> {
+    fn check_while_idle(&mut self, masters: &[MasterChanges]) -> Result<(), End> {
         if !self.are_details_stored {
-            return self.execute(&[], &following(shards));
+            return self.execute(&[], &following(masters));
         }
-        if Progress::read(&mut self.target)?.0 == self.revision { Ok(()) } else { Err(End::Replaced) }
+        self.check_is_unchanged()
     }
 
     /// Executes changes of the master with the number `at`, and stores the position after them. A transaction
     /// of the source can be larger than the cluster permits, so it may be divided.
-    fn apply(&mut self, shards: &mut [Shard], at: usize, changes: &Changes) -> Result<(), End> {
-        let (commands, before) = (&changes.commands, shards[at].position.clone());
+    fn apply(&mut self, masters: &mut [MasterChanges], at: usize, changes: &Changes) -> Result<(), End> {
+        let (commands, before) = (&changes.commands, masters[at].position.clone());
         let after = |bytes: usize| before.offset.bytes + bytes as u64;
         changes.changed_bytes.into_iter().for_each(|bytes| self.details.last_changes[at] = after(bytes));
         let mut done = before.done.min(commands.len());
@@ -504,24 +571,46 @@ impl Follower {
         let mut selected = last_select(&commands[..done]).or_else(|| Change::select(before.database));
         loop {
             let end = done + transaction_length(&commands[done..]);
-            let part: Vec<&Change> = selected.iter().chain(&commands[done..end]).collect();
-            let position = &mut shards[at].position;
+            let part: Vec<&Change> = if self.target.has_shards() {
+                self.execute_in_shards(at, selected.as_ref(), &commands[done..end])?;
+                Vec::new()
+            } else {
+                selected.iter().chain(&commands[done..end]).collect()
+            };
+            let position = &mut masters[at].position;
             if end < commands.len() {
                 position.done = end;
             } else {
                 (position.offset.bytes, position.database) = (after(changes.bytes), changes.database);
                 position.done = before.done.saturating_sub(commands.len());
             }
-            self.execute(&part, &following(shards))?;
+            self.execute(&part, &following(masters))?;
             if end == commands.len() {
                 break;
             }
             selected = last_select(&commands[done..end]).or(selected);
             done = end;
         }
-        shards[at].acknowledge(changes.bytes, changes.is_asked);
-        let behind: u64 = shards.iter().map(Shard::behind).sum();
+        masters[at].acknowledge(changes.bytes, changes.is_asked);
+        let behind: u64 = masters.iter().map(MasterChanges::behind).sum();
         show_progress(&format!("following {}: {behind} bytes behind", self.from));
+        Ok(())
+    }
+
+    /// Executes changes of the master with the number `at`. The next progress must count them.
+    fn execute_in_shards(
+        &mut self,
+        at: usize,
+        select: Option<&Change>,
+        changes: &[Change],
+    ) -> Result<(), End> {
+        let (condition, executed) = (self.condition(), &mut self.details.executed);
+        executed.resize(executed.len().max(at + 1), 0);
+        let outcome =
+            self.marks.execute(&mut self.target, (select, changes), executed[at] + 1, &condition)?;
+        executed[at] += changes.len() as u64;
+        self.details.may_differ |= outcome.may_differ;
+        outcome.losses.iter().for_each(|(origin, reason)| self.note_loss(origin, reason));
         Ok(())
     }
 
@@ -546,8 +635,12 @@ impl Follower {
             let results = match replies.pop().expect("EXEC has a reply") {
                 Reply::Array(results) => results,
                 // The transaction was executed before the connection was lost, or another process has changed
-                // the progress.
-                Reply::Nil => return if self.was_executed(&progress)? { Ok(()) } else { Err(End::Replaced) },
+                // the progress, or its slot has moved.
+                Reply::Nil if self.was_executed(&progress)? => return Ok(()),
+                Reply::Nil => {
+                    self.check_is_unchanged()?;
+                    continue;
+                }
                 error if may_repeat(&error) || replies.iter().any(may_repeat) => {
                     thread::sleep(RETRY_INTERVAL);
                     if self.was_executed(&progress)? {
@@ -571,7 +664,7 @@ impl Follower {
                 let error = results.iter().rfind(|reply| reply.is_error());
                 return Err(self.target.unexpected(error.unwrap_or(&Reply::Nil)).into());
             };
-            (self.revision, self.has_written) = (*revision, true);
+            (self.revision, self.stored, self.has_written) = (*revision, Some(progress), true);
             // EXPECT and SELECT have results, too, but not necessarily.
             let results = &results[results.len().saturating_sub(commands.len() + 3)..];
             self.note_errors(&commands, results);
@@ -599,7 +692,7 @@ impl Follower {
         let (revision, progress) = Progress::read(&mut self.target)?;
         let was_executed = progress.as_ref() == Some(expected);
         if was_executed {
-            (self.revision, self.has_written) = (revision, true);
+            (self.revision, self.stored, self.has_written) = (revision, progress, true);
             self.details.may_differ |= expected.details.is_unconfirmed;
         }
         Ok(was_executed)
@@ -624,8 +717,8 @@ impl Follower {
 }
 
 /// The stage in which the cluster has the changes up to the positions of these masters.
-fn following(shards: &[Shard]) -> Stage {
-    Stage::Following(shards.iter().map(|shard| shard.position.clone()).collect())
+fn following(masters: &[MasterChanges]) -> Stage {
+    Stage::Following(masters.iter().map(|master| master.position.clone()).collect())
 }
 
 fn cannot_spool(error: &io::Error) -> Failure {

@@ -21,17 +21,17 @@ use quorate_client::{Reply, encode};
 use quorate_console::Failure;
 use quorate_rdb::{Consumer, Part, Reader, read_command};
 use quorate_runtime::arbitrary_seed;
-use quorate_store::Database;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::Report;
 use super::expiry::Expiries;
 use super::parts::{commands, empty_stream, payload};
 use super::requests::{
-    ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, NO_SUCH_KEY, RETRY_INTERVAL, Words, temporary_key, write_failure,
+    ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, NO_SUCH_KEY, RETRY_INTERVAL, Words, may_repeat, temporary_key,
+    write_failure,
 };
 use super::spool::temporary_file;
-use super::target::{Target, may_repeat};
+use super::target::Target;
 
 /// Number of connections that write small values.
 const CONNECTIONS: usize = 4;
@@ -454,9 +454,8 @@ fn work(mut target: Target, batches: &Receiver<Batch>) -> Result<Report, Failure
 
 impl KeySink for Loader {
     fn begin_key(&mut self, database: u64, name: Vec<u8>, expires_at: Option<u64>) {
-        let number = u8::try_from(database).ok().filter(|number| usize::from(*number) < Database::COUNT);
-        let error = number.is_none().then(|| format!("database {database} does not exist in the cluster"));
-        let database = number.unwrap_or(self.key.database);
+        let number = self.target.database(database);
+        let (error, database) = (number.clone().err(), number.unwrap_or(self.key.database));
         let expires_at = expires_at.map(|time| self.expiries.time(time));
         self.key = PartialKey { database, name, expires_at, error, ..PartialKey::default() };
     }
@@ -535,8 +534,9 @@ impl KeySink for Loader {
         let option: &[&[u8]] = if self.keeps_existing { &[] } else { &[b"REPLACE"] };
         let load = [&[b"FUNCTION", &b"LOAD"[..]], option, &[code]].concat();
         self.target.check_condition()?;
-        let reply = self.target.run(0, &load)?;
-        self.report.add_function(&reply, self.keeps_existing);
+        for reply in self.target.run_on_each(&load)? {
+            self.report.add_function(&reply, self.keeps_existing);
+        }
         Ok(())
     }
 

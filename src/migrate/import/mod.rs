@@ -1,7 +1,8 @@
 //! `quorate import`: copies the keys of Redis or Valkey into a cluster.
 //!
 //! A file is read by `file`, and `loader` writes its keys. `server` copies a running server. `follow` also
-//! copies its later changes, until `switch`, which checks the result with `comparison`.
+//! copies its later changes, until `switch`, which checks the result with `comparison`. If the cluster
+//! has shards, `router` divides the requests among them, and `slot_marks` executes the changes.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -16,6 +17,8 @@ mod expiry;
 mod file;
 mod follow;
 mod loader;
+mod master_changes;
+mod nodes;
 mod options;
 mod parts;
 mod progress;
@@ -24,8 +27,9 @@ mod redis_cluster;
 mod replication;
 mod report;
 mod requests;
+mod router;
 mod server;
-mod shard;
+mod slot_marks;
 mod spool;
 mod switch;
 mod syntax;
@@ -109,7 +113,7 @@ fn import_file(path: &Path, mut target: Target, keeps_existing: bool) -> Result<
     let dataset = if matches!(files, Files::AppendOnly(_)) { Some(file::load(&files, now)?) } else { None };
     target.check_is_quorate()?;
     let clock = Clock::start();
-    let statistics = target.run(0, STATISTICS)?;
+    let statistics = target.run_on_each(STATISTICS)?;
     let mut loader = Loader::start(target.another(), keeps_existing)?;
     loader.report().total = dataset.as_ref().map_or(keys, Dataset::keys);
     let copied = match (&files, dataset) {
@@ -119,7 +123,7 @@ fn import_file(path: &Path, mut target: Target, keeps_existing: bool) -> Result<
     };
     let (mut report, finished) = loader.finish();
     // If the connections have failed, they know the reason.
-    let later = finished.and(copied).and_then(|()| target.run(0, STATISTICS));
+    let later = finished.and(copied).and_then(|()| target.run_on_each(STATISTICS));
     let result = later.map(|later| report.add_evictions(&statistics, &later));
     Ok((report, result))
 }

@@ -19,7 +19,8 @@ temporary keys (quorate-import:...) that it has left. Keys that cannot be copied
 modules, are listed. Users are not copied, and clients load their scripts again.
 
 With --from, keys that change meanwhile may be missing or outdated, so stop all writes first, or use \
---follow. For a Redis Cluster, name any of its nodes: all masters are copied.";
+--follow. For a Redis Cluster, name any of its nodes: all masters are copied. If the cluster has shards, \
+each key goes to its shard, and only database 0 is copied.";
 
 const NOTES: &str = "\
 Exit codes: 0 everything was copied, 1 something is missing or differs, 64 invalid arguments, 65 the file \

@@ -62,6 +62,9 @@ pub(super) struct Details {
     pub(super) division: u64,
     /// For each master, the offset after the last command that has changed data. Pings follow.
     pub(super) last_changes: Vec<u64>,
+    /// In shards, for each master: the number of commands up to its position; see `slot_marks`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) executed: Vec<u64>,
     /// Whether a command of the transaction that has written this value may have failed. The next
     /// transaction adds such a failure to `losses`.
     pub(super) is_unconfirmed: bool,

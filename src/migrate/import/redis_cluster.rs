@@ -178,7 +178,10 @@ fn address(text: &str, from: &Address) -> Option<Address> {
 /// Whether a command of one master cannot be repeated in a copy of all masters. It deletes only the keys of
 /// that master, or it moves keys, whose changes then arrive from two masters in an unknown order.
 pub(super) fn needs_new_copy(command: &Words) -> bool {
-    is_one_of(&command[0], &["flushall", "flushdb", "sflush", "trimslots", "cluster", "restore-asking"])
+    is_one_of(
+        &command[0],
+        &["flushall", "flushdb", "swapdb", "sflush", "trimslots", "cluster", "restore-asking"],
+    )
 }
 
 /// Clients load a library of functions on each master, so the copy gets it several times. Makes such a

@@ -89,9 +89,10 @@ impl Report {
         !self.skipped.is_empty() || self.omitted.iter().any(|what| !what.starts_with(NOT_COMPARED))
     }
 
-    /// Reports if the cluster has evicted keys between two replies to `INFO stats`.
-    pub(super) fn add_evictions(&mut self, before: &Reply, after: &Reply) {
+    /// Reports if the cluster has evicted keys between two requests of `INFO stats`, to each shard.
+    pub(super) fn add_evictions(&mut self, before: &[Reply], after: &[Reply]) {
         let count = |info: &Reply| field(&info.text()?, "evicted_keys")?.parse::<u64>().ok();
+        let count = |infos: &[Reply]| infos.iter().map(count).sum::<Option<u64>>();
         let evicted = count(after).zip(count(before)).and_then(|(after, before)| after.checked_sub(before));
         if let Some(evicted @ 1..) = evicted {
             self.omit(&format!("the cluster has evicted {}, because of maxmemory", number_of_keys(evicted)));

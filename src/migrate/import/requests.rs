@@ -1,5 +1,6 @@
 //! What all kinds of imports share: the form of requests, temporary keys, and the handling of errors.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use base64::Engine;
@@ -7,6 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use quorate_client::Reply;
 use quorate_console::Failure;
 use quorate_net::Address;
+use quorate_wire::resp::hash_slot::{SLOTS, hash_slot};
 use ring::digest;
 
 use super::syntax::field;
@@ -78,10 +80,30 @@ pub(super) fn scan_page(reply: Reply) -> Result<(Option<Vec<u8>>, Words), Reply>
 }
 
 /// The key to which a collection is written first. It contains a hash of the final key, so it is unique and
-/// never too long, and a repeated import overwrites what an interrupted one has left.
+/// never too long, and a repeated import overwrites what an interrupted one has left. It has the
+/// same hash slot, as RENAME needs in a shard.
 pub(super) fn temporary_key(key: &[u8]) -> Vec<u8> {
     let hash = digest::digest(&digest::SHA256, key);
-    format!("quorate-import:{}", BASE64_STANDARD.encode(hash)).into_bytes()
+    format!("quorate-import:{}{}", tag_of_slot(hash_slot(key)), BASE64_STANDARD.encode(hash)).into_bytes()
+}
+
+/// The hash tag with the lowest number that has this slot, such as `{3560}`.
+pub(super) fn tag_of_slot(slot: u16) -> String {
+    /// Each slot has a number below this one.
+    const NUMBERS: u32 = 110_000;
+    static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
+        let mut tags = vec![0; SLOTS.into()];
+        for number in (0..NUMBERS).rev() {
+            tags[usize::from(hash_slot(number.to_string().as_bytes()))] = number;
+        }
+        tags
+    });
+    format!("{{{}}}", TAGS[usize::from(slot)])
+}
+
+/// Whether a reply is an error after which the request can be repeated.
+pub(super) fn may_repeat(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(error) if is_temporary(error) && error != NO_SUCH_KEY)
 }
 
 pub(super) fn is_temporary(error: &[u8]) -> bool {
@@ -100,6 +122,11 @@ pub(super) fn write_failure(target: &Address, last_error: &[u8]) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_slot_has_a_tag() {
+        assert!((0..SLOTS).all(|slot| hash_slot(tag_of_slot(slot).as_bytes()) == slot));
+    }
 
     #[test]
     fn the_failure_after_many_attempts_contains_the_last_error() {

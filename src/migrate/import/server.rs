@@ -26,6 +26,7 @@ use super::requests::{
     ATTEMPTS_MAX, ELEMENTS_PER_COMMAND_MAX, NO_SUCH_KEY, RETRY_INTERVAL, STATISTICS, Words, extended,
     is_temporary, scan_page, temporary_key, words, write_failure,
 };
+use super::router::{ONLY_DATABASE_0, Router};
 use super::syntax::field;
 use super::target::Target;
 
@@ -109,13 +110,13 @@ pub(super) fn import_server(
     })?;
     let mut target = Server::connect(to.clone(), to_access)?;
     target.is_source = false;
-    target.check_is_quorate()?;
+    target.check_is_quorate(to_access)?;
     target.keeps_existing = keeps_existing;
     let clock = ClusterClock::start(&mut target)?;
     let mut report = Report::default();
-    let statistics = target.request(STATISTICS)?;
+    let statistics = target.request_on_each(STATISTICS)?;
     let copied = copy_masters((source, &from_access), (&mut target, to_access), clock, &mut report);
-    let later = copied.and_then(|()| target.request(STATISTICS));
+    let later = copied.and_then(|()| target.request_on_each(STATISTICS));
     let result = later.map(|later| report.add_evictions(&statistics, &later));
     Ok((report, result))
 }
@@ -177,7 +178,11 @@ fn copy_all(
     for (database, keys) in databases {
         let select = [b"SELECT", database.as_bytes()];
         let number = database.parse().map_err(|_| source.unexpected(&Reply::Nil))?;
-        if let Reply::Error(error) = target.request(&select)? {
+        let selected = match target.router {
+            Some(_) if number > 0 => Reply::Error(ONLY_DATABASE_0.into()),
+            _ => target.request(&select)?,
+        };
+        if let Reply::Error(error) = selected {
             let reason = format!("database {database}: {}", String::from_utf8_lossy(&error));
             report.skip(&reason, keys, None);
             report.visited += keys;
@@ -190,6 +195,7 @@ fn copy_all(
         let streams = copy_database(source, target, clock, report)?;
         if !streams.is_empty() {
             let nodes = Target::new(vec![target.address.clone()], access.clone());
+            let nodes = nodes.with_router(target.router.as_ref().map(Router::another));
             copy_streams(source, Loader::start(nodes, target.keeps_existing)?, (number, streams), report)?;
         }
     }
@@ -214,7 +220,9 @@ fn copy_functions(source: &mut Server, target: &mut Server, report: &mut Report)
     for code in source.libraries(report)? {
         let option: &[&[u8]] = if target.keeps_existing { &[] } else { &[b"REPLACE"] };
         let load = [&[b"FUNCTION", &b"LOAD"[..]], option, &[&code]].concat();
-        report.add_function(&target.request(&load)?, target.keeps_existing);
+        for reply in target.request_on_each(&load)? {
+            report.add_function(&reply, target.keeps_existing);
+        }
     }
     Ok(())
 }

@@ -19,6 +19,7 @@ use super::progress::{Details, PROGRESS_KEY, Progress, Stage};
 use super::redis_cluster::{RESHARDING, Topology};
 use super::replication::Offset;
 use super::requests::{RETRY_INTERVAL, extended, words};
+use super::slot_marks::on_all_marks;
 use super::syntax::field;
 use super::target::Target;
 use super::{Report, delayed_expiry, topology};
@@ -34,6 +35,9 @@ const CATCH_UP_SECONDS_MAX: u64 = 50;
 
 /// How long to wait for a step that `--follow` takes at once if it runs, in seconds.
 const FOLLOW_SECONDS_MAX: u64 = 5;
+
+/// Why shards cannot be compared at the moment.
+const SLOTS_ARE_MOVING: &str = "hash slots are being moved between the shards; try again later";
 
 /// The options that only `--switch` has.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -54,7 +58,7 @@ struct Pause {
 
 /// Whether the cluster has evicted keys. A later command can create such a key again, with a part of its
 /// value, so the numbers of keys do not show it.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Eviction {
     Impossible,
     /// None is counted, but a node forgets that number when it restarts.
@@ -64,15 +68,19 @@ enum Eviction {
 
 impl Eviction {
     fn read(target: &mut Target) -> Result<Eviction, Failure> {
-        let info = target.run(0, &[b"INFO"])?.text().unwrap_or_default();
+        Ok(target.run_on_each(&[b"INFO"])?.iter().map(Eviction::of).max().unwrap_or(Eviction::Possible))
+    }
+
+    fn of(info: &Reply) -> Eviction {
+        let info = info.text().unwrap_or_default();
         let has = |name, value| field(&info, name) == Some(value);
-        Ok(if field(&info, "evicted_keys").is_some_and(|count| count != "0") {
+        if field(&info, "evicted_keys").is_some_and(|count| count != "0") {
             Eviction::Happened
         } else if has("maxmemory", "0") || has("maxmemory_policy", "noeviction") {
             Eviction::Impossible
         } else {
             Eviction::Possible
-        })
+        }
     }
 }
 
@@ -104,6 +112,7 @@ pub(super) fn switch(
     while seconds(&clock) < FOLLOW_SECONDS_MAX && read_progress(&mut target)?.1 == switched {
         thread::sleep(RETRY_INTERVAL);
     }
+    on_all_marks(&mut target, b"DEL")?;
     target.run_all_or_fail(0, &[words(&[b"DEL", PROGRESS_KEY])])?;
     let losses = &switched.details.losses;
     eprintln!("all keys have their expiry times again{}", losses.describe_losses());
@@ -142,6 +151,9 @@ impl Switch<'_> {
     fn stop_following(&mut self) -> Result<Option<Progress>, Failure> {
         topology::check_sentinel(&mut self.sources[0])?;
         self.check_is_settled()?;
+        if self.target.layout()?.is_moving {
+            return Err(Failure::io(SLOTS_ARE_MOVING));
+        }
         if self.await_snapshot()?.iter().all(|info| can_compare_values(info)) {
             let may_differ = read_progress(self.target)?.1.details.may_differ;
             let eviction = Eviction::read(self.target)?;
@@ -274,6 +286,7 @@ impl Switch<'_> {
         } else if eviction == Eviction::Happened {
             losses.omit("the cluster has evicted keys, because of maxmemory");
         }
+        let owners = self.target.layout()?.owners;
         let mut comparison = Comparison {
             sources: &mut self.sources,
             at: 0,
@@ -284,6 +297,9 @@ impl Switch<'_> {
         };
         let infos: Vec<&str> = first.iter().map(|pause| &*pause.info).collect();
         let compared = if only_writes { comparison.run(&infos) } else { comparison.count(&infos) }?;
+        if self.target.layout()?.owners != owners {
+            return Err(Failure::io(SLOTS_ARE_MOVING));
+        }
         if only_writes {
             self.check_is_settled()?;
             let second: Vec<Pause> = self.sources.iter_mut().map(pause).collect::<Result<_, _>>()?;

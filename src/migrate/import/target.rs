@@ -1,15 +1,16 @@
-//! A connection to the cluster that continues after a failure, on another node if there is one.
+//! The cluster into which keys are copied, with or without shards.
 
-use std::{io, thread};
+use std::thread;
 
-use quorate_client::{Access, Client, Reply, encode};
-use quorate_console::{Failure, show_progress};
+use quorate_client::{Access, Reply, encode};
+use quorate_console::Failure;
 use quorate_net::Address;
+use quorate_store::Database;
+use quorate_store::shards::ShardId;
 
-use super::report::printable;
-use super::requests::{
-    ATTEMPTS_MAX, NO_SUCH_KEY, RETRY_INTERVAL, TIMEOUT, Words, check_is_quorate, is_temporary, unexpected,
-};
+use super::nodes::{Nodes, until_accepted};
+use super::requests::{ATTEMPTS_MAX, RETRY_INTERVAL, Words, may_repeat, unexpected};
+use super::router::{Layout, ONLY_DATABASE_0, Router};
 
 /// The failure when the condition of a connection is not met.
 pub(super) const TAKEN_OVER: &str = "another process has begun to copy to this cluster";
@@ -17,72 +18,136 @@ pub(super) const TAKEN_OVER: &str = "another process has begun to copy to this c
 /// Requests with long replies are sent in groups of this size, in bytes, which the connection can buffer.
 const PIPELINE_BYTES: usize = 32 << 10;
 
-/// A connection to one of several nodes. All requests can be repeated, because a lost connection does not say
-/// whether they were executed.
+/// A shard, or `None` for a whole cluster without shards.
+pub(super) type Part = Option<ShardId>;
+
+/// A key of database 0 that must be unchanged. So an import with `--follow` stops writing when another
+/// process has taken over.
+#[derive(Clone)]
+pub(super) struct Condition {
+    pub(super) key: &'static [u8],
+    pub(super) revision: i64,
+    /// For shards, in which the revision also changes when the key moves.
+    pub(super) value: Vec<u8>,
+}
+
+/// The connections to a cluster. All requests can be repeated, because a lost connection does not say whether
+/// they were executed.
 pub(super) struct Target {
-    /// The first one is in use.
-    addresses: Vec<Address>,
-    access: Access,
-    client: Option<Client>,
-    /// The database that is selected.
-    database: u8,
-    /// Batches are only executed while this key of database 0 has this revision.
-    condition: Option<(&'static [u8], i64)>,
+    nodes: Nodes,
+    /// If the cluster has shards, this sends all requests.
+    router: Option<Router>,
+    /// Batches are only executed while it is met.
+    condition: Option<Condition>,
+}
+
+impl Condition {
+    /// Fails if it is no longer met.
+    pub(super) fn check(&self, target: &mut Target) -> Result<(), Failure> {
+        let command: &[u8] = if target.has_shards() { b"GET" } else { b"REVISION" };
+        match target.run(0, &[command, self.key])? {
+            Reply::Integer(found) if found == self.revision => Ok(()),
+            Reply::Bulk(found) if found == self.value => Ok(()),
+            Reply::Integer(_) | Reply::Bulk(_) | Reply::Nil => Err(Failure::io(TAKEN_OVER)),
+            other => Err(target.unexpected(&other)),
+        }
+    }
 }
 
 impl Target {
     pub(super) fn new(addresses: Vec<Address>, access: Access) -> Target {
-        Target { addresses, access, client: None, database: 0, condition: None }
+        Target { nodes: Nodes::new(addresses, access), router: None, condition: None }
     }
 
-    /// Connects to the first node that replies, and checks that it is one of quorate.
+    /// Uses shards that were found already.
+    pub(super) fn with_router(self, router: Option<Router>) -> Target {
+        Target { router, ..self }
+    }
+
+    /// Connects to the first node that replies, checks that it is one of quorate, and finds the shards.
     pub(super) fn check_is_quorate(&mut self) -> Result<(), Failure> {
-        let mut first_failure = None;
-        for _ in 0..self.addresses.len() {
-            let address = &self.addresses[0];
-            let connected = Client::connect(address, &self.access, Some(TIMEOUT));
-            match connected.and_then(|mut client| client.request(&[b"INFO"])) {
-                Ok(info) => return check_is_quorate(address, &info),
-                Err(error) => {
-                    let failure = Failure::io(format!("cannot connect to {address}: {error}"));
-                    first_failure.get_or_insert(failure);
-                    self.addresses.rotate_left(1);
-                }
-            }
-        }
-        Err(first_failure.expect("there is an address"))
+        let info = self.nodes.check_is_quorate()?;
+        self.router = Router::find(self.nodes.another(), &info)?;
+        Ok(())
     }
 
-    /// Another connection to the same nodes, with the same condition, for a thread that writes in parallel.
-    /// It is opened by its first request.
+    /// Other connections to the same nodes, with the same condition, for a thread that writes in parallel.
+    /// They are opened by their first requests.
     pub(super) fn another(&self) -> Target {
-        Target { condition: self.condition, ..Target::new(self.addresses.clone(), self.access.clone()) }
+        let router = self.router.as_ref().map(Router::another);
+        Target { nodes: self.nodes.another(), router, condition: self.condition.clone() }
     }
 
-    /// Makes `execute_batch` fail unless `key` still has this revision. So an import with `--follow` stops
-    /// writing batches when another process has taken over.
-    pub(super) fn with_condition(self, key: &'static [u8], revision: i64) -> Target {
-        Target { condition: Some((key, revision)), ..self }
+    pub(super) fn has_shards(&self) -> bool {
+        self.router.is_some()
+    }
+
+    /// The database of the cluster with this number. The error says why there is none.
+    pub(super) fn database(&self, number: u64) -> Result<u8, String> {
+        match Database::new(number) {
+            _ if number > 0 && self.has_shards() => Err(format!("database {number}: {ONLY_DATABASE_0}")),
+            Some(database) => Ok(database.number()),
+            None => Err(format!("database {number} does not exist in the cluster")),
+        }
+    }
+
+    /// The parts that together have all keys. [`Target::layout`] updates them.
+    pub(super) fn parts(&self) -> Vec<Part> {
+        self.router.as_ref().map_or(vec![None], |router| router.shards().into_iter().map(Some).collect())
+    }
+
+    /// The part that has a key.
+    pub(super) fn part_of(&self, key: &[u8]) -> Part {
+        self.router.as_ref().map(|router| router.owner(key))
+    }
+
+    /// The present owners of the slots. Work on each part has only covered each key once if they are the same
+    /// before and after it.
+    pub(super) fn layout(&mut self) -> Result<Layout, Failure> {
+        self.router.as_mut().map_or_else(|| Ok(Layout::default()), Router::layout)
+    }
+
+    /// Like [`Target::run`], for a command that concerns all keys of a part.
+    pub(super) fn run_on<W: AsRef<[u8]>>(
+        &mut self,
+        part: Part,
+        database: u8,
+        words: &[W],
+    ) -> Result<Reply, Failure> {
+        match self.router.as_mut().zip(part) {
+            Some((router, shard)) => router.nodes(shard)?.run(database, words),
+            None => self.nodes.run(database, words),
+        }
+    }
+
+    /// Executes a command on each part, in database 0.
+    pub(super) fn run_on_each<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Vec<Reply>, Failure> {
+        self.parts().into_iter().map(|part| self.run_on(part, 0, words)).collect()
+    }
+
+    /// Makes `execute_batch` fail unless the condition is met.
+    pub(super) fn with_condition(self, condition: Condition) -> Target {
+        Target { condition: Some(condition), ..self }
     }
 
     /// Fails if the condition is no longer met. For commands that cannot be a part of a transaction.
     pub(super) fn check_condition(&mut self) -> Result<(), Failure> {
-        let Some((key, revision)) = self.condition else { return Ok(()) };
-        match self.run(0, &[b"REVISION", key])? {
-            Reply::Integer(found) if found == revision => Ok(()),
-            Reply::Integer(_) => Err(Failure::io(TAKEN_OVER)),
-            other => Err(self.unexpected(&other)),
-        }
+        self.condition.clone().map_or(Ok(()), |condition| condition.check(self))
     }
 
-    /// Like [`Target::exchange`], but nothing is executed if the condition is not met.
+    /// Like [`Target::exchange`], but nothing is executed if the condition is not met. In shards, it is only
+    /// checked just before.
     pub(super) fn execute_batch(
         &mut self,
         database: u8,
         requests: &[u8],
         count: usize,
     ) -> Result<Vec<Reply>, Failure> {
-        let Some((key, revision)) = self.condition else { return self.exchange(database, requests, count) };
+        let Some(&Condition { key, revision, .. }) = self.condition.as_ref().filter(|_| !self.has_shards())
+        else {
+            self.check_condition()?;
+            return self.exchange(database, requests, count);
+        };
         let (database, revision) = (database.to_string(), revision.to_string());
         let transaction = [
             encode(&["MULTI"]),
@@ -123,56 +188,19 @@ impl Target {
         requests: &[u8],
         count: usize,
     ) -> Result<Vec<Reply>, Failure> {
-        let mut attempts = 1;
-        loop {
-            match self.try_exchange(database, requests, count) {
-                Ok(replies) => return Ok(replies),
-                Err(error) if attempts == ATTEMPTS_MAX => {
-                    let address = &self.addresses[0];
-                    return Err(Failure::io(format!("the connection to {address} has failed: {error}")));
-                }
-                Err(error) => {
-                    show_progress(&printable(&format!("{}: {error}; trying again", self.addresses[0])));
-                    self.client = None;
-                    self.addresses.rotate_left(1);
-                    attempts += 1;
-                    thread::sleep(RETRY_INTERVAL);
-                }
+        match &mut self.router {
+            Some(router) => {
+                assert_eq!(database, 0, "the caller has asked for the databases");
+                router.exchange(requests, ATTEMPTS_MAX)
             }
+            None => self.nodes.exchange(database, (requests, count), ATTEMPTS_MAX),
         }
-    }
-
-    /// One attempt of `exchange`. First connects and selects the database, if that is necessary.
-    fn try_exchange(&mut self, database: u8, requests: &[u8], count: usize) -> io::Result<Vec<Reply>> {
-        let client = match &mut self.client {
-            Some(client) => client,
-            None => {
-                self.database = 0;
-                let client = Client::connect(&self.addresses[0], &self.access, Some(TIMEOUT))?;
-                self.client.insert(client)
-            }
-        };
-        if self.database != database {
-            let selected = client.request(&[b"SELECT", database.to_string().as_bytes()])?;
-            if let Reply::Error(error) = selected {
-                return Err(io::Error::other(String::from_utf8_lossy(&error).into_owned()));
-            }
-            self.database = database;
-        }
-        client.exchange(requests, count)
     }
 
     /// Executes a command. Repeats it after a lost connection or a temporary error.
     pub(super) fn run<W: AsRef<[u8]>>(&mut self, database: u8, words: &[W]) -> Result<Reply, Failure> {
         let request = encode(words);
-        for _ in 1..ATTEMPTS_MAX {
-            let reply = self.exchange(database, &request, 1)?.remove(0);
-            if !may_repeat(&reply) {
-                return Ok(reply);
-            }
-            thread::sleep(RETRY_INTERVAL);
-        }
-        Ok(self.exchange(database, &request, 1)?.remove(0))
+        until_accepted(|| Ok(self.exchange(database, &request, 1)?.remove(0)))
     }
 
     /// Executes commands in a transaction in database 0. Repeats it after a lost connection or a temporary
@@ -232,16 +260,11 @@ impl Target {
 
     /// The failure after a reply that is an error, or has the wrong type.
     pub(super) fn unexpected(&self, reply: &Reply) -> Failure {
-        unexpected(&self.addresses[0], reply, "--password-file")
+        unexpected(self.address(), reply, "--password-file")
     }
 
     /// The address of the node in use.
     pub(super) fn address(&self) -> &Address {
-        &self.addresses[0]
+        self.nodes.address()
     }
-}
-
-/// Whether a reply is an error after which the request can be repeated.
-pub(super) fn may_repeat(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(error) if is_temporary(error) && error != NO_SUCH_KEY)
 }

@@ -54,7 +54,7 @@ fn with_elements(head: Run<'_>, elements: Run<'_>, element_words: usize) -> Vec<
 }
 
 /// `MSETEX count key value ... [option ...]` as one SET for each key.
-fn set_each(command: &Words) -> Option<Vec<Words>> {
+pub(in crate::import) fn set_each(command: &Words) -> Option<Vec<Words>> {
     let length = number::<usize>(command.get(1)?)?.checked_mul(2)?;
     let (pairs, options) = command[2..].split_at_checked(length)?;
     let options: Words = options.iter().filter(|word| !is_one_of(word, &["nx", "xx"])).cloned().collect();

@@ -8,6 +8,7 @@ mod hashes;
 mod long_commands;
 mod streams;
 
+pub(super) use long_commands::set_each;
 use quorate_rdb::read_payload;
 
 use super::expiry::Expiries;

@@ -12,7 +12,7 @@ use super::progress::Position;
 use super::spool::Spool;
 
 /// The changes of a master. When it is dropped, its connection ends.
-pub(super) struct Shard {
+pub(super) struct MasterChanges {
     pub(super) address: Address,
     /// How far the cluster has got.
     pub(super) position: Position,
@@ -31,13 +31,13 @@ pub(super) enum Next {
     End(String),
 }
 
-impl Shard {
-    pub(super) fn new(address: Address, position: Position, spool: Arc<Spool>) -> Shard {
-        Shard { address, position, spool, pending: Vec::new(), incomplete: 0 }
+impl MasterChanges {
+    pub(super) fn new(address: Address, position: Position, spool: Arc<Spool>) -> MasterChanges {
+        MasterChanges { address, position, spool, pending: Vec::new(), incomplete: 0 }
     }
 
     /// The next complete changes. Waits up to `patience` for each piece of them. `is_one_of_many`: whether
-    /// other masters have a part of the keys.
+    /// the source or the cluster has several parts; see [`Changes::read`].
     pub(super) fn next(&mut self, patience: Duration, is_one_of_many: bool) -> Result<Next, Failure> {
         loop {
             // Do not try again after each piece of a long command.
@@ -75,7 +75,7 @@ impl Shard {
     }
 }
 
-impl Drop for Shard {
+impl Drop for MasterChanges {
     fn drop(&mut self) {
         self.spool.abandon();
     }

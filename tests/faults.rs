@@ -72,6 +72,8 @@ mod faults {
     mod redis_files;
     mod restored_revisions;
     mod scripts;
+    mod shard_backups;
+    mod shard_imports;
     #[path = "../support/shard_set.rs"]
     mod shard_set;
     mod shard_sharing;

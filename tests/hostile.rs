@@ -40,6 +40,7 @@ mod hostile {
     mod rot;
     mod scripts;
     mod seeds;
+    mod shards;
     mod snapshot_files;
     mod suite;
     mod switched_off;

@@ -11,11 +11,11 @@ use super::load::Load;
 use super::nodes::{Nodes, wait_until};
 
 /// The process `quorate backup --follow`, which writes the directory `archive`. It is killed in the end.
-struct Archiver(Child);
+pub(super) struct Archiver(Child);
 
 impl Archiver {
     /// Starts it with the addresses of these nodes, and waits until the archive can be restored.
-    fn start(nodes: &Nodes, ids: &[u16], keep: &str) -> Archiver {
+    pub(super) fn start(nodes: &Nodes, ids: &[u16], keep: &str) -> Archiver {
         let addresses: Vec<String> = ids.iter().map(|id| format!("unix:c{id}")).collect();
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
         command.args(["backup", "--follow", "archive", "--keep", keep, "--connect", &addresses.join(",")]);
@@ -36,7 +36,7 @@ impl Drop for Archiver {
     }
 }
 
-fn log_of_archiver(nodes: &Nodes) -> String {
+pub(super) fn log_of_archiver(nodes: &Nodes) -> String {
     fs::read_to_string(nodes.folder.join("archiver")).expect("a file of this test")
 }
 

@@ -28,6 +28,13 @@ impl Follower {
         Follower(command.spawn().expect("the binary starts"))
     }
 
+    /// Kills it, and then starts it again.
+    pub(super) fn restart(&mut self, nodes: &Nodes, from: &str) {
+        self.0.kill().expect("a child process of this test");
+        self.0.wait().expect("a child");
+        *self = Follower::start(nodes, from);
+    }
+
     pub(super) fn has_ended(&mut self) -> bool {
         self.0.try_wait().expect("a child").is_some()
     }

@@ -192,7 +192,7 @@ fn take_times(reply: &mut Reply, times: &mut Vec<i64>) {
 }
 
 /// The value of each key, and the times that depend on a clock: its expiry time, and those in the value.
-type Content = BTreeMap<String, (String, Vec<i64>)>;
+pub(super) type Content = BTreeMap<String, (String, Vec<i64>)>;
 
 /// After a change of leader, a cluster counts the time from a later message. This is the largest difference
 /// that a busy machine causes, in milliseconds.

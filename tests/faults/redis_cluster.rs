@@ -18,9 +18,9 @@ const MASTERS: [(&str, &str); 3] = [("0 5460", "{b}"), ("5461 10922", "{c}"), ("
 const MOVED_SLOT: u16 = 3168;
 
 /// A node of a Redis Cluster.
-struct Member {
-    client: Client,
-    port: String,
+pub(super) struct Member {
+    pub(super) client: Client,
+    pub(super) port: String,
     id: String,
     _redis: Redis,
 }
@@ -31,7 +31,7 @@ fn text(client: &mut Client, words: &[&str]) -> String {
 }
 
 /// Starts three masters, and a replica of the first one. `None` if the server is not installed.
-fn start_members(release: Release, nodes: &Nodes) -> Option<Vec<Member>> {
+pub(super) fn start_members(release: Release, nodes: &Nodes) -> Option<Vec<Member>> {
     let (mut members, mut first) = (Vec::new(), None);
     for number in 0..4 {
         let (folder, port, bus) = (nodes.folder.join(number.to_string()), free_port(), free_port());
@@ -60,7 +60,7 @@ fn start_members(release: Release, nodes: &Nodes) -> Option<Vec<Member>> {
 }
 
 /// Executes commands on each master. `?` stands for its hash tag.
-fn on_each(members: &mut [Member], commands: &[&str]) {
+pub(super) fn on_each(members: &mut [Member], commands: &[&str]) {
     for (member, (_, tag)) in members.iter_mut().zip(MASTERS) {
         commands.iter().for_each(|command| execute(&mut member.client, &[&command.replace('?', tag)]));
     }

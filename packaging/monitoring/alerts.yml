@@ -1,4 +1,4 @@
-# Alerts for quorate. They distinguish clusters by job, so every cluster needs its own job in prometheus.yml.
+# Alerts for quorate. They distinguish clusters by job, so each cluster or shard needs its own job in prometheus.yml.
 # Tests that trigger each alert: promtool test rules alerts_test.yml
 groups:
   - name: quorate
@@ -88,6 +88,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} had wrong data, or could not execute a command."
           action: "Read its log, and report the bug; see docs/repair.md."
+
+      - alert: QuorateShardProblem
+        expr: max by (job) (quorate_shard_problem) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} cannot move slots, or cannot reach another shard."
+          action: "quorate shard list shows the cause."
+
+      - alert: QuorateSlotsSealed
+        expr: max by (job) (quorate_shard_slots{state="sealed"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} slots of {{ $labels.job }} are not served until their move is decided."
+          action: "Start the shard that receives them; see quorate shard list."
 
       - alert: QuorateMemoryLow
         expr: >

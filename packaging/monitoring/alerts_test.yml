@@ -281,3 +281,30 @@ tests:
             exp_annotations:
               summary: "The clock of a differs from those of most nodes."
               action: "Check NTP on this machine."
+
+  - name: QuorateShardProblem
+    interval: 15s
+    input_series:
+      - { series: 'quorate_shard_problem{job="quorate", instance="a"}', values: "1x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateShardProblem
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: warning }
+            exp_annotations:
+              summary: "quorate cannot move slots, or cannot reach another shard."
+              action: "quorate shard list shows the cause."
+
+  - name: QuorateSlotsSealed
+    interval: 15s
+    input_series:
+      - { series: 'quorate_shard_slots{job="quorate", instance="a", state="sealed"}', values: "9x300" }
+      - { series: 'quorate_shard_slots{job="quorate", instance="a", state="owned"}', values: "99x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateSlotsSealed
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: critical }
+            exp_annotations:
+              summary: "9 slots of quorate are not served until their move is decided."
+              action: "Start the shard that receives them; see quorate shard list."

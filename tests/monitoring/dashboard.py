@@ -10,13 +10,14 @@ import urllib.request
 from typing import Any, Dict, List
 
 from clients.results import expect, expect_true
-from cluster.cluster import Cluster
+from cluster.cluster import Cluster, Demo
 from cluster.resp import Connection
 from developer import build
 
 from .browser import POLL_INTERVAL, TIMEOUT, Browser
 from .http_port import ETCD_PORT, get, http_ports
 from .load import Load
+from .prometheus import check_metrics
 from .tools import info
 
 OPTIONS = ["--http", "tcp:127.0.0.1:0", "--etcd", "tcp:127.0.0.1:0", "--maxmemory", "50000000"]
@@ -214,4 +215,17 @@ def check_dashboard(folder: str) -> None:
             checks.earlier_release()
             checks.failover()
         checks.stopped_node()
+        expect("errors in the browser", browser.errors, [])
+
+
+def check_shards(folder: str) -> None:
+    demo = Demo(build.BINARY, os.path.join(folder, "s"), ["--shards", "2", "--nodes", "1"])
+    with demo, Browser(os.path.join(folder, "chromium-shards")) as browser:
+        demo.start()
+        ports = http_ports(demo.nodes)
+        check_metrics(ports)
+        browser.open(ports[0])
+        browser.wait(column("shards", "slots"), lambda found: found == ["8,192"] * 2)
+        leaders = sorted("127.0.0.1:%d" % node.client_port for node in demo.nodes)
+        expect("leaders", sorted(browser.evaluate(column("shards", "last known leader"))), leaders)
         expect("errors in the browser", browser.errors, [])

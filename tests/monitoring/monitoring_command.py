@@ -13,7 +13,7 @@ from developer import build
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
 from . import tools
-from .dashboard import check_dashboard
+from .dashboard import check_dashboard, check_shards
 from .http_port import http_ports
 from .load import Load
 from .prometheus import Prometheus, check_metrics, check_rules
@@ -59,6 +59,7 @@ class Checks:
     def _browser(self) -> None:
         system_package("chromium", "chromium")
         check_dashboard(self._folder)
+        check_shards(self._folder)
 
 
 NAMES = ("promtool", "prometheus", "exporter", "redis-cli", "browser")

@@ -15,6 +15,7 @@ use serde::Serialize;
 use crate::busiest::BusiestCommands;
 use crate::history::History;
 use crate::report::Report;
+use crate::shards::ShardsReport;
 use crate::streams::{StreamSearch, StreamsReport};
 
 /// The page that shows the reports, as one document.
@@ -71,6 +72,8 @@ struct ClusterReport {
     report_ages: BTreeMap<u16, u64>,
     /// `None` if the user may not see streams.
     streams: Option<StreamsReport>,
+    /// `None` without shards.
+    shards: Option<ShardsReport>,
 }
 
 /// Checks whether a user may execute a command without keys.
@@ -140,8 +143,11 @@ impl Dashboard {
         let ages = self.received.iter().map(|(id, (at, _))| (id.0, (now.monotonic - *at).0 / 1_000));
         let report_ages = ages.collect();
         let streams = self.streams(now.monotonic, access, cluster);
-        let node = cluster.id().0;
-        Response::json(Status::Ok, &ClusterReport { node, shows_commands, nodes, report_ages, streams })
+        let (node, shards) = (cluster.id().0, info.shard.as_deref().map(ShardsReport::of));
+        Response::json(
+            Status::Ok,
+            &ClusterReport { node, shows_commands, nodes, report_ages, streams, shards },
+        )
     }
 
     /// The streams for which the user may execute XINFO GROUPS; `None` if the user may not use that command.

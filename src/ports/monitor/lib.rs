@@ -7,6 +7,7 @@ mod history;
 mod metrics;
 mod pages;
 mod report;
+mod shards;
 mod streams;
 
 use quorate_base::time::{Instant, Now};

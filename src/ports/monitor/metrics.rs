@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
 use quorate_base::histogram::Histogram;
-use quorate_commands::{Condition, KeyCounts, NodeHealth, NodeInfo, ProcessInfo, Statistics};
+use quorate_commands::{Condition, KeyCounts, NodeHealth, NodeInfo, ProcessInfo, ShardCounts, Statistics};
+use quorate_store::shards::Shard;
 use quorate_wire::http::{Response, Status};
 
 /// The response to a request for the metrics.
@@ -18,6 +19,7 @@ pub(super) fn response(node: &NodeInfo) -> Response {
     metrics.requests(&statistics);
     metrics.clients(node, &statistics);
     metrics.storage(node, process);
+    node.shard.iter().for_each(|shard| metrics.shard(shard));
     metrics.process(process);
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     Response { status: Status::Ok, content_type, headers: "", body: metrics.0.into_bytes().into() }
@@ -192,6 +194,20 @@ impl Metrics {
             ("quorate_fsync_duration_seconds", "Time to write a batch to the log and sync it.");
         self.begin(name, "histogram", help);
         self.histogram(name, "", &node.statistics.borrow().syncs);
+    }
+
+    fn shard(&mut self, shard: &Shard) {
+        let ShardCounts { shards, owned, planned, sealed, arriving, .. } = ShardCounts::of(shard);
+        self.begin("quorate_shard_info", "gauge", "The shard of this node.");
+        self.sample("quorate_shard_info", &format!("{{shard=\"{}\"}}", shard.id), 1);
+        self.gauge("quorate_shards", shards, "The shards that this one knows, including itself.");
+        self.begin("quorate_shard_slots", "gauge", "The hash slots of this shard, by state.");
+        let states = [("owned", owned), ("planned", planned), ("sealed", sealed), ("arriving", arriving)];
+        for (state, count) in states {
+            self.sample("quorate_shard_slots", &format!("{{state=\"{state}\"}}"), count);
+        }
+        let help = "Whether something keeps this shard from moving slots or from reaching other shards.";
+        self.gauge("quorate_shard_problem", u8::from(!shard.problem.is_empty()), help);
     }
 
     fn process(&mut self, process: ProcessInfo) {

@@ -12,7 +12,7 @@ const CONDITIONS = new Map([
 ])
 
 // Shows whether the cluster works, and how many more failures it survives.
-function showState({ reports, leader, members, memory }) {
+function showState({ reports, leader, members, memory, shards }) {
   const spare = leader?.tolerated_failures, voters = members.filter(it => it.role != "learner").length
   const refusedAt = memory?.limit ? memory.policy == "noeviction" && memory.limit : leader?.capacity
   const isMemoryLow = refusedAt && memory?.used > refusedAt * MEMORY_WARNING
@@ -22,6 +22,7 @@ function showState({ reports, leader, members, memory }) {
     ...reports.filter(report => CONDITIONS.has(report.condition))
       .map(report => `Node ${report.node} ${CONDITIONS.get(report.condition)}.`),
     ...isMemoryLow ? ["The keys are near the memory limit, at which writes are rejected."] : [],
+    ...shards?.problem ? [`This shard has a problem: ${shards.problem}.`] : [],
   ]
   // Also a warning if fewer voters can fail than when all of them work.
   element("state").className = spare == null ? "bad"
@@ -97,6 +98,22 @@ function showNodes(cluster) {
     ["disk free", reported(it => it.disk_size ? bytes(it.disk_free) : null)],
     ["running for", reported(it => duration(it.uptime))],
   ], members, member => member.report ? "" : "bad"))
+}
+
+function showShards({ shards }) {
+  element("shards").hidden = !shards
+  if (!shards) return
+  const ranges = it => it.ranges.replace(/^((?:[^,]+,){3}).+/, "$1…").replaceAll(",", ", ") || null
+  const moves = ({ planned, arriving }) => [planned && `gets ${plural(planned, "slot")} from this shard`,
+    arriving && `sends ${plural(arriving[0], "slot")} here (${arriving[1]}%)`].filter(Boolean).join(", ")
+  fill(panel("shards"), table([
+    ["shard", it => make("span", "", make("code", "", it.id), it.id == shards.own ? " (this one)" : ""), "left"],
+    ["slots", it => number(it.slots)], ["ranges", ranges, "left"],
+    ["last known leader", it => it.nodes[0] || null, "left"],
+    ["nodes", it => it.nodes.length + (it.failed_nodes ? `, ${it.failed_nodes} down` : "")],
+    ["moves", it => moves(it) || null, "left"],
+  ], shards.all, it => it.failed_nodes ? "bad" : ""),
+  shards.failure && note("This shard has given up its moves: " + shards.failure))
 }
 
 function showBusiest({ reports, members }) {

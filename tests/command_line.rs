@@ -579,6 +579,52 @@ fn a_demo_restarts_a_killed_node_and_keeps_its_data() {
     assert!(UnixStream::connect(socket).is_err(), "no node is left");
 }
 
+/// A demo that is stopped when it is dropped.
+struct Demo(Child);
+
+impl Demo {
+    /// Returns when it is ready, with the command for `quorate cli` that it has printed.
+    fn start(words: &[&str]) -> (Demo, String) {
+        let child = program(words).stdout(Stdio::piped()).spawn().expect("the program can be started");
+        let mut demo = Demo(child);
+        let output = BufReader::new(demo.0.stdout.as_mut().expect("its output is a pipe"));
+        let cli = output.lines().map_while(Result::ok).find(|line| line.contains(" --connect "));
+        (demo, cli.expect("it prints a command"))
+    }
+}
+
+impl Drop for Demo {
+    fn drop(&mut self) {
+        Command::new("kill").arg(self.0.id().to_string()).status().expect("kill can be started");
+        self.0.wait().expect("it can be waited for");
+    }
+}
+
+#[test]
+fn a_demo_with_shards_keeps_its_data_at_other_ports() {
+    let folder = Folder::new("demo-shards");
+    let directory = folder.path("cluster");
+    // Ports of its own, because other tests start demos at the same time.
+    let port = |start: u32| (11_000 + std::process::id() % 400 * 2 + start * 10).to_string();
+    let ask = |cli: &str, words: &str| {
+        text(&Command::new("sh").args(["-c", &format!("{cli} {words}")]).output().expect("sh starts").stdout)
+    };
+    let start = ["demo", "--dir", &directory, "--tls", "--port"];
+    let (demo, cli) = Demo::start(&[&start[..], &[&port(0), "--shards", "3", "--nodes", "1"]].concat());
+    // Each of these keys belongs to another shard.
+    for key in ["a", "b", "c"] {
+        assert_eq!(ask(&cli, &format!("set {key} {key}")), "OK\n");
+    }
+    assert_eq!(ask(&cli, "dbsize"), "1\n");
+    drop(demo);
+    let refused = run(&["demo", "--dir", &directory, "--shards", "2"]);
+    assert!(text(&refused.stderr).contains("has 3 shards"), "{refused:?}");
+    let (_demo, cli) = Demo::start(&[&start[..], &[&port(1)]].concat());
+    for key in ["a", "b", "c"] {
+        assert_eq!(ask(&cli, &format!("get {key}")), format!("{key}\n"));
+    }
+}
+
 #[test]
 fn the_addresses_of_the_nodes_can_come_from_the_environment() {
     let folder = Folder::new("connect-variable");

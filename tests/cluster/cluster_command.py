@@ -23,8 +23,8 @@ Usage: ./run.py cluster [--exec COMMAND] [OPTIONS] [-- SERVE-OPTIONS]
                   CLUSTER_UNIX (PATH,...) and CLUSTER_CONNECT (for 'quorate status --connect'), and
                   the path of the program in CLUSTER_PROGRAM
 
-The other options are those of 'quorate demo', whose help describes them: --nodes N, --dir DIR
-(default: data/cluster), --port PORT, --etcd, --tcp, --tls and --program PATH.
+The other options are those of 'quorate demo', whose help describes them: --nodes N, --shards N,
+--dir DIR (default: data/cluster), --port PORT, --etcd, --tcp, --tls and --program PATH.
 """
 
 

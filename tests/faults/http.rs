@@ -31,7 +31,7 @@ fn exchange(stream: &mut TcpStream, bytes: &[u8]) -> io::Result<String> {
     Ok(response)
 }
 
-fn get(nodes: &Nodes, id: u16, path: &str) -> String {
+pub(super) fn get(nodes: &Nodes, id: u16, path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nConnection: close\r\n\r\n");
     exchange(&mut connect(nodes, id), request.as_bytes()).expect("the node responds")
 }

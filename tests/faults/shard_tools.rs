@@ -1,9 +1,11 @@
 //! `quorate shard`, and the other tools with several shards.
 
 use std::fs;
+use std::io::Write;
 use std::process::{Command, Stdio};
 
 use super::client::{Reply, command};
+use super::http::get;
 use super::nodes::{Nodes, wait_until};
 use super::shard_set::{ShardSet, id, state_at};
 
@@ -144,4 +146,41 @@ fn an_interrupted_removal_continues_after_a_leader_has_failed() {
     set.0[1].restart(1);
     assert!(removal.wait().unwrap().success());
     assert_eq!(list(&set.0[1]), [(id(1).to_string(), 16_384, 1_000)]);
+}
+
+#[test]
+fn the_other_tools_know_of_shards() {
+    let first = cluster("shard-tools", 3).with(&["--http", "tcp:127.0.0.1:0"]).started();
+    let mut set = ShardSet::of(vec![first, cluster("shard-tools", 1).started()]);
+    fill(&set.0[0], 100);
+    set.move_slots(0, 1, "8192-16383");
+    let first = &set.0[0];
+    // The key `a` belongs to the second shard, and `b` to the first.
+    assert_has(&run(first, "cli set a 1", 1), &["MOVED 15495"]);
+    assert_eq!(run(first, "cli -c set a 1", 0), "OK\n");
+    assert_eq!(run(first, "cli --scan --count 7", 0).lines().count(), 101);
+    let mut cli = tool(first, "cli -c").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    cli.stdin.take().unwrap().write_all(b"watch b\nget a\nunwatch\nget a\nset b 2\n").unwrap();
+    let replies = String::from_utf8(cli.wait_with_output().unwrap().stdout).unwrap();
+    assert!(replies.starts_with("OK\nMOVED") && replies.ends_with("OK\n1\nOK\n"), "{replies}");
+    assert_has(&run(first, "cli xreadgroup count 1 group b streams streams a >", 1), &["MOVED 15495"]);
+    let bench = format!("bench {} --requests 100", address(first));
+    assert_has(&run(first, &bench, 1), &["belong to other shards"]);
+
+    let status = || tool(first, "status --json").output().unwrap();
+    wait_until("all voters work", || status().status.success());
+    let status: serde_json::Value = serde_json::from_slice(&status().stdout).unwrap();
+    assert_eq!((status["nodes"].as_array().unwrap().len(), &status["shard"]), (3, &"00000001".into()));
+    assert_eq!(status["shards"][1]["ranges"], "8192-16383");
+    let both = format!("status --connect {},{}", address(first), address(&set.0[1]));
+    assert_has(&run(first, &both, 1), &["different shards"]);
+    let metrics = ["_shard_info{shard=\"00000001\"} 1", "_shards 2", "_shard_slots{state=\"owned\"} 8192"];
+    assert_has(&get(first, 1, "/metrics"), &metrics);
+    assert_has(&get(first, 1, "/cluster.json"), &[r#"{"id":"00000002","slots":8192,"ranges":"8192-16383""#]);
+
+    set.0[1].kill(1);
+    set.plan(0, 1, "0-9");
+    wait_until("the problem is known", || get(&set.0[0], 1, "/metrics").contains("_shard_problem 1"));
+    assert_has(&run(&set.0[0], "status", 0), &["10 slots to 00000002", "shard 00000002: cannot connect"]);
+    assert_has(&run(&set.0[0], "cli --scan", 74), &["the list of keys is incomplete"]);
 }

@@ -55,6 +55,10 @@ fn exit_code(outcome: &Outcome) -> Result<ExitCode, Failure> {
         let reason = outcome.first_loss.as_deref().unwrap_or("unknown reason");
         return Err(Failure::io(format!("all connections were lost; the first one: {reason}")));
     }
+    if outcome.statistics.codes.contains_key("MOVED") {
+        let message = "some keys belong to other shards; measure shards with redis-benchmark --cluster";
+        return Err(Failure { code: EXIT_FAILED, message: message.to_owned() });
+    }
     Ok(match outcome.checked.as_ref().map(|checked| &checked.judgement) {
         Some(Judgement::Violated(_) | Judgement::Undecided(_)) => ExitCode::from(EXIT_FAILED),
         Some(Judgement::Linearizable) | None => ExitCode::SUCCESS,

@@ -26,8 +26,8 @@ Examples:
 const NOTES: &str = "\
 Ctrl-C ends the measurement and prints the result so far.
 
-Exit codes: 0 success, 1 the check found a violation or could not decide, 64 invalid arguments, 74 no \
-connection";
+Exit codes: 0 success, 1 the check found a violation or could not decide, or the server is one of \
+several shards, 64 invalid arguments, 74 no connection";
 
 /// The command line.
 pub fn command() -> Command {

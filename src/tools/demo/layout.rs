@@ -1,19 +1,22 @@
 //! Directories, ports and arguments of the nodes of a demo.
 //!
 //! The directories `node1` to `nodeN` are created together before the first start, and determine the number
-//! of nodes of later starts. Ports may differ from start to start.
+//! of nodes of later starts. With several shards, the file `shards` has their number, and each has the next
+//! few nodes. Ports may differ from start to start.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use quorate_console::ownership::create_private_directory;
+use quorate_console::password::BYTE_ORDER_MARK;
 use quorate_console::{Failure, lock_failure};
 use quorate_net::Address;
 use quorate_storage::disk::Directory;
 
 use super::certificates;
-use super::options::DemoOptions;
+use super::options::{DemoOptions, SHARDS_MAX};
 
 /// The preferred client port of node 1.
 const PORT_DEFAULT: u16 = 6379;
@@ -30,6 +33,9 @@ const HTTP_PORT_OFFSET: u16 = 1_000;
 /// The number of nodes of a new demo.
 const NODES_DEFAULT: u16 = 3;
 
+/// The file with the number of shards. A demo without it has one.
+const SHARDS_FILE: &str = "shards";
+
 /// The options of a node that uses TLS.
 const TLS_OPTIONS: [[&str; 2]; 4] = [
     ["--tls-cert", certificates::CERTIFICATE],
@@ -43,6 +49,8 @@ pub(super) struct Layout {
     pub(super) directory: PathBuf,
     pub(super) program: PathBuf,
     pub(super) nodes: Vec<NodeLayout>,
+    /// The number of nodes of each shard.
+    pub(super) shard_size: usize,
     /// The certificate of the authority, if the demo uses TLS.
     pub(super) ca: Option<PathBuf>,
     /// Prevents a second demo in the same directory.
@@ -73,14 +81,19 @@ impl Layout {
         fs::create_dir_all(&options.directory).map_err(unusable)?;
         let directory = fs::canonicalize(&options.directory).map_err(unusable)?;
         let lock = Directory::open(&directory).map_err(|error| lock_failure(&error))?;
-        let count = choose_node_count(&directory, options.nodes)?;
+        let shards = choose_shard_count(&directory, options)?;
+        let size = choose_node_count(&directory, options.nodes, shards)?;
+        let (count, has_tcp_peers) = (shards * size, options.has_tcp_peers || shards > 1);
+        if shards > 1 {
+            fs::write(directory.join(SHARDS_FILE), format!("{shards}\n")).map_err(unusable)?;
+        }
         for id in 1..=count {
             create_private_directory(&directory.join(format!("node{id}"))).map_err(unusable)?;
         }
         // With `--program`, the nodes may be of an older release without HTTP.
         let has_http = options.program.is_none();
         let mut offsets = vec![0];
-        offsets.extend(options.has_tcp_peers.then_some(PEER_PORT_OFFSET));
+        offsets.extend(has_tcp_peers.then_some(PEER_PORT_OFFSET));
         offsets.extend(has_http.then_some(HTTP_PORT_OFFSET));
         let first_port = find_ports(options.port, count, &offsets)?;
         let first_etcd_port =
@@ -91,12 +104,13 @@ impl Layout {
             certificates::create(&directory)?;
         }
         let scheme = if options.has_tls { "tls" } else { "tcp" };
-        let peer = |id: u16| match options.has_tcp_peers {
+        let peer = |id: u16| match has_tcp_peers {
             true => format!("{scheme}:127.0.0.1:{}", client_port(first_port, id) + PEER_PORT_OFFSET),
             false => format!("unix:node{id}.peer.sock"),
         };
-        let peers: Vec<String> = (1..=count).map(|id| format!("{id}={}", peer(id))).collect();
         let node = |id: u16| {
+            let members = (1..=count).filter(|other| (other - 1) / size == (id - 1) / size);
+            let peers: Vec<String> = members.map(|id| format!("{id}={}", peer(id))).collect();
             let etcd_port = first_etcd_port.map(|first| client_port(first, id));
             let client_port = client_port(first_port, id);
             let mut arguments = vec!["serve".to_owned(), "--bootstrap".to_owned()];
@@ -125,7 +139,19 @@ impl Layout {
             NodeLayout { id, client_port, http_port, etcd_port, has_tls, directory, program, arguments }
         };
         let ca = options.has_tls.then(|| directory.join(certificates::CA));
-        Ok(Layout { nodes: (1..=count).map(node).collect(), ca, directory, program, _lock: lock })
+        let nodes = (1..=count).map(node).collect();
+        Ok(Layout { nodes, shard_size: size.into(), ca, directory, program, _lock: lock })
+    }
+
+    /// Whether there are several shards.
+    pub(super) fn has_shards(&self) -> bool {
+        self.nodes.len() > self.shard_size
+    }
+
+    /// The client addresses of the nodes of each shard.
+    pub(super) fn shard_addresses(&self) -> Vec<Vec<Address>> {
+        let shards = self.nodes.chunks(self.shard_size);
+        shards.map(|nodes| nodes.iter().map(NodeLayout::client_address).collect()).collect()
     }
 }
 
@@ -147,20 +173,50 @@ impl NodeLayout {
     }
 }
 
-/// The number of nodes: that of the existing demo in the directory, else `wanted` or the default.
-fn choose_node_count(directory: &Path, wanted: Option<u16>) -> Result<u16, Failure> {
-    let existing = (1..).take_while(|id| directory.join(format!("node{id}")).exists()).count();
-    let existing = u16::try_from(existing).expect("a demo has few nodes");
-    match wanted {
-        Some(wanted) if existing != 0 && wanted != existing => Err(Failure::usage_of(
+/// The number of shards: that of the existing demo in the directory, else that of the options.
+fn choose_shard_count(directory: &Path, options: &DemoOptions) -> Result<u16, Failure> {
+    let path = directory.join(SHARDS_FILE);
+    let unusable = |cause: &str| Failure::io(format!("cannot use {}: {cause}", path.display()));
+    let existing = match fs::read_to_string(&path) {
+        Ok(text) => {
+            let count = text.trim_start_matches(BYTE_ORDER_MARK).trim().parse().ok();
+            let count = count.filter(|count| (1..=SHARDS_MAX).contains(count));
+            Some(count.ok_or_else(|| unusable("it must contain the number of shards"))?)
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => directory.join("node1").exists().then_some(1),
+        Err(error) => return Err(unusable(&error.to_string())),
+    };
+    let count = choose("shards", directory, existing, options.shards)?.unwrap_or(1);
+    if count > 1 && options.has_etcd {
+        return Err(Failure::usage_of("demo", "--etcd needs a cluster without shards"));
+    }
+    Ok(count)
+}
+
+/// The number of nodes of each shard: that of the existing demo in the directory, else `wanted` or the
+/// default.
+fn choose_node_count(directory: &Path, wanted: Option<u16>, shards: u16) -> Result<u16, Failure> {
+    let all = (1..).take_while(|id| directory.join(format!("node{id}")).exists()).count();
+    let existing = u16::try_from(all).expect("a demo has few nodes").div_ceil(shards);
+    Ok(choose("nodes", directory, (existing > 0).then_some(existing), wanted)?.unwrap_or(NODES_DEFAULT))
+}
+
+/// The value of an option that cannot change after the first start.
+fn choose(
+    name: &str,
+    directory: &Path,
+    existing: Option<u16>,
+    wanted: Option<u16>,
+) -> Result<Option<u16>, Failure> {
+    match (existing, wanted) {
+        (Some(existing), Some(wanted)) if existing != wanted => Err(Failure::usage_of(
             "demo",
             format!(
-                "--nodes is {wanted}, but the cluster in {} has {existing} nodes; choose another --dir",
+                "--{name} is {wanted}, but the cluster in {} has {existing} {name}; choose another --dir",
                 directory.display()
             ),
         )),
-        _ if existing != 0 => Ok(existing),
-        wanted => Ok(wanted.unwrap_or(NODES_DEFAULT)),
+        _ => Ok(existing.or(wanted)),
     }
 }
 
@@ -217,12 +273,13 @@ mod tests {
     fn the_directory_determines_the_number_of_nodes() {
         let directory = std::env::temp_dir().join(format!("quorate-demo-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
-        assert_eq!(choose_node_count(&directory, None).unwrap(), 3);
-        assert_eq!(choose_node_count(&directory, Some(5)).unwrap(), 5);
+        assert_eq!(choose_node_count(&directory, None, 1).unwrap(), 3);
+        assert_eq!(choose_node_count(&directory, Some(5), 1).unwrap(), 5);
         fs::create_dir_all(directory.join("node1")).unwrap();
         fs::create_dir_all(directory.join("node2")).unwrap();
-        assert_eq!(choose_node_count(&directory, None).unwrap(), 2);
-        let error = choose_node_count(&directory, Some(3)).unwrap_err().message;
+        assert_eq!(choose_node_count(&directory, None, 1).unwrap(), 2);
+        assert_eq!(choose_node_count(&directory, None, 2).unwrap(), 1);
+        let error = choose_node_count(&directory, Some(3), 1).unwrap_err().message;
         assert!(error.contains("has 2 nodes"), "{error}");
         fs::remove_dir_all(directory).unwrap();
     }

@@ -5,32 +5,36 @@
 //! of its log is printed.
 
 mod certificates;
+mod guide;
 mod layout;
 mod options;
 mod process;
 
-use std::path::Path;
 use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
 use clap::ArgMatches;
 use quorate_base::time::{Instant, Span};
-use quorate_client::Access;
-use quorate_console::{EXIT_FAILED, Failure, shell_word, show};
+use quorate_client::{Access, AccessOptions};
+use quorate_console::{EXIT_FAILED, Failure, show};
 use quorate_net::TlsFiles;
 use quorate_runtime::Clock;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use self::layout::{Layout, NodeLayout};
+use self::guide::guide;
+use self::layout::Layout;
 use self::options::DemoOptions;
 pub use self::options::command;
 use self::process::{Exit, NodeProcess};
-use super::status;
+use super::{shard, status};
 
 /// Time limit for the nodes to start and elect a leader.
 const START_TIMEOUT: Span = Span::milliseconds(30_000);
+
+/// Time limit for the shards to find each other, and for each step of a move.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Delay before a killed node is restarted.
 const RESTART_DELAY: Span = Span::milliseconds(5_000);
@@ -56,6 +60,9 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let mut demo = Demo::start(&layout, clock)?;
     let is_ready = demo.wait_until_ready(&mut signals)?;
     if is_ready {
+        if layout.has_shards() {
+            shard::connect_all(layout.shard_addresses(), &demo.access, JOIN_TIMEOUT)?;
+        }
         show(&guide(&layout, &demo.nodes))?;
         demo.watch(&mut signals)?;
     }
@@ -69,8 +76,8 @@ struct Demo {
     nodes: Vec<NodeProcess>,
     /// For connections to the nodes.
     access: Access,
-    /// The leader that was printed last.
-    leader: Option<String>,
+    /// The leader of each shard that was printed last.
+    leaders: Vec<Option<String>>,
     next_leader_check: Instant,
     clock: Clock,
 }
@@ -79,8 +86,10 @@ impl Demo {
     fn start(layout: &Layout, clock: Clock) -> Result<Demo, Failure> {
         let nodes = layout.nodes.iter().map(NodeProcess::start).collect::<Result<_, _>>()?;
         let tls = TlsFiles { ca: layout.ca.clone().unwrap_or_default(), ..TlsFiles::default() };
-        let access = Access { tls: tls.connector().map_err(Failure::io)?, login: None };
-        Ok(Demo { nodes, access, leader: None, next_leader_check: clock.now(), clock })
+        let login = if layout.has_shards() { AccessOptions::default().read([])?.login } else { None };
+        let access = Access { tls: tls.connector().map_err(Failure::io)?, login };
+        let leaders = vec![None; layout.nodes.len() / layout.shard_size];
+        Ok(Demo { nodes, access, leaders, next_leader_check: clock.now(), clock })
     }
 
     /// Waits until every node can serve clients, which requires a leader. Returns `false` if a signal arrived
@@ -116,24 +125,29 @@ impl Demo {
             }
             if self.next_leader_check <= now {
                 self.next_leader_check = now + LEADER_INTERVAL;
-                self.check_leader()?;
+                self.check_leaders()?;
             }
             thread::sleep(CHECK_INTERVAL);
         }
         Ok(())
     }
 
-    /// Asks the running nodes for the leader, and prints it if it has changed.
-    fn check_leader(&mut self) -> Result<(), Failure> {
-        let running = self.nodes.iter().filter(|node| node.is_running());
-        let addresses: Vec<_> = running.map(|node| node.layout().client_address()).collect();
-        let leader = status::find_leader(&addresses, &self.access, LEADER_TIMEOUT);
-        if leader != self.leader {
-            let text = leader
-                .as_ref()
-                .map_or("there is no leader".to_owned(), |id| format!("node {id} is the leader"));
-            show(&format!("{text}\n"))?;
-            self.leader = leader;
+    /// Asks the running nodes of each shard for their leader, and prints it if it has changed.
+    fn check_leaders(&mut self) -> Result<(), Failure> {
+        let has_shards = self.leaders.len() > 1;
+        for (nodes, last) in self.nodes.chunks(self.nodes.len() / self.leaders.len()).zip(&mut self.leaders) {
+            let running = nodes.iter().filter(|node| node.is_running());
+            let addresses: Vec<_> = running.map(|node| node.layout().client_address()).collect();
+            let leader = status::find_leader(&addresses, &self.access, LEADER_TIMEOUT);
+            if leader != *last {
+                show(&match (&leader, has_shards) {
+                    (None, false) => "there is no leader\n".to_owned(),
+                    (None, true) => format!("the shard of node {} has no leader\n", nodes[0].id()),
+                    (Some(id), false) => format!("node {id} is the leader\n"),
+                    (Some(id), true) => format!("node {id} is the leader of its shard\n"),
+                })?;
+                *last = leader;
+            }
         }
         Ok(())
     }
@@ -153,62 +167,4 @@ fn supervise(node: &mut NodeProcess, now: Instant) -> Result<Option<String>, Fai
         None if node.restart_if_due(now)? => Some(format!("node {id} restarted, pid {}", node.process_id())),
         None => None,
     })
-}
-
-/// Instructions with commands to copy and paste.
-fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
-    let quoted = |path: &Path| shell_word(path.as_os_str().as_encoded_bytes());
-    let (first, program) = (&layout.nodes[0], quoted(&layout.program));
-    let row = |node: &NodeProcess| {
-        let NodeLayout { id, client_port, .. } = node.layout();
-        let (process, socket) = (node.process_id(), node.layout().client_socket());
-        format!("  node {id}  pid {process}  port {client_port}  {}\n", socket.display())
-    };
-    let rows: String = nodes.iter().map(row).collect();
-    let addresses: Vec<String> = layout.nodes.iter().map(|node| node.client_address().to_string()).collect();
-    let (port, socket) = (first.client_port, first.client_socket());
-    let dashboard = first.http_port.map(|port| format!("The dashboard: http://127.0.0.1:{port}/\n\n"));
-    // The options with which each client uses TLS, and the scheme of URLs.
-    let (redis_cli_tls, quorate_tls, python_tls, scheme) = match &layout.ca {
-        None => (String::new(), String::new(), String::new(), "redis"),
-        Some(ca) => {
-            // A text in JSON is valid Python.
-            let python_tls = format!(", ssl=True, ssl_ca_certs={}", serde_json::json!(ca.to_string_lossy()));
-            let ca = quoted(ca);
-            (format!(" --tls --cacert {ca}"), format!(" --tls-ca {ca}"), python_tls, "rediss")
-        }
-    };
-    format!(
-        "\n{} nodes are running; their data and logs are in {}\n\n{rows}\n\
-         Every node accepts every command. To talk to node 1:\n\n  \
-         redis-cli{redis_cli_tls} -p {port}\n  \
-         redis-cli -s {}\n  \
-         {program} cli{quorate_tls} --connect {}\n  \
-         {program} status --watch{quorate_tls} --connect {}\n\n  \
-         Python  redis.Redis(port={port}{python_tls})\n  \
-         Rust    redis::Client::open(\"{scheme}://127.0.0.1:{port}/\")\n\n\
-         {}{}To see a failover, kill a node (kill -9 PID) while you write through another one.\n\
-         Ctrl-C stops the nodes; the next start uses the same data.\n\n",
-        nodes.len(),
-        layout.directory.display(),
-        quoted(&socket),
-        addresses[0],
-        addresses.join(","),
-        etcd_guide(layout),
-        dashboard.unwrap_or_default(),
-    )
-}
-
-/// The command for etcd's client. Empty without `--etcd`.
-fn etcd_guide(layout: &Layout) -> String {
-    let (scheme, tls) = match &layout.ca {
-        None => ("http", String::new()),
-        Some(ca) => ("https", format!(" --cacert {}", shell_word(ca.as_os_str().as_encoded_bytes()))),
-    };
-    let ports = layout.nodes.iter().filter_map(|node| node.etcd_port);
-    let endpoints: Vec<String> = ports.map(|port| format!("{scheme}://127.0.0.1:{port}")).collect();
-    if endpoints.is_empty() {
-        return String::new();
-    }
-    format!("The etcd API:\n\n  etcdctl{tls} --endpoints {} put greeting hello\n\n", endpoints.join(","))
 }

@@ -8,21 +8,26 @@ use quorate_raft::VOTERS_MAX;
 
 const DESCRIPTION: &str = "\
 Starts the nodes, prints how to use them, and reports exits and leader changes. A killed node is restarted \
-after 5 seconds. The next start uses the same data.";
+after 5 seconds. The next start uses the same data. If shards need a password, set QUORATE_PASSWORD.";
 
 const NOTES: &str = "\
 Exit codes: 0 stopped by a signal, 1 a node did not start or all have exited, 64 invalid arguments, 74 \
 input/output error";
 
+/// More shards are of no use on one machine.
+pub(super) const SHARDS_MAX: u16 = 16;
+
 /// The command line.
 pub fn command() -> Command {
     let nodes_max = u16::try_from(VOTERS_MAX).expect("a cluster has few voters");
     let port = "client port of node 1; the others follow (default: the first free one from 6379)";
+    let shards = "number of shards, each with that many nodes, 1 to 16 (default: as in DIR, else 1)";
     let serve = "options for each node, for example: quorate demo -- --leases";
     arguments::command("demo", "start a cluster on this machine to try it out")
         .before_help(DESCRIPTION)
         .args([
             number("nodes", 1..=nodes_max, "number of nodes, 1 to 7 (default: as in DIR, else 3)"),
+            number("shards", 1..=SHARDS_MAX, shards),
             option("dir", "DIR", "directory for data, logs and sockets").default_value("quorate-demo"),
             number("port", 0..=u16::MAX, port).value_name("PORT"),
             switch("etcd", "also open a port for the etcd API on each node: the first free ones from 2379"),
@@ -36,8 +41,10 @@ pub fn command() -> Command {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct DemoOptions {
-    /// The number of nodes. `None`: that of the existing cluster, else three.
+    /// The number of nodes of each shard. `None`: that of the existing cluster, else three.
     pub(super) nodes: Option<u16>,
+    /// The number of shards. `None`: that of the existing cluster, else one.
+    pub(super) shards: Option<u16>,
     pub(super) directory: PathBuf,
     /// The client port of node 1. `None`: the first free one.
     pub(super) port: Option<u16>,
@@ -57,6 +64,7 @@ impl DemoOptions {
     pub(super) fn of(matches: &ArgMatches) -> DemoOptions {
         DemoOptions {
             nodes: value(matches, "nodes"),
+            shards: value(matches, "shards"),
             directory: required::<String>(matches, "dir").into(),
             port: value(matches, "port"),
             has_etcd: matches.get_flag("etcd"),

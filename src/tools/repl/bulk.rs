@@ -8,26 +8,23 @@ use quorate_client::{Client, Reply, Value, encode, read_reply};
 use quorate_console::{Failure, show, show_bytes};
 use quorate_wire::resp::words_of;
 
-use super::{further_replies, input, reply_text};
+use super::{Repl, further_replies, input, reply_text};
 
 /// `--pipe` reads the replies after this number of bytes. If it sent more than the connection can buffer,
 /// the client and the server could wait for each other.
 const BATCH_BYTES: usize = 64 << 10;
 
 /// Prints each key on a line. `options` are those of SCAN. Returns `false` after an error reply.
-pub(super) fn scan(
-    client: &mut Client,
-    options: &[Vec<u8>],
-    is_formatted: bool,
-    interval: Duration,
-) -> Result<bool, Failure> {
+pub(super) fn scan(repl: &mut Repl, options: &[Vec<u8>], interval: Duration) -> Result<bool, Failure> {
     let incomplete = |reason: &str| format!("the list of keys is incomplete: {reason}");
-    let lost = |error: io::Error| Failure::io(incomplete(&error.to_string()));
-    let to_text = if is_formatted { reply_text::formatted } else { reply_text::raw };
-    let mut request = [&[b"SCAN".to_vec(), b"0".to_vec()], options].concat();
+    let to_text = if repl.is_formatted { reply_text::formatted } else { reply_text::raw };
+    let lost = |failure: Failure| Failure::io(incomplete(&failure.message));
+    repl.client()?;
+    repl.follows_moved = is_shard(&repl.request(&[b"HELLO".to_vec()]).map_err(lost)?);
+    let name: &[u8] = if repl.follows_moved { b"CLUSTERSCAN" } else { b"SCAN" };
+    let mut request = [&[name.to_vec(), b"0".to_vec()], options].concat();
     loop {
-        client.send(&encode(&request)).map_err(lost)?;
-        let reply = client.receive().map_err(lost)?;
+        let reply = repl.request_from_owner(&request).map_err(lost)?;
         if let Some(error) = reply.error() {
             eprintln!("quorate: {}", incomplete(&String::from_utf8_lossy(error)));
             return Ok(false);
@@ -42,6 +39,15 @@ pub(super) fn scan(
         request[1].clone_from(cursor);
         thread::sleep(interval);
     }
+}
+
+/// Whether the reply to HELLO, which every user may send, comes from a shard.
+fn is_shard(hello: &Value) -> bool {
+    let Value::Aggregate(_, fields) = hello else { return false };
+    fields.chunks(2).any(|field| {
+        matches!(field, [Value::Plain(Reply::Bulk(name)), Value::Plain(Reply::Bulk(mode))]
+            if name == b"mode" && mode == b"cluster")
+    })
 }
 
 /// Sends the requests on stdin in batches, and prints the errors and a summary as redis-cli does. Returns

@@ -5,6 +5,7 @@ mod bulk;
 mod input;
 mod line_editor;
 mod options;
+mod redirection;
 mod reply_mode;
 mod reply_text;
 mod syntax;
@@ -38,7 +39,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     }
     let is_formatted = options.is_formatted.unwrap_or_else(stdout_is_terminal);
     let access = options.access.read(&options.addresses)?;
-    let ReplOptions { addresses, database, is_resp3, interval, mode, .. } = options;
+    let ReplOptions { addresses, database, is_resp3, follows_moved, interval, mode, .. } = options;
     let (client, transaction, reply_mode, has_failed) = (None, None, ReplyMode::On, false);
     let mut repl = Repl {
         client,
@@ -46,6 +47,8 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         access,
         database,
         is_resp3,
+        follows_moved,
+        is_watching: false,
         transaction,
         reply_mode,
         is_formatted,
@@ -56,9 +59,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             words.extend(reads_stdin.then(input::read_all).transpose()?);
             repl.repeat(&words, count, interval)?;
         }
-        Mode::Scan(options) => {
-            repl.has_failed = !bulk::scan(repl.client()?, &options, is_formatted, interval)?;
-        }
+        Mode::Scan(options) => repl.has_failed = !bulk::scan(&mut repl, &options, interval)?,
         Mode::Pipe => repl.has_failed = !bulk::pipe(repl.client()?)?,
         Mode::Lines => {
             repl.connect()?;
@@ -82,6 +83,9 @@ struct Repl {
     database: Option<String>,
     /// Whether the connection uses RESP3. Then a new connection does, too.
     is_resp3: bool,
+    follows_moved: bool,
+    /// Whether the connection watches keys.
+    is_watching: bool,
     /// For each command since MULTI: the database that it selects, if it is SELECT. `None` outside of a
     /// transaction.
     transaction: Option<Vec<Option<String>>>,
@@ -117,7 +121,7 @@ impl Repl {
     /// Connects to the first entry of `addresses` only, and selects the database. A transaction of the
     /// previous connection is forgotten.
     fn connect_to_first(&mut self) -> Result<(), Failure> {
-        (self.transaction, self.reply_mode) = (None, ReplyMode::On);
+        (self.transaction, self.is_watching, self.reply_mode) = (None, false, ReplyMode::On);
         let address = &self.addresses[0];
         let failure = |error| Failure::io(format!("cannot connect to {address}: {error}"));
         let mut client = Client::connect(address, &self.access, None).map_err(failure)?;
@@ -161,7 +165,7 @@ impl Repl {
         if !self.reply_mode.advance(command, self.transaction.is_some()) {
             return self.send(command).map(|()| true);
         }
-        let reply = self.request(command)?;
+        let reply = self.request_from_owner(command)?;
         if command[0].eq_ignore_ascii_case(b"quit") {
             self.client = None;
         }
@@ -229,6 +233,12 @@ impl Repl {
         let name = command[0].to_ascii_lowercase();
         let selected = command.get(1).filter(|_| name == b"select");
         let selected = selected.map(|database| String::from_utf8_lossy(database).into_owned());
+        match name.as_slice() {
+            b"watch" => self.is_watching |= reply.error().is_none(),
+            b"exec" | b"discard" => self.is_watching &= self.transaction.is_none(),
+            b"unwatch" | b"reset" => self.is_watching = false,
+            _ => {}
+        }
         match (name.as_slice(), reply) {
             (_, Value::Plain(Reply::Status(status))) if status == b"QUEUED" => {
                 self.transaction.get_or_insert_default().push(selected);
@@ -346,6 +356,8 @@ mod tests {
             access: Access::default(),
             database: None,
             is_resp3: false,
+            follows_moved: false,
+            is_watching: false,
             transaction: None,
             reply_mode: ReplyMode::On,
             is_formatted: false,

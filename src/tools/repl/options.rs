@@ -56,12 +56,12 @@ pub fn command() -> Command {
                 .value_parser(|text: &str| parse_number("-r", text, &(-1..=i64::MAX))),
             seconds("interval", 0.0, "time between repetitions, or between the requests of --scan")
                 .short('i'),
-            switch("scan", "list the keys with SCAN"),
+            switch("scan", "list the keys of all shards"),
             option("pattern", "PATTERN", "with --scan: only keys that match")
                 .value_parser(value_parser!(OsString)),
             option("count", "N", "with --scan: keys per request (default: 1000)"),
             switch("pipe", pipe),
-            letter('c', switch("cluster", "has no effect: every node accepts every command")),
+            letter('c', switch("cluster", "follow MOVED to other shards, except after MULTI or WATCH")),
             letter('e', switch("errors", "has no effect: an error reply always causes exit code 1")),
         ])
         .group(ArgGroup::new("mode").args(["command", "scan", "pipe"]))
@@ -133,6 +133,8 @@ pub(super) struct ReplOptions {
     /// The database to select.
     pub(super) database: Option<String>,
     pub(super) is_resp3: bool,
+    /// Whether a command is sent again to the node that the reply `MOVED` names.
+    pub(super) follows_moved: bool,
     /// Whether to print types and quotes. `None`: only if stdout is a terminal.
     pub(super) is_formatted: Option<bool>,
     pub(super) warns_of_password: bool,
@@ -157,6 +159,7 @@ impl ReplOptions {
                 .with_login(user, password.or_else(|| redis_cli_password(matches))),
             database: value(matches, "database").or(database),
             is_resp3: matches.get_flag("resp3"),
+            follows_moved: matches.get_flag("cluster"),
             is_formatted: matches
                 .get_flag("no-raw")
                 .then_some(true)

@@ -8,7 +8,7 @@ use quorate_base::codec;
 use quorate_client::{Access, RequestError, ShardClient, Shards};
 use quorate_console::{Failure, show};
 use quorate_net::Address;
-use quorate_store::shards::{Shard, ShardId};
+use quorate_store::shards::{Shard, ShardId, ShardNode};
 
 use super::operator::Operator;
 use super::progress::note;
@@ -57,6 +57,35 @@ impl Cluster {
         Ok(Cluster { name, client, state })
     }
 
+    pub(super) fn open_all(
+        clusters: Vec<Vec<Address>>,
+        access: &Access,
+        timeout: Duration,
+    ) -> Result<Vec<Cluster>, Failure> {
+        clusters.into_iter().map(|addresses| Cluster::open(addresses, access, timeout)).collect()
+    }
+
+    /// Waits until a shard has published the addresses with which it was opened, and no others.
+    pub(super) fn await_present_addresses(&mut self, timeout: Duration) -> Result<(), Failure> {
+        let given: Vec<String> = self.client.addresses().iter().map(ToString::to_string).collect();
+        // A host can have several names, so only the ports are compared.
+        let is_given = |node: &ShardNode| {
+            let port = node.address(node.client_address.is_empty()).rsplit_once(':').map(|(_, port)| port);
+            port.is_none_or(|port| given.iter().any(|address| address.ends_with(&format!(":{port}"))))
+        };
+        let is_outdated = |shard: &Shard| {
+            shard.directory.claim(shard.id).is_some_and(|claim| !claim.nodes.iter().all(is_given))
+        };
+        let state = repeat(timeout, || match self.client.state()? {
+            Some(shard) if is_outdated(&shard) => {
+                Err(RequestError::Connection("it has not published its addresses".to_owned()))
+            }
+            state => Ok(state),
+        });
+        self.state = state.map_err(|error| failure_of(&self.name, &error))?;
+        Ok(())
+    }
+
     /// Sends a command that makes it a shard, unless it is one. Returns its state.
     fn make_shard(&mut self, words: &[&[u8]], timeout: Duration) -> Result<Shard, Failure> {
         let changed = change(&mut self.client, words, timeout, |state| state.is_some());
@@ -73,15 +102,13 @@ impl Cluster {
 }
 
 impl Addition {
-    /// Connects to all clusters. Fails if one of them is a shard that cannot be used.
-    pub(super) fn open(
+    /// Fails if one of the clusters is a shard that cannot be used.
+    pub(super) fn new(
         existing: Cluster,
-        new: Vec<Vec<Address>>,
+        new: Vec<Cluster>,
         access: Access,
         timeout: Duration,
     ) -> Result<Addition, Failure> {
-        let new = new.into_iter().map(|addresses| Cluster::open(addresses, &access, timeout));
-        let new = new.collect::<Result<Vec<_>, _>>()?;
         let set = existing.state.as_ref().map(|state| state.set);
         for Cluster { name, state, .. } in new.iter().chain([&existing]) {
             match state {

@@ -23,11 +23,11 @@ use add::{Addition, Cluster};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use operator::Operator;
 pub(crate) use overview::Overview;
-use quorate_client::{AccessOptions, Shards, parse_addresses};
+use quorate_client::{Access, AccessOptions, Shards, parse_addresses};
 use quorate_console::arguments::{self, operand, required, switch, values};
 use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
 use quorate_net::Address;
-use quorate_store::shards::{ShardId, SlotSet};
+use quorate_store::shards::{Shard, ShardId, SlotSet};
 use requests::{change, failed, failure_of};
 
 use crate::options::{addresses, connect, seconds};
@@ -90,11 +90,37 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let cluster = Cluster::open(addresses, &access, timeout)?;
     let result = match name {
         "list" => list(cluster, matches.get_flag("json")),
-        "add" => add(Addition::open(cluster, new, access, timeout)?, matches),
+        "add" => {
+            let new = Cluster::open_all(new, &access, timeout)?;
+            add(Addition::new(cluster, new, access, timeout)?, matches)
+        }
         _ => operate(name, matches, cluster, timeout),
     };
     show_progress("");
     result
+}
+
+/// Makes the clusters of a demo shards with equal shares. If they are shards already, tells them their
+/// present addresses.
+pub(crate) fn connect_all(
+    addresses: Vec<Vec<Address>>,
+    access: &Access,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let mut clusters = Cluster::open_all(addresses, access, timeout)?;
+    clusters.retain(|cluster| !cluster.state.as_ref().is_some_and(Shard::has_left));
+    if clusters.len() > 1 {
+        clusters.iter_mut().try_for_each(|cluster| cluster.await_present_addresses(timeout))?;
+        let is_new = clusters.iter().any(|cluster| cluster.state.is_none());
+        let mut operator = Addition::new(clusters.remove(0), clusters, access.clone(), timeout)?.join()?;
+        operator.wait(&operator.shards.found.keys().copied().collect::<Vec<_>>(), |shard, all| {
+            (shard.directory != all.directory).then_some("does not know the addresses of the others")
+        })?;
+        if is_new {
+            operator.balance()?;
+        }
+    }
+    Ok(())
 }
 
 fn list(cluster: Cluster, is_json: bool) -> Result<ExitCode, Failure> {

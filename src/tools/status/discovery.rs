@@ -4,13 +4,12 @@
 //! clients of their own machine. So the identity of each node is checked, and a failure is not shown for a
 //! node to which the leader is connected.
 
-use std::net::IpAddr;
 use std::thread;
 use std::time::Duration;
 
 use quorate_base::limits::REPLICAS_MAX;
-use quorate_client::{Access, Client};
-use quorate_net::{Address, Url};
+use quorate_client::{Access, Client, reported_address};
+use quorate_net::Address;
 
 use super::query::{Problem, TIMEOUT, probe, query};
 use super::{Report, Row, best_report};
@@ -68,26 +67,15 @@ fn cluster_nodes(address: &Address, access: &Access) -> Option<String> {
     Client::connect(address, access, Some(TIMEOUT)).ok()?.request(&["CLUSTER", "NODES"]).ok()?.text()
 }
 
-/// The other nodes in lines like `ID HOST:PORT@PORT FLAGS ...`, which the node at `first` has sent. They use
-/// TLS if `first` does.
+/// The other nodes of the same shard in lines like `ID HOST:PORT@PORT FLAGS ...`, which the node at `first`
+/// has sent. They use TLS if `first` does.
 fn parse_nodes(nodes: &str, first: &Address) -> Vec<(String, Address)> {
-    let (scheme, is_remote) = match first {
-        Address::Unix(_) => ("tcp", false),
-        Address::Tcp(endpoint) | Address::Tls(endpoint) => (
-            if matches!(first, Address::Tls(_)) { "tls" } else { "tcp" },
-            !endpoint.socket().is_ok_and(|socket| socket.ip().is_loopback()),
-        ),
-    };
+    // An id begins with that of the shard.
+    let shard = nodes.lines().find(|line| line.contains(" myself,")).and_then(|line| line.get(..8));
     let parse = |line: &str| {
         let [id, endpoint, flags, ..] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
-        let (host, port) = endpoint.split('@').next()?.rsplit_once(':')?;
-        let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        // Port 0: the address is unknown. The loopback address of another machine is not that of this one.
-        if flags.contains("myself") || port == "0" || (is_loopback && is_remote) {
-            return None;
-        }
-        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-        let address = Address::parse_only(&format!("{scheme}:{host}:{port}"), Url::Redis).ok()?;
+        let id = id.strip_prefix(shard?).filter(|_| !flags.contains("myself"))?;
+        let address = reported_address(endpoint.split('@').next()?, matches!(first, Address::Tls(_)), first)?;
         Some((u16::from_str_radix(id, 16).ok()?.to_string(), address))
     };
     nodes.lines().filter_map(parse).take(REPLICAS_MAX).collect()
@@ -98,9 +86,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_addresses_that_are_usable_from_here_are_found() {
-        let nodes = "01 10.0.0.1:1@1 myself,master\n02 127.0.0.1:0@0 slave\n03 127.0.0.1:3@3 slave\n\
-                     0a fd00::4:4@4 slave,fail\nnonsense\n";
+    fn only_nodes_of_the_shard_with_usable_addresses_are_found() {
+        let nodes = "0000000701 10.0.0.1:1@1 myself,master\n0000000702 127.0.0.1:0@0 slave\n\
+                     0000000703 127.0.0.1:3@3 slave\n000000070a fd00::4:4@4 slave,fail\n\
+                     0000000802 10.0.0.2:1@1 master\nnonsense\n";
         let found = |first: &str| -> Vec<String> {
             let nodes = parse_nodes(nodes, &first.parse().unwrap());
             nodes.iter().map(|(id, address)| format!("{id}={address}")).collect()

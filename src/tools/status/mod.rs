@@ -2,7 +2,7 @@
 //!
 //! All nodes are queried at the same time, so that the command waits only once if several do not reply.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::str::FromStr;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use quorate_console::arguments::{self, option, switch, value};
 use quorate_console::{EXIT_FAILED, Failure, show_bytes, stdout_has_colors, stdout_is_terminal};
 use quorate_net::Address;
 use serde_json::json;
+use shards::ShardList;
 
 use crate::options::{addresses, connect};
 use crate::table::aligned;
@@ -24,6 +25,7 @@ mod data;
 mod discovery;
 mod query;
 mod ready;
+mod shards;
 
 const NOTES: &str = "\
 On a terminal, problems have colors unless NO_COLOR is set.
@@ -50,7 +52,7 @@ pub fn command() -> Command {
         .args([
             connect("With one address, the other nodes are found through this node")
                 .action(ArgAction::Append),
-            switch("no-discovery", "do not look for other nodes"),
+            switch("no-discovery", "do not look for other nodes or shards"),
             switch("watch", watch),
             switch("json", "print the result as JSON"),
             option("ready", "ADDRESS", ready).value_parser(Address::from_str),
@@ -96,13 +98,15 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         if let Some(discovery) = &mut discovery {
             rows = discovery.complete(rows.remove(0), &access);
         }
+        let shards = if matches.get_flag("no-discovery") { None } else { ShardList::of(&rows, &access) };
         let text = match matches.get_flag("json") {
             true => {
                 let mut json = to_json(&rows);
                 json["is_healthy"] = (exit_code == 0).into();
+                shards.iter().for_each(|shards| shards.add_to(&mut json));
                 format!("{json}\n")
             }
-            false => describe(&rows, has_colors),
+            false => describe(&rows, has_colors) + &shards.map_or(String::new(), |shards| shards.text()),
         };
         let is_open = show_bytes(format!("{clear}{text}").as_bytes())?;
         if !is_watch || !is_open {
@@ -428,7 +432,10 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
 fn warnings(rows: &[Row]) -> Vec<String> {
     let mut warnings = Vec::new();
     let clusters = clusters(rows);
-    if clusters.len() > 1 {
+    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
+    if reports.filter_map(|report| report.fields.get("shard")).collect::<BTreeSet<_>>().len() > 1 {
+        warnings.push("these nodes belong to different shards; name only the nodes of one".to_owned());
+    } else if clusters.len() > 1 {
         let clusters: Vec<String> = clusters.iter().map(|nodes| nodes.join(", ")).collect();
         warnings.push(format!(
             "WARNING: these nodes belong to different clusters: {}. Before you stop any of them, see \

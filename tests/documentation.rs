@@ -205,6 +205,7 @@ const LIMITS: &[(&str, &[usize])] = &[
     ("subscriptions of a node", &[limits::SUBSCRIPTIONS_BYTES_MAX]),
     ("keys that a node tracks for caches", &[limits::TRACKED_BYTES_MAX]),
     ("blocked commands", &[limits::BLOCKING_COMMAND_BYTES_MAX, limits::BLOCKED_BYTES_MAX]),
+    ("[shards](shards.md)", &[limits::SHARDS_MAX]),
     ("token of `ONCE`", &[limits::TOKEN_BYTES_MAX]),
     ("replies to `ONCE` per user", &[limits::REPLIES_PER_CLIENT_MAX, limits::REPLY_BYTES_PER_CLIENT_MAX]),
     ("replies to `ONCE` in all", &[limits::CLIENT_SESSIONS_MAX, limits::STORED_REPLY_BYTES_MAX]),

@@ -13,6 +13,14 @@
 # time until "status" shows no problem.
 #
 # Clients connect to the Service "quorate". Any node accepts any command.
+#
+# A further shard (docs/shards.md) is a copy of this file with other names and the same Secret, here "b":
+#
+#   sed -E '/^#/d; /image:|[sS]ecret/!s/quorate/quorate-b/g; s/_JOIN/_BOOTSTRAP/' quorate.yaml > b.yaml
+#   kubectl apply -f b.yaml && kubectl wait --for=jsonpath=.status.readyReplicas=3 statefulset/quorate-b
+#   kubectl exec quorate-0 -- /quorate shard add tcp:quorate-b:6379
+#
+# Then replace QUORATE_BOOTSTRAP in b.yaml as above.
 ---
 apiVersion: v1
 kind: Service

@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import tempfile
 from typing import Any, Dict, List
 
 from clients.install import python_environment, system_package
@@ -170,4 +171,16 @@ def check_settings(podman: Podman) -> None:
 
 
 def check_manifests() -> None:
-    run(os.path.join(tools(), "kubernetes-validate"), "--strict", MANIFESTS)
+    """Also those of a further shard, which the command at the top of the file writes."""
+    with tempfile.TemporaryDirectory() as folder:
+        with open(shutil.copy(MANIFESTS, folder), encoding="utf-8") as file:
+            [command] = [line[1:] for line in file if line.startswith("#   sed -E")]
+        run("sh", "-c", command, cwd=folder)
+        paths = [MANIFESTS, os.path.join(folder, "b.yaml")]
+        run(os.path.join(tools(), "kubernetes-validate"), "--strict", *paths)
+        first, second = [json.loads(run(os.path.join(tools(), "python"), "-c", TO_JSON, path))
+                         for path in paths]
+    names = [{found["metadata"]["name"] for found in manifests} for manifests in (first, second)]
+    expect("names in both shards", names[0] & names[1], set())
+    expect("the first peer", variables(second, 0)["QUORATE_PEERS"].split(",")[0],
+           "0=tcp:quorate-b-0:16379")

@@ -198,3 +198,15 @@ fn one_shard_is_recovered_and_goes_back_in_time() {
     set.settle();
     assert_same(&content_of(&set), &expected);
 }
+
+#[test]
+fn backups_from_both_sides_of_a_move_are_not_connected_silently() {
+    let set = thirds("shards-mixed", write_keys);
+    succeed(&set.0[0], &["backup", "old", "--connect", "unix:c1"]);
+    set.move_slots(0, 1, "0-99");
+    succeed(&set.0[0], &["backup", "new", "--connect", "unix:c1"]);
+    let copies = [file(&set, "new", 0), file(&set, "old", 1)].map(|file| restore(&file, &[]).0);
+    let [one, two] = [0, 1].map(|at| format!("unix:{}", copies[at].socket(1).display()));
+    let words = ["shard", "add", "--no-balance", "--connect", &one, &two];
+    assert_fails(&set.0[0], &words, 1, "the keys of the slots 0-99 would be lost");
+}

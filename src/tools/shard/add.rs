@@ -143,7 +143,25 @@ impl Addition {
             findings.extend(survey.findings_for_new(&cluster.name));
             surveys.push(survey);
         }
+        findings.extend(self.slots_without_keys());
         Ok((findings, is_in_use))
+    }
+
+    /// The slots that a shard would get without their keys, because it was restored from a backup that is
+    /// older than their move.
+    fn slots_without_keys(&self) -> Vec<Finding> {
+        let states = || self.new.iter().chain([&self.existing]).filter_map(|cluster| cluster.state.as_ref());
+        let finding = |shard: &Shard| {
+            let mut directory = shard.directory.clone();
+            states().for_each(|other| directory.merge(&other.directory));
+            let (id, slots) = (shard.id, directory.slots_of(shard.id).without(&shard.slots()));
+            let text = format!(
+                "the keys of the slots {slots} would be lost: they have moved to the shard {id} after the \
+                 backup from which it was restored"
+            );
+            (!slots.is_empty()).then_some(Finding { text, can_be_forced: true })
+        };
+        states().filter_map(finding).collect()
     }
 
     /// Reports what would break. Fails unless the clusters may be changed.

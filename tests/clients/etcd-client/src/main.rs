@@ -133,7 +133,7 @@ async fn watches(mut client: Client, key: String) -> Outcome {
 }
 
 async fn status(mut client: Client) -> Outcome {
-    assert!(client.status().await?.version().starts_with("3.5"));
+    assert!(client.status().await?.version().starts_with("3.6"));
     assert_eq!(client.member_list().await?.members().len(), 3);
     Ok(())
 }

@@ -445,10 +445,8 @@ impl Keys {
                 (3..count.checked_add(3)?, 1, usage)
             }
             Keys::NumberedAfterTimeout(usage) => return Keys::Numbered(usage).find(words.get(1..)?),
-            Keys::Streams(usage, from) => {
-                let option =
-                    words.iter().skip(from).position(|word| word.eq_ignore_ascii_case(b"streams"))?;
-                let first = from + option + 1;
+            Keys::Streams(usage, _) => {
+                let first = streams_option(words)? + 1;
                 (first..first + (words.len() - first) / 2, 1, usage)
             }
             Keys::AfterOperation(destination, usage) => {
@@ -479,6 +477,15 @@ impl Keys {
         }
         Some(positions.step_by(step).map(|position| (words[position], usage)).collect())
     }
+}
+
+/// The position of the option STREAMS. A group or a consumer can have that name, too.
+fn streams_option(words: &[&[u8]]) -> Option<usize> {
+    let mut at = 1;
+    while !words.get(at)?.eq_ignore_ascii_case(b"streams") {
+        at += if words[at].eq_ignore_ascii_case(b"group") { 3 } else { 1 };
+    }
+    Some(at)
 }
 
 /// The key in which SORT stores its result. If the option STORE is repeated, the last one counts.
@@ -554,6 +561,22 @@ impl Command {
         let name: &[u8] = &[];
         let words: Vec<&[u8]> = std::iter::once(name).chain(arguments.iter().copied()).collect();
         self.keys.find(&words)
+    }
+
+    /// Like [`Command::keys_among`], where the result of a log entry depends on it. Cluster version 5 takes a
+    /// group or a consumer with the name "streams" for the option.
+    pub(crate) fn keys_in_version<'a>(
+        &self,
+        arguments: &[&'a [u8]],
+        version: ClusterVersion,
+    ) -> Option<Vec<(&'a [u8], KeyUse)>> {
+        match self.keys {
+            Keys::Streams(_, from) if version < ClusterVersion::V6 => {
+                let rest = arguments.get(from - 1..)?;
+                self.keys_among(&rest[rest.iter().position(|word| word.eq_ignore_ascii_case(b"streams"))?..])
+            }
+            _ => self.keys_among(arguments),
+        }
     }
 
     /// The subcommands among these rows.

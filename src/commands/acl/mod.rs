@@ -248,7 +248,7 @@ fn dry_run(store: &Store, args: &Arguments<'_>) -> Outcome {
         Some(arguments) => (find_name(b"geosearchstore").expect("it is in the table"), &**arguments),
         None => (command, command.arguments(words)),
     };
-    let missing = match permissions::check_user(user, command, arguments, None) {
+    let missing = match permissions::check_user(user, command, arguments, None, store.version()) {
         Ok(()) => return Ok(Value::Okay),
         Err(Denial::Key(key) | Denial::SortPattern { pattern: key, .. }) => {
             format!("access the '{}' key", shown(&key))

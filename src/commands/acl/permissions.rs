@@ -7,7 +7,8 @@ use std::fmt;
 
 use quorate_base::limits::KEY_BYTES_MAX;
 use quorate_store::{
-    Bytes, ClusterVersion, DEFAULT_USER, Database, KeyPattern, Permissions, Store, User, UserId, Users,
+    Bytes, ClusterVersion, DEFAULT_USER, Database, KeyPattern, Permissions, Store, SupportedVersions, User,
+    UserId, Users,
 };
 use quorate_wire::resp::number::matches;
 
@@ -148,7 +149,7 @@ fn find_denial(store: &Store, invocation: &Invocation<'_>) -> Result<(), Denial>
     let user = find_user(users, invocation.user).ok_or(Denial::NotAuthenticated)?;
     for name in names {
         let command = find_name(name).expect("it is in the table");
-        check_user(user, command, &invocation.arguments(), Some(invocation.database))?;
+        check_user(user, command, &invocation.arguments(), Some(invocation.database), store.version())?;
     }
     Ok(())
 }
@@ -194,7 +195,7 @@ pub fn check_local(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Re
     if command.is_checked_by_store() {
         return Ok(());
     }
-    check_user(user, command, command.arguments(words), None).map_err(|denial| denial.into_error(id, false))
+    check_request(user, command, words, None).map_err(|denial| denial.into_error(id, false))
 }
 
 /// Checks a command of a transaction when it is queued, also if the state machine checks it again. Only for
@@ -205,7 +206,7 @@ pub fn check_local(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Re
 /// The reply to the client if the command is not allowed.
 pub fn check_queued(access: Access<'_>, command: &Command, words: &[&[u8]]) -> Result<(), CommandError> {
     find_user(access.users, access.user).map_or(Ok(()), |user| {
-        let checked = check_user(user, command, command.arguments(words), None);
+        let checked = check_request(user, command, words, None);
         checked.map_err(|denial| denial.into_error(access.user, false))
     })
 }
@@ -213,7 +214,7 @@ pub fn check_queued(access: Access<'_>, command: &Command, words: &[&[u8]]) -> R
 /// Whether the user may execute a request, including its keys, as far as this node knows.
 pub fn allows_request(access: Access<'_>, database: Database, command: &Command, words: &[&[u8]]) -> bool {
     find_user(access.users, access.user)
-        .is_some_and(|user| check_user(user, command, command.arguments(words), Some(database)).is_ok())
+        .is_some_and(|user| check_request(user, command, words, Some(database)).is_ok())
 }
 
 /// Whether the user may use a command, regardless of its keys, as far as this node knows.
@@ -221,6 +222,16 @@ pub fn allows_on_some_keys(access: Access<'_>, command: &Command) -> bool {
     find_user(access.users, access.user).is_some_and(|user| {
         std::iter::once(&user.permissions).chain(&user.selectors).any(|it| allows_command(it, command))
     })
+}
+
+/// Like [`check_user`], for a request that is not in the log.
+fn check_request(
+    user: &User,
+    command: &Command,
+    words: &[&[u8]],
+    selected: Option<Database>,
+) -> Result<(), Denial> {
+    check_user(user, command, command.arguments(words), selected, SupportedVersions::default().latest)
 }
 
 /// Checks a command against the rules of a user. One of its sets of permissions must permit the whole
@@ -231,6 +242,7 @@ pub(super) fn check_user(
     command: &Command,
     arguments: &[&[u8]],
     selected: Option<Database>,
+    version: ClusterVersion,
 ) -> Result<(), Denial> {
     if command.flags.has(Flags::NO_AUTH) {
         return Ok(());
@@ -239,7 +251,7 @@ pub(super) fn check_user(
         if !databases::are_allowed(permissions, command, arguments, selected) {
             return Err(Denial::Database);
         }
-        check_permissions(permissions, command, arguments)
+        check_permissions(permissions, command, arguments, version)
     })
 }
 
@@ -274,6 +286,7 @@ fn check_permissions(
     permissions: &Permissions,
     command: &Command,
     arguments: &[&[u8]],
+    version: ClusterVersion,
 ) -> Result<(), Denial> {
     if !allows_call(permissions, command, arguments.first().copied()) {
         return Err(Denial::Command(command.name));
@@ -296,7 +309,8 @@ fn check_permissions(
     }
     // If the argument with the number of keys is invalid, it is unknown which arguments are keys. The command
     // is denied, because it would fail anyway.
-    let keys = command.keys_among(arguments).ok_or_else(|| Denial::Key(arguments[0].to_vec()))?;
+    let keys =
+        command.keys_in_version(arguments, version).ok_or_else(|| Denial::Key(arguments[0].to_vec()))?;
     let is_denied =
         |(key, usage): &(&[u8], KeyUse)| !allows_key(permissions, key, Needs::of(command, usage, arguments));
     match keys.into_iter().find(is_denied) {

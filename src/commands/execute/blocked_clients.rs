@@ -15,9 +15,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_store::{
-    BlockedClient, BlockedClients, BlockedId, ClusterVersion, Database, GroupName, Key, Store, Value,
-};
+use quorate_store::{BlockedClient, BlockedId, ClusterVersion, Database, GroupName, Key, Store, Value};
 
 use super::{check, notifications};
 use crate::batch::{Batch, Commands};
@@ -83,7 +81,7 @@ fn take_or_wait(
 pub(super) fn note_ready(store: &mut Store, invocation: &Invocation<'_>) {
     if !store.blocked().is_empty() && may_serve_clients(store, invocation) {
         let mut ready = VecDeque::new();
-        add_ready(store.blocked(), invocation, &mut ready);
+        add_ready(store, invocation, &mut ready);
         store.blocked_mut().add_ready(ready);
     }
 }
@@ -137,13 +135,13 @@ fn group_of(command: &[u8]) -> GroupName {
 }
 
 /// Adds keys to `ready`: those for which clients wait, and to which this command may have added elements.
-fn add_ready(blocked: &BlockedClients, invocation: &Invocation<'_>, ready: &mut VecDeque<(Database, Key)>) {
-    let Invocation { command, database, .. } = invocation;
+fn add_ready(store: &Store, invocation: &Invocation<'_>, ready: &mut VecDeque<(Database, Key)>) {
+    let (Invocation { command, database, .. }, blocked) = (invocation, store.blocked());
     if !command.is_write() {
         return;
     }
     let arguments = invocation.arguments();
-    let keys = command.keys_among(&arguments).unwrap_or_default();
+    let keys = command.keys_in_version(&arguments, store.version()).unwrap_or_default();
     let mut add = |database: Database| {
         let keys = keys.iter().map(|(key, _)| Key::new(key));
         let awaited = keys.filter(|key| blocked.is_awaited(database, key));

@@ -54,9 +54,6 @@ pub fn slots_of(invocation: &Invocation<'_>) -> Slots {
         }
         (Keys::None, _) => Slots::None,
         _ if command.name == "_evict" => Slots::None,
-        (Keys::Streams(..), _) => {
-            stream_keys(words).iter().map(|key| Slots::of_key(key)).fold(Slots::None, Slots::union)
-        }
         (keys, _) => {
             let named = command.keys_among(words).unwrap_or_default();
             let slots = named.iter().map(|(key, _)| Slots::of_key(key)).fold(Slots::None, Slots::union);
@@ -69,17 +66,6 @@ pub fn slots_of(invocation: &Invocation<'_>) -> Slots {
 fn inner_commands<'a>(invocation: &'a Invocation<'_>) -> impl Iterator<Item = Invocation<'a>> {
     let inner = invocation.transaction().or_else(|| invocation.blocking()).unwrap_or_default();
     inner.filter(|inner| !matches!(inner.command.run, Run::Transaction | Run::Block))
-}
-
-/// The keys in the arguments of XREAD or XREADGROUP. A group or a consumer can have the name "streams".
-fn stream_keys<'w, 'a>(mut arguments: &'w [&'a [u8]]) -> &'w [&'a [u8]] {
-    while let Some((option, rest)) = arguments.split_first() {
-        if option.eq_ignore_ascii_case(b"streams") {
-            return &rest[..rest.len() / 2];
-        }
-        arguments = if option.eq_ignore_ascii_case(b"group") { rest.get(2..).unwrap_or(&[]) } else { rest };
-    }
-    &[]
 }
 
 /// The slots of the keys that the options BY and GET of SORT can read.

@@ -222,6 +222,17 @@ fn keys_are_protected_by_what_a_command_does_with_them() {
 }
 
 #[test]
+fn a_consumer_with_the_name_of_the_option_does_not_hide_the_stream() {
+    for (version, reply) in [(ClusterVersion::V5, "-NOGROUP"), (ClusterVersion::V6, "-NOPERM")] {
+        let mut shell = Shell::new();
+        shell.store.activate(version);
+        shell.run_script(&[("acl setuser a on nopass +@all ~s*", "OK")]);
+        let found = execute_as(&mut shell, "a", "xreadgroup count 1 group g streams streams other >");
+        assert!(found.starts_with(reply), "{found}");
+    }
+}
+
+#[test]
 fn a_user_who_reads_all_keys_may_sort_with_patterns() {
     let mut shell = Shell::new();
     shell.run_script(&[

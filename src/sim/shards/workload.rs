@@ -70,6 +70,7 @@ const WRITES: &[&str] = &[
     "xadd @t * f #",
     "xreadgroup group g c? block 5? streams @t >",
     "xreadgroup group g c? count 1 streams @t >",
+    "xreadgroup count 1 group g streams streams @t >",
     "xreadgroup group g c? streams @t 0",
     "xautoclaim @t g c? 0 0 count 1",
     "xgroup createconsumer @t g d?",

@@ -49,7 +49,8 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
     let argument_bytes: usize = arguments.iter().map(|word| word.len()).sum();
     // The number of elements or bytes in all keys of the command.
     let content = || {
-        let keys_of_command = invocation.command.keys_among(&arguments).unwrap_or_default();
+        let keys_of_command =
+            invocation.command.keys_in_version(&arguments, store.version()).unwrap_or_default();
         let entries = keys_of_command.iter().filter_map(|(key, _)| keys.get(&Key::new(key)));
         // A command can name a key many times. With this bound, the products below fit into 32 bits.
         entries.map(size).fold(0, usize::saturating_add).min(SCRIPT_STEPS_MAX_V5)

@@ -242,6 +242,9 @@ pub const SLOT_PART_BYTES: usize = 128 << 10;
 /// stream is sent again.
 pub const STREAM_PATCH_BYTES_MAX: usize = 8 << 20;
 
+/// Maximum size of a stored reply that moves to another shard, in bytes. Its part must fit into a command.
+pub const MOVED_REPLY_BYTES_MAX: usize = VALUE_BYTES_MAX + REQUEST_ROOM_BYTES / 2;
+
 /// How many keys one step visits to find those of slots that move.
 pub const SLOT_KEYS_VISITED_PER_STEP: usize = 16_384;
 

@@ -17,7 +17,8 @@ use std::ops::Bound;
 
 use quorate_base::codec;
 use quorate_base::limits::{
-    CLIENT_SESSIONS_MAX, REPLIES_PER_CLIENT_MAX, REPLY_BYTES_PER_CLIENT_MAX, STORED_REPLY_BYTES_MAX,
+    CLIENT_SESSIONS_MAX, MOVED_REPLY_BYTES_MAX, REPLIES_PER_CLIENT_MAX, REPLY_BYTES_PER_CLIENT_MAX,
+    STORED_REPLY_BYTES_MAX,
 };
 use quorate_wire::resp::hash_slot::SLOTS;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -26,6 +27,10 @@ use super::shards::SlotSet;
 use super::snapshot::{Block, DecodedReply, PartWriter, SnapshotIterator};
 use super::types::{ClientId, RequestId, Token};
 use super::value::Value;
+
+/// Replaces a reply that does not fit into a part for another shard. The request is not executed again.
+const TOO_LARGE_TO_MOVE: &str =
+    "ERR the command was executed, but its reply was too large to move with its slot";
 
 /// The sessions of all clients.
 #[derive(Clone, Debug, Default)]
@@ -123,12 +128,15 @@ impl ClientSessions {
     /// `last`. Returns whether none is left.
     pub(super) fn write_moving(&self, slots: &SlotSet, last: &mut u64, part: &mut PartWriter) -> bool {
         for (sequence, reply) in self.replies.range((Bound::Excluded(*last), Bound::Unbounded)) {
-            let StoredReply { client, token, placement, values, .. } = reply;
+            let StoredReply { client, token, placement, values, bytes, .. } = reply;
             if placement.slot().is_none_or(|slot| slots.contains(slot)) {
                 if !part.has_room() {
                     return false;
                 }
                 let client = if placement.has_moved() { counterpart(*client) } else { *client };
+                let errors = (*bytes > MOVED_REPLY_BYTES_MAX)
+                    .then(|| vec![Value::Error(TOO_LARGE_TO_MOVE.into()); values.len()]);
+                let values = errors.as_deref().unwrap_or(values);
                 part.replies.add_reply((*sequence, *placement), client, token, values);
             }
             *last = *sequence;
@@ -315,6 +323,7 @@ impl StoredReply {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::snapshot::{Item, read_part};
 
     fn id(client: u64, token: usize) -> RequestId {
         RequestId { client: ClientId(client), token: Token(token.to_string().into()) }
@@ -352,6 +361,21 @@ mod tests {
         assert_eq!(sessions.clients.len(), CLIENT_SESSIONS_MAX);
         assert_eq!(sessions.by_last_use.len(), CLIENT_SESSIONS_MAX);
         assert_eq!((sessions.bytes, sessions.digest), computed_totals(&sessions));
+    }
+
+    #[test]
+    fn a_reply_that_fits_into_no_part_moves_as_an_error() {
+        let (mut sessions, mut other) = (ClientSessions::default(), ClientSessions::default());
+        sessions.record(id(1, 7), Some(5), &[Value::bytes(&vec![0; MOVED_REPLY_BYTES_MAX])]);
+        let mut part = PartWriter::new(1_000);
+        assert!(sessions.write_moving(&SlotSet::all(), &mut 0, &mut part));
+        let read = read_part(&part.take_blocks(), (&mut Vec::new(), &mut 0), |item| {
+            let Item::Reply(reply) = item else { return None };
+            other.add_moved(reply);
+            Some(())
+        });
+        assert!(read.is_some());
+        assert!(other.replies(&id(1, 7)) == Some(&[Value::Error(TOO_LARGE_TO_MOVE.into())][..]));
     }
 
     #[test]

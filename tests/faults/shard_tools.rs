@@ -1,13 +1,13 @@
 //! `quorate shard`, and the other tools with several shards.
 
 use std::fs;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use super::client::{Reply, command};
 use super::http::get;
 use super::nodes::{Nodes, wait_until};
-use super::shard_set::{ShardSet, id, state_at};
+use super::shard_set::{ShardSet, id, state_at, stop_in};
 
 fn cluster(name: &str, size: u16) -> Nodes {
     Nodes::new(name, size).for_shard().with_election_timeout(500)
@@ -139,13 +139,50 @@ fn an_interrupted_removal_continues_after_a_leader_has_failed() {
     run(&set.0[0], "shard cancel --timeout 0.2", 74);
     assert_eq!(set.state(0).plan, []);
     set.plan(0, 1, "0-99");
-    let mut removal = tool(&set.0[0], &remove).stdout(Stdio::null()).spawn().unwrap();
-    wait_until("the problem is known", || !set.state(0).problem.is_empty());
+    let mut removal = tool(&set.0[0], &remove).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    // Only then does the command know the other nodes.
+    let mut notes = BufReader::new(removal.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(notes.any(|line| line.contains("cannot reach")));
     let leader = set.0[0].leader();
     set.0[0].kill(leader);
     set.0[1].restart(1);
-    assert!(removal.wait().unwrap().success());
+    let notes: Vec<String> = notes.collect();
+    assert!(removal.wait().unwrap().success(), "{notes:?}");
     assert_eq!(list(&set.0[1]), [(id(1).to_string(), 16_384, 1_000)]);
+}
+
+#[test]
+fn lost_shards_are_forgotten_and_get_no_slots_back_if_they_return() {
+    let folder = tempfile::tempdir().unwrap();
+    let nodes = || cluster("shard-forget", 1).with_test_steps(folder.path()).started();
+    let mut set = ShardSet::of(vec![nodes(), nodes(), nodes(), nodes()]);
+    // The slots of the keys `b`, `c` and `a` are 3300, 7365 and 15495.
+    ["a", "b", "c"].into_iter().for_each(|key| drop(run(&set.0[0], &format!("cli set {key} 1"), 0)));
+    set.move_slots(0, 1, "4096-8191");
+    assert_has(&run(&set.0[0], "shard forget 00000004", 1), &["still runs"]);
+    assert_has(&run(&set.0[0], "shard forget 00000009", 1), &["there is no shard"]);
+    set.0[3].kill(1);
+    run(&set.0[0], "shard forget 00000004", 0);
+    // The second shard adopts further slots, but no other one learns of that.
+    set.0[2].kill(1);
+    let reached = stop_in("adopt", folder.path(), || set.plan(0, 1, "0-4095"));
+    set.0[0].kill(1);
+    set.0[1].kill(1);
+    fs::remove_file(reached).unwrap();
+    set.0[0].restart(1);
+    assert_has(&run(&set.0[0], "shard forget 00000002 --timeout 0.2", 1), &["00000003: cannot connect"]);
+    let forget = "shard forget 00000002 00000003";
+    assert_has(&run(&set.0[0], forget, 1), &["keys of the slots 4096-8191", "writes to the slots 0-4095"]);
+    for _ in 0..2 {
+        run(&set.0[0], &format!("{forget} --force"), 0);
+        assert_eq!(list(&set.0[0]), [(id(0).to_string(), 16_384, 2)]);
+    }
+    set.0[1].restart(1);
+    wait_until("it knows of its removal", || set.state(1).has_left());
+    assert!(set.client(1).run(&["GET", "b"]).is_error("MOVED"));
+    assert_eq!((set.state(1).cleanup, set.client(1).run(&["DBSIZE"])), (None, Reply::Integer(2)));
+    assert_eq!(run(&set.0[0], "cli incr b", 0), "2\n");
+    assert_has(&run(&set.0[0], &format!("shard remove {}", id(0)), 0), &["no shards any more"]);
 }
 
 #[test]

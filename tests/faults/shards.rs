@@ -1,12 +1,12 @@
 //! Shards, and slots that move between them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
 use super::client::{Client, Reply, command};
 use super::nodes::{Nodes, wait_until};
-use super::shard_set::{ShardSet, id};
+use super::shard_set::{ShardSet, id, stop_in};
 
 const ALL: &str = "0-16383";
 
@@ -121,15 +121,6 @@ fn with_steps(name: &str, size: u16, folder: &Path) -> ShardSet {
     ShardSet::of(vec![nodes(), nodes()])
 }
 
-/// Begins a move, and waits until a leader has stopped in this step. Deleting the result lets it continue.
-fn stop_in(step: &str, folder: &Path, plan: impl FnOnce()) -> PathBuf {
-    fs::write(folder.join(step), "").expect("this test has created the folder");
-    plan();
-    let reached = folder.join("reached");
-    wait_until(step, || reached.exists());
-    reached
-}
-
 #[test]
 fn a_move_ends_if_a_leader_of_either_side_is_killed_in_any_step() {
     let folder = tempfile::tempdir().expect("a folder for temporary files");
@@ -211,4 +202,19 @@ fn a_move_to_a_full_shard_is_given_up_without_a_trace() {
     set.settle();
     assert!(set.state(0).failure.contains("OOM"), "{:?}", set.state(0));
     assert_eq!(sizes(&set), [20_000, 0]);
+}
+
+#[test]
+fn a_move_to_a_cache_ends_and_leaves_each_collection_whole_or_evicted() {
+    let limit = ["--maxmemory", "1mb", "--maxmemory-policy", "allkeys-lru"];
+    let cache = Nodes::new("shards-cache", 1).for_shard().with(&limit).started();
+    let set = ShardSet::of(vec![Nodes::new("shards-cache", 1).for_shard().started(), cache]);
+    let (mut client, lists) = (set.client(0), [("a", 3_000), ("b", 300), ("c", 300), ("d", 300)]);
+    for (key, length) in lists {
+        client.run(&[vec!["RPUSH".to_owned(), key.to_owned()], vec!["x".repeat(1_000); length]].concat());
+    }
+    set.move_slots(0, 1, ALL);
+    let lengths = lists.map(|(key, length)| (integer(&set.client(1).run(&["LLEN", key])), length));
+    assert_eq!(lengths[0].0, 0, "it is larger than the limit");
+    assert!(lengths.iter().all(|(found, length)| *found == 0 || usize::try_from(*found) == Ok(*length)));
 }

@@ -2,7 +2,8 @@
 
 #![allow(dead_code, reason = "each test program uses a part")]
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use quorate_store::shards::{Shard, ShardId, SlotSet};
 
@@ -36,6 +37,15 @@ fn administrate<W: AsRef<[u8]>>(nodes: &Nodes, words: &[W]) {
         assert!(reply == Reply::ok() || reply.is_error("ERR nothing was done"), "{reply:?}");
         reply == Reply::ok()
     });
+}
+
+/// Begins a move, and waits until a leader has stopped in this step. Deleting the result lets it continue.
+pub(super) fn stop_in(step: &str, folder: &Path, plan: impl FnOnce()) -> PathBuf {
+    fs::write(folder.join(step), "").expect("this test has created the folder");
+    plan();
+    let reached = folder.join("reached");
+    wait_until(step, || reached.exists());
+    reached
 }
 
 impl ShardSet {

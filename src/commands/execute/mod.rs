@@ -272,8 +272,12 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     let precomputed = if may_be_large { large::take_result(store, invocation) } else { None };
     let outcome = precomputed.unwrap_or_else(|| run(store, invocation));
     let outcome = outcome.map_err(|error| name_limit(store, error));
-    if store.shard().is_some() && outcome.is_ok() && routing::deletes_all_keys(invocation) {
-        store.restart_moves();
+    if store.shard().is_some() && outcome.is_ok() {
+        if routing::deletes_all_keys(invocation) {
+            store.restart_moves();
+        } else if invocation.command.name == "_evict" {
+            store.note_eviction();
+        }
     }
     lookups::count_returned(store, invocation, &outcome);
     blocked_clients::note_ready(store, invocation);

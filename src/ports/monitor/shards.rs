@@ -30,7 +30,7 @@ impl ShardsReport {
     pub(super) fn of(own: &Shard) -> ShardsReport {
         let report = |(id, claim): (ShardId, &Claim)| {
             let slots = own.directory.slots_of(id);
-            let address = |node: &ShardNode| node.address(node.client_address.is_empty()).to_owned();
+            let address = |node: &ShardNode| node.any_address().to_owned();
             let arrival = own.arrival.as_ref().filter(|arrival| arrival.from == id);
             ShardReport {
                 id: id.to_string(),

@@ -19,6 +19,9 @@ const PARTS_IN_FLIGHT_MAX: usize = 2;
 /// The pause after a failure, and while the receiver is busy with other slots.
 const PAUSE: Span = Span::milliseconds(100);
 
+/// The plan is given up when the receiver has refused the parts of this many attempts in a row.
+const REFUSALS_MAX: usize = 10;
+
 /// The work of a leader on the plan of its shard.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
@@ -29,6 +32,8 @@ pub(crate) struct Departures {
     paused_until: Option<Instant>,
     /// Why the plan must be given up.
     failure: Option<String>,
+    /// The number of refused attempts since the last one that has succeeded.
+    refusals: usize,
     /// A departure that has ended without a verdict. Its receiver may still have keys.
     abandoned: Option<(ShardId, u64)>,
 }
@@ -104,7 +109,7 @@ impl Departures {
         let verdict = reply.as_ref().and_then(directory_in);
         match (&mut self.step, reply, verdict) {
             (Step::Copying(copying), _, Some(verdict)) => {
-                self.step = Step::Decided(copying.departure.clone(), verdict);
+                (self.step, self.refusals) = (Step::Decided(copying.departure.clone(), verdict), 0);
             }
             (Step::Asking(number), _, Some(verdict)) => {
                 let departure = shard.departure.clone().filter(|departure| departure.number == *number);
@@ -122,11 +127,13 @@ impl Departures {
                 copying.in_flight = copying.in_flight.saturating_sub(1);
             }
             (step, reply, _) => {
-                if let (Step::Copying(copying), Some(Value::Error(error))) = (&step, reply)
-                    && (error.starts_with("OOM") || error.contains("exceeds maximum allowed size"))
-                {
-                    self.failure =
-                        Some(format!("the shard {} cannot store the keys: {error}", copying.departure.to));
+                if let (Step::Copying(copying), Some(Value::Error(error))) = (&step, reply) {
+                    self.refusals += 1;
+                    let is_full = error.starts_with("OOM") || error.contains("exceeds maximum allowed size");
+                    if is_full || self.refusals >= REFUSALS_MAX {
+                        let to = copying.departure.to;
+                        self.failure = Some(format!("the shard {to} cannot store the keys: {error}"));
+                    }
                 }
                 // Clients wait for sealed slots, so the first question for the verdict is not delayed.
                 let is_urgent = shard.sealed().is_some() && !matches!(step, Step::Asking(_));
@@ -152,7 +159,9 @@ impl Departures {
         if self.paused_until.is_some() || !own.is_free(Task::Move) {
             return;
         }
-        self.failure.take_if(|_| shard.plan.is_empty());
+        if shard.plan.is_empty() {
+            (self.failure, self.refusals) = (None, 0);
+        }
         let operation = match (&mut self.step, &shard.departure) {
             _ if self.failure.is_some() => self.failure.as_deref().map(|text| Operation::GiveUp(text.into())),
             (Step::Idle, None) => (!shard.plan.is_empty()).then_some(Operation::Depart),

@@ -211,6 +211,14 @@ impl SlotCopy {
 }
 
 impl Store {
+    /// Must be called when keys were evicted. Those of an arrival are evicted like all others.
+    pub fn note_eviction(&mut self) {
+        if self.shard().and_then(|shard| shard.arrival.as_ref()).is_some_and(|it| !it.has_evictions) {
+            self.change_shard(|shard| shard.arrival.iter_mut().for_each(|it| it.has_evictions = true))
+                .expect("it is a shard");
+        }
+    }
+
     /// Stores a part of the arrival. If it is invalid or out of order, the arrival ends.
     pub(super) fn store_part(&mut self, part: &Part) -> Result<(), ShardError> {
         let is_meant = |arrival: &mut Arrival| (arrival.from, arrival.number) == (part.from, part.number);
@@ -248,7 +256,12 @@ impl Store {
             |time: Option<ClusterTime>| time.map_or(Expiry::Never, |time| Expiry::At(convert(time)));
         for patch in &part.patches {
             arrival.slots.contains_key(patch.key.as_bytes()).then_some(())?;
-            self.databases_mut().change(database, |space| patch.apply(space, to_expiry(patch.expires_at)))?;
+            self.databases_mut().change(database, |space| {
+                // An evicted collection stays missing. What further edits create of it does not have the
+                // digest in the last one, and is deleted again.
+                let applied = patch.apply(space, to_expiry(patch.expires_at));
+                applied.or_else(|| arrival.has_evictions.then(|| drop(space.take(&patch.key))))
+            })?;
         }
         let Arrival { slots, pieces, pieces_hash, .. } = arrival;
         read_part(&part.blocks, (pieces, pieces_hash), |item| {

@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use super::slot_set::SlotSet;
 
+/// By how much an epoch increases if a shard was lost: more than by any moves that only lost shards know of.
+const EPOCHS_AFTER_LOSS: u64 = 1_000_000;
+
 /// Identifies a shard. It is random, and shown as eight hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ShardId(pub u32);
@@ -83,6 +86,11 @@ impl ShardNode {
     /// Where clients reach it, with or without TLS.
     pub fn address(&self, uses_tls: bool) -> &str {
         if uses_tls { &self.tls_address } else { &self.client_address }
+    }
+
+    /// Where clients reach it, without TLS if that is possible.
+    pub fn any_address(&self) -> &str {
+        self.address(self.client_address.is_empty())
     }
 }
 
@@ -159,9 +167,28 @@ impl Directory {
 
     /// Gives slots to a shard, each with its next epoch.
     pub(super) fn assign(&mut self, slots: &SlotSet, shard: ShardId) {
+        self.advance(slots, shard, 1);
+    }
+
+    /// Removes a shard that is lost. If its nodes return, none of its claims wins against this.
+    pub fn forget(&mut self, lost: ShardId) {
+        self.set_claim(lost, Claim { counter: u64::MAX, has_left: true, nodes: Vec::new() });
+    }
+
+    /// Gives slots to a shard that a lost one owns, or may have adopted.
+    pub fn reassign(&mut self, slots: &SlotSet, shard: ShardId) {
+        self.advance(slots, shard, EPOCHS_AFTER_LOSS);
+    }
+
+    /// Whether a shard was removed by [`Directory::forget`].
+    pub fn is_forgotten(&self, shard: ShardId) -> bool {
+        self.claim(shard).is_some_and(|claim| claim.has_left && claim.counter == u64::MAX)
+    }
+
+    fn advance(&mut self, slots: &SlotSet, shard: ShardId, epochs: u64) {
         let bounds = slots.ranges().flat_map(|range| [*range.start(), range.end() + 1]);
         self.change_owners(bounds, |slot, old| match slots.contains(slot) {
-            true => Owner { epoch: old.epoch.saturating_add(1), shard },
+            true => Owner { epoch: old.epoch.saturating_add(epochs), shard },
             false => old,
         });
     }

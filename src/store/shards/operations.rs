@@ -224,8 +224,16 @@ impl Shard {
         if !is_ready || from == self.id {
             return Ok(Value::Nil);
         }
-        let (pieces, pieces_hash) = (Vec::new(), 0);
-        self.arrival = Some(Arrival { from, number, slots, parts: 0, progress: 0, pieces, pieces_hash });
+        self.arrival = Some(Arrival {
+            from,
+            number,
+            slots,
+            parts: 0,
+            progress: 0,
+            has_evictions: false,
+            pieces: Vec::new(),
+            pieces_hash: 0,
+        });
         Ok(Value::Okay)
     }
 
@@ -233,11 +241,15 @@ impl Shard {
     fn end_impossible_moves(&mut self, before: &SlotSet, after: &SlotSet) {
         let lost = before.without(after);
         if !lost.is_empty() {
-            self.abandon(&lost);
+            // A shard that was thought to be lost has the only copy of its keys.
+            if !self.directory.is_forgotten(self.id) {
+                self.abandon(&lost);
+            }
             self.plan.iter_mut().for_each(|planned| planned.slots = planned.slots.without(&lost));
             self.plan.retain(|planned| !planned.slots.is_empty());
         }
-        // A directory in which the receiver has left has all its adoptions, and no further one can follow.
+        // A directory in which the receiver has left has all its adoptions, or outdoes them, and no further
+        // one can follow.
         let directory = &self.directory;
         self.departure.take_if(|it| it.slots.overlaps(&lost) || !directory.contains(it.to));
         if let Some(gone) = self.plan.iter().find(|planned| !directory.contains(planned.to)) {
@@ -248,7 +260,7 @@ impl Shard {
         {
             self.refuse_arrival();
         }
-        // Only a shard that was restored from a backup learns from others that it owns a slot.
+        // A shard only learns from others that it owns a slot after a restore, or the loss of a shard.
         if let Some(cleanup) = self.cleanup.as_mut().filter(|cleanup| cleanup.slots.overlaps(after)) {
             cleanup.slots = cleanup.slots.without(after);
         }

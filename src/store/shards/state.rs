@@ -80,6 +80,8 @@ pub struct Arrival {
     pub parts: u64,
     /// How much of its keys the owner has visited, in thousandths.
     pub progress: u16,
+    /// Whether keys were evicted since it began. Edits may then not find their collection.
+    pub(super) has_evictions: bool,
     /// The first pieces of a large collection. In a snapshot, each has a block of its own.
     #[serde(skip)]
     pub(crate) pieces: Vec<Bytes>,

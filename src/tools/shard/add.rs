@@ -70,7 +70,7 @@ impl Cluster {
         let given: Vec<String> = self.client.addresses().iter().map(ToString::to_string).collect();
         // A host can have several names, so only the ports are compared.
         let is_given = |node: &ShardNode| {
-            let port = node.address(node.client_address.is_empty()).rsplit_once(':').map(|(_, port)| port);
+            let port = node.any_address().rsplit_once(':').map(|(_, port)| port);
             port.is_none_or(|port| given.iter().any(|address| address.ends_with(&format!(":{port}"))))
         };
         let is_outdated = |shard: &Shard| {
@@ -197,7 +197,7 @@ impl Addition {
             state.iter().for_each(|state| operator.shards.add(client, state.clone()));
         }
         // A new shard needs the addresses of the others, and they must be available for it.
-        operator.wait(&operator.shards.found.keys().copied().collect::<Vec<_>>(), |shard, _| {
+        operator.wait(&operator.ids(), |shard, _| {
             let has_nodes = shard.directory.claim(shard.id).is_some_and(|claim| !claim.nodes.is_empty());
             (!has_nodes).then_some("has not published its addresses")
         })?;

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `add`, `survey` | making clusters shards, and what would break |
 //! | `balance` | which slots move where |
+//! | `forget` | removing shards that are lost |
 //! | `operator`, `progress` | planning moves, and waiting for them |
 //! | `requests` | requests that are repeated after failures |
 //! | `overview` | the list of shards |
 
 mod add;
 mod balance;
+mod forget;
 mod operator;
 mod overview;
 mod progress;
@@ -43,6 +45,10 @@ A new shard is a running cluster without keys. It needs the same secret as the o
 password or none. If the cluster in --connect has no shards yet, it becomes the first one; if it has keys, \
 the command then only reports what would break, unless --force is given.";
 
+const FORGET: &str = "\
+All other shards must be available, and the nodes of the lost ones must stay off. Their slots go to the \
+other shards, without keys. Name all lost shards in one command.";
+
 /// The command line.
 pub fn command() -> Command {
     let subcommand = |name, summary| {
@@ -69,6 +75,10 @@ pub fn command() -> Command {
             subcommand("balance", "give all shards the same number of slots"),
             subcommand("move", "move slots to a shard").args([slots.required(true), id_operand()]),
             subcommand("remove", remove).arg(id_operand()),
+            subcommand("forget", "remove shards that are lost for good").before_help(FORGET).args([
+                id_operand().action(ArgAction::Append),
+                switch("force", "continue although keys are lost"),
+            ]),
             subcommand("cancel", "end all moves; slots that have moved stay with their new shard"),
         ])
         .after_help(NOTES)
@@ -81,7 +91,8 @@ fn id_operand() -> Arg {
 
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let missing = || Failure::usage_of("shard", "expected list, add, balance, move, remove or cancel");
+    let missing =
+        || Failure::usage_of("shard", "expected list, add, balance, move, remove, forget or cancel");
     let (name, matches) = matches.subcommand().ok_or_else(missing)?;
     let addresses = addresses(matches).map_err(|message| Failure::usage_of("shard", message))?;
     let new: Vec<Vec<Address>> = if name == "add" { values(matches, "new") } else { Vec::new() };
@@ -113,7 +124,7 @@ pub(crate) fn connect_all(
         clusters.iter_mut().try_for_each(|cluster| cluster.await_present_addresses(timeout))?;
         let is_new = clusters.iter().any(|cluster| cluster.state.is_none());
         let mut operator = Addition::new(clusters.remove(0), clusters, access.clone(), timeout)?.join()?;
-        operator.wait(&operator.shards.found.keys().copied().collect::<Vec<_>>(), |shard, all| {
+        operator.wait(&operator.ids(), |shard, all| {
             (shard.directory != all.directory).then_some("does not know the addresses of the others")
         })?;
         if is_new {
@@ -160,6 +171,10 @@ fn operate(
         "move" => {
             let count = operator.move_slots(&required(matches, "slots"), required(matches, "id"))?;
             format!("{count} slots have moved")
+        }
+        "forget" => {
+            operator.forget(&values(matches, "id"), matches.get_flag("force"))?;
+            "the lost shards were removed; keep their nodes off".to_owned()
         }
         "cancel" => operator.cancel().map(|()| "no slots are moving".to_owned())?,
         _ if own == required(matches, "id") && operator.shards.found.keys().eq([&own]) => {

@@ -16,7 +16,7 @@ use super::progress::{Progress, note};
 use super::requests::{POLL_INTERVAL, change, failed, failure_of};
 
 const AFTER_TIMEOUT: &str = "The shards keep trying. Run this command again to wait for them; \
-'quorate shard cancel' ends the moves";
+'quorate shard cancel' ends the moves, and 'quorate shard forget' removes a shard that is lost for good";
 
 /// The shards, and how long to wait for them.
 pub(super) struct Operator {
@@ -44,7 +44,7 @@ fn unfinished(shard: &Shard, shards: &Shards) -> Option<&'static str> {
 }
 
 impl Operator {
-    fn ids(&self) -> Vec<ShardId> {
+    pub(super) fn ids(&self) -> Vec<ShardId> {
         self.shards.found.keys().copied().collect()
     }
 
@@ -52,7 +52,7 @@ impl Operator {
         self.ids().into_iter().map(|id| (id, self.shards.directory.slots_of(id))).collect()
     }
 
-    fn found(&mut self, id: ShardId) -> Result<&mut FoundShard, Failure> {
+    pub(super) fn found(&mut self, id: ShardId) -> Result<&mut FoundShard, Failure> {
         let unknown = || failed(format!("there is no shard {id}; 'quorate shard list' shows the ids"));
         self.shards.found.get_mut(&id).ok_or_else(unknown)
     }

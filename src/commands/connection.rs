@@ -80,7 +80,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         => Run::Local(tracking::caching);
     "client|capa" -3 [NOSCRIPT LOADING STALE VERSION_6] [CONNECTION] Keys::None,
         "connection" "8.0.0" "O(1)"
-        "Accepted for compatibility with Valkey; has no effect, because no node redirects its clients."
+        "Accepted for compatibility with Valkey; has no effect, because followers forward all requests."
         syntax "capability [capability ...]"
         => Run::Local(|call| call.reply.ok());
     "client|getname" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,

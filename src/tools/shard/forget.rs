@@ -80,7 +80,10 @@ impl Operator {
         let mut state = states[0].clone();
         state.directory = directory;
         self.tell(&others, &state, lost)?;
-        self.wait(&others, |shard, _| obstacle(shard, &[]))
+        let is_reported = |shard: &Shard| lost.iter().any(|id| shard.problem.contains(&id.to_string()));
+        self.wait(&others, |shard, _| {
+            obstacle(shard, &[]).or(is_reported(shard).then_some("still tries to reach a lost shard"))
+        })
     }
 
     fn ids_without(&self, lost: &[ShardId]) -> Vec<ShardId> {

@@ -78,9 +78,11 @@ pub struct Group {
     /// The other nodes whose clients cache values. While there are any, this node sends new commit indexes at
     /// once if it leads.
     peers_with_caches: BTreeSet<NodeId>,
-    /// The followers that have stopped replying, and the leader that has reported them to all nodes. `None`
-    /// if this leader has to repeat the report.
+    /// The followers that have stopped replying, and the leader that has reported them to all nodes.
     unresponsive: Option<(NodeId, Vec<NodeId>)>,
+    /// The last such report of this node; `None` if it has to be repeated. It is kept apart: if a report that
+    /// arrives caused another one, a former and a new leader would answer each other without end.
+    reported_unresponsive: Option<Vec<NodeId>>,
     /// The last node that has sent the index of the last log entry that it has executed, and this index.
     executed_by_leader: Option<(NodeId, Index)>,
     /// Whether clients must empty their caches, because this node is too far behind.
@@ -130,6 +132,7 @@ impl Group {
             has_caches: false,
             peers_with_caches: BTreeSet::new(),
             unresponsive: None,
+            reported_unresponsive: None,
             executed_by_leader: None,
             has_stale_caches: false,
             removed_candidates: Vec::new(),
@@ -183,7 +186,7 @@ impl Group {
     /// Whether the leader gets no replies from a node any more, although the connection may still be open.
     pub(super) fn has_stopped_replying(&self, now: Instant, node: NodeId) -> bool {
         let leader = self.replica.status().leader;
-        let reported = self.unresponsive.as_ref().filter(|(by, _)| Some(*by) == leader && *by != self.id);
+        let reported = self.unresponsive.as_ref().filter(|(by, _)| Some(*by) == leader);
         self.replica.has_stopped_replying(now, node)
             || reported.is_some_and(|(_, nodes)| nodes.contains(&node))
     }
@@ -191,15 +194,13 @@ impl Group {
     /// If this node leads, tells the others which followers have stopped replying, when that has changed.
     fn report_unresponsive(&mut self, now: Instant, peers: &mut Peers) {
         if !self.leads() {
-            self.unresponsive.take_if(|(by, _)| *by == self.id);
+            self.reported_unresponsive = None;
             return;
         }
         let members = self.replica.membership().members().iter().map(|member| member.id);
         let nodes = members.filter(|id| self.replica.has_stopped_replying(now, *id)).collect();
-        let report = Some((self.id, nodes));
-        if self.unresponsive != report {
-            self.unresponsive = report;
-            let nodes = self.unresponsive.iter().flat_map(|(_, nodes)| nodes.clone()).collect();
+        if self.reported_unresponsive.as_ref() != Some(&nodes) {
+            (self.unresponsive, self.reported_unresponsive) = (None, Some(nodes.clone()));
             let message = PeerMessage::Unresponsive(nodes);
             for peer in self.replica.peers() {
                 send_if_supported(peer, ClusterVersion::V5, &message, peers);
@@ -314,7 +315,7 @@ impl Group {
         self.replica.on(now, Event::ConnectionChanged(peer));
         self.integrity.connection_changed(peer, true);
         // If this node leads, the other node gets the present report.
-        self.unresponsive.take_if(|(by, _)| *by == self.id);
+        self.reported_unresponsive = None;
         peers.send(peer, &PeerMessage::DiskFull(self.is_disk_full));
         if self.has_caches {
             send_if_supported(peer, ClusterVersion::V4, &PeerMessage::HasCaches(true), peers);

@@ -25,6 +25,9 @@ const RECOVERY_TIMEOUT: Span = ELECTION_TIMEOUT.times(400);
 /// How often the state of the shards is examined meanwhile.
 const CHECK_INTERVAL: Span = ELECTION_TIMEOUT.divided(3);
 
+/// More events than this after the last fault are an endless loop.
+const RECOVERY_EVENTS_MAX: u64 = 500_000;
+
 /// Runs the simulation of a set of shards.
 pub(crate) fn run(options: &RunOptions) -> RunResult {
     let mut set = ShardSet::new(options);
@@ -68,10 +71,14 @@ impl ShardSet {
 
     /// Runs until nothing is left to do, and the shards have sent each other nothing for the time `idle`.
     fn settle(&mut self, majorities: &[Vec<usize>], idle: Span) -> Checked {
-        let deadline = self.now + RECOVERY_TIMEOUT;
+        let (deadline, events_max) = (self.now + RECOVERY_TIMEOUT, self.events + RECOVERY_EVENTS_MAX);
         loop {
             let end = self.now + CHECK_INTERVAL;
-            while self.step(end)? {}
+            while self.step(end)? {
+                if self.events > events_max {
+                    return fail("M9", "the nodes stay busy after the last fault".to_owned());
+                }
+            }
             for (world, majority) in self.worlds.iter_mut().zip(majorities) {
                 world.help_if_stuck(majority)?;
             }

@@ -215,8 +215,10 @@ impl ShardSet {
         } else if workload::is_result(error) {
             return Ok(());
         } else if error.contains("OOM ") {
-            // A shard must send the client to the owner, however full its own memory is.
-            if request.commands.len() == 1 && request.commands[0][0] != b"eval" {
+            // A shard must send the client to the owner, however full its own memory is. Any shard that has
+            // the stored reply of `ONCE` may repeat it.
+            let may_be_stored = request.is_repeatable() && unfinished.attempts > 1;
+            if request.commands.len() == 1 && request.commands[0][0] != b"eval" && !may_be_stored {
                 self.checker.check_owned(shard, request.tag, sent_at)?;
             }
             self.give_up(at, &unfinished);

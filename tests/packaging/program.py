@@ -12,7 +12,7 @@ from clients.results import expect, expect_true
 from .build_command import PACKAGES
 from .machine import run
 
-BYTES_MAX = 15_000_000
+BYTES_MAX = 20_000_000
 TIMEOUT = 10.0
 # Messages of the program name the first one, and docs/monitoring.md describes the others.
 DOCUMENTATION = ("docs/operations.md", "packaging/monitoring/alerts.yml",

@@ -181,7 +181,11 @@ fn lost_shards_are_forgotten_and_get_no_slots_back_if_they_return() {
     wait_until("it knows of its removal", || set.state(1).has_left());
     assert!(set.client(1).run(&["GET", "b"]).is_error("MOVED"));
     assert_eq!((set.state(1).cleanup, set.client(1).run(&["DBSIZE"])), (None, Reply::Integer(2)));
+    assert_eq!(set.client(1).run(&["ACL", "SETUSER", "late"]), Reply::ok());
     assert_eq!(run(&set.0[0], "cli incr b", 0), "2\n");
+    // Nothing shows when the user would have arrived. The leader repeats a refused request every 250 ms.
+    std::thread::sleep(std::time::Duration::from_millis(600));
+    assert_eq!(run(&set.0[0], "cli acl users", 0), "default\n");
     assert_has(&run(&set.0[0], &format!("shard remove {}", id(0)), 0), &["no shards any more"]);
 }
 

@@ -7,7 +7,7 @@ use quorate_base::limits::READ_BYTES_PER_TURN;
 use quorate_base::time::Now;
 use quorate_group::{Buffers, ClientBatch, ClusterView, ConnectionId, Outcome, Read, Received, Requester};
 use quorate_store::Value;
-use quorate_store::shards::ShardId;
+use quorate_store::shards::{Operation, ShardId};
 
 use crate::link::{Hello, Link, Message, Side, UNEXPECTED, WRONG_PROOF, reply_of};
 
@@ -145,6 +145,15 @@ impl Caller {
             }
             (State::Ready(_), Message::Request(_)) if cluster.is_shutting_down() => {
                 Err("it is shutting down".to_owned())
+            }
+            // It may still exchange directories, and so learn of its removal.
+            (&State::Ready(shard), Message::Request(operation))
+                if !matches!(operation, Operation::Merge(_))
+                    && cluster.store().shard().is_some_and(|own| own.directory.is_forgotten(shard)) =>
+            {
+                let error = Value::Error("ERR the other shards have forgotten this one".into());
+                self.link.send(&Message::Reply(error), cluster);
+                Ok(State::Ready(shard))
             }
             (&State::Ready(shard), Message::Request(operation)) if operation.is_for_other_shard() => {
                 let requester = Requester::Client(self.link.id);

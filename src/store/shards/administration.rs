@@ -31,7 +31,11 @@ impl Store {
     ///
     /// If it has keys, or belongs to another set.
     pub fn join_shards(&mut self, id: ShardId, other: &Shard) -> Result<(), ShardError> {
-        if self.shard().is_some_and(|shard| shard.set == other.set && !shard.has_left()) {
+        if let Some(shard) = self.shard().filter(|shard| shard.set == other.set && !shard.has_left()) {
+            // It would serve these slots without their password.
+            if self.versions().is_joining && !other.directory.slots_of(shard.id).is_empty() {
+                return Err(ShardError::new("it cannot own slots: it has never got the users of the others"));
+            }
             return self.merge_directory(&other.directory);
         }
         self.check_unsharded()?;

@@ -120,6 +120,18 @@ mod tests {
     }
 
     #[test]
+    fn a_shard_without_the_users_of_the_others_takes_no_slots_of_a_lost_one() {
+        let mut state = (**sealed_move().0.shard().unwrap()).clone();
+        let mut new = Store::default();
+        new.join_shards(ShardId(3), &state).unwrap();
+        state.directory.reassign(&SlotSet::all(), ShardId(3));
+        assert!(new.join_shards(ShardId(3), &state).is_err());
+        execute(&mut new, Operation::Share(Exchange::Complete));
+        new.join_shards(ShardId(3), &state).unwrap();
+        assert_eq!(new.shard().unwrap().slots(), SlotSet::all());
+    }
+
+    #[test]
     fn a_shard_that_returns_to_its_set_has_the_slots_that_the_others_know() {
         let (sender, receiver, last) = sealed_move();
         let (mut undecided, moving) = (sender.clone(), SlotSet::parse(MOVING).unwrap());

@@ -69,10 +69,15 @@ impl Operator {
         self.check_lost(lost)?;
         let states: Vec<&Shard> = self.shards.states().collect();
         let (directory, losses) = without(&self.shards.directory, lost, &states);
+        // A shard that runs, but cannot be reached from here, would continue to serve its slots.
+        for (id, found) in &self.shards.found {
+            found.state.as_ref().err().into_iter().for_each(|error| note(&format!("shard {id}: {error}")));
+        }
         if !losses.is_empty() && !may_lose_keys {
             return Err(failed(format!(
                 "nothing was changed, because this would be lost:\n  {}\n'quorate restore --rejoin' brings a \
-                 shard back from a backup. To continue without this data, add --force",
+                 shard back from a backup. To continue without this data, make sure that all its nodes are \
+                 stopped, and add --force",
                 losses.join("\n  ")
             )));
         }

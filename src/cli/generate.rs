@@ -108,7 +108,7 @@ fn write_text(page: &mut Vec<u8>, text: Option<impl ToString>) -> io::Result<()>
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command as Process;
+    use std::process::{Command as Process, Stdio};
 
     use super::*;
     use crate::program;
@@ -135,7 +135,12 @@ mod tests {
                 "{script}\nCOMP_WORDS=({line}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1)); \
                  _quorate quorate \"${{COMP_WORDS[-1]}}\" \"${{COMP_WORDS[-2]}}\"; echo \"${{COMPREPLY[@]}}\""
             );
-            let output = Process::new("bash").args(["-c", &test]).output().expect("bash is installed");
+            // The script is longer than an argument may be.
+            let mut bash = Process::new("bash");
+            bash.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+            let mut bash = bash.spawn().expect("bash is installed");
+            std::io::Write::write_all(&mut bash.stdin.take().unwrap(), test.as_bytes()).unwrap();
+            let output = bash.wait_with_output().unwrap();
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             String::from_utf8(output.stdout).unwrap().trim().to_owned()
         };

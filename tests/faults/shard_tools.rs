@@ -190,6 +190,28 @@ fn lost_shards_are_forgotten_and_get_no_slots_back_if_they_return() {
 }
 
 #[test]
+fn a_shard_that_only_the_tool_cannot_reach_is_not_forgotten() {
+    let hidden = cluster("shard-hidden", 1);
+    let unused = hidden.tcp_address(2).unwrap();
+    let hidden = hidden.with(&["--client-announce", &unused]);
+    let set = ShardSet::of(vec![cluster("shard-hidden", 1).started(), hidden.started()]);
+    set.move_slots(0, 1, "0-99");
+    let refusal = run(&set.0[0], "shard forget 00000002 --force --timeout 1", 1);
+    assert_has(&refusal, &["shard 00000001 still reaches", "Nothing was changed"]);
+    assert_eq!(set.state(0).directory.owner(0), id(1));
+}
+
+#[test]
+fn a_removed_shard_cannot_change_users() {
+    let set = ShardSet::started("shard-removed", 2, 1);
+    run(&set.0[0], "shard remove 00000002", 0);
+    assert_eq!(set.client(1).run(&["ACL", "SETUSER", "late"]), Reply::ok());
+    // Nothing shows when the user would have arrived. The leader repeats a refused request every 250 ms.
+    std::thread::sleep(std::time::Duration::from_millis(600));
+    assert_eq!(run(&set.0[0], "cli acl users", 0), "default\n");
+}
+
+#[test]
 fn the_other_tools_know_of_shards() {
     let first = cluster("shard-tools", 3).with(&["--http", "tcp:127.0.0.1:0"]).started();
     let mut set = ShardSet::of(vec![first, cluster("shard-tools", 1).started()]);

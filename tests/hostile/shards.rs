@@ -126,7 +126,7 @@ impl Recording {
         it.operate(1, &Operation::Close(from, number));
         it.operate(0, &Operation::Conclude(number, Some(it.state(1).directory)));
         it.run(0, "shard.join", &[b"00000001", &codec::encode(&it.state(1))]);
-        it.operate(0, &Operation::Report("a problem".into()));
+        it.operate(0, &Operation::Report("a problem".into(), vec![ShardId(2)]));
         it.operate(0, &Operation::Clean);
         let sizes = it.stores.each_mut().map(|store| execute(store, None, &Batch::one(&["DBSIZE"])));
         assert_eq!(sizes, [0, 7].map(Value::Integer));

@@ -4,15 +4,19 @@
 use std::collections::BTreeMap;
 
 use quorate_base::limits::READ_BYTES_PER_TURN;
-use quorate_base::time::Now;
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::Batch;
 use quorate_group::{Buffers, ClientBatch, ClusterView, ConnectionId, Outcome, Read, Received, Requester};
 use quorate_store::Value;
-use quorate_store::shards::{Operation, ShardId};
+use quorate_store::shards::{Exchange, Operation, Shard, ShardId};
 
 use crate::link::{Hello, Link, Message, Side, UNEXPECTED, WRONG_PROOF, reply_of};
 
 /// Maximum number of callers that are not authenticated yet. Beyond that, the oldest is closed.
 const UNAUTHENTICATED_MAX: usize = 32;
+
+/// The interval between two attempts to execute a request while this shard is busy.
+const RETRY_INTERVAL: Span = Span::milliseconds(10);
 
 /// All connections that other shards have opened.
 #[derive(Debug, Default)]
@@ -30,9 +34,19 @@ enum State {
     Challenged(Hello, u64),
     /// The caller is authenticated as this shard.
     Ready(ShardId),
-    Executing(ShardId),
+    Executing(ShardId, Request),
+    /// Nothing was done. The request is repeated here, because after a failure, a move would begin again with
+    /// its first key. The caller limits the time: it closes the connection.
+    Postponed(ShardId, Request),
     /// The reply is not sent yet.
     Executed(ShardId, Result<Value, String>),
+}
+
+#[derive(Debug)]
+struct Request {
+    batch: Batch,
+    /// The earliest time of the next attempt.
+    retry_at: Instant,
 }
 
 impl Callers {
@@ -60,26 +74,33 @@ impl Callers {
         self.0.values().filter(has_room).filter_map(|caller| caller.link.read())
     }
 
-    pub(crate) fn has_work(&self) -> bool {
-        self.0.values().any(|caller| caller.link.has_news) || self.reads().next().is_some()
+    /// When there is work; in the past if there is some now.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let has_input = self.reads().next().is_some();
+        self.0.values().filter_map(Caller::due_at).chain(has_input.then_some(Instant(0))).min()
     }
 
     /// Records the outcome of the request of a caller.
     pub(crate) fn answer(&mut self, id: ConnectionId, outcome: Outcome) {
-        if let Some(caller) = self.0.get_mut(&id)
-            && let State::Executing(shard) = caller.state
-        {
-            (caller.state, caller.link.has_news) = (State::Executed(shard, reply_of(outcome)), true);
-        }
+        let Some(caller) = self.0.get_mut(&id) else { return };
+        caller.state = match (std::mem::replace(&mut caller.state, State::New), reply_of(outcome)) {
+            (State::Executing(shard, request), Err(error)) if error.starts_with("TRYAGAIN") => {
+                State::Postponed(shard, request)
+            }
+            (State::Executing(shard, _), reply) => State::Executed(shard, reply),
+            (state, _) => state,
+        };
+        caller.link.has_news = true;
     }
 
     /// Sends replies, and handles what has arrived.
     pub(crate) fn turn(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let mut authenticated = Vec::new();
         self.0.retain(|id, caller| {
-            if !std::mem::take(&mut caller.link.has_news) {
+            if caller.due_at().is_none_or(|due| due > now.monotonic) {
                 return true;
             }
+            caller.link.has_news = false;
             let before = caller.shard();
             let Err(reason) = caller.serve(now, cluster) else {
                 authenticated.extend(caller.shard().filter(|_| before.is_none()).map(|shard| (*id, shard)));
@@ -102,16 +123,34 @@ impl Caller {
     fn shard(&self) -> Option<ShardId> {
         match self.state {
             State::New | State::Challenged(..) => None,
-            State::Ready(shard) | State::Executing(shard) | State::Executed(shard, _) => Some(shard),
+            State::Ready(shard)
+            | State::Executing(shard, _)
+            | State::Postponed(shard, _)
+            | State::Executed(shard, _) => Some(shard),
         }
     }
 
     fn is_idle(&self) -> bool {
-        !matches!(self.state, State::Executing(_) | State::Executed(..))
+        matches!(self.state, State::New | State::Challenged(..) | State::Ready(_))
+    }
+
+    fn due_at(&self) -> Option<Instant> {
+        match &self.state {
+            _ if self.link.has_news => Some(Instant(0)),
+            State::Postponed(_, request) => Some(request.retry_at),
+            _ => None,
+        }
     }
 
     /// An error is the reason to close the connection.
     fn serve(&mut self, now: Now, cluster: &mut ClusterView<'_>) -> Result<(), String> {
+        if let State::Postponed(shard, request) = &mut self.state {
+            self.link.end.clone().map_or(Ok(()), Err)?;
+            if request.retry_at <= now.monotonic {
+                let (shard, batch) = (*shard, std::mem::take(&mut request.batch));
+                self.state = self.submit(now, shard, batch, cluster);
+            }
+        }
         if let State::Executed(shard, reply) = &self.state {
             if self.link.buffers.unsent().len() > quorate_base::limits::PEER_OUTPUT_RESERVE_BYTES {
                 return Err("the replies are not read".to_owned());
@@ -125,6 +164,11 @@ impl Caller {
             self.state = self.handle(now, message, cluster)?;
         }
         Ok(())
+    }
+
+    fn submit(&self, now: Now, shard: ShardId, batch: Batch, cluster: &mut ClusterView<'_>) -> State {
+        cluster.submit(now, Requester::Client(self.link.id), ClientBatch::new(batch.clone()));
+        State::Executing(shard, Request { batch, retry_at: now.monotonic + RETRY_INTERVAL })
     }
 
     /// Returns the next state.
@@ -146,22 +190,16 @@ impl Caller {
             (State::Ready(_), Message::Request(_)) if cluster.is_shutting_down() => {
                 Err("it is shutting down".to_owned())
             }
-            // It may still exchange directories, and so learn of its removal.
             (&State::Ready(shard), Message::Request(operation))
-                if !matches!(operation, Operation::Merge(_))
-                    && cluster.store().shard().is_some_and(|own| own.directory.is_forgotten(shard)) =>
+                if cluster.store().shard().is_some_and(|own| is_excluded(shard, &operation, own)) =>
             {
-                let error = Value::Error("ERR the other shards have forgotten this one".into());
+                let error = Value::Error("ERR the other shards have removed this one".into());
                 self.link.send(&Message::Reply(error), cluster);
                 Ok(State::Ready(shard))
             }
             (&State::Ready(shard), Message::Request(operation)) if operation.is_for_other_shard() => {
-                let requester = Requester::Client(self.link.id);
                 Ok(match quorate_commands::shard_operation(&operation) {
-                    Ok(batch) => {
-                        cluster.submit(now, requester, ClientBatch::new(batch));
-                        State::Executing(shard)
-                    }
+                    Ok(batch) => self.submit(now, shard, batch, cluster),
                     Err(error) => {
                         self.link.send(&Message::Reply(error.into()), cluster);
                         State::Ready(shard)
@@ -170,5 +208,17 @@ impl Caller {
             }
             _ => Err(UNEXPECTED.to_owned()),
         }
+    }
+}
+
+/// Whether a caller may not send an operation because it was removed.
+fn is_excluded(caller: ShardId, operation: &Operation, own: &Shard) -> bool {
+    match operation {
+        // So it learns of its removal.
+        Operation::Merge(_) => false,
+        // It gets no changes of users any more, so it would accept a password that was revoked.
+        Operation::Share(Exchange::Put(_)) => own.directory.claim(caller).is_some_and(|claim| claim.has_left),
+        // Clients may publish on a shard that has left, until they notice that.
+        _ => own.directory.is_forgotten(caller),
     }
 }

@@ -106,12 +106,11 @@ impl Contacts {
         self.contacts.values().filter_map(|contact| contact.connection.as_ref()?.link.read())
     }
 
-    /// Why a shard cannot be reached, if all its nodes were tried.
-    pub(crate) fn problem(&self, shard: &Shard) -> Option<String> {
-        let (id, contact) = self.contacts.iter().find(|(id, contact)| {
-            shard.directory.claim(**id).is_some_and(|claim| contact.failures > claim.nodes.len())
-        })?;
-        Some(format!("cannot reach the shard {id}: {}", contact.cause))
+    /// The shards of which all nodes were tried in vain, each with the cause.
+    pub(crate) fn unreachable<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = (ShardId, &'a str)> {
+        self.contacts.iter().filter_map(|(id, contact)| {
+            (contact.failures > shard.directory.claim(*id)?.nodes.len()).then_some((*id, &*contact.cause))
+        })
     }
 
     /// When [`Contacts::turn`] has work; in the past if it has some now.

@@ -130,9 +130,14 @@ impl Departures {
                 if let (Step::Copying(copying), Some(Value::Error(error))) = (&step, reply) {
                     self.refusals += 1;
                     let is_full = error.starts_with("OOM") || error.contains("exceeds maximum allowed size");
-                    if is_full || self.refusals >= REFUSALS_MAX {
-                        let to = copying.departure.to;
+                    let to = copying.departure.to;
+                    if is_full {
                         self.failure = Some(format!("the shard {to} cannot store the keys: {error}"));
+                    } else if self.refusals >= REFUSALS_MAX {
+                        self.failure = Some(format!(
+                            "the shard {to} has ended {REFUSALS_MAX} attempts in a row, as it does after \
+                             FLUSHALL: {error}"
+                        ));
                     }
                 }
                 // Clients wait for sealed slots, so the first question for the verdict is not delayed.

@@ -110,11 +110,15 @@ impl Leader {
 
     /// Writes to the log and to the replicated state when a problem begins, and to the state when it ends.
     fn report_problem(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
-        let problem = self.contacts.problem(shard).or_else(|| self.announcements.problem(shard));
+        let unreachable: Vec<ShardId> = self.contacts.unreachable(shard).map(|(id, _)| id).collect();
+        let first = self.contacts.unreachable(shard).next();
+        let problem = first.map(|(id, cause)| format!("cannot reach the shard {id}: {cause}"));
+        let problem = problem.or_else(|| self.announcements.problem(shard));
         let problem = Shard::shorten(&problem.or_else(|| self.sharing.problem()).unwrap_or_default());
-        if problem != shard.problem
-            && self.own.submit(now, Task::Report, &Operation::Report(problem.clone()), cluster)
+        if (problem != shard.problem || unreachable != shard.unreachable)
+            && self.own.submit(now, Task::Report, &Operation::Report(problem.clone(), unreachable), cluster)
             && !problem.is_empty()
+            && problem != shard.problem
         {
             cluster.notify(Notice::ShardProblem(problem.into()));
         }

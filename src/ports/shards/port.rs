@@ -134,9 +134,10 @@ impl Port for ShardPort {
     }
 
     fn deadline(&self, now: Instant) -> Option<Instant> {
-        if self.has_news || !self.opened.is_empty() || self.callers.has_work() {
+        if self.has_news || !self.opened.is_empty() {
             return Some(now);
         }
-        self.leader.as_ref().map(|leader| leader.deadline().max(now))
+        let of_leader = self.leader.as_ref().map(|leader| leader.deadline());
+        self.callers.deadline().into_iter().chain(of_leader).min().map(|deadline| deadline.max(now))
     }
 }

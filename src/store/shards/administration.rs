@@ -25,18 +25,15 @@ impl Store {
     }
 
     /// Makes this cluster a shard without slots, in the set of another shard. If it belongs to that set
-    /// already, it only learns what the other one knows, such as new addresses.
+    /// already, it learns what the other one knows, such as new addresses, and announces itself again.
     ///
     /// # Errors
     ///
     /// If it has keys, or belongs to another set.
     pub fn join_shards(&mut self, id: ShardId, other: &Shard) -> Result<(), ShardError> {
-        if let Some(shard) = self.shard().filter(|shard| shard.set == other.set && !shard.has_left()) {
-            // It would serve these slots without their password.
-            if self.versions().is_joining && !other.directory.slots_of(shard.id).is_empty() {
-                return Err(ShardError::new("it cannot own slots: it has never got the users of the others"));
-            }
-            return self.merge_directory(&other.directory);
+        if self.shard().is_some_and(|shard| shard.set == other.set && !shard.has_left()) {
+            self.merge_directory(&other.directory)?;
+            return self.change_shard(|shard| shard.change_claim(|_| {}));
         }
         self.check_unsharded()?;
         if self.databases().entries() > 0 {

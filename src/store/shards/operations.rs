@@ -6,7 +6,9 @@
 use std::ops::Bound;
 
 use quorate_base::codec;
-use quorate_base::limits::{SHARD_PROBLEM_BYTES_MAX, SLOT_KEYS_DELETED_PER_STEP, SLOT_KEYS_VISITED_PER_STEP};
+use quorate_base::limits::{
+    SHARD_PROBLEM_BYTES_MAX, SHARDS_MAX, SLOT_KEYS_DELETED_PER_STEP, SLOT_KEYS_VISITED_PER_STEP,
+};
 use quorate_base::lower_limits;
 use serde::{Deserialize, Serialize};
 
@@ -28,8 +30,11 @@ use crate::value::Value;
 pub enum Operation {
     /// Sets the nodes in the claim of this shard.
     Claim(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<ShardNode>),
-    /// Sets [`Shard::problem`].
-    Report(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
+    /// Sets [`Shard::problem`] and [`Shard::unreachable`].
+    Report(
+        #[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>,
+        #[serde(deserialize_with = "quorate_base::bounded::list")] Vec<ShardId>,
+    ),
     /// Gives up the plan for this reason.
     GiveUp(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
     /// Begins the first move of the plan. Returns the number of the departure; nil if there is none to begin.
@@ -83,7 +88,10 @@ impl Store {
                 self.change_shard(|shard| shard.change_claim(|claim| claim.nodes = nodes))?;
             }
             Operation::Claim(_) => return Err(ShardError::new("invalid address")),
-            Operation::Report(text) => self.change_shard(|shard| shard.problem = Shard::shorten(&text))?,
+            Operation::Report(text, mut unreachable) => self.change_shard(|shard| {
+                unreachable.truncate(SHARDS_MAX);
+                (shard.problem, shard.unreachable) = (Shard::shorten(&text), unreachable);
+            })?,
             Operation::GiveUp(text) => {
                 self.change_shard(|shard| shard.failure = Shard::shorten(&text))?;
                 self.cancel_moves()?;
@@ -171,6 +179,10 @@ impl Store {
 
     /// Takes over what is new in another directory. It may show that sealed slots were adopted.
     pub(super) fn merge_directory(&mut self, other: &Directory) -> Result<(), ShardError> {
+        // It would serve these slots without their password.
+        if self.versions().is_joining && self.shard().is_some_and(|it| !other.slots_of(it.id).is_empty()) {
+            return Err(ShardError::new("it cannot own slots: it has never got the users of the others"));
+        }
         let has_new_slots = self.change_shard(|shard| {
             let (before, claim) = (shard.slots(), shard.directory.claim(shard.id).cloned());
             shard.directory.merge(other);

@@ -48,7 +48,7 @@ impl Store {
         self.cancel_moves()?;
         self.change_shard(|shard| {
             shard.refuse_arrival();
-            (shard.problem, shard.failure) = Default::default();
+            (shard.problem, shard.unreachable, shard.failure) = Default::default();
         })?;
         // Otherwise these keys would appear if the shard learned that it owns their slots.
         while self.shard().is_some_and(|shard| shard.cleanup.is_some()) {

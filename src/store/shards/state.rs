@@ -34,6 +34,9 @@ pub struct Shard {
     /// What keeps the leader from moving slots or reaching other shards; empty if nothing does.
     #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub problem: Box<str>,
+    /// The shards to which the leader has tried to send something, and of which no node replies.
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
+    pub unreachable: Vec<ShardId>,
     /// Why the last plan was given up; empty if it was not.
     #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub failure: Box<str>,
@@ -120,6 +123,7 @@ impl Shard {
             arrival: None,
             cleanup: None,
             problem: Box::default(),
+            unreachable: Vec::new(),
             failure: Box::default(),
             last_departure: 0,
             closed: Vec::new(),

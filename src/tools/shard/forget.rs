@@ -9,20 +9,23 @@ use quorate_console::Failure;
 use quorate_store::shards::{Departure, Directory, Shard, ShardId};
 
 use super::balance::{self, Owners};
-use super::operator::Operator;
+use super::operator::{Operator, foreign_keys, unknown};
 use super::progress::note;
-use super::requests::{change, failed, failure_of};
+use super::requests::{change, failed, failure_of, repeat};
+
+const IF_NOT_READY: &str = "Nothing was changed. All other shards must work, and must have finished their moves; \
+if a further one is lost for good, name it too";
+
+const IF_REACHED: &str = "Nothing was changed. Stop the nodes that still run, or use 'quorate shard remove' on a \
+machine that can reach them, which keeps their keys";
+
+const IF_UNFINISHED: &str = "The shards were forgotten. Run this command again to wait for the others";
 
 /// What keeps a shard from taking over slots. It must not have a part of their keys, and must not be about to
 /// adopt any from a lost shard.
 fn obstacle(shard: &Shard, lost: &[ShardId]) -> Option<&'static str> {
-    if shard.arrival.is_some() {
-        Some("expects slots")
-    } else if shard.cleanup.is_some() {
-        Some("deletes the keys that have moved")
-    } else {
-        shard.departure.as_ref().filter(|it| !lost.contains(&it.to)).map(|_| "has slots to move")
-    }
+    let departure = shard.departure.as_ref().filter(|it| !lost.contains(&it.to));
+    foreign_keys(shard).or(departure.map(|_| "has slots to move"))
 }
 
 /// The directory without the lost shards, and the data that is lost with them.
@@ -64,15 +67,12 @@ impl Operator {
             if others.is_empty() {
                 return Err(failed("--connect must name a shard that stays"));
             }
-            self.wait(&others, |shard, _| obstacle(shard, lost))?;
+            self.wait_or_advise(&others, IF_NOT_READY, |shard, _| obstacle(shard, lost))?;
+            self.confirm_loss(&others, lost)?;
         }
         self.check_lost(lost)?;
         let states: Vec<&Shard> = self.shards.states().collect();
         let (directory, losses) = without(&self.shards.directory, lost, &states);
-        // A shard that runs, but cannot be reached from here, would continue to serve its slots.
-        for (id, found) in &self.shards.found {
-            found.state.as_ref().err().into_iter().for_each(|error| note(&format!("shard {id}: {error}")));
-        }
         if !losses.is_empty() && !may_lose_keys {
             return Err(failed(format!(
                 "nothing was changed, because this would be lost:\n  {}\n'quorate restore --rejoin' brings a \
@@ -85,8 +85,8 @@ impl Operator {
         let mut state = states[0].clone();
         state.directory = directory;
         self.tell(&others, &state, lost)?;
-        let is_reported = |shard: &Shard| lost.iter().any(|id| shard.problem.contains(&id.to_string()));
-        self.wait(&others, |shard, _| {
+        let is_reported = |shard: &Shard| lost.iter().any(|id| shard.unreachable.contains(id));
+        self.wait_or_advise(&others, IF_UNFINISHED, |shard, _| {
             obstacle(shard, &[]).or(is_reported(shard).then_some("still tries to reach a lost shard"))
         })
     }
@@ -101,11 +101,7 @@ impl Operator {
             match self.shards.found.get(id).map(|found| &found.state) {
                 Some(Err(RequestError::Connection(_))) => {}
                 None if self.shards.directory.claim(*id).is_some() => {}
-                None => {
-                    return Err(failed(format!(
-                        "there is no shard {id}; 'quorate shard list' shows the ids"
-                    )));
-                }
+                None => return Err(unknown(*id)),
                 // A node without a majority replies with an error.
                 Some(_) => {
                     return Err(failed(format!(
@@ -116,6 +112,27 @@ impl Operator {
             }
         }
         Ok(())
+    }
+
+    /// Waits until none of these shards reaches a lost one. A shard that only this machine cannot reach would
+    /// continue to serve its slots.
+    fn confirm_loss(&mut self, ids: &[ShardId], lost: &[ShardId]) -> Result<(), Failure> {
+        let timeout = self.timeout;
+        for id in ids {
+            // Idle shards send each other nothing. One that joins again announces itself to all others.
+            let (name, client) = (id.to_string(), &mut self.found(*id)?.client);
+            repeat(timeout, || {
+                let state = client.state()?.map(|state| codec::encode(&state)).unwrap_or_default();
+                client.request(&[b"SHARD.JOIN", name.as_bytes(), &state])
+            })
+            .map_err(|error| failure_of(&format!("shard {id}"), &error))?;
+        }
+        self.wait_or_advise(ids, IF_REACHED, |shard, _| {
+            let is_reached = |id: &ShardId| shard.directory.contains(*id) && !shard.unreachable.contains(id);
+            let reached =
+                lost.iter().any(is_reached).then_some("still reaches a shard that is to be forgotten");
+            reached.or(obstacle(shard, lost))
+        })
     }
 
     /// Makes these shards merge the directory of a state.

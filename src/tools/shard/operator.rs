@@ -30,17 +30,23 @@ fn activity(shard: &Shard) -> (SlotSet, u64, Option<Cleanup>) {
     (shard.slots(), shard.arrival.as_ref().map_or(0, |arrival| arrival.parts), shard.cleanup.clone())
 }
 
+/// Why a shard has keys of slots that it does not own; `None` if it has none.
+pub(super) fn foreign_keys(shard: &Shard) -> Option<&'static str> {
+    let expected = shard.arrival.as_ref().map(|_| "expects slots");
+    expected.or(shard.cleanup.as_ref().map(|_| "deletes the keys that have moved"))
+}
+
 /// What a shard still has to do; `None` if it is idle and knows the owners of all slots.
 fn unfinished(shard: &Shard, shards: &Shards) -> Option<&'static str> {
     if !shard.plan.is_empty() || shard.departure.is_some() {
-        Some("has slots to move")
-    } else if shard.arrival.is_some() {
-        Some("expects slots")
-    } else if shard.cleanup.is_some() {
-        Some("deletes the keys that have moved")
-    } else {
-        (!shard.directory.ranges().eq(shards.directory.ranges())).then_some("does not know the new owners")
+        return Some("has slots to move");
     }
+    let knows_owners = shard.directory.ranges().eq(shards.directory.ranges());
+    foreign_keys(shard).or((!knows_owners).then_some("does not know the new owners"))
+}
+
+pub(super) fn unknown(id: ShardId) -> Failure {
+    failed(format!("there is no shard {id}; 'quorate shard list' shows the ids"))
 }
 
 impl Operator {
@@ -53,14 +59,23 @@ impl Operator {
     }
 
     pub(super) fn found(&mut self, id: ShardId) -> Result<&mut FoundShard, Failure> {
-        let unknown = || failed(format!("there is no shard {id}; 'quorate shard list' shows the ids"));
-        self.shards.found.get_mut(&id).ok_or_else(unknown)
+        self.shards.found.get_mut(&id).ok_or_else(|| unknown(id))
     }
 
     /// Waits until `awaited` returns `None` for each of these shards. Otherwise it says what is missing.
     pub(super) fn wait(
         &mut self,
         ids: &[ShardId],
+        awaited: impl Fn(&Shard, &Shards) -> Option<&'static str>,
+    ) -> Result<(), Failure> {
+        self.wait_or_advise(ids, AFTER_TIMEOUT, awaited)
+    }
+
+    /// Like [`Operator::wait`], with other advice after a timeout.
+    pub(super) fn wait_or_advise(
+        &mut self,
+        ids: &[ShardId],
+        advice: &str,
         awaited: impl Fn(&Shard, &Shards) -> Option<&'static str>,
     ) -> Result<(), Failure> {
         let (mut progress, mut shown) = (Progress::new(), BTreeSet::new());
@@ -92,10 +107,7 @@ impl Operator {
                 (last_activity, since) = (present, Instant::now());
             } else if since.elapsed() >= self.timeout {
                 let (time, causes) = (humantime::format_duration(self.timeout), [problems, missing].concat());
-                return Err(failed(format!(
-                    "no progress for {time}:\n  {}\n{AFTER_TIMEOUT}",
-                    causes.join("\n  ")
-                )));
+                return Err(failed(format!("no progress for {time}:\n  {}\n{advice}", causes.join("\n  "))));
             }
             thread::sleep(POLL_INTERVAL);
         }

@@ -96,6 +96,12 @@ fn slots_move_between_shards_without_a_violation() {
     assert!(situations.iter().any(|(text, count)| text == "moves completed" && *count >= SEEDS));
 }
 
+/// In each attempt, the log of the receiver is full when one of the parts arrives.
+#[test]
+fn a_move_to_a_busy_shard_ends() {
+    run_clean(4_187, Some((2, 5)));
+}
+
 #[test]
 #[ignore = "takes minutes, depending on QUORATE_SEEDS; see the head of the file"]
 fn many_seeds_reach_each_step_of_a_move_with_each_fault() {

@@ -5,7 +5,7 @@ use quorate_base::limits::{MAILBOX_BATCHES_MAX, REPLY_BYTES_MAX, SNAPSHOT_REQUES
 use quorate_base::time::{Now, Span};
 use quorate_group::FollowerReads;
 use quorate_group::pending::{Pending, additional_timeout};
-use quorate_raft::{Envelope, Message, NodeId};
+use quorate_raft::{Envelope, Index, Message, NodeId};
 use quorate_store::Database;
 
 use super::fault::Fault;
@@ -127,9 +127,17 @@ impl World {
 
     /// B7: counts a snapshot that a node has received. After the faults have stopped, a node must not need
     /// more than [`SNAPSHOTS_MAX`] to catch up.
-    pub(super) fn count_received_snapshot(&mut self, at: usize) -> Checked {
+    ///
+    /// In a shard, moves go on after that, and can write faster than the smallest limits let a follower catch
+    /// up. So there the count begins again if the node has continued with the log since its last snapshot.
+    pub(super) fn count_received_snapshot(&mut self, at: usize, last: Index) -> Checked {
         let is_counted = self.faults_stopped && !self.has_broken_commands();
         let machine = &mut self.machines[at];
+        let before = std::mem::replace(&mut machine.last_received_snapshot, last);
+        let has_continued = machine.process.as_ref().is_some_and(|it| it.replica().status().applied > before);
+        if has_continued && self.settings.shard.is_some() {
+            machine.snapshots_after_faults = 0;
+        }
         machine.snapshots_after_faults += u64::from(is_counted);
         let count = machine.snapshots_after_faults;
         if count <= SNAPSHOTS_MAX {

@@ -138,7 +138,7 @@ impl World {
             SnapshotReport::Received(snapshot, state) => {
                 self.note_received_state(at, snapshot.last.index, &state.store);
                 self.sometimes.snapshots_received += 1;
-                self.count_received_snapshot(at)?;
+                self.count_received_snapshot(at, snapshot.last.index)?;
                 self.trace_line(|| format!("node {at} has received a snapshot up to {:?}", snapshot.last));
                 self.oracle.snapshot_stored(at, id, *snapshot)
             }

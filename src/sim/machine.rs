@@ -8,7 +8,7 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_group::peers::BusyHeartbeats;
 use quorate_group::{ConnectionId, Job};
 use quorate_node::Node;
-use quorate_raft::{Config, NodeId};
+use quorate_raft::{Config, Index, NodeId};
 use quorate_replica::{Replica, RequestNumber};
 use quorate_storage::disk::SimDisk;
 use quorate_storage::wal::Identity;
@@ -104,6 +104,8 @@ pub(crate) struct Machine {
     pub(super) abandoned: BTreeMap<ConnectionId, Option<RequestNumber>>,
     /// Number of snapshots received since the faults stopped.
     pub(super) snapshots_after_faults: u64,
+    /// The last entry in the last snapshot that it has received.
+    pub(super) last_received_snapshot: Index,
 }
 
 /// One of the disks of a [`DataDirectory`](super::DataDirectory).
@@ -200,6 +202,7 @@ impl Machine {
             paused_at: Instant(0),
             abandoned: BTreeMap::new(),
             snapshots_after_faults: 0,
+            last_received_snapshot: Index(0),
         }
     }
 

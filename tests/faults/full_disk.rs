@@ -97,7 +97,11 @@ fn a_load_takes_snapshots_on_a_small_disk_and_the_node_starts_again_when_it_is_f
     let Some(_mount) = Mount::new(&nodes.data(1)) else { return };
     nodes.start_all();
     let (mut client, value) = (nodes.client(1), "v".repeat(512 << 10));
-    let mut replies = (0..1_000).map(|key| client.run(&["SET", &key.to_string(), &value]));
+    let mut replies = (0..1_000).map(|key| {
+        // Otherwise the log can take the space of a snapshot that has begun in time.
+        wait_until("no snapshot is in progress", || nodes.info(1, "rdb_bgsave_in_progress") == "0");
+        client.run(&["SET", &key.to_string(), &value])
+    });
     let stored = replies.position(|reply| reply != Reply::ok()).expect("the disk is smaller than the data");
     assert_eq!(nodes.info(1, "log_is_full"), "1");
     let has_snapshot = |file: fs::DirEntry| file.path().extension().is_some_and(|end| end == "snapshot");

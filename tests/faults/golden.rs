@@ -74,6 +74,23 @@ fn a_cluster_with_version_6_opens_with_all_its_data() {
     }
 }
 
+#[test]
+fn two_shards_with_version_6_open_and_finish_their_move() {
+    let mut nodes = Nodes::new("golden-shards", 2);
+    unpack("version-6-shards.tar.gz", &nodes);
+    (1..=2).for_each(|id| nodes.start_with_options(id, &[]));
+    (1..=2).for_each(|id| nodes.await_ready(id));
+    let mut second = nodes.client(2);
+    wait_until("the planned move has ended", || second.run(&["DBSIZE"]) == Reply::Integer(403));
+    wait_until("the first shard has no keys", || nodes.client(1).run(&["DBSIZE"]) == Reply::Integer(0));
+    for key in ["a", "b", "c"] {
+        let again = ["ONCE", &format!("token-{key}"), "RPUSH", key, "first", "second"];
+        assert_eq!(second.run(&again), Reply::Integer(2));
+        assert_eq!(second.run(&["LLEN", key]), Reply::Integer(2));
+    }
+    assert_eq!(second.run(&["AUTH", "reader", "secret"]), Reply::ok());
+}
+
 /// Starts the cluster in an archive, and checks its stream on all nodes.
 fn check_streams(archive: &str) -> Nodes {
     let mut nodes = Nodes::new(archive, 3);

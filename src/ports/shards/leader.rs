@@ -115,8 +115,10 @@ impl Leader {
         let problem = first.map(|(id, cause)| format!("cannot reach the shard {id}: {cause}"));
         let problem = problem.or_else(|| self.announcements.problem(shard));
         let problem = Shard::shorten(&problem.or_else(|| self.sharing.problem()).unwrap_or_default());
-        if (problem != shard.problem || unreachable != shard.unreachable)
-            && self.own.submit(now, Task::Report, &Operation::Report(problem.clone(), unreachable), cluster)
+        if problem == shard.problem && unreachable == shard.unreachable {
+            return;
+        }
+        if self.own.submit(now, Task::Report, &Operation::Report(problem.clone(), unreachable), cluster)
             && !problem.is_empty()
             && problem != shard.problem
         {

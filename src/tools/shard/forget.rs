@@ -13,11 +13,11 @@ use super::operator::{Operator, foreign_keys, unknown};
 use super::progress::note;
 use super::requests::{change, failed, failure_of, repeat};
 
-const IF_NOT_READY: &str = "Nothing was changed. All other shards must work, and must have finished their moves; \
-if a further one is lost for good, name it too";
+const IF_NOT_READY: &str = "Nothing was changed. All other shards must work, and must have finished their \
+moves; if a further one is lost for good, name it too";
 
-const IF_REACHED: &str = "Nothing was changed. Stop the nodes that still run, or use 'quorate shard remove' on a \
-machine that can reach them, which keeps their keys";
+const IF_REACHED: &str = "Nothing was changed. Stop the nodes that still run, or use 'quorate shard remove' \
+on a machine that can reach them, which keeps their keys";
 
 const IF_UNFINISHED: &str = "The shards were forgotten. Run this command again to wait for the others";
 

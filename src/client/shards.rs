@@ -242,7 +242,12 @@ impl Shards {
 
     /// Queries all shards again, including those that their replies name for the first time.
     pub fn refresh(&mut self) {
-        let mut queried = Vec::new();
+        self.refresh_except(&[]);
+    }
+
+    /// Like [`Shards::refresh`], but these shards keep their last result. A query of one that hangs is slow.
+    pub fn refresh_except(&mut self, skipped: &[ShardId]) {
+        let mut queried = skipped.to_vec();
         loop {
             self.update_addresses();
             let mut others: Vec<_> = self.found.iter_mut().filter(|(id, _)| !queried.contains(*id)).collect();

@@ -10,8 +10,12 @@ use super::arguments::Arguments;
 use super::error::CommandError;
 use super::spec::Outcome;
 
-/// Refuses a change that the items of the other shards would replace.
+/// Refuses a change that the items of the other shards would replace. A shard that was removed refuses all:
+/// it no longer learns which passwords were revoked.
 pub(super) fn check_joined(store: &Store) -> Result<(), CommandError> {
+    if store.shard().is_some_and(|shard| shard.has_left()) {
+        return Err(CommandError::new("this shard was removed; connect to another one"));
+    }
     let text =
         "TRYAGAIN nothing was done: this shard waits for the users, functions and settings of the others";
     if store.versions().is_joining { Err(CommandError(text.into())) } else { Ok(()) }

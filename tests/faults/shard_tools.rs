@@ -177,11 +177,13 @@ fn lost_shards_are_forgotten_and_get_no_slots_back_if_they_return() {
         run(&set.0[0], &format!("{forget} --force"), 0);
         assert_eq!(list(&set.0[0]), [(id(0).to_string(), 16_384, 2)]);
     }
+    set.0[0].kill(1);
     set.0[1].restart(1);
+    assert_eq!(set.client(1).run(&["ACL", "SETUSER", "late"]), Reply::ok());
+    set.0[0].restart(1);
     wait_until("it knows of its removal", || set.state(1).has_left());
     assert!(set.client(1).run(&["GET", "b"]).is_error("MOVED"));
     assert_eq!((set.state(1).cleanup, set.client(1).run(&["DBSIZE"])), (None, Reply::Integer(2)));
-    assert_eq!(set.client(1).run(&["ACL", "SETUSER", "late"]), Reply::ok());
     assert_eq!(run(&set.0[0], "cli incr b", 0), "2\n");
     // Nothing shows when the user would have arrived. The leader repeats a refused request every 250 ms.
     std::thread::sleep(std::time::Duration::from_millis(600));
@@ -197,7 +199,7 @@ fn a_shard_that_only_the_tool_cannot_reach_is_not_forgotten() {
     let set = ShardSet::of(vec![cluster("shard-hidden", 1).started(), hidden.started()]);
     set.move_slots(0, 1, "0-99");
     let refusal = run(&set.0[0], "shard forget 00000002 --force --timeout 1", 1);
-    assert_has(&refusal, &["shard 00000001 still reaches", "Nothing was changed"]);
+    assert_has(&refusal, &["shard 00000001 has not confirmed the loss", "Nothing was changed"]);
     assert_eq!(set.state(0).directory.owner(0), id(1));
 }
 
@@ -205,10 +207,7 @@ fn a_shard_that_only_the_tool_cannot_reach_is_not_forgotten() {
 fn a_removed_shard_cannot_change_users() {
     let set = ShardSet::started("shard-removed", 2, 1);
     run(&set.0[0], "shard remove 00000002", 0);
-    assert_eq!(set.client(1).run(&["ACL", "SETUSER", "late"]), Reply::ok());
-    // Nothing shows when the user would have arrived. The leader repeats a refused request every 250 ms.
-    std::thread::sleep(std::time::Duration::from_millis(600));
-    assert_eq!(run(&set.0[0], "cli acl users", 0), "default\n");
+    assert!(set.client(1).run(&["ACL", "SETUSER", "late"]).is_error("ERR this shard was removed"));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Batch;
 use quorate_group::{Buffers, ClientBatch, ClusterView, ConnectionId, Outcome, Read, Received, Requester};
 use quorate_store::Value;
-use quorate_store::shards::{Exchange, Operation, Shard, ShardId};
+use quorate_store::shards::{Operation, ShardId};
 
 use crate::link::{Hello, Link, Message, Side, UNEXPECTED, WRONG_PROOF, reply_of};
 
@@ -190,10 +190,12 @@ impl Caller {
             (State::Ready(_), Message::Request(_)) if cluster.is_shutting_down() => {
                 Err("it is shutting down".to_owned())
             }
+            // It may still exchange directories, and so learn of its removal.
             (&State::Ready(shard), Message::Request(operation))
-                if cluster.store().shard().is_some_and(|own| is_excluded(shard, &operation, own)) =>
+                if !matches!(operation, Operation::Merge(_))
+                    && cluster.store().shard().is_some_and(|own| own.directory.is_forgotten(shard)) =>
             {
-                let error = Value::Error("ERR the other shards have removed this one".into());
+                let error = Value::Error("ERR the other shards have forgotten this one".into());
                 self.link.send(&Message::Reply(error), cluster);
                 Ok(State::Ready(shard))
             }
@@ -208,17 +210,5 @@ impl Caller {
             }
             _ => Err(UNEXPECTED.to_owned()),
         }
-    }
-}
-
-/// Whether a caller may not send an operation because it was removed.
-fn is_excluded(caller: ShardId, operation: &Operation, own: &Shard) -> bool {
-    match operation {
-        // So it learns of its removal.
-        Operation::Merge(_) => false,
-        // It gets no changes of users any more, so it would accept a password that was revoked.
-        Operation::Share(Exchange::Put(_)) => own.directory.claim(caller).is_some_and(|claim| claim.has_left),
-        // Clients may publish on a shard that has left, until they notice that.
-        _ => own.directory.is_forgotten(caller),
     }
 }

@@ -181,7 +181,7 @@ impl Store {
     pub(super) fn merge_directory(&mut self, other: &Directory) -> Result<(), ShardError> {
         // It would serve these slots without their password.
         if self.versions().is_joining && self.shard().is_some_and(|it| !other.slots_of(it.id).is_empty()) {
-            return Err(ShardError::new("it cannot own slots: it has never got the users of the others"));
+            return Err(ShardError::new("a shard cannot own slots before it has the users of the others"));
         }
         let has_new_slots = self.change_shard(|shard| {
             let (before, claim) = (shard.slots(), shard.directory.claim(shard.id).cloned());

@@ -39,7 +39,9 @@ impl Store {
         let slots = |store: &Store| store.shard().map(|shard| shard.slots()).unwrap_or_default();
         let before = slots(self);
         self.forget_moves()?;
-        self.merge_directory(live)?;
+        self.merge_directory(live).map_err(|ShardError(cause)| {
+            ShardError::new(format!("{cause}. Use a later backup of this shard, or 'quorate shard forget'"))
+        })?;
         Ok(slots(self).without(&before))
     }
 

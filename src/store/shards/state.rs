@@ -34,7 +34,7 @@ pub struct Shard {
     /// What keeps the leader from moving slots or reaching other shards; empty if nothing does.
     #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub problem: Box<str>,
-    /// The shards to which the leader has tried to send something, and of which no node replies.
+    /// The shards to which the leader has tried to send something, and of which no node executes it.
     #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub unreachable: Vec<ShardId>,
     /// Why the last plan was given up; empty if it was not.

@@ -84,7 +84,7 @@ impl Layout {
         let shards = choose_shard_count(&directory, options)?;
         let size = choose_node_count(&directory, options.nodes, shards)?;
         let (count, has_tcp_peers) = (shards * size, options.has_tcp_peers || shards > 1);
-        if shards > 1 {
+        if shards > 1 && !directory.join(SHARDS_FILE).exists() {
             fs::write(directory.join(SHARDS_FILE), format!("{shards}\n")).map_err(unusable)?;
         }
         for id in 1..=count {

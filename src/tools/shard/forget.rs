@@ -16,8 +16,8 @@ use super::requests::{change, failed, failure_of, repeat};
 const IF_NOT_READY: &str = "Nothing was changed. All other shards must work, and must have finished their \
 moves; if a further one is lost for good, name it too";
 
-const IF_REACHED: &str = "Nothing was changed. Stop the nodes that still run, or use 'quorate shard remove' \
-on a machine that can reach them, which keeps their keys";
+const IF_REACHED: &str = "Nothing was changed. If the nodes to forget still run, stop them, or use 'quorate \
+shard remove' on a machine that can reach them. If they hang, a longer --timeout helps";
 
 const IF_UNFINISHED: &str = "The shards were forgotten. Run this command again to wait for the others";
 
@@ -73,6 +73,9 @@ impl Operator {
         self.check_lost(lost)?;
         let states: Vec<&Shard> = self.shards.states().collect();
         let (directory, losses) = without(&self.shards.directory, lost, &states);
+        for (id, found) in &self.shards.found {
+            found.state.as_ref().err().into_iter().for_each(|error| note(&format!("shard {id}: {error}")));
+        }
         if !losses.is_empty() && !may_lose_keys {
             return Err(failed(format!(
                 "nothing was changed, because this would be lost:\n  {}\n'quorate restore --rejoin' brings a \
@@ -89,10 +92,6 @@ impl Operator {
         self.wait_or_advise(&others, IF_UNFINISHED, |shard, _| {
             obstacle(shard, &[]).or(is_reported(shard).then_some("still tries to reach a lost shard"))
         })
-    }
-
-    fn ids_without(&self, lost: &[ShardId]) -> Vec<ShardId> {
-        self.ids().into_iter().filter(|id| !lost.contains(id)).collect()
     }
 
     /// Fails unless each shard was removed already, or none of its nodes can be reached.
@@ -129,8 +128,7 @@ impl Operator {
         }
         self.wait_or_advise(ids, IF_REACHED, |shard, _| {
             let is_reached = |id: &ShardId| shard.directory.contains(*id) && !shard.unreachable.contains(id);
-            let reached =
-                lost.iter().any(is_reached).then_some("still reaches a shard that is to be forgotten");
+            let reached = lost.iter().any(is_reached).then_some("has not confirmed the loss");
             reached.or(obstacle(shard, lost))
         })
     }

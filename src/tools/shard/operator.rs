@@ -54,6 +54,10 @@ impl Operator {
         self.shards.found.keys().copied().collect()
     }
 
+    pub(super) fn ids_without(&self, omitted: &[ShardId]) -> Vec<ShardId> {
+        self.ids().into_iter().filter(|id| !omitted.contains(id)).collect()
+    }
+
     fn owners(&self) -> Owners {
         self.ids().into_iter().map(|id| (id, self.shards.directory.slots_of(id))).collect()
     }
@@ -80,8 +84,9 @@ impl Operator {
     ) -> Result<(), Failure> {
         let (mut progress, mut shown) = (Progress::new(), BTreeSet::new());
         let (mut last_activity, mut since) = (Vec::new(), Instant::now());
+        let skipped = self.ids_without(ids);
         loop {
-            self.shards.refresh();
+            self.shards.refresh_except(&skipped);
             let mut missing = Vec::new();
             for (id, shard) in self.shards.found.iter().filter(|(id, _)| ids.contains(id)) {
                 match &shard.state {

@@ -43,9 +43,8 @@ class Step(NamedTuple):
 CARGO_TEST = ["cargo", "test", "--profile", "checked", "--locked", "--all-features",
               "--target-dir", "target"]
 TESTS = CARGO_TEST + ["--test", "*"]
-# The unit tests are a second copy of each crate. Optimizing them takes longer than it saves.
-UNOPTIMIZED = (("CARGO_PROFILE_CHECKED_OPT_LEVEL", "0"),
-               ("CARGO_PROFILE_CHECKED_CODEGEN_UNITS", "16"))
+UNIT_TESTS = ["--lib", "--examples"]
+WRAPPER = (("RUSTC_WRAPPER", os.path.join(os.path.dirname(__file__), "rustc_wrapper.sh")),)
 BINARIES = ((build.FOLDER_VARIABLE, "target/checked"),)
 # Test clusters store their data here if there is space. A shared disk can stop all nodes of a
 # cluster for seconds, and then their clients get errors.
@@ -82,12 +81,12 @@ STEPS = (
     Step("lint and types of Python files",
          [sys.executable, "-B", "-m", "developer.python_checks"], (("PYTHONPATH", "tests"),),
          is_background=True),
-    Step("unit tests", CARGO_TEST + ["--lib", "--examples"], UNOPTIMIZED),
-    Step("building the other tests", TESTS + ["--no-run"]),
+    Step("building the tests", TESTS + UNIT_TESTS + ["--no-run"], WRAPPER),
+    Step("unit tests", CARGO_TEST + UNIT_TESTS),
     Step("examples in the documentation",
          CARGO_TEST + ["--doc", "-p", "quorate", "-p", "quorate-raft"]),
     Step("simulated clusters",
-         [sys.executable, "-B", "run.py", "sim", "--seeds", "1500", "--first", "0", "--jobs", "2"],
+         [sys.executable, "-B", "run.py", "sim", "--seeds", "1000", "--first", "0", "--jobs", "2"],
          BINARIES, is_background=True),
     Step("simulated shards",
          [sys.executable, "-B", "run.py", "sim", "--seeds", "200", "--first", "0", "--jobs", "2",

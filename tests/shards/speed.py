@@ -16,7 +16,8 @@ MOVED_KEYS = 1_000_000
 MOVES = 4
 # How long the waits are measured without a move, in seconds.
 QUIET = 3.0
-ROUNDS = 5
+# With five, the results of two runs differed by a fifth.
+ROUNDS = 15
 # The requests of a round for each shard, by command and length of the pipeline.
 LOADS = {("SET", 1): 10_000, ("GET", 1): 20_000, ("SET", 16): 60_000, ("GET", 16): 150_000}
 

@@ -434,11 +434,6 @@ impl Databases {
         self.create_up_to(index_of(database));
         self.spaces[index_of(database)].restore(key, entry)
     }
-
-    /// Must be called after all entries of a snapshot were restored.
-    pub(super) fn finish_restore(&mut self) {
-        self.spaces.iter_mut().for_each(Keyspace::finish_restore);
-    }
 }
 
 /// The contents of a database that was never written to.

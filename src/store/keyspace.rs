@@ -415,6 +415,11 @@ impl Keyspace {
         self.entries.range(from)
     }
 
+    /// Like [`Keyspace::walk`], but faster for hundreds of entries or more.
+    pub(super) fn scan(&self, from: Bound<&Key>) -> impl Iterator<Item = (KeyRef<'_>, EntryRef<'_>)> {
+        self.entries.scan(from)
+    }
+
     /// When the next key, field of a hash, or part of the extension expires.
     pub(super) fn next_expiry(&self) -> Option<ClusterTime> {
         let field = self.field_expirations.first().map(|(expires_at, _)| *expires_at);
@@ -872,12 +877,6 @@ impl Keyspace {
     /// An empty keyspace with these clocks and this revision.
     pub(super) fn with_clock(clock: ClusterTime, wall_offset: WallOffset, revision: Revision) -> Keyspace {
         Keyspace { clock, now: clock, wall_offset, revision, ..Keyspace::default() }
-    }
-
-    /// Must be called after all entries of a snapshot were restored: splits the buckets that have become too
-    /// large.
-    pub(super) fn finish_restore(&mut self) {
-        self.entries.split_large_buckets();
     }
 
     /// Adds a block of the extension from a snapshot. `None` if it is invalid.

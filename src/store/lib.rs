@@ -25,6 +25,7 @@
 mod access_times;
 mod blocked;
 mod bucket;
+mod buckets;
 mod bytes;
 mod changes;
 mod databases;

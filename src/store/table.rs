@@ -15,9 +15,10 @@
 //! many empty buckets. The order of the keys does not depend on the buckets. So SCAN and snapshots, which
 //! iterate in steps, can continue after such a change.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use super::bucket::Bucket;
+use super::buckets::Buckets;
 use super::entry::{Entry, EntryRef};
 use super::key::{Key, KeyRef};
 use super::object::Removed;
@@ -31,7 +32,9 @@ pub(super) struct Table {
     directory: Vec<u32>,
     /// The number of bits that select a cell.
     bits: u32,
-    buckets: Vec<Bucket>,
+    buckets: Buckets,
+    /// The positions of the buckets that may have become trees before the directory has last grown.
+    unchecked: Range<usize>,
     slots: Slots,
     /// The number of keys.
     len: usize,
@@ -52,7 +55,8 @@ impl Default for Table {
         Table {
             directory: vec![0],
             bits: 0,
-            buckets: vec![Bucket::default()],
+            buckets: Buckets::default(),
+            unchecked: 0..0,
             slots: Slots::default(),
             len: 0,
         }
@@ -144,6 +148,9 @@ impl Table {
         }
         self.buckets[bucket].insert(key.view(), slot, &self.slots);
         self.len += 1;
+        if !self.unchecked.is_empty() {
+            self.check_next_bucket();
+        }
     }
 
     /// Removes a key. Merges its bucket with the sibling if both are small now, and halves the directory if
@@ -197,10 +204,6 @@ impl Table {
         }
         self.buckets[kept].merge(sibling, &self.slots);
         self.refer_to(kept);
-        // Free unused memory, but keep room for new buckets.
-        if self.buckets.capacity() > 4 * self.buckets.len() {
-            self.buckets.shrink_to(2 * self.buckets.len());
-        }
     }
 
     /// Halves the directory: each pair of cells becomes one cell. If the two cells refer to different
@@ -220,8 +223,8 @@ impl Table {
     /// For a deleted table: frees up to `count` buckets, and about as many entries as they have. Adds the
     /// elements of large collections to `elements`. Returns whether all of them are free.
     pub(super) fn free_some(&mut self, count: usize, elements: &mut Removed) -> bool {
-        self.buckets.truncate(self.buckets.len().saturating_sub(count));
-        self.slots.free(count, elements) && self.buckets.is_empty()
+        std::iter::from_fn(|| self.buckets.pop()).take(count).for_each(drop);
+        self.slots.free(count, elements) && self.buckets.len() == 0
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (KeyRef<'_>, EntryRef<'_>)> {
@@ -324,13 +327,14 @@ impl Table {
         std::iter::successors(next(&cell), next)
     }
 
-    /// Splits all buckets that are too large. Necessary after a snapshot was loaded: its keys are in order,
-    /// so one bucket gets many of them before there are enough keys for a larger directory.
-    pub(super) fn split_large_buckets(&mut self) {
-        let mut bucket = 0;
-        while bucket < self.buckets.len() {
-            while self.buckets[bucket].is_too_large() && self.split(bucket) {}
-            bucket += 1;
+    /// Splits the next unchecked bucket once if it is too large. Snapshots and other shards deliver keys in
+    /// order, so one bucket gets many of them before there are enough keys for a larger directory.
+    fn check_next_bucket(&mut self) {
+        let bucket = self.unchecked.start;
+        if bucket < self.buckets.len() && self.buckets[bucket].is_too_large() && self.split(bucket) {
+            self.unchecked.end = self.buckets.len();
+        } else {
+            self.unchecked.start += 1;
         }
     }
 
@@ -354,6 +358,7 @@ impl Table {
         if can_grow {
             self.directory = self.directory.iter().flat_map(|bucket| [*bucket, *bucket]).collect();
             self.bits += 1;
+            self.unchecked = 0..self.buckets.len();
         }
         can_grow
     }
@@ -452,7 +457,6 @@ mod tests {
                 let (buckets, cells) = (table.buckets.len(), table.directory.len());
                 assert!(buckets <= 16.max(naive.len()), "{buckets} buckets for {} keys", naive.len());
                 assert!(cells <= CELLS_MIN.max(naive.len() * CELLS_PER_KEY_MAX), "{cells}");
-                assert!(table.buckets.capacity() <= 4 * buckets, "memory is returned");
             }
         }
         assert_eq!((table.len(), sizes.len(), table.directory.len()), (6, 9, CELLS_MIN));
@@ -477,14 +481,13 @@ mod tests {
     }
 
     #[test]
-    fn keys_inserted_in_order_are_distributed_at_the_end() {
+    fn keys_inserted_in_order_are_distributed() {
         let mut keys: Vec<Key> = (0..5_000).map(|number| Key::from(&*number.to_string())).collect();
         keys.sort_unstable();
         let mut table = Table::default();
         keys.iter().for_each(|key| put(&mut table, key, 1));
-        table.split_large_buckets();
         assert!(table.iter().map(|(key, _)| key.to_key()).eq(keys));
-        let large = table.buckets.iter().filter(|bucket| bucket.is_too_large()).count();
+        let large = (0..table.buckets.len()).filter(|at| table.buckets[*at].is_too_large()).count();
         assert!(large * 20 < table.buckets.len(), "{large} of {}", table.buckets.len());
     }
 

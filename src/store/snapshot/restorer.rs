@@ -159,11 +159,9 @@ impl Restorer {
     /// [`DecodeError`] if blocks are missing or the digest does not match.
     pub fn finish(self) -> Result<Store, DecodeError> {
         let header = self.header.filter(|_| self.incomplete.is_none()).ok_or(DecodeError)?;
-        let mut databases = self.databases;
-        databases.finish_restore();
         let users = self.users.unwrap_or_default();
         let scripts = self.scripts.unwrap_or_default();
-        let mut store = Store::of(databases, self.sessions, users, self.version, self.blocked, scripts);
+        let mut store = Store::of(self.databases, self.sessions, users, self.version, self.blocked, scripts);
         let hash = |arrival: &Arrival| arrival.pieces.iter().fold(0, |hash, it| Arrival::hash_with(hash, it));
         if self.shard.iter().flat_map(|shard| &shard.arrival).any(|it| hash(it) != it.pieces_hash) {
             return Err(DecodeError);

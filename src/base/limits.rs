@@ -238,18 +238,18 @@ pub const SHARDS_MAX: usize = 1_000;
 /// milliseconds, for which clients wait.
 pub const SLOT_PART_BYTES: usize = 128 << 10;
 
-/// Maximum size of the edits with which a stream in another shard is updated, in bytes. With more, the whole
-/// stream is sent again.
+/// Maximum size of the edits with which the consumer groups of a stream in another shard are updated, in
+/// bytes. With more, the stream is sent as a whole.
 pub const STREAM_PATCH_BYTES_MAX: usize = 8 << 20;
 
 /// Maximum size of a stored reply that moves to another shard, in bytes. Its part must fit into a command.
 pub const MOVED_REPLY_BYTES_MAX: usize = VALUE_BYTES_MAX + REQUEST_ROOM_BYTES / 2;
 
 /// How many keys one step visits to find those of slots that move.
-pub const SLOT_KEYS_VISITED_PER_STEP: usize = 16_384;
+pub const SLOT_KEYS_VISITED_PER_STEP: usize = 8_192;
 
 /// How many keys of slots that have moved one log entry deletes.
-pub const SLOT_KEYS_DELETED_PER_STEP: usize = 4_096;
+pub const SLOT_KEYS_DELETED_PER_STEP: usize = 1_024;
 
 /// The size from which a request with users, functions or messages for another shard is full, in bytes.
 pub const SHARED_REQUEST_BYTES: usize = 256 << 10;

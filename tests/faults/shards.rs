@@ -205,6 +205,22 @@ fn a_move_to_a_full_shard_is_given_up_without_a_trace() {
 }
 
 #[test]
+fn a_move_that_the_receiver_ends_ten_times_is_given_up() {
+    let folder = tempfile::tempdir().expect("a folder for temporary files");
+    let set = with_steps("shards-flushed", 1, folder.path());
+    fill(&mut set.client(0), 100);
+    let reached = stop_in("seal", folder.path(), || set.plan(0, 1, ALL));
+    for _ in 0..10 {
+        wait_until("the slots are sealed", || reached.exists());
+        assert_eq!(set.client(1).run(&["FLUSHALL"]), Reply::ok());
+        fs::rename(&reached, folder.path().join("seal")).expect("the leader has created it");
+    }
+    set.settle();
+    assert!(set.state(0).failure.contains("10 attempts in a row"), "{:?}", set.state(0));
+    assert_eq!((sizes(&set), set.state(0).slots().len()), (vec![100, 0], 16_384));
+}
+
+#[test]
 fn a_move_to_a_cache_ends_and_leaves_each_collection_whole_or_evicted() {
     let limit = ["--maxmemory", "1mb", "--maxmemory-policy", "allkeys-lru"];
     let cache = Nodes::new("shards-cache", 1).for_shard().with(&limit).started();
@@ -213,7 +229,16 @@ fn a_move_to_a_cache_ends_and_leaves_each_collection_whole_or_evicted() {
     for (key, length) in lists {
         client.run(&[vec!["RPUSH".to_owned(), key.to_owned()], vec!["x".repeat(1_000); length]].concat());
     }
+    for number in 0..150 {
+        let value = "x".repeat(20_000);
+        run(&mut client, &format!("HSETEX hash EX 9000 FIELDS 1 {number} {value}"));
+        run(&mut client, &format!("XADD stream * field {value}"));
+    }
+    assert_eq!(run(&mut client, "EXISTS hash"), Reply::Integer(1));
     set.move_slots(0, 1, ALL);
+    for line in ["HLEN hash", "XLEN stream"] {
+        assert_eq!(run(&mut set.client(1), line), Reply::Integer(0), "{line}");
+    }
     let lengths = lists.map(|(key, length)| (integer(&set.client(1).run(&["LLEN", key])), length));
     assert_eq!(lengths[0].0, 0, "it is larger than the limit");
     assert!(lengths.iter().all(|(found, length)| *found == 0 || usize::try_from(*found) == Ok(*length)));

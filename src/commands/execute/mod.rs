@@ -268,16 +268,15 @@ pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>, mut more: u
 /// have cached, and publishes keyspace notifications. Expired keys are missing for every command.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     check(store, invocation)?;
+    if store.shard().is_some() && invocation.command.name == "_evict" {
+        invocation.arguments().keys(0)?.iter().for_each(|key| store.note_eviction(key));
+    }
     let may_be_large = invocation.command.flags.has(Flags::LARGE);
     let precomputed = if may_be_large { large::take_result(store, invocation) } else { None };
     let outcome = precomputed.unwrap_or_else(|| run(store, invocation));
     let outcome = outcome.map_err(|error| name_limit(store, error));
-    if store.shard().is_some() && outcome.is_ok() {
-        if routing::deletes_all_keys(invocation) {
-            store.restart_moves();
-        } else if invocation.command.name == "_evict" {
-            store.note_eviction();
-        }
+    if store.shard().is_some() && outcome.is_ok() && routing::deletes_all_keys(invocation) {
+        store.restart_moves();
     }
     lookups::count_returned(store, invocation, &outcome);
     blocked_clients::note_ready(store, invocation);

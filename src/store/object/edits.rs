@@ -1,7 +1,7 @@
 //! The edits that turn one version of a large collection into another one, for a copy in another shard.
 //!
 //! Finding and applying them takes time in proportion to what has changed, and can be done in steps. Only
-//! the edits of a stream must be applied at once, because it is not valid in between.
+//! the edits of consumer groups must be applied at once, because they are not valid in between.
 
 use std::collections::VecDeque;
 
@@ -11,8 +11,9 @@ use super::large_map::HASH_BYTES;
 use super::packed::Element;
 use super::stream::Totals;
 use super::tree::{Difference, Replacement, Tree};
-use super::{Hash, List, Object, ObjectRef, Score, Set, SortedSet};
+use super::{ExpiringHash, Hash, List, Object, ObjectRef, Score, Set, SortedSet, Stream};
 use crate::bytes::Bytes;
+use crate::types::ClusterTime;
 use crate::version::ClusterVersion;
 
 /// The size of an encoded edit without its names and values, in bytes.
@@ -31,6 +32,9 @@ pub enum Edit {
     Record(Bytes, Option<Bytes>),
     /// Sets the totals of a stream.
     Totals(Totals),
+    /// Sets a field and its expiry time. The value is always needed, because the copy of the field may have
+    /// expired.
+    ExpiringField(Bytes, Bytes, ClusterTime),
 }
 
 /// The edits between two versions of a collection that were not taken yet.
@@ -41,21 +45,25 @@ pub(crate) struct Edits {
     pub(crate) new: Object,
     /// Of a sorted tree: where the comparison continues.
     positions: (usize, usize),
+    /// The same for the expiry times of fields.
+    time_positions: (usize, usize),
     /// Of a list: what remains.
     replacements: VecDeque<Replacement>,
 }
 
 impl ObjectRef<'_> {
-    /// Whether [`Edits`] can lead to this value, and begin with it. A stream cannot begin empty.
+    /// Whether [`Edits`] can lead to this value, and begin with it.
     pub(crate) fn has_edits(self) -> bool {
-        matches!(self, ObjectRef::List(_) | ObjectRef::Stream(_)) || sorted_tree(self).is_some()
+        matches!(self, ObjectRef::List(_)) || sorted_tree(self).is_some()
     }
 }
 
-/// The tree of a collection whose order follows from its names.
+/// The tree of a collection whose order follows from its names or ids.
 fn sorted_tree(value: ObjectRef<'_>) -> Option<&Tree> {
     match value {
         ObjectRef::Hash(map) | ObjectRef::Set(map) => map.long_tree(),
+        ObjectRef::ExpiringHash(hash) => hash.fields().long_tree(),
+        ObjectRef::Stream(stream) => Some(stream.trees()[0]),
         ObjectRef::SortedSet(set) => set.tree_of_scores(),
         _ => None,
     }
@@ -77,6 +85,7 @@ impl Edit {
                 Edit::Element(key, value) | Edit::Record(key, value) => {
                     key.len() + value.as_ref().map_or(0, |value| value.len())
                 }
+                Edit::ExpiringField(field, value, _) => field.len() + value.len(),
                 Edit::Insert(_, value) => value.len(),
                 Edit::Cut(..) | Edit::Totals(_) => 0,
             }
@@ -91,7 +100,17 @@ impl Edits {
             (None, Object::List(new)) => vec![(0, 0..new.len())],
             _ => Vec::new(),
         };
-        Edits { old, new, positions: (0, 0), replacements: replacements.into() }
+        Edits { old, new, positions: (0, 0), time_positions: (0, 0), replacements: replacements.into() }
+    }
+
+    /// Whether the edits that must be applied at once have at most this size.
+    pub(crate) fn fit_into(&self, bytes_max: usize) -> bool {
+        let (Object::Stream(new), mut bytes) = (&self.new, 0) else { return true };
+        compare_groups(self.old.as_ref(), new, |edit| {
+            bytes += edit.bytes();
+            bytes <= bytes_max
+        });
+        bytes <= bytes_max
     }
 
     /// Takes the next edits, until they have this size. Returns them, and whether they are the last ones.
@@ -103,31 +122,53 @@ impl Edits {
             edits.push(edit);
             bytes < bytes_max
         };
-        let is_complete = match (&self.old, &self.new) {
-            (_, Object::List(list)) => replace(list, &mut self.replacements, add),
-            (Some(Object::Stream(old)), Object::Stream(new)) => {
-                let ([old_blocks, old_records], [blocks, records]) = (old.trees(), new.trees());
-                add(Edit::Totals(*new.totals()));
-                Tree::compare((old_blocks, blocks), &mut (0, 0), |difference| {
-                    let (key, value) = to_change(&difference, 0);
-                    add(Edit::Element(key, value))
-                }) && Tree::compare((old_records, records), &mut (0, 0), |difference| {
-                    let (key, value) = to_change(&difference, 0);
-                    add(Edit::Record(key, value))
-                })
+        let empty = Tree::default();
+        let [old, new] =
+            [self.old.as_ref(), Some(&self.new)].map(|it| it.and_then(|it| sorted_tree(it.view())));
+        let trees = (old.unwrap_or(&empty), new.unwrap_or(&empty));
+        let is_complete = match &self.new {
+            Object::List(list) => replace(list, &mut self.replacements, add),
+            Object::ExpiringHash(hash) => {
+                Tree::compare(trees, &mut self.positions, |it| add(hash.edit_of(&it.key()[HASH_BYTES..])))
+                    && compare_times(self.old.as_ref(), hash, &mut self.time_positions, add)
             }
-            (old, new) => {
-                let empty = Tree::default();
-                let old = old.as_ref().and_then(|old| sorted_tree(old.view())).unwrap_or(&empty);
-                let new = sorted_tree(new.view()).unwrap_or(&empty);
-                Tree::compare((old, new), &mut self.positions, |difference| {
-                    let (name, value) = to_change(&difference, HASH_BYTES);
-                    add(Edit::Element(name, value))
-                })
-            }
+            new => Tree::compare(trees, &mut self.positions, |difference| {
+                let skipped = if matches!(new, Object::Stream(_)) { 0 } else { HASH_BYTES };
+                let (name, value) = to_change(&difference, skipped);
+                add(Edit::Element(name, value))
+            }),
         };
+        if let (Object::Stream(stream), true) = (&self.new, is_complete) {
+            edits.push(Edit::Totals(*stream.totals()));
+            compare_groups(self.old.as_ref(), stream, |edit| {
+                edits.push(edit);
+                true
+            });
+        }
         (edits, is_complete)
     }
+}
+
+/// Passes the edits of the consumer groups to `add` until that returns `false`.
+fn compare_groups(old: Option<&Object>, new: &Stream, mut add: impl FnMut(Edit) -> bool) {
+    let old = if let Some(Object::Stream(old)) = old { old } else { &Stream::default() };
+    Tree::compare((old.trees()[1], new.trees()[1]), &mut (0, 0), |difference| {
+        let (key, value) = to_change(&difference, 0);
+        add(Edit::Record(key, value))
+    });
+}
+
+/// Passes the edits of the fields with another expiry time to `add`, like [`Tree::compare`].
+fn compare_times(
+    old: Option<&Object>,
+    new: &ExpiringHash,
+    positions: &mut (usize, usize),
+    mut add: impl FnMut(Edit) -> bool,
+) -> bool {
+    // Without an old version, all fields were just sent.
+    let Some(Object::ExpiringHash(old)) = old else { return true };
+    let [old_times, times] = [old, new].map(|hash| hash.expirations.view().to_tree_of_scores());
+    Tree::compare((&old_times, &times), positions, |it| add(new.edit_of(&it.key()[HASH_BYTES..])))
 }
 
 /// Passes edits of a list to `add` until that returns `false`. Returns whether none is left.

@@ -4,8 +4,12 @@
 //! first HEXPIRE, and remains one. Commands that do not concern expiry times only see the [`Hash`] in it.
 //! HSET and HDEL first remove the expiry times of their fields.
 
-use super::{Hash, MapRef, Score, SortedSet};
+use super::{Edit, Editable, Hash, MapRef, Score, SortedSet};
 use crate::types::ClusterTime;
+use crate::version::ClusterVersion;
+
+/// The latest valid expiry time.
+const LATEST: ClusterTime = ClusterTime(ExpiringHash::TIME_MAX.0 - 1);
 
 /// A hash, and the expiry times of some of its fields.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -62,10 +66,33 @@ impl ExpiringHash {
 
     /// Converts all expiry times to another clock.
     pub(crate) fn convert_times(&mut self, convert: impl Fn(ClusterTime) -> ClusterTime) {
-        let latest = ClusterTime(ExpiringHash::TIME_MAX.0 - 1);
         for (field, score) in std::mem::take(&mut self.expirations).view().iter() {
-            self.expirations.insert(field, to_score(convert(to_time(score)).min(latest)));
+            self.expirations.insert(field, to_score(convert(to_time(score)).min(LATEST)));
         }
+    }
+
+    /// The edit that gives a field of a copy the value and the expiry time that it has here.
+    pub(super) fn edit_of(&self, field: &[u8]) -> Edit {
+        match (self.fields().get(field), self.expires_at(field)) {
+            (Some(value), Some(time)) => Edit::ExpiringField(field.into(), value.into(), time),
+            (value, _) => Edit::Element(field.into(), value.map(Into::into)),
+        }
+    }
+
+    /// Applies an edit, and converts its time to the own clock. `None` if it is not one for a hash.
+    pub(crate) fn apply(&mut self, edit: &Edit, convert: impl Fn(ClusterTime) -> ClusterTime) -> Option<()> {
+        match edit {
+            Edit::ExpiringField(field, value, time) => {
+                self.fields.insert(field, value, ClusterVersion::V6);
+                self.expirations.insert(field, to_score(convert(*time).min(LATEST)));
+            }
+            Edit::Element(field, _) => {
+                self.persist(field);
+                self.fields.apply(edit)?;
+            }
+            _ => return None,
+        }
+        Some(())
     }
 
     /// Removes the expiry time of a field. Returns whether it had one.

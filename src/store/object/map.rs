@@ -331,7 +331,8 @@ impl<'a> MapRef<'a> {
     /// The tree, if the map is so long that its order cannot depend on its history.
     pub(super) fn long_tree(self) -> Option<&'a Tree> {
         if let Form::Large(large) = self.0 {
-            Some(&large.tree).filter(|it| it.len() > LISTED_MAX)
+            Some(&large.tree)
+                .filter(|it| large.is_sorted() && (it.len() > LISTED_MAX || it.bytes() > LISTED_BYTES_MAX))
         } else {
             None
         }

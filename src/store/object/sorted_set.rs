@@ -364,6 +364,13 @@ impl<'a> SortedSetRef<'a> {
         (Cow::Owned(bytes), self.len())
     }
 
+    /// Like [`SortedSetRef::tree_of_scores`], but it is built for a small set.
+    pub(super) fn to_tree_of_scores(self) -> Tree {
+        let build =
+            || LargeSortedSet::of_members(self.iter()).expect("the members are different").scores.tree;
+        self.tree_of_scores().map_or_else(build, Tree::clone)
+    }
+
     /// The tree with the score of each member, unless the set is small.
     pub(super) fn tree_of_scores(self) -> Option<&'a Tree> {
         if let Form::Large(large) = self.0 { Some(&large.scores.tree) } else { None }

@@ -8,8 +8,8 @@
 //!
 //! # Known limitations
 //!
-//! * If a hash with fields that expire changes, it is sent again as a whole, unlike other large collections
-//!   (see `patch`). The requests for all slots of the move wait while the last round does that.
+//! * The receiver checks all pending entries of a stream whenever its consumer groups have changed. If there
+//!   are very many, it also builds the stream in one step (see `patch`). Its clients wait meanwhile.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -178,7 +178,7 @@ impl SlotCopy {
     fn visit_keys(&mut self, space: &Keyspace) {
         let Some(next) = self.next.take() else { return };
         let visited_max = lower_limits::for_work(SLOT_KEYS_VISITED_PER_STEP).max(1);
-        for (visited, (key, entry)) in space.walk(Bound::Included(&next)).enumerate() {
+        for (visited, (key, entry)) in space.scan(Bound::Included(&next)).enumerate() {
             if visited >= visited_max || !self.writer.has_room() {
                 self.next = Some(key.to_key());
                 return;
@@ -211,9 +211,13 @@ impl SlotCopy {
 }
 
 impl Store {
-    /// Must be called when keys were evicted. Those of an arrival are evicted like all others.
-    pub fn note_eviction(&mut self) {
-        if self.shard().and_then(|shard| shard.arrival.as_ref()).is_some_and(|it| !it.has_evictions) {
+    /// Must be called before a key is evicted. Those of an arrival are evicted like all others.
+    pub fn note_eviction(&mut self, key: &Key) {
+        let Some(arrival) = self.shard().and_then(|shard| shard.arrival.as_ref()) else { return };
+        // A collection has no expiry time as long as patches can follow.
+        let entry = self.databases().get(Database::default()).peek(key);
+        let may_get_patches = entry.is_some_and(|it| it.value().is_collection() && it.expires_at().is_none());
+        if may_get_patches && !arrival.has_evictions && arrival.slots.contains_key(key.as_bytes()) {
             self.change_shard(|shard| shard.arrival.iter_mut().for_each(|it| it.has_evictions = true))
                 .expect("it is a shard");
         }
@@ -257,10 +261,8 @@ impl Store {
         for patch in &part.patches {
             arrival.slots.contains_key(patch.key.as_bytes()).then_some(())?;
             self.databases_mut().change(database, |space| {
-                // An evicted collection stays missing. What further edits create of it does not have the
-                // digest in the last one, and is deleted again.
-                let applied = patch.apply(space, to_expiry(patch.expires_at));
-                applied.or_else(|| arrival.has_evictions.then(|| drop(space.take(&patch.key))))
+                let is_evicted = arrival.has_evictions && !patch.is_first && space.peek(&patch.key).is_none();
+                if is_evicted { Some(()) } else { patch.apply(space, convert) }
             })?;
         }
         let Arrival { slots, pieces, pieces_hash, .. } = arrival;

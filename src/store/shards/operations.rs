@@ -205,7 +205,7 @@ impl Store {
         let Some(Cleanup { slots, next }) = &shard.cleanup else { return Ok(()) };
         let space = self.databases().get(Database::default());
         let mut keys =
-            space.walk(next.as_ref().map_or(Bound::Unbounded, Bound::Included)).map(|(key, _)| key);
+            space.scan(next.as_ref().map_or(Bound::Unbounded, Bound::Included)).map(|(key, _)| key);
         let visited = keys.by_ref().take(lower_limits::for_work(SLOT_KEYS_VISITED_PER_STEP).max(1));
         let foreign = visited.filter(|key| slots.contains_key(key.as_bytes()));
         let foreign: Vec<Key> = foreign.take(SLOT_KEYS_DELETED_PER_STEP).map(KeyRef::to_key).collect();

@@ -83,7 +83,7 @@ pub struct Arrival {
     pub parts: u64,
     /// How much of its keys the owner has visited, in thousandths.
     pub progress: u16,
-    /// Whether keys were evicted since it began. Edits may then not find their collection.
+    /// Whether one of its collections was evicted. From then on, edits of missing ones are ignored.
     pub(super) has_evictions: bool,
     /// The first pieces of a large collection. In a snapshot, each has a block of its own.
     #[serde(skip)]

@@ -29,7 +29,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::StreamId;
-use crate::object::packed::{Element, Packed};
+use crate::object::packed::Element;
 use crate::object::tree::{Removed, Tree, TreeRange};
 
 const GROUP: u8 = 0;
@@ -329,9 +329,8 @@ impl Groups {
         &self.tree
     }
 
-    /// Restores groups from a snapshot. `None` if they are not valid.
-    pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<Groups> {
-        let tree = Tree::of_leaves(leaves);
+    /// The groups with these records of a snapshot or of another shard. `None` if they are not valid.
+    pub(super) fn of_tree(tree: Tree) -> Option<Groups> {
         let mut groups = Groups { tree, digest: 0 };
         let all = || groups.tree.range(0..groups.tree.len());
         if !all().zip(all().skip(1)).all(|(one, next)| one.key < next.key) {

@@ -18,11 +18,11 @@ use quorate_base::codec;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::edits::Edit;
 use super::packed::{Element, Packed};
 use super::tree::{Removed, Tree, TreeRange};
 
 mod block;
+mod edits;
 mod groups;
 mod lag;
 mod producers;
@@ -360,39 +360,12 @@ impl Stream {
             rest = rest.checked_sub(leaf.elements().count())?;
             groups.push(leaf);
         }
-        Stream::of_parts(Tree::of_leaves(leaves.collect()), Groups::of_leaves(groups)?, totals)
+        Stream::of_parts(Tree::of_leaves(leaves.collect()), Groups::of_tree(Tree::of_leaves(groups))?, totals)
     }
 
     /// The trees of the blocks and of the groups.
     pub(super) fn trees(&self) -> [&Tree; 2] {
         [&self.blocks, self.groups.tree()]
-    }
-
-    /// A copy with these edits. `None` if it is not valid.
-    pub(crate) fn with_edits(&self, edits: &[Edit]) -> Option<Stream> {
-        let (mut blocks, mut records, mut totals) = (self.blocks.clone(), None, self.totals);
-        for edit in edits {
-            let (tree, key, value) = match edit {
-                Edit::Element(key, value) => (&mut blocks, key, value),
-                Edit::Record(key, value) => {
-                    (records.get_or_insert_with(|| self.groups.tree().clone()), key, value)
-                }
-                Edit::Totals(new) => {
-                    totals = *new;
-                    continue;
-                }
-                Edit::Insert(..) | Edit::Cut(..) => return None,
-            };
-            match (tree.find(key), value) {
-                ((place, Some(_)), Some(value)) => tree.replace(place, Element { key, value }),
-                ((place, None), Some(value)) => tree.insert(place, Element { key, value }),
-                ((place, Some(_)), None) => tree.remove(place),
-                ((_, None), None) => return None,
-            }
-        }
-        let check =
-            |tree: Tree| Groups::of_leaves(tree.leaves().into_iter().map(|it| it.0.clone()).collect());
-        Stream::of_parts(blocks, records.map_or_else(|| Some(self.groups.clone()), check)?, totals)
     }
 
     /// `None` if the blocks are not valid, or do not match the totals.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::{Node, Tree};
-use crate::object::packed::{Element, Packed};
+use crate::object::packed::Element;
 
 /// How an element of a sorted tree has changed.
 pub(in crate::object) enum Difference<'a> {
@@ -14,37 +14,63 @@ pub(in crate::object) enum Difference<'a> {
     Removed(&'a [u8]),
 }
 
-/// In a list, this number of old elements was replaced by the new ones at these positions.
-pub(in crate::object) type Replacement = (usize, Range<usize>);
-
-impl Node {
-    fn is_shared_with(&self, other: &Node) -> bool {
-        match (self, other) {
-            (Node::Leaf(one), Node::Leaf(other)) => std::ptr::eq(one.as_bytes(), other.as_bytes()),
-            (Node::Branch(one), Node::Branch(other)) => Arc::ptr_eq(one, other),
-            _ => false,
-        }
-    }
-
-    fn visit_leaves<'a>(&'a self, len: usize, visit: &mut impl FnMut(&'a Packed, usize)) {
+impl<'a> Difference<'a> {
+    pub(in crate::object) fn key(&self) -> &'a [u8] {
         match self {
-            Node::Leaf(leaf) => visit(leaf, len),
-            Node::Branch(children) => children.iter().for_each(|it| it.node.visit_leaves(it.len, visit)),
+            Difference::Put(Element { key, .. }) | Difference::Removed(key) => key,
         }
     }
 }
 
-impl Tree {
-    /// The leaves that are not empty, each with the positions of its elements.
-    pub(in crate::object) fn leaves(&self) -> Vec<(&Packed, Range<usize>)> {
-        let (mut leaves, mut end) = (Vec::new(), 0);
-        self.root.visit_leaves(self.len, &mut |leaf, len| {
-            end += len;
-            leaves.extend((len > 0).then_some((leaf, end - len..end)));
-        });
-        leaves
+/// In a list, this number of old elements was replaced by the new ones at these positions.
+pub(in crate::object) type Replacement = (usize, Range<usize>);
+
+/// A node, with the positions of its elements.
+type Subtree<'a> = (&'a Node, Range<usize>);
+
+impl Node {
+    /// Two trees share a node if it has the same address in both.
+    fn address(&self) -> *const u8 {
+        match self {
+            Node::Leaf(leaf) => leaf.as_bytes().as_ptr(),
+            Node::Branch(branch) => Arc::as_ptr(branch).cast(),
+        }
     }
 
+    /// The number of levels below this node.
+    fn height(&self) -> usize {
+        match self {
+            Node::Leaf(_) => 0,
+            Node::Branch(children) => 1 + children.first().map_or(0, |child| child.node.height()),
+        }
+    }
+}
+
+/// The positions of subtrees, by their addresses.
+fn by_address(subtrees: &[Subtree<'_>]) -> BTreeMap<*const u8, Range<usize>> {
+    subtrees.iter().map(|(node, positions)| (node.address(), positions.clone())).collect()
+}
+
+/// Replaces the subtrees of this height by their children, except for those that are among `others`.
+fn expand<'a>(subtrees: &[Subtree<'a>], others: &[Subtree<'a>], height: usize) -> Vec<Subtree<'a>> {
+    let (others, mut expanded) = (by_address(others), Vec::new());
+    for (node, positions) in subtrees {
+        quorate_base::work::count_visit();
+        match node {
+            Node::Branch(children) if node.height() >= height && !others.contains_key(&node.address()) => {
+                let mut end = positions.start;
+                expanded.extend(children.iter().map(|child| {
+                    end += child.len;
+                    (&child.node, end - child.len..end)
+                }));
+            }
+            _ => expanded.push((node, positions.clone())),
+        }
+    }
+    expanded
+}
+
+impl Tree {
     /// The nodes whose first element has this position, from the largest on, with their numbers of elements.
     fn nodes_at(&self, mut at: usize) -> impl Iterator<Item = (&Node, usize)> {
         let mut next = (at < self.len).then_some((&self.root, self.len));
@@ -68,14 +94,15 @@ impl Tree {
 
     /// Passes the differences between two trees that are sorted by key to `take`, until that returns `false`.
     /// `positions` are those in the old and in the new tree at which the comparison continues. Returns
-    /// whether it is complete.
+    /// `false` if `take` has done so; otherwise the comparison is complete.
     pub(in crate::object) fn compare<'a>(
         (old, new): (&'a Tree, &'a Tree),
         (from, to): &mut (usize, usize),
         mut take: impl FnMut(Difference<'a>) -> bool,
     ) -> bool {
         while *from < old.len || *to < new.len {
-            let is_shared = |node: &Node| new.nodes_at(*to).any(|(other, _)| node.is_shared_with(other));
+            let is_shared =
+                |node: &Node| new.nodes_at(*to).any(|(other, _)| node.address() == other.address());
             if let Some((_, len)) = old.nodes_at(*from).find(|(node, _)| is_shared(node)) {
                 (*from, *to) = (*from + len, *to + len);
                 continue;
@@ -99,7 +126,7 @@ impl Tree {
                     _ => continue,
                 };
                 if !take(difference) {
-                    return *from == old.len && *to == new.len;
+                    return false;
                 }
             }
         }
@@ -113,11 +140,14 @@ impl Tree {
 
     /// How a list has changed, from its start on. Every leaf that the two do not share counts as replaced.
     pub(in crate::object) fn replacements(old: &Tree, new: &Tree) -> Vec<Replacement> {
-        let address = |leaf: &Packed| leaf.as_bytes().as_ptr();
-        let news: BTreeMap<_, _> = new.leaves().into_iter().map(|(leaf, at)| (address(leaf), at)).collect();
+        let [mut olds, mut news] = [old, new].map(|tree| vec![(&tree.root, 0..tree.len)]);
+        for height in (1..=old.root.height().max(new.root.height())).rev() {
+            (olds, news) = (expand(&olds, &news, height), expand(&news, &olds, height));
+        }
+        let news = by_address(&news);
         let (mut replacements, mut from, mut to) = (Vec::new(), 0, 0);
-        for (leaf, before) in old.leaves() {
-            if let Some(after) = news.get(&address(leaf)).filter(|after| after.start >= to) {
+        for (node, before) in olds.into_iter().filter(|(_, positions)| !positions.is_empty()) {
+            if let Some(after) = news.get(&node.address()).filter(|after| after.start >= to) {
                 replacements.push((before.start - from, to..after.start));
                 (from, to) = (before.end, after.end);
             }

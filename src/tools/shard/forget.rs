@@ -70,6 +70,8 @@ impl Operator {
             self.wait_or_advise(&others, IF_NOT_READY, |shard, _| obstacle(shard, lost))?;
             self.confirm_loss(&others, lost)?;
         }
+        // The waits do not query the lost shards. One may have returned meanwhile.
+        self.shards.refresh_except(&others);
         self.check_lost(lost)?;
         let states: Vec<&Shard> = self.shards.states().collect();
         let (directory, losses) = without(&self.shards.directory, lost, &states);

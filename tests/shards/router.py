@@ -9,6 +9,7 @@ from cluster.resp import Connection, ReplyError
 from .systems import SLOTS
 
 PIPELINE = 2000
+SET_STRING = "SET key:{0:08} {0:020}"
 
 
 def slot_of(key: str) -> int:
@@ -45,13 +46,17 @@ class Router:
                 self._owners[slot] = int(str(error).rsplit(":", 1)[1])
 
 
-def fill(port: int, count: int) -> None:
-    """Writes keys of 12 bytes with values of 20 to a server that owns all slots."""
-    request = b"*3\r\n$3\r\nSET\r\n$12\r\nkey:%08d\r\n$20\r\n%020d\r\n"
+def repeat(port: int, line: str, count: int) -> None:
+    """Sends a command many times. Each time, `line` is formatted with the next number."""
     with Connection((HOST, port), 60.0) as connection:
         for first in range(0, count, PIPELINE):
             numbers = range(first, min(count, first + PIPELINE))
-            connection.send_raw(b"".join(request % (number, number) for number in numbers))
+            connection.send_raw("".join(line.format(it) + "\r\n" for it in numbers).encode())
             errors = [error for error in (connection.skip_reply() for _ in numbers) if error]
             if errors:
                 raise errors[0]
+
+
+def fill(port: int, count: int) -> None:
+    """Writes keys of 12 bytes with values of 20 to a server that owns all slots."""
+    repeat(port, SET_STRING, count)

@@ -20,7 +20,9 @@ DESCRIPTION = """\
 resize  redis-py, ioredis, node-redis and BullMQ work while a cluster grows from one shard to four
         and shrinks to two. In each move, the leader of one side is killed, each time in another
         step. This needs a build with debug assertions.
-move    how long it takes to move a million keys, and how long a client waits meanwhile.
+move    how long it takes to move a million keys, and how long a client waits meanwhile. The variable
+        MOVED_KEYS sets another number.
+large   the same for one list, stream or hash with that many elements, without Valkey.
 cost    redis-cli --cluster check and redis-benchmark --cluster with eight shards, the keys of each
         node, and the CPU time for a request, compared with eight clusters without shards.
 
@@ -81,14 +83,25 @@ def resize(program: str) -> bool:
     return results[0].is_correct
 
 
+def say_moves(title: str, moves: List[speed.Move]) -> None:
+    say(title, *("%.2f s" % it.duration for it in moves))
+    say("  longest wait", *("%.0f ms" % (1e3 * it.longest_wait) for it in moves))
+    say("  longest wait before the move",
+        *("%.0f ms" % (1e3 * it.longest_wait_before) for it in moves))
+
+
 def move(program: str) -> bool:
     for system in each_system(program, PatientValkey, 2, "move"):
         with system as shards:
-            moves = speed.moves(shards)
-            say(shards.name + ": a million keys move in", *("%.2f s" % it.duration for it in moves))
-            say("  longest wait", *("%.0f ms" % (1e3 * it.longest_wait) for it in moves))
-            say("  longest wait before the move",
-                *("%.0f ms" % (1e3 * it.longest_wait_before) for it in moves))
+            say_moves(f"{shards.name}: {speed.MOVED_KEYS:,} keys move in",
+                      speed.moves(shards, speed.STRINGS))
+    return True
+
+
+def large(program: str) -> bool:
+    for name, data in speed.COLLECTIONS.items():
+        with started(Quorate, program, 2, "large") as shards:
+            say_moves(f"a {name} moves in", speed.moves(shards, data))
     return True
 
 
@@ -112,7 +125,7 @@ def cost(program: str) -> bool:
     return works
 
 
-PARTS = {"resize": resize, "move": move, "cost": cost}
+PARTS = {"resize": resize, "move": move, "large": large, "cost": cost}
 
 
 def program_for(part: str) -> str:

@@ -1,6 +1,7 @@
 """How long a move takes, and what a request costs with eight shards."""
 
 import itertools
+import os
 import random
 import statistics
 import subprocess
@@ -9,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Callable, Dict, List, Tuple
 
-from .router import Router, fill, slot_of
+from .router import SET_STRING, Router, repeat, slot_of
 from .systems import SLOTS, Quorate, Shards, wait_for
 
-MOVED_KEYS = 1_000_000
+MOVED_KEYS = int(os.environ.get("MOVED_KEYS", "1000000"))
 MOVES = 4
 # How long the waits are measured without a move, in seconds.
 QUIET = 3.0
@@ -20,6 +21,25 @@ QUIET = 3.0
 ROUNDS = 15
 # The requests of a round for each shard, by command and length of the pipeline.
 LOADS = {("SET", 1): 10_000, ("GET", 1): 20_000, ("SET", 16): 60_000, ("GET", 16): 150_000}
+
+
+@dataclass
+class Data:
+    """What moves: how often the first command creates it, and what clients repeat meanwhile."""
+
+    count: int
+    commands: List[str]
+
+
+STRINGS = Data(2 * MOVED_KEYS, [SET_STRING, "GET key:{0:08}"])
+# The slot of the key b moves.
+COLLECTIONS = {
+    "list": Data(MOVED_KEYS, ["RPUSH b {0:0100}", "LPOP b"]),
+    "stream": Data(MOVED_KEYS, ["XADD b * field {0:0100}", "XLEN b"]),
+    "hash with expiry times": Data(MOVED_KEYS, ["HSETEX b EX 9000 FIELDS 1 {0} {0:020}", "HLEN b"]),
+}
+# A key of the second shard that does not move, so that the waits in a receiver count, too.
+OTHER_KEY = "a"
 
 
 @dataclass
@@ -31,45 +51,52 @@ class Move:
     longest_wait_before: float
 
 
-def _longest_wait(port: int, during: Callable[[], None]) -> float:
-    """The longest wait of a client that writes and reads random keys."""
+def _longest_wait(port: int, data: Data, during: Callable[[], None]) -> float:
+    """The longest wait of a client that writes and reads the data, and reads another key."""
     with ThreadPoolExecutor(1) as pool, Router(port) as router:
         work, longest = pool.submit(during), 0.0
         while not work.done():
-            key = "key:%08d" % random.randrange(2 * MOVED_KEYS)
-            for words in (("SET", key, "x" * 20), ("GET", key)):
+            number = random.randrange(data.count)
+            for line in [*data.commands, "GET " + OTHER_KEY]:
                 began = time.monotonic()
-                router.ask(*words)
+                router.ask(*line.format(number).split())
                 longest = max(longest, time.monotonic() - began)
             time.sleep(0.001)
         work.result()
     return longest
 
 
-def _move(shards: Shards, source: int, target: int) -> Move:
+def _keys(shards: Shards) -> int:
+    return sum(int(shards.ask(shards.master(shard), "DBSIZE")) for shard in (0, 1))
+
+
+def _move(shards: Shards, data: Data, source: int, target: int) -> Move:
     slots, durations = (0, SLOTS // 2 - 1), []
-    total = sum(shards.ask(shards.master(shard), "DBSIZE") for shard in (0, 1))
+    total = _keys(shards)
 
     def move() -> None:
         began = time.monotonic()
         shards.begin_move(slots, source, target)
         shards.end_move(slots, source, target)
         durations.append(time.monotonic() - began)
-        wait_for("the old keys are deleted", lambda: total == sum(
-            shards.ask(shards.master(shard), "DBSIZE") for shard in (0, 1)))
+        wait_for("the old keys are deleted", lambda: _keys(shards) == total)
 
-    before = _longest_wait(shards.master(0), lambda: time.sleep(QUIET))
-    longest = _longest_wait(shards.master(0), move)
+    before = _longest_wait(shards.master(0), data, lambda: time.sleep(QUIET))
+    longest = _longest_wait(shards.master(0), data, move)
     return Move(durations[0], longest, before)
 
 
-def moves(shards: Shards) -> List[Move]:
-    """Moves half of the keys back and forth between two shards."""
+def moves(shards: Shards, data: Data) -> List[Move]:
+    """Moves half of the slots back and forth between two shards."""
     shards.join(0)
-    fill(shards.master(0), 2 * MOVED_KEYS)
+    repeat(shards.master(0), data.commands[0], data.count)
+    total, other = shards.ask(shards.master(0), "DBSIZE"), slot_of(OTHER_KEY)
     shards.join(1)
+    shards.begin_move((other, other), 0, 1)
+    shards.end_move((other, other), 0, 1)
+    wait_for("the old keys are deleted", lambda: _keys(shards) == total)
     time.sleep(QUIET)
-    return [_move(shards, number % 2, 1 - number % 2) for number in range(MOVES)]
+    return [_move(shards, data, number % 2, 1 - number % 2) for number in range(MOVES)]
 
 
 def spread(shards: Shards) -> None:

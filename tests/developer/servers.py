@@ -1,4 +1,4 @@
-"""Installs newer servers than Debian has from conda-forge, for the tests of `quorate import`.
+"""Installs the servers for the tests in Rust: Redis and Valkey from conda-forge, and etcd.
 
 Run it with `PYTHONPATH=tests python3 -m developer.servers`. Without the servers, their tests are
 skipped, so a failure is only reported.
@@ -8,6 +8,8 @@ import os
 import shutil
 import subprocess
 from typing import Dict
+
+from clients.install import NotAvailable, etcdctl
 
 from . import build
 
@@ -44,6 +46,10 @@ def main() -> None:
         reason = install(package, version)
         if reason:
             print("the tests with %s %s will be skipped: %s" % (package, version, reason))
+    try:
+        etcdctl()
+    except NotAvailable as error:
+        print("the tests with etcd will be skipped: %s" % error)
 
 
 if __name__ == "__main__":

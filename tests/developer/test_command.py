@@ -70,7 +70,7 @@ FORMATTING = Step("formatting", ["cargo", "fmt", "--all", "--check"])
 
 STEPS = (
     FORMATTING,
-    Step("installing Redis 8 and Valkey", [sys.executable, "-B", "-m", "developer.servers"],
+    Step("installing the servers", [sys.executable, "-B", "-m", "developer.servers"],
          (("PYTHONPATH", "tests"),), is_background=True),
     Step("clippy",
          ["cargo", "clippy", "--all-targets", "--all-features", "--locked", "--", "-D", "warnings"],
@@ -92,7 +92,7 @@ STEPS = (
          [sys.executable, "-B", "run.py", "sim", "--seeds", "200", "--first", "0", "--jobs", "2",
           "--", "--shards", "2-5"], BINARIES, is_background=True),
     Step("other tests in Rust", TESTS + ["--no-fail-fast"], TEST_THREADS, has_processes=True,
-         needs="installing Redis 8 and Valkey"),
+         needs="installing the servers"),
     unit_tests("tests of the course simulator", "tests/course/simulator"),
     unit_tests("tests of run.py itself", "tests/developer"),
     unit_tests("tests of run.py cluster", "tests/cluster"),

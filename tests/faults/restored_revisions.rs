@@ -74,6 +74,9 @@ fn etcdctl(nodes: &Nodes, endpoint: &str, words: &str) -> Option<String> {
 fn snapshots_of_etcd_and_of_quorate_are_restored() {
     // A Unix socket with this name in the folder.
     const REAL: &str = "unix://client:1";
+    if Command::new("etcdctl").arg("version").output().is_err() {
+        return eprintln!("skipped: etcdctl is not installed");
+    }
     let mut nodes = etcd::nodes("etcd-file", 1);
     let mut command = Command::new("etcd");
     command.args(["--listen-client-urls", REAL, "--advertise-client-urls", REAL]);

@@ -243,3 +243,17 @@ fn a_move_to_a_cache_ends_and_leaves_each_collection_whole_or_evicted() {
     assert_eq!(lengths[0].0, 0, "it is larger than the limit");
     assert!(lengths.iter().all(|(found, length)| *found == 0 || usize::try_from(*found) == Ok(*length)));
 }
+
+#[test]
+fn a_cache_evicts_arriving_hashes_with_a_large_field_and_an_expiry_time() {
+    let limit = ["--maxmemory", "2mb", "--maxmemory-policy", "volatile-lru"];
+    let cache = Nodes::new("shards-volatile", 1).for_shard().with(&limit).started();
+    let set = ShardSet::of(vec![Nodes::new("shards-volatile", 1).for_shard().started(), cache]);
+    let mut client = set.client(0);
+    for key in 0..30 {
+        run(&mut client, &format!("HSET {key} body {}", "x".repeat(200_000)));
+        assert_eq!(run(&mut client, &format!("EXPIRE {key} 9000")), Reply::Integer(1));
+    }
+    set.move_slots(0, 1, ALL);
+    assert!((1..30).contains(&sizes(&set)[1]));
+}

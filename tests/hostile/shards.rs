@@ -98,9 +98,12 @@ impl Recording {
         it.stores.iter_mut().for_each(|store| store.activate(ClusterVersion::V6));
         it.run(0, "shard.enable", &[b"00000001", b"7"]);
         (1..30).for_each(|number| it.write(number));
-        let fields: String = (0..520).map(|number| format!(" {number} v")).collect();
-        let line = format!("HSET mortal{fields}");
-        execute(&mut it.stores[0], None, &batch_of_words(&line.split(' ').collect::<Vec<_>>()));
+        // The first hash is long enough for edits, and the second one only for pieces.
+        for (key, count) in [("mortal", 520), ("hash", 200)] {
+            let fields: String = (0..count).map(|number| format!(" {number} v")).collect();
+            let line = format!("HSET {key}{fields}");
+            execute(&mut it.stores[0], None, &batch_of_words(&line.split(' ').collect::<Vec<_>>()));
+        }
         let once = RequestId { client: ClientId(7), token: Token("token".into()) };
         execute(&mut it.stores[0], Some(&once), &Batch::one(&["LPOP", "list"]));
         let [peer_address, client_address, tls_address] = ["tcp:a:1", "a:2", "a:3"].map(Box::from);

@@ -20,8 +20,8 @@ DESCRIPTION = """\
 resize  redis-py, ioredis, node-redis and BullMQ work while a cluster grows from one shard to four
         and shrinks to two. In each move, the leader of one side is killed, each time in another
         step. This needs a build with debug assertions.
-move    how long it takes to move a million keys, and how long a client waits meanwhile. The variable
-        MOVED_KEYS sets another number.
+move    how long it takes to move a million keys, and how long a client waits meanwhile.
+        The variable MOVED_KEYS sets another number.
 large   the same for one list, stream or hash with that many elements, without Valkey.
 cost    redis-cli --cluster check and redis-benchmark --cluster with eight shards, the keys of each
         node, and the CPU time for a request, compared with eight clusters without shards.

@@ -11,7 +11,8 @@ use crate::entry::EntryRef;
 use crate::key::{Key, KeyRef};
 use crate::keyspace::{Expiry, Keyspace};
 use crate::object::{
-    Collection, Edit, Editable, Edits, ExpiringHash, Hash, List, Object, ObjectType, Set, SortedSet, Stream,
+    Collection, Edit, Editable, Edits, ExpiringHash, Hash, LISTED_MAX, List, Object, ObjectType, Set,
+    SortedSet, Stream,
 };
 use crate::types::ClusterTime;
 
@@ -76,7 +77,10 @@ impl Patcher {
     ) -> Form {
         let value = entry.value();
         let old = if self.sent.is_empty() { None } else { self.sent.remove(&key.to_key()) };
-        if !value.has_edits() || value.sizes().counted <= bytes_max {
+        // With edits, it would have no expiry time until the last round, so a cache could not evict it.
+        let is_cache_entry = entry.expires_at().is_some()
+            && Hash::of(value).or(Set::of(value)).is_some_and(|map| map.len() <= LISTED_MAX);
+        if !value.has_edits() || value.sizes().counted <= bytes_max || is_cache_entry {
             return Form::Whole;
         }
         let old = old.filter(|old| old.view().object_type() == value.object_type());

@@ -1,5 +1,5 @@
-//! Applies edits to the copy of a stream in another shard. The copy is a valid stream after each call, because
-//! a snapshot can contain it.
+//! Applies edits to the copy of a stream in another shard. The copy is a valid stream after each call,
+//! because a snapshot can contain it.
 //!
 //! A block is only checked against its neighbours. The records of the groups depend on each other, so all
 //! their edits must come in one call, and all records are checked then.

@@ -138,7 +138,7 @@ fn a_stream_that_was_replaced_is_valid_after_each_patch() {
     for (first, step, count) in [(5, 1, 900), (1, 7, 500), (9_000, 2, 300), (2, 1, 250), (2, 3, 700)] {
         let mut stream = Stream::default();
         (0..count).for_each(|at| {
-            stream.add(StreamId { milliseconds: first + at * step, number: 0 }, &[b"f", &[7; 20]])
+            stream.add(StreamId { milliseconds: first + at * step, number: 0 }, &[b"f", &[7; 20]]);
         });
         from.put(key.clone(), stream.into_object(), Expiry::Never);
         assert!(send(&mut patcher, &key, &from, &mut to) < usize::MAX);

@@ -171,6 +171,8 @@ fn writes_stop_waiting_when_nothing_is_left_to_evict() {
     let options = ["--maxmemory", "1000000", "--maxmemory-policy", "volatile-ttl"];
     let nodes = Nodes::new("eviction-end", 1).with_long_timeouts().with(&options).started();
     assert_eq!(flood(&nodes, 1, 1, large_value).1, []);
+    // A new cluster only evicts when it has activated its version, so all of these may have been stored.
+    wait_until("the keys fit", || number(&nodes, 1, "used_memory") <= 1_000_000);
     // These keys have no expiry time.
     let (peak, errors) = flood(&nodes, 1, 10, transaction);
     assert!(peak < 1_250_000, "{peak} bytes");

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use quorate_base::limits::{
     KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, PATTERN_BYTES_MAX, REPLY_BYTES_MAX, VALUE_BYTES_MAX,
 };
-use quorate_store::{Bytes, ClusterVersion, Database, Key};
+use quorate_store::{Bytes, ClusterVersion, Database, Key, Rule};
 use quorate_wire::resp::number::parse_i64;
 
 use super::error::CommandError;
@@ -143,7 +143,7 @@ fn check_key_count(count: usize) -> Result<(), CommandError> {
 
 /// From cluster version 6 on, only the number of arguments limits that of the keys.
 fn check_many_keys(count: usize, version: ClusterVersion) -> Result<(), CommandError> {
-    if version < ClusterVersion::V6 { check_key_count(count) } else { Ok(()) }
+    if version.has(Rule::ManyKeys) { Ok(()) } else { check_key_count(count) }
 }
 
 /// Pairs of a key and a value. The number of words must be even.

@@ -5,7 +5,7 @@
 //! arguments, to find the keys, and to call the function that executes the command. The rows are in the file
 //! of their family.
 
-use quorate_store::{ClusterVersion, Database, Databases, Keyspace, Store, Users, Value};
+use quorate_store::{ClusterVersion, Database, Databases, Keyspace, Rule, Store, Users, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use super::arguments::Arguments;
@@ -232,6 +232,8 @@ impl Flags {
     pub const VERSION_5: Flags = Flags(1 << 21);
     /// Needs cluster version 6. Not reported to clients.
     pub const VERSION_6: Flags = Flags(1 << 23);
+    /// Needs cluster version 7. Not reported to clients.
+    pub const VERSION_7: Flags = Flags(1 << 24);
     /// Runs on a background thread if it processes many elements; see `execute::large` for the conditions.
     /// Not reported to clients.
     pub const LARGE: Flags = Flags(1 << 22);
@@ -571,7 +573,7 @@ impl Command {
         version: ClusterVersion,
     ) -> Option<Vec<(&'a [u8], KeyUse)>> {
         match self.keys {
-            Keys::Streams(_, from) if version < ClusterVersion::V6 => {
+            Keys::Streams(_, from) if !version.has(Rule::StreamKeysAfterOptions) => {
                 let rest = arguments.get(from - 1..)?;
                 self.keys_among(&rest[rest.iter().position(|word| word.eq_ignore_ascii_case(b"streams"))?..])
             }
@@ -605,7 +607,9 @@ impl Command {
 
     /// The cluster version that it needs.
     pub(super) fn version(&self) -> ClusterVersion {
-        if self.flags.has(Flags::VERSION_6) {
+        if self.flags.has(Flags::VERSION_7) {
+            ClusterVersion::V7
+        } else if self.flags.has(Flags::VERSION_6) {
             ClusterVersion::V6
         } else if self.flags.has(Flags::VERSION_5) {
             ClusterVersion::V5

@@ -16,7 +16,7 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Run;
 use quorate_raft::{Index, NodeId};
 use quorate_replica::RequestNumber;
-use quorate_store::{ClusterVersion, Database, Value};
+use quorate_store::{Database, Rule, Value};
 
 use super::peers::Peers;
 use super::question_pacing::QuestionPacing;
@@ -114,7 +114,7 @@ impl Group {
         peers: &Peers,
     ) -> Option<ClientBatch> {
         // Earlier releases would only send the commit index with their next heartbeat.
-        let is_supported = peers.version(leader).is_some_and(|version| version >= ClusterVersion::V5);
+        let is_supported = peers.supports(leader, Rule::FollowerReads);
         let is_leader_needed =
             now < self.reads.paused_until || self.replica.needs_access_times() || !self.is_serving(self.id());
         if !is_supported || is_leader_needed || !can_follower_execute(&batch) {

@@ -5,7 +5,7 @@ use quorate_base::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
 use quorate_base::time::{Instant, Now};
 use quorate_raft::{NodeId, Term};
 use quorate_replica::{Event, Job, OwnEntry, Reply, ReplyTo, Request, RequestNumber, Response};
-use quorate_store::ClusterVersion;
+use quorate_store::Rule;
 
 use crate::forwarded::{Attempt, Tracking};
 use crate::group::Group;
@@ -28,7 +28,8 @@ impl Group {
         if let Some(version) = supported.filter(|version| batch.request.batch.version() > *version) {
             return self.pending.fail_too_new(request, version);
         }
-        let has_attempts = Some(self.replica.store().version()).min(supported) >= Some(ClusterVersion::V6);
+        let has_attempts = self.replica.store().version().has(Rule::MarkedAttempts)
+            && supported.is_some_and(|it| it.has(Rule::MarkedAttempts));
         let tracking = match batch.is_write() {
             false => Tracking::Read,
             true if has_attempts && batch.admin.is_none() => Tracking::Log,
@@ -37,7 +38,7 @@ impl Group {
         let (number, term) = (self.pending.next_attempt(request), self.replica.status().term);
         let message = match &batch.admin {
             Some(admin) => PeerMessage::Admin(number, admin.request.clone(), admin.user.clone()),
-            None if batch.is_empty() && supported >= Some(ClusterVersion::V5) => {
+            None if batch.is_empty() && supported.is_some_and(|it| it.has(Rule::FollowerReads)) => {
                 PeerMessage::ReadIndex(number, term)
             }
             None if tracking == Tracking::Log => {

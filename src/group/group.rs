@@ -11,7 +11,7 @@ use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, StorageRead, Stor
 use quorate_replica::{
     AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
-use quorate_store::{BlockedId, ClusterVersion, Value};
+use quorate_store::{BlockedId, Rule, Value};
 use quorate_wire::resp::errors::REMOVED;
 use smallvec::SmallVec;
 
@@ -203,7 +203,7 @@ impl Group {
             (self.unresponsive, self.reported_unresponsive) = (None, Some(nodes.clone()));
             let message = PeerMessage::Unresponsive(nodes);
             for peer in self.replica.peers() {
-                send_if_supported(peer, ClusterVersion::V5, &message, peers);
+                send_if_supported(peer, Rule::UnresponsiveReports, &message, peers);
             }
         }
     }
@@ -318,7 +318,7 @@ impl Group {
         self.reported_unresponsive = None;
         peers.send(peer, &PeerMessage::DiskFull(self.is_disk_full));
         if self.has_caches {
-            send_if_supported(peer, ClusterVersion::V4, &PeerMessage::HasCaches(true), peers);
+            send_if_supported(peer, Rule::CacheAnnouncements, &PeerMessage::HasCaches(true), peers);
         }
         peers.send_addresses(peer);
     }
@@ -342,7 +342,7 @@ impl Group {
         if std::mem::replace(&mut self.has_caches, has_caches) != has_caches {
             let message = PeerMessage::HasCaches(has_caches);
             for peer in self.replica.peers() {
-                send_if_supported(peer, ClusterVersion::V4, &message, peers);
+                send_if_supported(peer, Rule::CacheAnnouncements, &message, peers);
             }
         }
         self.replica.announce_commits(!self.peers_with_caches.is_empty());
@@ -644,7 +644,12 @@ impl Group {
                 ReplyTo::Peer(node, number) | ReplyTo::Tracked(node, number, _) => {
                     if !informed.contains(&node) {
                         informed.push(node);
-                        send_if_supported(node, ClusterVersion::V5, &PeerMessage::Executed(executed), peers);
+                        send_if_supported(
+                            node,
+                            Rule::ForwardingProgress,
+                            &PeerMessage::Executed(executed),
+                            peers,
+                        );
                     }
                     // If too much output waits for that node, it only learns that the response was dropped.
                     // Without a connection it learns nothing now, and finds out after the next connection.
@@ -678,7 +683,7 @@ impl Group {
             }
         }
         for (node, numbers) in forwarded {
-            send_if_supported(node, ClusterVersion::V5, &PeerMessage::InProgress(numbers), peers);
+            send_if_supported(node, Rule::ForwardingProgress, &PeerMessage::InProgress(numbers), peers);
         }
     }
 
@@ -725,8 +730,8 @@ impl Group {
 }
 
 /// Sends a message to another node, unless its release does not know this message.
-pub(crate) fn send_if_supported(to: NodeId, since: ClusterVersion, message: &PeerMessage, peers: &mut Peers) {
-    if peers.version(to).is_some_and(|version| version >= since) {
+pub(crate) fn send_if_supported(to: NodeId, rule: Rule, message: &PeerMessage, peers: &mut Peers) {
+    if peers.supports(to, rule) {
         peers.send(to, message);
     }
 }

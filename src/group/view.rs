@@ -7,7 +7,7 @@ use quorate_base::time::{Instant, Now, WallClock};
 use quorate_commands::{Member, NodeProcess, Rejection};
 use quorate_raft::{NodeId, Status};
 use quorate_replica::RequestNumber;
-use quorate_store::{ClusterTime, ClusterVersion, Store, Value};
+use quorate_store::{ClusterTime, Rule, Store, Value};
 use serde::Serialize;
 
 use crate::blocking::End;
@@ -314,7 +314,7 @@ impl ClusterView<'_> {
 
     /// Asks another node for its report for the dashboard, unless its release cannot send one.
     pub fn request_report(&mut self, from: NodeId) {
-        if self.peers.version(from) >= Some(ClusterVersion::V4) {
+        if self.peers.supports(from, Rule::DashboardReports) {
             self.peers.send(from, &PeerMessage::ReportRequest);
         }
     }

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use quorate_raft::Index;
-use quorate_store::{ClusterTime, ClusterVersion, Store};
+use quorate_store::{ClusterTime, Rule, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::Replica;
@@ -44,7 +44,7 @@ impl Checkpoints {
 
 /// Releases before cluster version 6 compute digests in different ways.
 fn has_comparable_digest(store: &Store) -> bool {
-    store.version() >= ClusterVersion::V6
+    store.version().has(Rule::ComparableDigests)
 }
 
 impl Replica {

@@ -15,7 +15,7 @@ use quorate_base::contain::contain;
 use quorate_base::time::Now;
 use quorate_commands::{self as commands, Attempt, Batch, Commands, Condition, Update};
 use quorate_raft::{Entry, Index, NodeId, Payload, Position, ProposalOutcome};
-use quorate_store::{ClusterTime, ClusterVersion, Store, Value};
+use quorate_store::{ClusterTime, Rule, Store, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::events::{ReplyTo, RequestNumber, Response};
@@ -293,8 +293,8 @@ impl Replica {
         }
         // This replica may not know cluster time. An earlier timestamp has no effect.
         let stamp = decode(&bytes).stamp;
-        let activation =
-            (self.version() < ClusterVersion::V6).then(|| commands::new_version(ClusterVersion::V6));
+        let activation = (!self.version().has(Rule::SkippedEntries))
+            .then(|| commands::new_version(Rule::SkippedEntries.since()));
         for batch in activation.into_iter().chain([commands::skipping(index)]) {
             let outcome = self.raft.propose(Payload::Command(Update::encode(stamp, None, &batch)));
             if !matches!(outcome, ProposalOutcome::Appended(_)) {

@@ -59,7 +59,7 @@ use quorate_raft::{
     ReadId, Recovered, SnapshotId, Status, Term, WriteAck,
 };
 use quorate_store::{
-    BlockingEvent, ClusterTime, ClusterVersion, MemoryLimit, OutdatedKey, RequestId, Store, Value,
+    BlockingEvent, ClusterTime, ClusterVersion, MemoryLimit, OutdatedKey, RequestId, Rule, Store, Value,
 };
 use quorate_wire::resp::number::parse_i64;
 
@@ -647,7 +647,7 @@ impl Replica {
     /// Proposes a log entry with this timestamp and content. If a [`LeaderState`] needs an entry before it,
     /// first proposes that one.
     fn propose_encoded(&mut self, time: ClusterTime, content: Arc<[u8]>) -> ProposalOutcome {
-        let is_behind = !self.has_applied_term() && self.version() >= ClusterVersion::V4;
+        let is_behind = !self.has_applied_term() && self.version().has(Rule::LeaderStateEntries);
         let mut rejection = None;
         for state in &mut self.leader_states {
             state.log_before(&self.store, time, is_behind, &mut |stamp, command| {

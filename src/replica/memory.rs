@@ -14,7 +14,7 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Batch, Growth, Invocation, Slots, slots_of};
 use quorate_raft::{Index, ProposalOutcome};
 use quorate_store::shards::SlotState;
-use quorate_store::{ClusterVersion, MemoryLimit};
+use quorate_store::{MemoryLimit, Rule};
 
 use super::write_window::WriteWindow;
 use super::{Replica, ReplyTo, Request, Response};
@@ -79,7 +79,7 @@ impl Replica {
     /// eviction.
     fn limit_bytes(&self) -> usize {
         let limit = usize::try_from(self.enforced_limit().bytes).unwrap_or(usize::MAX);
-        if self.version() < ClusterVersion::V4 { 0 } else { limit }
+        if self.version().has(Rule::Eviction) { limit } else { 0 }
     }
 
     /// By how many bytes the keys and values exceed the memory limit.

@@ -12,7 +12,7 @@ use quorate_commands::{Batch, Condition};
 use quorate_group::peers::PeerMessage;
 use quorate_group::{ClientBatch, Incident, Notice, Repair, Requester, test_faults};
 use quorate_raft::Index;
-use quorate_store::{ClusterVersion, Store};
+use quorate_store::{Rule, Store};
 
 use crate::bug::Bug;
 use crate::events::Event;
@@ -98,7 +98,7 @@ impl World {
         let Some(node) = machine.process.as_mut().filter(|_| is_possible).map(|it| &mut it.node) else {
             return;
         };
-        if node.group.replica.store().version() < ClusterVersion::V6 {
+        if !node.group.replica.store().version().has(Rule::SkippedEntries) {
             return;
         }
         self.broken.injections += 1;

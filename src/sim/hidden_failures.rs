@@ -10,7 +10,7 @@ use quorate_group::peers::PeerMessage;
 use quorate_node::Node;
 use quorate_raft::{Index, Position, Transport};
 use quorate_replica::{ReplyTo, Response};
-use quorate_store::{ClusterVersion, MemoryLimit, SupportedVersions};
+use quorate_store::{MemoryLimit, Rule, SupportedVersions};
 
 use crate::bug::Bug;
 use crate::fault::Fault;
@@ -123,7 +123,10 @@ impl World {
             return true;
         }
         let is_current = |machine: &Machine| {
-            machine.process.as_ref().is_some_and(|it| it.replica().store().version() >= ClusterVersion::V6)
+            machine
+                .process
+                .as_ref()
+                .is_some_and(|it| it.replica().store().version().has(Rule::MarkedAttempts))
         };
         if self.hides_failures_from.is_none() && self.machines.iter().all(is_current) {
             // The requests that were forwarded in an earlier version end meanwhile.

@@ -1,7 +1,7 @@
 //! Clusters whose nodes have different releases: upgrades, and returns to the previous release.
 //!
 //! Both releases consist of the present code, but the older one does not support the latest cluster version.
-//! In half of the runs, it lacks version 5, too, and so has no scripts. All nodes start with the older
+//! The seed chooses among three older releases; the oldest has no scripts. All nodes start with the older
 //! release. An administrator changes the release of single nodes at random times. If a node then reports that
 //! it does not support the version of its cluster, the administrator upgrades it.
 

@@ -24,10 +24,11 @@ const CLUSTER: ClusterId = ClusterId(0x51ed);
 /// The cluster secret, by which nodes recognize each other.
 pub(super) const SECRET: &[u8] = b"secret";
 
-/// The cluster versions that the older releases support: 0.2.0 and 0.3.0.
-const OLDER_RELEASES: [SupportedVersions; 2] = [
+/// The cluster versions that the older releases support: 0.2.0, 0.3.0 and 0.4.0.
+const OLDER_RELEASES: [SupportedVersions; 3] = [
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V4 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V5 },
+    SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V6 },
 ];
 
 /// How many of 1,000 messages, syncs or recoveries a fault affects if `--faults` selects it but the seed does
@@ -286,7 +287,8 @@ impl Settings {
         }
         settings.choose_founders(prng);
         if settings.injected_faults.contains(&Fault::ChangeRelease) {
-            settings.versions = OLDER_RELEASES[usize::from(options.bug.is_none() && options.seed % 2 == 1)];
+            let release = if options.bug.is_some() { 0 } else { (options.seed % 3) as usize };
+            settings.versions = OLDER_RELEASES[release];
         }
         settings.choose_random_scripts(options);
         settings

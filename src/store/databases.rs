@@ -26,6 +26,7 @@ use super::settings::Settings;
 use super::shards::SlotSet;
 use super::types::{ClusterTime, Database, WallOffset};
 use super::version::ClusterVersion;
+use crate::Rule;
 
 /// The keyspaces of a store.
 #[derive(Clone, Debug)]
@@ -440,7 +441,7 @@ impl Databases {
 fn unused_keyspace(version: ClusterVersion) -> Box<Keyspace> {
     let mut unused = Box::<Keyspace>::default();
     // Log entries of version 5 keep the results of build 06f8c339, in which this database has version 4.
-    unused.set_version(if version >= ClusterVersion::V6 { version } else { ClusterVersion::V4 });
+    unused.set_version(if version.has(Rule::CurrentEmptyDatabases) { version } else { ClusterVersion::V4 });
     unused
 }
 

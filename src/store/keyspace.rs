@@ -33,6 +33,7 @@ use super::table::Table;
 use super::types::{ClusterTime, Database, WallOffset};
 use super::undo::{OldEntries, OldEntry};
 use super::version::ClusterVersion;
+use crate::Rule;
 
 /// Up to this number of keys, FLUSHALL and FLUSHDB record each deleted key for WATCH.
 const SEPARATELY_MARKED_KEYS_MAX: usize = 10_000;
@@ -441,7 +442,7 @@ impl Keyspace {
     /// because it may still be undone.
     pub(super) fn end_command(&mut self) {
         if let Some(extension) = &mut self.extension
-            && !(self.old_entries.is_recording() && self.version >= ClusterVersion::V6)
+            && !(self.old_entries.is_recording() && self.version.has(Rule::UndoRestoresEtcd))
         {
             extension.end_command(&self.entries, self.clock, self.version);
         }
@@ -535,7 +536,8 @@ impl Keyspace {
             Some((value, expires_at)) => self.put(key, value, expires_at.map_or(Expiry::Never, Expiry::At)),
             None => drop(self.take(&key)),
         }
-        if let Some(extension) = self.extension.as_mut().filter(|_| self.version >= ClusterVersion::V6) {
+        if let Some(extension) = self.extension.as_mut().filter(|_| self.version.has(Rule::UndoRestoresEtcd))
+        {
             extension.forget_changes();
         }
     }
@@ -717,7 +719,7 @@ impl Keyspace {
             writes.push(Write::Take(key.clone()));
         }
         let entry = self.remove(key)?;
-        if self.version >= ClusterVersion::V4 {
+        if self.version.has(Rule::DeletionMarks) {
             self.deleted.add(key.hash(), entry.revision());
         }
         (!entry.view().is_expired(self.clock)).then_some(entry)
@@ -760,7 +762,7 @@ impl Keyspace {
     pub fn clear(&mut self) {
         // For WATCH, only keys that exist are deleted. But if there are very many, this would take too long.
         let marks_each =
-            self.version >= ClusterVersion::V5 && self.entries.len() <= SEPARATELY_MARKED_KEYS_MAX;
+            self.version.has(Rule::FlushMarksEachKey) && self.entries.len() <= SEPARATELY_MARKED_KEYS_MAX;
         if marks_each {
             self.entries.iter().for_each(|(key, entry)| self.deleted.add(key.hash(), entry.revision()));
         }
@@ -821,7 +823,7 @@ impl Keyspace {
 
     /// Records for WATCH that all keys were deleted or replaced.
     pub(super) fn mark_all_deleted(&mut self) {
-        if self.version >= ClusterVersion::V4 {
+        if self.version.has(Rule::DeletionMarks) {
             self.deleted.add_all(self.revision);
         }
     }

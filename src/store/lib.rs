@@ -45,6 +45,7 @@ mod messages;
 mod object;
 mod record;
 mod restored;
+mod rules;
 mod script_calls;
 pub mod scripts;
 mod session;
@@ -77,6 +78,7 @@ pub use object::{
     Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, Map, MapRef, Name, Object, ObjectRef,
     ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
 };
+pub use rules::Rule;
 pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
 pub use snapshot::{KeyReader, Restorer, find_shard};
 pub use state_machine::Store;

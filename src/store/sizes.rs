@@ -3,6 +3,7 @@
 use std::ops::{AddAssign, SubAssign};
 
 use super::version::ClusterVersion;
+use crate::Rule;
 
 /// The sizes of one or many keys, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -16,7 +17,7 @@ pub(super) struct Sizes {
 impl Sizes {
     /// The size for `maxmemory`, INFO and MEMORY USAGE.
     pub(super) fn memory(self, version: ClusterVersion) -> usize {
-        if version >= ClusterVersion::V6 { self.real } else { self.counted }
+        if version.has(Rule::AllocatedSizes) { self.real } else { self.counted }
     }
 }
 

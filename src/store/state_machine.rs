@@ -22,6 +22,7 @@ use super::types::{ClusterTime, Database, Origin, RequestId, WallOffset};
 use super::users::Users;
 use super::value::Value;
 use super::version::ClusterVersion;
+use crate::Rule;
 
 /// The state that results from all applied log entries.
 #[derive(Clone, Debug, Default)]
@@ -208,7 +209,7 @@ impl Store {
 
     /// The limit for the steps of a script, or of all scripts of a transaction.
     pub fn script_steps_max(&self) -> usize {
-        lower_limits::for_script_steps(match self.version >= ClusterVersion::V6 {
+        lower_limits::for_script_steps(match self.version.has(Rule::ScriptStepsSetting) {
             true => self.databases.settings().script_steps_max(),
             false => SCRIPT_STEPS_MAX_V5,
         })

@@ -14,9 +14,10 @@
 //!
 //! # How to gate a feature
 //!
-//! Use the first version that no release has; at present, [`ClusterVersion::V6`].
+//! Use the first version that no release has; at present, [`ClusterVersion::V7`]. Except for a new command,
+//! give the change a name in the table of [`Rule`](super::Rule), and ask for it with [`ClusterVersion::has`].
 //!
-//! * **A command** gets the flag of the version in its row, such as `VERSION_6`. This is all: the leader
+//! * **A command** gets the flag of the version in its row, such as `VERSION_7`. This is all: the leader
 //!   rejects requests with the command until the version is active, and other nodes do not forward them to a
 //!   leader that does not know the command. So neither the log nor a message contains it before. For
 //!   scripts, it is an unknown command until then.
@@ -29,8 +30,7 @@
 //!   something that a gated command has created, or if [`Store::version`](super::Store::version) is high
 //!   enough.
 //! * **A message between nodes** is a new variant at the end of
-//!   `PeerMessage`. Send it only if
-//!   `Peers::version` of the receiver is high enough: two nodes can
+//!   `PeerMessage`. Send it only if `Peers::supports` its rule: two nodes can
 //!   use it as soon as both are upgraded. Existing variants never change.
 //!
 //! The commands for bitmaps have the flag `VERSION_4`, too, so that the simulator and
@@ -47,6 +47,8 @@ use quorate_base::limits::{REPLY_BYTES_MAX, REPLY_BYTES_MAX_V3, VALUE_BYTES_MAX,
 use quorate_base::lower_limits;
 use serde::{Deserialize, Serialize};
 
+use crate::Rule;
+
 /// The version of a cluster. Releases that read and write the same formats have the same version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ClusterVersion(pub u16);
@@ -58,13 +60,15 @@ impl ClusterVersion {
     pub const V4: ClusterVersion = ClusterVersion(4);
     /// Release 0.3.0 (build 06f8c339), the first with scripts and streams.
     pub const V5: ClusterVersion = ClusterVersion(5);
-    /// Release 0.4.0.
+    /// Release 0.4.0 (build 4b2a43a5).
     pub const V6: ClusterVersion = ClusterVersion(6);
+    /// Release 0.5.0.
+    pub const V7: ClusterVersion = ClusterVersion(7);
 
     /// The maximum length of a value, in bytes. APPEND checks it when a log entry is executed, so it must be
     /// equal on all nodes.
     pub fn value_bytes_max(self) -> usize {
-        let bytes_max = if self >= ClusterVersion::V4 { VALUE_BYTES_MAX } else { VALUE_BYTES_MAX_V3 };
+        let bytes_max = if self.has(Rule::LongValues) { VALUE_BYTES_MAX } else { VALUE_BYTES_MAX_V3 };
         lower_limits::for_values(bytes_max)
     }
 
@@ -72,7 +76,7 @@ impl ClusterVersion {
     /// of the entry are not executed, and are proposed again. All nodes must stop at the same command, so the
     /// limit depends on the version.
     pub fn reply_bytes_max(self) -> usize {
-        let bytes_max = if self >= ClusterVersion::V4 { REPLY_BYTES_MAX } else { REPLY_BYTES_MAX_V3 };
+        let bytes_max = if self.has(Rule::LongValues) { REPLY_BYTES_MAX } else { REPLY_BYTES_MAX_V3 };
         lower_limits::for_replies(bytes_max)
     }
 }
@@ -102,7 +106,7 @@ pub struct SupportedVersions {
 /// The versions that this build supports.
 impl Default for SupportedVersions {
     fn default() -> SupportedVersions {
-        SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V6 }
+        SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V7 }
     }
 }
 

@@ -237,14 +237,14 @@ impl Nodes {
         let mut command = match &self.prelude {
             None if self.network.is_some() => {
                 let mut command = Command::new("nsenter");
-                command.args(&self.network).arg(env!("CARGO_BIN_EXE_quorate"));
+                command.args(&self.network).arg(program());
                 command
             }
-            None => Command::new(env!("CARGO_BIN_EXE_quorate")),
+            None => Command::new(program()),
             Some(prelude) => {
                 let mut shell = Command::new("sh");
                 let line = format!("{prelude} && exec \"$0\" \"$@\"");
-                shell.args(["-c", &line, env!("CARGO_BIN_EXE_quorate")]);
+                shell.args(["-c", &line, &program()]);
                 shell
             }
         };
@@ -303,7 +303,7 @@ impl Nodes {
         let address = |peer| if peer == id { "copy-peer".to_owned() } else { format!("p{peer}") };
         let peers: Vec<String> =
             (1..=self.size).map(|peer| format!("{peer}=unix:{}", address(peer))).collect();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let mut command = Command::new(program());
         command.args([
             "serve",
             "--data",
@@ -498,4 +498,9 @@ pub(super) fn is_root(what: &str) -> bool {
         eprintln!("skipped: {what} needs root");
     }
     is_root
+}
+
+/// The program under test. `QUORATE_PROGRAM` names another build, to see that a test fails with it.
+pub(crate) fn program() -> String {
+    env::var("QUORATE_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_quorate").to_owned())
 }

@@ -27,7 +27,7 @@ pub use permissions::{
 };
 pub(super) use permissions::{Denial, check};
 use quorate_base::hexadecimal;
-use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, Store, User, Users, Value};
+use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, Rule, Store, User, Users, Value};
 use ring::digest;
 pub(super) use rules::{to_logged_rules, version_of_rules};
 
@@ -243,7 +243,7 @@ fn dry_run(store: &Store, args: &Arguments<'_>) -> Outcome {
     }
     // GEORADIUS with a destination is checked as GEOSEARCHSTORE.
     let storing =
-        geo::storing(command, command.arguments(words)).filter(|_| store.version() >= ClusterVersion::V6);
+        geo::storing(command, command.arguments(words)).filter(|_| store.version().has(Rule::Redis8Acl));
     let (command, arguments) = match &storing {
         Some(arguments) => (find_name(b"geosearchstore").expect("it is in the table"), &**arguments),
         None => (command, command.arguments(words)),
@@ -257,7 +257,7 @@ fn dry_run(store: &Store, args: &Arguments<'_>) -> Outcome {
         Err(Denial::Channel(channel)) => format!("access the '{}' channel", shown(&channel)),
         Err(_) => format!("run the '{}' command", command.name),
     };
-    let user = if store.version() >= ClusterVersion::V6 {
+    let user = if store.version().has(Rule::Redis8Acl) {
         format!("User {}", shown(args[0]))
     } else {
         "This user".into()

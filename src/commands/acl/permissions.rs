@@ -7,8 +7,8 @@ use std::fmt;
 
 use quorate_base::limits::KEY_BYTES_MAX;
 use quorate_store::{
-    Bytes, ClusterVersion, DEFAULT_USER, Database, KeyPattern, Permissions, Store, SupportedVersions, User,
-    UserId, Users,
+    Bytes, ClusterVersion, DEFAULT_USER, Database, KeyPattern, Permissions, Rule, Store, SupportedVersions,
+    User, UserId, Users,
 };
 use quorate_wire::resp::number::matches;
 
@@ -125,7 +125,7 @@ fn quote(name: &[u8]) -> String {
 #[inline(never)]
 pub(crate) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), CommandError> {
     find_denial(store, invocation).map_err(|denial| match invocation.is_in_script {
-        is_in_script if store.version() >= ClusterVersion::V6 => {
+        is_in_script if store.version().has(Rule::Redis8Acl) => {
             denial.into_error(invocation.user, is_in_script)
         }
         true => denial.in_script(),

@@ -6,7 +6,9 @@ use std::mem;
 
 use quorate_base::hexadecimal;
 use quorate_base::limits::PATTERN_BYTES_MAX;
-use quorate_store::{Bytes, ClusterVersion, CommandRule, KeyPattern, PasswordHash, Permissions, User, Value};
+use quorate_store::{
+    Bytes, ClusterVersion, CommandRule, KeyPattern, PasswordHash, Permissions, Rule, User, Value,
+};
 
 use super::missing::is_missing;
 use super::{databases, hash_password};
@@ -148,7 +150,7 @@ pub(super) fn join_selectors<'a>(
             }
             None => joined.push(Cow::Borrowed(rule)),
         }
-        let begins = rule.starts_with(b"(") && version >= ClusterVersion::V5;
+        let begins = rule.starts_with(b"(") && version.has(Rule::AclSelectors);
         start = start.or(begins.then_some(*rule)).filter(|_| !rule.ends_with(b")"));
     }
     match start {
@@ -175,7 +177,7 @@ pub(super) fn apply(
 ) -> Result<(), CommandError> {
     user.position += 1;
     let result = match rule {
-        [b'(', ..] if version < ClusterVersion::V5 => {
+        [b'(', ..] if !version.has(Rule::AclSelectors) => {
             Err("selectors are not supported; use a user for each set of rules")
         }
         [b'(', rules @ .., b')'] => add_selector(user, rules, version),
@@ -188,7 +190,7 @@ pub(super) fn apply(
         // The error must not contain the whole password hash, because it may be logged.
         let shown = match rule {
             [kind @ (b'#' | b'!'), ..] => Cow::Owned(format!("{}...", char::from(*kind))),
-            [b'(', ..] if version >= ClusterVersion::V5 => quote_selector(rule).into(),
+            [b'(', ..] if version.has(Rule::AclSelectors) => quote_selector(rule).into(),
             rule => String::from_utf8_lossy(rule),
         };
         CommandError::new(&format!("Error in ACL SETUSER modifier '{shown}': {reason}"))
@@ -254,7 +256,7 @@ fn apply_permission(
             "allcommands" => add_command(user, true, b"@all", version),
             "nocommands" => add_command(user, false, b"@all", version),
             word => {
-                let rule = databases::parse_rule(word).filter(|_| version >= ClusterVersion::V6);
+                let rule = databases::parse_rule(word).filter(|_| version.has(Rule::DatabasePermissions));
                 user.rest.permissions.forbidden_databases = rule.ok_or(SYNTAX)??;
                 Ok(())
             }
@@ -341,7 +343,7 @@ fn add_command(
 
 /// Checks a subject that is no command or category. `+select|0` allows SELECT if its first argument is 0.
 fn check_first_argument(subject: &str, allows: bool, version: ClusterVersion) -> Result<(), &'static str> {
-    let is_version_5 = version < ClusterVersion::V6;
+    let is_version_5 = !version.has(Rule::DatabasePermissions);
     let parts = if is_version_5 { subject.split_once('|') } else { subject.rsplit_once('|') };
     let (command, argument) = parts.unwrap_or((subject, ""));
     let is_container = |command: &Command| command.flags.has(Flags::CONTAINER);
@@ -361,7 +363,7 @@ fn check_first_argument(subject: &str, allows: bool, version: ClusterVersion) ->
 fn is_command(name: &str, version: ClusterVersion) -> bool {
     let is_known = |command: &Command| command.version() <= version.max(ClusterVersion::V4);
     find_name(name.as_bytes()).is_some_and(|command| !command.flags.has(Flags::INTERNAL) && is_known(command))
-        || version >= ClusterVersion::V5 && is_missing(name)
+        || version.has(Rule::AclForMissingCommands) && is_missing(name)
 }
 
 fn add_password(user: &mut UserBuilder, hash: &[u8]) -> Result<(), &'static str> {
@@ -404,7 +406,7 @@ fn channels(permissions: &Permissions) -> Vec<String> {
 
 /// The flags of a user, such as `on`. Redis 7.0 does not show that payloads are checked.
 fn flags(user: &User, version: ClusterVersion) -> impl Iterator<Item = &'static str> {
-    user.flags().into_iter().chain((version >= ClusterVersion::V6).then_some("sanitize-payload"))
+    user.flags().into_iter().chain(version.has(Rule::Redis8Acl).then_some("sanitize-payload"))
 }
 
 /// The reply to ACL GETUSER.
@@ -414,7 +416,7 @@ pub(super) fn describe(user: &User, version: ClusterVersion) -> Value {
     let passwords: Vec<String> = user.passwords.iter().map(|hash| hexadecimal::encode(&hash.0)).collect();
     let mut fields = vec![
         text("flags"),
-        if version >= ClusterVersion::V6 { Value::Set(flags) } else { Value::Array(flags) },
+        if version.has(Rule::Redis8Acl) { Value::Set(flags) } else { Value::Array(flags) },
         text("passwords"),
         texts(passwords.iter().map(String::as_str).collect()),
     ];

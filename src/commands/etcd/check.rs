@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use quorate_base::limits::{KEY_BYTES_MAX, LIST_DEPTH_MAX, VALUE_BYTES_MAX};
 use quorate_store::etcd::{EtcdKeys, KeyRange, RangeEnd};
-use quorate_store::{Bytes, ClusterVersion};
+use quorate_store::{Bytes, ClusterVersion, Rule};
 
 use super::requests::{EtcdError, EtcdRequest, Operation, Txn};
 
@@ -42,7 +42,7 @@ pub fn check(request: &EtcdRequest) -> Result<(), EtcdError> {
 /// Why the request is rejected.
 pub fn check_for_version(request: &EtcdRequest, version: ClusterVersion) -> Result<(), EtcdError> {
     let count_max =
-        if version >= ClusterVersion::V6 { TOTAL_OPERATIONS_MAX } else { TOTAL_OPERATIONS_MAX_V5 };
+        if version.has(Rule::LongEtcdTransactions) { TOTAL_OPERATIONS_MAX } else { TOTAL_OPERATIONS_MAX_V5 };
     match request {
         EtcdRequest::Keys(operation)
             if count(operation) > count_max || count_past_ranges(operation) > TOTAL_OPERATIONS_MAX_V5 =>

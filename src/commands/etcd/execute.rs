@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 use quorate_base::limits::ETCD_LEASES_MAX;
 use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion, Lease, LeaseId, Leases, Renewals};
-use quorate_store::{Bytes, ClusterVersion, Expiry, Key, Keyspace, Object};
+use quorate_store::{Bytes, Expiry, Key, Keyspace, Object, Rule};
 
 use super::range::{
     Changes, Room, {self},
@@ -150,7 +150,7 @@ fn time_to_live(
 
 /// Deletes the history before a revision, which can be a negative number in two's complement.
 fn compact(space: &mut Keyspace, revision: u64) -> Result<EtcdResponse, EtcdError> {
-    if space.version() >= ClusterVersion::V6 && revision.cast_signed() <= 0 {
+    if space.version().has(Rule::SignedEtcdNumbers) && revision.cast_signed() <= 0 {
         // Before the first compaction, the compacted revision of etcd is -1.
         let is_first = revision == 0 && etcd(space).history().compacted() == 0;
         return if is_first { Ok(EtcdResponse::Done) } else { Err(EtcdError::Compacted) };
@@ -207,7 +207,7 @@ impl<'a> Step<'a> {
     /// first compaction, which stands for the present revision.
     fn plan_range(space: &Keyspace, request: &'a RangeRequest) -> Step<'a> {
         let revision = request.revision.cast_signed();
-        if revision >= 0 || space.version() < ClusterVersion::V6 {
+        if revision >= 0 || !space.version().has(Rule::SignedEtcdNumbers) {
             Step::Range(Cow::Borrowed(request))
         } else if revision == -1 && etcd(space).history().compacted() == 0 {
             Step::Range(Cow::Owned(RangeRequest { revision: 0, ..request.clone() }))

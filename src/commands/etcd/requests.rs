@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use quorate_store::etcd::{KeyRange, KeyValue, KeyVersion, LeaseId};
-use quorate_store::{Bytes, ClusterVersion};
+use quorate_store::{Bytes, ClusterVersion, Rule};
 use serde::{Deserialize, Serialize};
 
 /// A request.
@@ -325,7 +325,9 @@ impl Comparison {
             Operand::Version(number) => version.version.cmp(number),
             Operand::Create(revision) => version.create_revision.cmp(revision),
             Operand::Mod(revision) => version.mod_revision.cmp(revision),
-            Operand::Lease(lease) if cluster >= ClusterVersion::V6 => id(version.lease).cmp(&id(*lease)),
+            Operand::Lease(lease) if cluster.has(Rule::SignedEtcdNumbers) => {
+                id(version.lease).cmp(&id(*lease))
+            }
             // In earlier versions, no lease is less than a lease with a negative id.
             Operand::Lease(lease) => version.lease.cmp(lease),
             // As in etcd, every comparison with the value of a missing key is false.

@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_store::{BlockedClient, BlockedId, ClusterVersion, Database, GroupName, Key, Store, Value};
+use quorate_store::{BlockedClient, BlockedId, Database, GroupName, Key, Rule, Store, Value};
 
 use super::{check, notifications};
 use crate::batch::{Batch, Commands};
@@ -89,7 +89,7 @@ pub(super) fn note_ready(store: &mut Store, invocation: &Invocation<'_>) {
 /// `false` for the frequent commands of consumers, after which no other consumer can read more. In cluster
 /// version 5, they still end the wait of clients that have lost their permissions.
 fn may_serve_clients(store: &Store, invocation: &Invocation<'_>) -> bool {
-    store.version() < ClusterVersion::V6
+    !store.version().has(Rule::SelectiveWakeUps)
         || !matches!(
             invocation.command.name,
             "xack" | "xreadgroup" | "xclaim" | "xautoclaim" | "xdel" | "xtrim" | "xgroup|create"

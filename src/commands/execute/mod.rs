@@ -30,7 +30,7 @@ use quorate_base::limits::{
     ERROR_BYTES, KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX,
     SCRIPT_STEPS_PER_ENTRY, STORABLE_REPLY_BYTES_MAX,
 };
-use quorate_store::{ClusterVersion, Database, Key, Store, Value};
+use quorate_store::{Database, Key, Rule, Store, Value};
 pub use routing::{Slots, common_slot, must_wait, redirection, slots_of};
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
@@ -71,11 +71,12 @@ pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Co
     } else {
         execute_some(store, update.commands)
     };
-    if store.version() == ClusterVersion::V5 {
+    if store.version().has(Rule::Scripts) && !store.version().has(Rule::StorableReplies) {
         replace_unstorable(&mut replies);
     }
     if let Some(id) = &update.once
-        && (store.version() < ClusterVersion::V5 || !have_invalid_arguments(store, update.commands, &replies))
+        && (!store.version().has(Rule::OnceIgnoresInvalidArguments)
+            || !have_invalid_arguments(store, update.commands, &replies))
     {
         routing::record(store, id, update.commands, &replies);
     }
@@ -136,13 +137,16 @@ fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value
         if !is_first && (room < needed || has_long_script) {
             return (replies, rest);
         }
-        if version >= ClusterVersion::V4 && invocation.transaction().is_none() {
+        if version.has(Rule::ReplyRoomChecks) && invocation.transaction().is_none() {
             // A command that removes several elements can have a reply longer than `value_reply_max`. So the
             // command itself checks the size before it removes them.
             invocation.reply_bytes_max = reply_limit(room);
         }
         let mut reply = reply(execute(store, &invocation));
-        if !is_first && version >= ClusterVersion::V4 && invocation.command.is_write() && is_too_long(&reply)
+        if !is_first
+            && version.has(Rule::ReplyRoomChecks)
+            && invocation.command.is_write()
+            && is_too_long(&reply)
         {
             // The command had no effect. It is proposed again: at the start of the next log entry, its reply
             // has more room.
@@ -245,14 +249,14 @@ pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>, mut more: u
         if long_replies >= LONG_REPLIES_MAX && !invocation.command.is_write() {
             return CommandError::reply_too_long().into();
         }
-        if version >= ClusterVersion::V4 {
+        if version.has(Rule::ReplyRoomChecks) {
             invocation.reply_bytes_max = room.saturating_sub(REPLY_HEAD_BYTES);
         }
         let reply = reply(execute(store, &invocation));
         let room_after = room.checked_sub(reply.size());
         // Many commands check the size themselves, and return the error instead of a reply that is too long.
         let is_long = room_after.is_none() || is_too_long(&reply);
-        long_replies += usize::from(is_long && version >= ClusterVersion::V4);
+        long_replies += usize::from(is_long && version.has(Rule::ReplyRoomChecks));
         let Some(room_after) = room_after else { return CommandError::reply_too_long().into() };
         room = room_after;
         if more > 0 {
@@ -323,7 +327,7 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
 
 /// Adds the limit to the error for too many keys. Earlier cluster versions keep their reply.
 fn name_limit(store: &Store, error: CommandError) -> CommandError {
-    if store.version() < ClusterVersion::V6 || error != CommandError::too_many_keys() {
+    if !store.version().has(Rule::ManyKeys) || error != CommandError::too_many_keys() {
         return error;
     }
     CommandError(format!("{}: the limit for this command is {KEYS_PER_COMMAND_MAX}", error.0).into())

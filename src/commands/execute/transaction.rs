@@ -1,7 +1,7 @@
 //! Executes transactions.
 
 use quorate_base::limits::{KEYS_PER_COMMAND_MAX, TRANSACTION_COMMANDS_MAX};
-use quorate_store::{ClusterVersion, Store, Value};
+use quorate_store::{Rule, Store, Value};
 
 use super::checks::{check, is_open};
 use super::execute_all;
@@ -19,7 +19,7 @@ use crate::spec::Outcome;
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     let args = invocation.arguments();
     let count_max =
-        if store.version() < ClusterVersion::V6 { KEYS_PER_COMMAND_MAX } else { TRANSACTION_COMMANDS_MAX };
+        if store.version().has(Rule::ManyKeys) { TRANSACTION_COMMANDS_MAX } else { KEYS_PER_COMMAND_MAX };
     let batch = Batch::try_from(args[0].to_vec()).ok().filter(|batch| batch.user().is_none());
     let count = batch.map(|batch| batch.len()).filter(|count| *count <= count_max);
     // Only a faulty or malicious member sends an invalid transaction.

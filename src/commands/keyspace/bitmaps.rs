@@ -4,7 +4,7 @@ use std::iter::once;
 
 use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::portable::to_usize;
-use quorate_store::{ClusterVersion, Expiry, Keyspace, Value};
+use quorate_store::{Expiry, Keyspace, Rule, Value};
 
 use super::searches;
 use super::strings::{bytes_of, nearest_positions, positions};
@@ -79,7 +79,7 @@ fn getbit(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 fn bitcount(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let key = args.key(0)?;
     // Before cluster version 6, the key is checked before the other arguments, as in Redis 7.0.
-    if store.version() >= ClusterVersion::V6 {
+    if store.version().has(Rule::Redis8ArgumentChecks) {
         match args.len() {
             1 => {}
             3 | 4 => drop((args.integer(1)?, args.integer(2)?, is_in_bits(args.get(3))?)),
@@ -140,7 +140,7 @@ fn bitpos(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         _ => return Err(CommandError::new("The bit argument must be 1 or 0.")),
     };
     let key = args.key(0)?;
-    if store.version() >= ClusterVersion::V6 {
+    if store.version().has(Rule::Redis8ArgumentChecks) {
         to_search_range(args)?;
     }
     // As in Redis, a missing key has no set bit, so the reply is -1. Its first clear bit is at position 0.
@@ -187,7 +187,7 @@ fn bitop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         "and" | "or" | "xor" => {}
         "not" if args.len() == 3 => {}
         "not" => return Err(CommandError::new("BITOP NOT must be called with a single source key.")),
-        _ if store.version() < ClusterVersion::V6 => return Err(CommandError::syntax()),
+        _ if !store.version().has(Rule::Redis8Options) => return Err(CommandError::syntax()),
         "diff" | "diff1" | "andor" if args.len() == 3 => {
             let text =
                 format!("BITOP {} must be called with at least two source keys.", operation.to_uppercase());

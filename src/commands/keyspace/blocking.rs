@@ -7,7 +7,7 @@
 //! timeout has passed.
 
 use quorate_base::time::Span;
-use quorate_store::{BlockedId, ClusterVersion, Key, Keyspace, List, SortedSet, Store, Stream, Value};
+use quorate_store::{BlockedId, ClusterVersion, Key, Keyspace, List, Rule, SortedSet, Store, Stream, Value};
 
 use super::collections::numbered_keys;
 use super::lists::{
@@ -260,7 +260,7 @@ impl<'a> Request<'a> {
     pub(crate) fn serve(&self, store: &mut Keyspace, key: &Key) -> Result<Option<Value>, CommandError> {
         match self {
             // As in Redis, the whole command is executed again.
-            Request::Pop(pop) if store.version() >= ClusterVersion::V6 => pop.take_first(store),
+            Request::Pop(pop) if store.version().has(Rule::BlockedCommandsRunAgain) => pop.take_first(store),
             Request::Pop(pop) => pop.take(store, key),
             Request::Read(read) | Request::ReadGroup(read) => read.serve(store, key),
         }

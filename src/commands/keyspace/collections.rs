@@ -6,7 +6,7 @@ use std::ops::Range;
 use quorate_base::limits::{REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
 use quorate_base::portable::to_usize;
 use quorate_base::prng::Prng;
-use quorate_store::{ClusterVersion, Collection, Key, Keyspace, Name, Value};
+use quorate_store::{ClusterVersion, Collection, Key, Keyspace, Name, Rule, Value};
 use quorate_wire::resp::number::matches;
 
 use crate::arguments::{Arguments, to_integer, to_keys, to_option, to_pattern};
@@ -93,7 +93,7 @@ pub(super) fn to_random_options(
 ) -> Result<(Option<i64>, bool), CommandError> {
     let count = args.get(1).map(|count| to_integer(count)).transpose()?;
     let exceeds = |limit: i64| {
-        store.version() >= ClusterVersion::V5
+        store.version().has(Rule::Redis7ArgumentChecks)
             && count.is_some_and(|count| count.unsigned_abs() > limit.unsigned_abs())
     };
     if exceeds(i64::MAX) {
@@ -151,7 +151,7 @@ impl<'a> Scan<'a> {
                         .ok_or_else(CommandError::syntax)?;
                 }
                 "novalues" if args.command == "hscan" => self.has_values = false,
-                _ if self.version < ClusterVersion::V6 => return Err(CommandError::syntax()),
+                _ if !self.version.has(Rule::Redis8Options) => return Err(CommandError::syntax()),
                 "novalues" => return Err(CommandError::new("NOVALUES option can only be used in HSCAN")),
                 "noscores" if args.command == "zscan" => self.has_values = false,
                 _ => return Err(CommandError::syntax()),
@@ -167,7 +167,10 @@ impl<'a> Scan<'a> {
 
     /// Whether a collection of this size is returned in one call, in the order that Redis gives it.
     pub(super) fn takes_all(&self, len: usize, len_max: usize, bytes: usize) -> bool {
-        self.version >= ClusterVersion::V6 && self.cursor == 0 && len <= len_max && bytes <= SCAN_BYTES_MAX
+        self.version.has(Rule::RedisElementOrder)
+            && self.cursor == 0
+            && len <= len_max
+            && bytes <= SCAN_BYTES_MAX
     }
 
     /// Returns all names that match, with their values.

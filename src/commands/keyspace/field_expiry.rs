@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use quorate_base::portable::to_usize;
 use quorate_store::{
-    ClusterTime, ClusterVersion, Collection, EntryRef, ExpiringHash, Expiry, Hash, Key, Keyspace, Object,
-    ObjectRef, Value,
+    ClusterTime, Collection, EntryRef, ExpiringHash, Expiry, Hash, Key, Keyspace, Object, ObjectRef, Rule,
+    Value,
 };
 
 use super::collections::reply_within;
@@ -98,7 +98,7 @@ fn to_fields<'a>(store: &Keyspace, arguments: &'a [&'a [u8]]) -> Result<&'a [&'a
     }
     let count = to_integer(count).ok().and_then(to_usize);
     let count = count.filter(|count| *count > 0);
-    let invalid = match store.version() >= ClusterVersion::V6 {
+    let invalid = match store.version().has(Rule::Redis8ArgumentChecks) {
         true => "Number of fields must be a positive integer",
         false => "Parameter `numFields` should be greater than 0",
     };
@@ -119,7 +119,7 @@ fn no_key(fields: &[&[u8]]) -> Outcome {
 fn expire(store: &mut Keyspace, args: &Arguments<'_>, unit: Unit, base: TimeBase) -> Outcome {
     check_type(store, args)?;
     let time = to_time(store, args.command, args[1], unit, base)?;
-    let (condition, fields) = if store.version() >= ClusterVersion::V6 {
+    let (condition, fields) = if store.version().has(Rule::Redis8Options) {
         to_condition_and_fields(args.from(2))?
     } else {
         let has_condition = matches!(&*to_option(args[2]), "nx" | "xx" | "gt" | "lt");
@@ -136,7 +136,7 @@ fn expire(store: &mut Keyspace, args: &Arguments<'_>, unit: Unit, base: TimeBase
 
 /// From cluster version 6 on, a wrong type is reported before invalid arguments, as in Redis.
 fn check_type(store: &Keyspace, args: &Arguments<'_>) -> Result<(), CommandError> {
-    if store.version() >= ClusterVersion::V6 {
+    if store.version().has(Rule::Redis8ArgumentChecks) {
         store.collection::<Hash>(&args.key(0)?)?;
     }
     Ok(())

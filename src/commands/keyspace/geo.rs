@@ -7,7 +7,7 @@
 use std::ops::{Bound, Range};
 
 use quorate_base::portable::to_usize;
-use quorate_store::{ClusterVersion, Keyspace, Score, SortedSet, SortedSetRef, Value};
+use quorate_store::{ClusterVersion, Keyspace, Rule, Score, SortedSet, SortedSetRef, Value};
 
 use super::collections::reply;
 use super::geohash::{Polygon, Position, Shape};
@@ -325,7 +325,7 @@ impl<'a> Query<'a> {
         match (&*to_option(option), arguments) {
             _ if self.polygon.is_some() => self.parse_option(command, rest),
             ("bypolygon", [count, rest @ ..])
-                if version >= ClusterVersion::V6 && self.center.is_none() && self.shape.is_none() =>
+                if version.has(Rule::Redis8Options) && self.center.is_none() && self.shape.is_none() =>
             {
                 let (polygon, rest) = to_polygon(count, rest)?;
                 let center = polygon.center();

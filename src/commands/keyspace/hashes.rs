@@ -1,6 +1,6 @@
 //! Hashes: fields with values.
 
-use quorate_store::{ClusterVersion, Hash, Keyspace, LISTED_MAX, MapRef, Name, Value};
+use quorate_store::{Hash, Keyspace, LISTED_MAX, MapRef, Name, Rule, Value};
 use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
 
 use super::collections::{Scan, random_positions, reply, to_random_options};
@@ -176,7 +176,7 @@ fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let increment = Number::parse(args[2]).ok_or_else(|| CommandError::new("value is not a valid float"))?;
     // Release 0.2.0 replies with one of the errors below. All nodes must compute the same reply, so Redis'
     // error is only used when all of them are upgraded.
-    if increment == Number::Infinite && version >= ClusterVersion::V5 {
+    if increment == Number::Infinite && version.has(Rule::Redis7ArgumentChecks) {
         return Err(CommandError::new("value is NaN or Infinity"));
     }
     let number = Number::parse(value_of(store, args)?.unwrap_or(b"0"));

@@ -3,7 +3,7 @@
 //! OBJECT ENCODING returns what Redis would use for the same value with its default settings, because
 //! tools expect one of those names.
 
-use quorate_store::{ClusterVersion, EntryRef, Keyspace, MapRef, ObjectRef, Value};
+use quorate_store::{ClusterVersion, EntryRef, Keyspace, MapRef, ObjectRef, Rule, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::arguments::{Arguments, to_integer, to_option};
@@ -116,7 +116,7 @@ const EMBEDDED_BYTES_MAX: usize = 44;
 
 /// The name of the encoding that Redis would use for a value. Before cluster version 6, that of Redis 7.0.
 fn encoding(value: ObjectRef<'_>, version: ClusterVersion) -> &'static [u8] {
-    let is_new = version >= ClusterVersion::V6;
+    let is_new = version.has(Rule::Redis8Replies);
     let fits = |bytes: &[u8]| bytes.len() <= LISTPACK_BYTES_MAX;
     let is_small_hash = |hash: MapRef<'_>| {
         hash.len() <= HASH_LISTPACK_LENGTH_MAX

@@ -6,8 +6,8 @@ use quorate_base::time::WallClock;
 use quorate_rdb::{Part, Reader, encoding, read_value, read_value_v5, write_value};
 use quorate_store::stream::{Group, Groups, StreamId};
 use quorate_store::{
-    ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Map, Object, ObjectRef, Score,
-    Set, SortedSet, Stream, Value,
+    ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Map, Object, ObjectRef, Rule,
+    Score, Set, SortedSet, Stream, Value,
 };
 
 use super::expiry::{TimeBase, Unit, expiry_time};
@@ -224,7 +224,7 @@ fn decode(store: &Keyspace, payload: &[u8]) -> Result<Object, CommandError> {
         opened.ok_or_else(|| CommandError::new("DUMP payload version or checksum are wrong"))?;
     let mut builder = ObjectBuilder::new(store);
     let mut reader = Reader::new(content);
-    let read_value = if store.version() >= ClusterVersion::V6 { read_value } else { read_value_v5 };
+    let read_value = if store.version().has(Rule::Redis8Payloads) { read_value } else { read_value_v5 };
     let skipped = reader
         .byte()
         .and_then(|value_type| read_value(&mut reader, value_type, dialect, &mut |part| builder.add(&part)));
@@ -410,7 +410,7 @@ fn add_group(stream: &mut Stream, group: &quorate_rdb::Group, version: ClusterVe
     stream.change_group(&group.name, |editor| {
         for consumer in &group.consumers {
             // The consumer that stands for the entries that XNACK has released.
-            if version >= ClusterVersion::V6 && consumer.name.is_empty() && consumer.seen_at == 0 {
+            if version.has(Rule::Redis8Payloads) && consumer.name.is_empty() && consumer.seen_at == 0 {
                 for entry in &consumer.pending {
                     editor.release(entry.id, to_count(entry.deliveries)?);
                 }

@@ -10,7 +10,7 @@
 use std::ops::Bound;
 
 use quorate_base::limits::{KEYS_VISITED_MAX, REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
-use quorate_store::{ClusterVersion, EntryRef, Key, KeyRef, Keyspace, Value};
+use quorate_store::{EntryRef, Key, KeyRef, Keyspace, Rule, Value};
 use quorate_wire::resp::hash_slot::hash_slot;
 use quorate_wire::resp::number::matches;
 
@@ -101,7 +101,7 @@ pub(super) fn random_key(space: &Keyspace) -> Value {
     // An empty database may exist only on some nodes. `random` must not be called for it, because that would
     // change later random choices on these nodes only. Before version 4 there is only database 0, which
     // exists on all nodes.
-    if space.stored().0 == 0 && space.version() >= ClusterVersion::V4 {
+    if space.stored().0 == 0 && space.version().has(Rule::EmptyDatabaseDrawsNothing) {
         return Value::Nil;
     }
     let hash = space.random().next_u64() >> 32;

@@ -3,7 +3,7 @@
 use std::ops::{Bound, Range, RangeBounds};
 
 use quorate_base::portable::to_usize;
-use quorate_store::{ClusterVersion, Score, SortedSetRef};
+use quorate_store::{ClusterVersion, Rule, Score, SortedSetRef};
 
 use super::collections::positions;
 use super::sorted_sets::to_score;
@@ -67,7 +67,7 @@ impl<'a> Query<'a> {
         first: usize,
         version: ClusterVersion,
     ) -> Result<Query<'a>, CommandError> {
-        Query::with_options(args, first, None, false, version < ClusterVersion::V5)
+        Query::with_options(args, first, None, false, !version.has(Rule::Redis7ArgumentChecks))
     }
 
     /// Parses the arguments of commands such as ZREVRANGEBYSCORE, whose names stand for options of ZRANGE.
@@ -139,7 +139,7 @@ impl<'a> Query<'a> {
             Bounds::Scores(min, max) => set.positions_by_score(min, max),
             // A range from `+` or to `-` is empty.
             Bounds::Names(NameBound::Highest, _) | Bounds::Names(_, NameBound::Lowest) => 0..0,
-            Bounds::Names(min, max) if version >= ClusterVersion::V5 && !has_one_score(set) => {
+            Bounds::Names(min, max) if version.has(Rule::LexRangesWithMixedScores) && !has_one_score(set) => {
                 positions_among_scores(set, min.bound(), max.bound(), self.is_reversed)
             }
             Bounds::Names(min, max) => set.positions_by_name(min.bound(), max.bound()),

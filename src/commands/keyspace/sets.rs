@@ -6,7 +6,8 @@ use std::{iter, mem};
 use quorate_base::portable::to_usize;
 use quorate_base::prng::Prng;
 use quorate_store::{
-    ClusterVersion, Collection, Expiry, Key, Keyspace, LISTED_BYTES_MAX, LISTED_MAX, MapRef, Name, Set, Value,
+    ClusterVersion, Collection, Expiry, Key, Keyspace, LISTED_BYTES_MAX, LISTED_MAX, MapRef, Name, Rule, Set,
+    Value,
 };
 use quorate_wire::resp::number::parse_i64;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -123,7 +124,7 @@ fn member_at(set: MapRef<'_>, at: usize) -> Value {
 /// The members in the order of replies. From cluster version 6 on, a few integers are ascending, as in Redis.
 pub(super) fn members(set: MapRef<'_>, version: ClusterVersion) -> impl Iterator<Item = Name<'_>> {
     let numbers =
-        (version >= ClusterVersion::V6).then(|| set.ascending_integers()).flatten().unwrap_or_default();
+        version.has(Rule::RedisElementOrder).then(|| set.ascending_integers()).flatten().unwrap_or_default();
     let others = set.range(numbers.len()..set.len()).map(|(member, _)| member);
     numbers.into_iter().map(Name::from).chain(others)
 }
@@ -201,7 +202,7 @@ fn pop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// Whether the members that SPOP chooses depend only on the revision of the set, and not on the log entry.
 /// Then another thread can choose them before the entry exists.
 pub(super) fn is_chosen_by_revision(store: &Keyspace, count: usize) -> bool {
-    count >= 1_000 && store.version() >= ClusterVersion::V5
+    count >= 1_000 && store.version().has(Rule::SamplesByRevision)
 }
 
 /// `SISMEMBER key member`
@@ -273,7 +274,7 @@ fn sets_of<'a>(store: &'a Keyspace, keys: &[Key]) -> Result<Vec<Option<MapRef<'a
 /// The combination of the sets with these keys, as a new set.
 fn combine(how: Combination, store: &Keyspace, keys: &[Key]) -> Result<Set, CommandError> {
     let sets = sets_of(store, keys)?;
-    if store.version() >= ClusterVersion::V6
+    if store.version().has(Rule::RedisElementOrder)
         && let Some(set) = combine_short(how, &sets, store.version())
     {
         return Ok(set);

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::portable::to_usize;
 use quorate_store::{
-    ClusterVersion, Collection, EntryRef, Expiry, Hash, Keyspace, List, Name, ObjectRef, Value, WrongType,
+    Collection, EntryRef, Expiry, Hash, Keyspace, List, Name, ObjectRef, Rule, Value, WrongType,
 };
 
 use super::collections::reply_within;
@@ -168,7 +168,7 @@ fn sorted(
     // `BY nosort`, or another pattern without `*`, keeps the present order. But the elements of a set have no
     // order for clients, so they are sorted as text before they are stored, and for scripts.
     let keeps_order = options.by.is_some_and(|pattern| !pattern.contains(&b'*'));
-    let is_in_script = args.is_in_script && store.version() >= ClusterVersion::V6;
+    let is_in_script = args.is_in_script && store.version().has(Rule::Redis8Scripts);
     let must_sort = keeps_order && is_unordered && (options.destination.is_some() || is_in_script);
     if !keeps_order || must_sort {
         let by = options.by.filter(|_| !must_sort);

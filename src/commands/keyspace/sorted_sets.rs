@@ -1,7 +1,7 @@
 //! Sorted sets: members with scores.
 
 use quorate_base::limits::REPLY_BYTES_MAX;
-use quorate_store::{ClusterVersion, Key, Keyspace, Score, SortedSet, SortedSetRef, Value};
+use quorate_store::{Key, Keyspace, Rule, Score, SortedSet, SortedSetRef, Value};
 use quorate_wire::resp::number::format_f64;
 
 use super::collections::{
@@ -209,7 +209,7 @@ pub(super) fn to_new_score(store: &Keyspace, word: &[u8]) -> Result<Score, Comma
     } else {
         score.get().is_infinite() && word.iter().any(u8::is_ascii_digit)
     };
-    if is_rounded && store.version() >= ClusterVersion::V5 {
+    if is_rounded && store.version().has(Rule::Redis7ArgumentChecks) {
         return Err(CommandError::new("value is not a valid float"));
     }
     Ok(score)

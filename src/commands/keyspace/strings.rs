@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use quorate_base::limits::{LCS_BYTES_MAX, LCS_PAIRS_MAX_V3, REPLY_BYTES_MAX};
 use quorate_base::portable::to_usize;
-use quorate_store::{Bytes, ClusterVersion, Expiry, Key, Keyspace, Value};
+use quorate_store::{Bytes, Expiry, Key, Keyspace, Rule, Value};
 use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
 
 use super::collections::check_size;
@@ -430,7 +430,7 @@ fn lcs(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let [one, other] = keys.each_ref().map(|key| bytes_of(store, key).map_err(|_| not_strings()));
     let (one, other) = (one?, other?);
     // All nodes must apply the same limit to LCS in a transaction, also nodes of the previous release.
-    let is_too_long = if store.version() >= ClusterVersion::V4 {
+    let is_too_long = if store.version().has(Rule::LongValues) {
         one.len().saturating_mul(other.len().div_ceil(WORD_BITS) * WORD_BITS / 8) > LCS_BYTES_MAX
     } else {
         (one.len() + 1) * (other.len() + 1) > LCS_PAIRS_MAX_V3
@@ -451,7 +451,7 @@ fn lcs(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let long = matches.into_iter().filter(|found| found.length >= length_min);
     let matches = Value::Array(long.map(|found| found.reply(with_lengths)).collect());
     let fields = vec![Value::bytes(b"matches"), matches, Value::bytes(b"len"), Value::count(length)];
-    Ok(if store.version() >= ClusterVersion::V6 { Value::Map(fields) } else { Value::Array(fields) })
+    Ok(if store.version().has(Rule::Redis8Replies) { Value::Map(fields) } else { Value::Array(fields) })
 }
 
 /// A sequence of bytes that occurs in both values: where it starts in the first and in the second one.

@@ -4,7 +4,7 @@
 //! `_exec`, which the store executes atomically, if the revisions of the watched keys have not changed since
 //! WATCH.
 
-use quorate_store::{ClusterVersion, Database, EntryRef, Key, Keyspace, Revision, Value};
+use quorate_store::{Database, EntryRef, Key, Keyspace, Revision, Rule, Value};
 
 use crate::arguments::Arguments;
 use crate::spec::{Command, Keys, Outcome, Run, Special, commands, usage};
@@ -131,7 +131,7 @@ fn revision(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 /// was deleted again.
 fn watched_revision(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let key = args.key(0)?;
-    let is_missing = store.version() >= ClusterVersion::V4 && !store.contains(&key);
+    let is_missing = store.version().has(Rule::DeletionMarks) && !store.contains(&key);
     let missing = Revision(Revision::LIMIT.0 + store.revision().0);
     Ok(to_value(if is_missing { missing } else { revision_in(store, &key) }))
 }

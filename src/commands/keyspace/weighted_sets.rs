@@ -5,8 +5,7 @@ use std::iter;
 
 use quorate_base::portable::to_usize;
 use quorate_store::{
-    ClusterVersion, EntryRef, Key, Keyspace, MapRef, Name, ObjectRef, Score, SortedSet, SortedSetRef,
-    WrongType,
+    EntryRef, Key, Keyspace, MapRef, Name, ObjectRef, Rule, Score, SortedSet, SortedSetRef, WrongType,
 };
 
 use super::sets::{to_limit, without_repetitions};
@@ -163,7 +162,7 @@ pub(super) fn combine(
                     Some("sum") => Aggregate::Sum,
                     Some("min") => Aggregate::Min,
                     Some("max") => Aggregate::Max,
-                    Some("count") if store.version() >= ClusterVersion::V6 => Aggregate::Count,
+                    Some("count") if store.version().has(Rule::Redis8Options) => Aggregate::Count,
                     _ => return Err(CommandError::syntax()),
                 }
             }

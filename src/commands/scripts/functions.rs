@@ -2,7 +2,7 @@
 
 use quorate_rdb::{OPCODE_FUNCTION, encoding};
 use quorate_store::scripts::LibraryFunction;
-use quorate_store::{ClusterVersion, Store, Value};
+use quorate_store::{Rule, Store, Value};
 use quorate_wire::resp::number::matches;
 
 use super::{NOT_BUSY, shebang};
@@ -84,7 +84,7 @@ fn delete(store: &mut Store, args: &Arguments<'_>) -> Outcome {
 
 /// `FUNCTION FLUSH [ASYNC|SYNC]`
 fn flush(store: &mut Store, args: &Arguments<'_>) -> Outcome {
-    if args.len() > 1 && store.version() >= ClusterVersion::V6 {
+    if args.len() > 1 && store.version().has(Rule::Redis8Scripts) {
         return Err(CommandError::subcommand_syntax("FUNCTION", b"flush"));
     }
     check_flush_mode(args)

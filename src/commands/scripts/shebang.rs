@@ -1,7 +1,7 @@
 //! The first line of a script or of a library of functions, such as `#!lua name=mylib flags=no-writes`.
 
 use quorate_base::text::without_byte_order_mark;
-use quorate_store::ClusterVersion;
+use quorate_store::{ClusterVersion, Rule};
 use quorate_wire::resp::words_of;
 
 use crate::error::CommandError;
@@ -81,7 +81,7 @@ pub(crate) fn script_flags(text: &[u8]) -> Result<Option<u8>, CommandError> {
 /// The name in the first line of a library.
 pub(crate) fn library_name(text: &[u8], version: ClusterVersion) -> Result<String, CommandError> {
     let error = |text: String| Err(CommandError::new(&text));
-    let words = if version < ClusterVersion::V6 { words(text) } else { library_words(text) };
+    let words = if version.has(Rule::Redis8Scripts) { library_words(text) } else { words(text) };
     let Some(words) = words else { return error("Missing library metadata".into()) };
     let Some((engine, options)) = words.split_first() else {
         return error("Invalid library metadata".into());

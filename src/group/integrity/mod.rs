@@ -14,7 +14,7 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Access, Condition, NodeHealth};
 use quorate_raft::{Config, Index, NodeId};
 use quorate_replica::{AdminRequest, Incident, Repair};
-use quorate_store::{ClusterVersion, Value};
+use quorate_store::{Rule, Value};
 pub use report::StateReport;
 use verdict::{NoSkip, Reports};
 
@@ -219,7 +219,7 @@ impl Group {
         if std::mem::take(&mut integrity.must_report) || is_old || *last != report {
             let message = PeerMessage::State(report.clone());
             for peer in self.replica.peers() {
-                crate::group::send_if_supported(peer, ClusterVersion::V6, &message, peers);
+                crate::group::send_if_supported(peer, Rule::ComparableDigests, &message, peers);
             }
             integrity.sent = (report, now);
         }

@@ -9,7 +9,7 @@ use quorate_base::limits::PEER_OUTPUT_BYTES_MAX;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_raft::Envelope;
 use quorate_replica::{ClockReading, Replica};
-use quorate_store::{ClusterTime, ClusterVersion};
+use quorate_store::{ClusterTime, ClusterVersion, Rule};
 use quorate_wire::frame::append_frame_of;
 
 use super::{PeerMessage, Peers};
@@ -98,7 +98,7 @@ impl BusyHeartbeats {
                 continue;
             }
             let heartbeat = PeerMessage::Raft(heartbeat.clone(), ClockReading { time, wall: now.wall });
-            let reason = (*version >= ClusterVersion::V6).then_some(PeerMessage::Executing);
+            let reason = version.has(Rule::ExecutingNotices).then_some(PeerMessage::Executing);
             for message in std::iter::once(heartbeat).chain(reason) {
                 let encode = |buffer: &mut Vec<u8>| codec::encode_into(&message, buffer);
                 append_frame_of(version.0, buffers.output(), self.cluster, encode);

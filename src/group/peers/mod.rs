@@ -56,7 +56,7 @@ use quorate_base::small_map::SmallMap;
 use quorate_base::time::{Instant, Span};
 use quorate_net::Address;
 use quorate_raft::{Index, Membership, Message, NodeId, Term};
-use quorate_store::{ClusterVersion, SupportedVersions};
+use quorate_store::{ClusterVersion, Rule, SupportedVersions};
 use quorate_wire::frame::{FRAME_HEAD_BYTES, append_frame, append_frame_of};
 use serde::Serialize;
 use smallvec::SmallVec;
@@ -514,7 +514,7 @@ impl Peers {
         let must_know = |outgoing: &Outgoing| {
             outgoing.announced_term != Some(term)
                 && outgoing.is_connected()
-                && outgoing.version >= ClusterVersion::V6
+                && outgoing.version.has(Rule::LeaseAnnouncements)
         };
         for outgoing in self.outgoing.values_mut().filter(|outgoing| must_know(outgoing)) {
             outgoing.announced_term = Some(term);
@@ -545,12 +545,12 @@ impl Peers {
     /// Sends a node the addresses of the others, and where clients reach this node.
     pub(super) fn send_addresses(&mut self, to: NodeId) {
         let own = self.client_addresses.get(&self.id).cloned().unwrap_or_default();
-        if self.version(to) >= Some(ClusterVersion::V5) {
+        if self.supports(to, Rule::SeveralClientAddresses) {
             self.send(to, &PeerMessage::ClientAddresses(own));
-        } else if self.version(to) >= Some(ClusterVersion::V4) {
+        } else if self.supports(to, Rule::NodeAnnouncements) {
             self.send(to, &PeerMessage::ClientAddress(own.first().into()));
         }
-        if self.version(to) >= Some(ClusterVersion::V4) {
+        if self.supports(to, Rule::NodeAnnouncements) {
             self.send(to, &PeerMessage::EtcdUrl(self.etcd_url(self.id).into()));
         }
         for (id, address) in self.addresses.known() {
@@ -669,6 +669,11 @@ impl Peers {
         self.outgoing.get(id).filter(|outgoing| outgoing.is_connected()).map(|outgoing| outgoing.version)
     }
 
+    /// Whether a peer is connected, and both nodes support the rule.
+    pub fn supports(&self, peer: NodeId, rule: Rule) -> bool {
+        self.version(peer).is_some_and(|version| version.has(rule))
+    }
+
     /// The versions that another node supports, if that node is connected to this node.
     pub fn supported(&self, id: NodeId) -> Option<SupportedVersions> {
         self.incoming.supported(id)
@@ -678,7 +683,7 @@ impl Peers {
     /// nodes may belong to different clusters: then the other one can have data that exists nowhere else.
     pub(super) fn report_removal(&mut self, to: NodeId, index: Index) {
         let hello = self.incoming.hello_of(to);
-        if self.version(to) >= Some(ClusterVersion::V5)
+        if self.supports(to, Rule::RemovalNotices)
             && hello.is_some_and(|hello| self.identities.is_known_to(hello))
         {
             self.send(to, &PeerMessage::Removed(index));

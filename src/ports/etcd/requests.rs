@@ -5,7 +5,7 @@ use quorate_commands::etcd::{
     SortTarget, Txn, check_for_version,
 };
 use quorate_store::etcd::{KeyRange, LeaseId, RangeEnd};
-use quorate_store::{Bytes, ClusterVersion};
+use quorate_store::{Bytes, ClusterVersion, Rule};
 
 use super::failure::Failure;
 use super::message::{Field, Fields};
@@ -22,7 +22,7 @@ pub(super) fn request(
         "/kv/put" => put(fields).map(Operation::Put).map(EtcdRequest::Keys),
         "/kv/deleterange" => delete(fields).map(Operation::Delete).map(EtcdRequest::Keys),
         "/kv/txn" => txn(fields, cluster).map(Operation::Txn).map(EtcdRequest::Keys),
-        "/kv/compaction" if cluster >= ClusterVersion::V6 => {
+        "/kv/compaction" if cluster.has(Rule::SignedEtcdNumbers) => {
             fields.number(("revision", 1)).map(|revision| EtcdRequest::Compact(revision.cast_unsigned()))
         }
         "/kv/compaction" => fields.at_least_zero(("revision", 1)).map(EtcdRequest::Compact),
@@ -141,7 +141,7 @@ fn operation(fields: Fields<'_>, cluster: ClusterVersion) -> Result<Operation, F
     Ok(if let Some(inner) = fields.message(("request_range", 1))? {
         let mut request = range(inner)?;
         // Earlier versions would take a negative revision for a future one, so they get 0.
-        if cluster >= ClusterVersion::V6 {
+        if cluster.has(Rule::SignedEtcdNumbers) {
             request.revision = inner.number(("revision", 4))?.cast_unsigned();
         }
         Operation::Range(request)

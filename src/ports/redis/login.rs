@@ -7,7 +7,7 @@ use quorate_commands::{
     Access, AuthenticatedUser, ClientState, Command, CommandError, Credentials, Flags, Handshake, Hello,
     NodeInfo,
 };
-use quorate_store::{ClusterVersion, DEFAULT_USER, Value};
+use quorate_store::{DEFAULT_USER, Rule, Value};
 use quorate_wire::resp::ReplyWriter;
 
 /// An AUTH or HELLO in progress.
@@ -112,7 +112,7 @@ pub(super) fn check(
     quorate_commands::check_local(access, command, words)?;
     // EXEC must end the transaction in any case.
     let is_queued = is_in_transaction && command.uses_store();
-    if is_queued && node.is_leader() && node.version >= ClusterVersion::V6 {
+    if is_queued && node.is_leader() && node.version.has(Rule::PermissionChecksInMulti) {
         quorate_commands::check_queued(access, command, words)?;
     }
     Ok(())

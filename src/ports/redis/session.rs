@@ -17,7 +17,7 @@ use quorate_commands::{
 };
 use quorate_group::{AdminRequest, Administration, ClientBatch};
 use quorate_store::shards::SlotSet;
-use quorate_store::{ClusterVersion, DEFAULT_USER, Database, Key, RequestId, Token, Users, Value};
+use quorate_store::{DEFAULT_USER, Database, Key, RequestId, Rule, Token, Users, Value};
 use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{ReplyWriter, Request};
 
@@ -318,7 +318,7 @@ impl Session {
         // With the option NOLOOP, a client is not told of its own changes. So the log entry has to identify
         // the client that has made them. Entries before version 4 cannot, so the client is told then.
         if batch.request.batch.is_empty()
-            && node.version >= ClusterVersion::V4
+            && node.version.has(Rule::EntryOrigins)
             && let Some(origin) = tracking.origin(self.state.id)
         {
             batch.request.batch.set_origin(origin);
@@ -588,7 +588,7 @@ impl Session {
         }
         let certain = certain_replicas(node);
         // Before cluster version 4, the leader cannot say how many more nodes have the writes.
-        if wait.replicas <= certain || node.version < ClusterVersion::V4 {
+        if wait.replicas <= certain || !node.version.has(Rule::ReplicaCounts) {
             self.reply(output, |writer| write_value(writer, &wait.reply(true, certain)));
             return Handled::Done;
         }

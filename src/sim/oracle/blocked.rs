@@ -8,7 +8,7 @@
 //! `BLPOP l0 l1 0.2000000017` is request 17. For streams, see `sim/streams.rs`.
 
 use quorate_commands::{Batch, Invocation};
-use quorate_store::{BlockedId, BlockingEvent, ClusterVersion, Value};
+use quorate_store::{BlockedId, BlockingEvent, Rule, Value};
 
 use super::collections::{
     Effect, {self},
@@ -101,7 +101,11 @@ impl ReferenceModel {
     fn take(&self, invocation: &Invocation<'_>, has_waited: bool) -> Option<Effect> {
         let value = |key: &[u8]| self.value(key, self.state);
         match streams::is_known(invocation) {
-            true => streams::take(invocation, value, has_waited && self.store.version() < ClusterVersion::V6),
+            true => streams::take(
+                invocation,
+                value,
+                has_waited && !self.store.version().has(Rule::BlockedCommandsRunAgain),
+            ),
             false => collections::pop(invocation, value),
         }
     }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use quorate_commands::{Batch, Invocation, Update};
 use quorate_raft::{Entry, Payload};
-use quorate_store::{Bytes, ClusterVersion, Database, MemoryLimit, Store, Value};
+use quorate_store::{Bytes, Database, MemoryLimit, Rule, Store, Value};
 use quorate_wire::resp::number::format_f64;
 
 use super::blocked::Waiting;
@@ -229,7 +229,7 @@ impl ReferenceModel {
     pub(super) fn check_memory(&self) -> Result<u64, Violation> {
         let MemoryLimit { bytes, policy } = self.memory_limit;
         let (databases, memory) = (self.store.databases(), self.store.databases().memory());
-        let has_eviction = bytes > 0 && self.store.version() >= ClusterVersion::V4;
+        let has_eviction = bytes > 0 && self.store.version().has(Rule::Eviction);
         if has_eviction && databases.can_evict(policy) && memory as u64 > bytes {
             return fail("B8", format!("the keys use {memory} bytes, and the limit is {bytes}"));
         }

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 use quorate_base::limits::SCRIPT_MEMORY_BYTES_MAX;
 use quorate_commands::{Batch, Commands, Invocation};
-use quorate_store::{ClusterVersion, DEFAULT_USER, Store, UserId, Value};
+use quorate_store::{DEFAULT_USER, Rule, Store, UserId, Value};
 
 use super::collections::{
     Effect, {self},
@@ -93,7 +93,7 @@ impl ReferenceModel {
             return nothing(Value::Error(FUNCTION_OUT_OF_MEMORY.into()));
         }
         // From cluster version 6 on, the error names the limit.
-        let stopped = |limit: &str, detail: String| match self.store.version() >= ClusterVersion::V6 {
+        let stopped = |limit: &str, detail: String| match self.store.version().has(Rule::ScriptStepsSetting) {
             true => call.stopped(&format!("{limit} (more than {detail})")),
             false => call.stopped(limit),
         };

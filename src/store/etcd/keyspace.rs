@@ -10,7 +10,7 @@ use crate::entry::EntryRef;
 use crate::extension::{Extension, ExtensionSnapshot};
 use crate::restored::RESTORED_MIN;
 use crate::table::Table;
-use crate::{Bytes, ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Store};
+use crate::{Bytes, ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Rule, Store};
 
 /// The value of an entry as the etcd API sees it, which only has strings.
 fn string(entry: Option<EntryRef<'_>>) -> Option<Bytes> {
@@ -99,7 +99,7 @@ impl Keyspace {
             let strings = self.entries.iter().filter(|(_, entry)| !entry.value().is_collection());
             let mut etcd = EtcdKeys::new(strings.map(|(key, _)| key.as_bytes()));
             // The data can be from a backup that is older than the first use of the API in its cluster.
-            if self.version() >= ClusterVersion::V6 && self.revision().0 >= RESTORED_MIN {
+            if self.version().has(Rule::RestoredEtcdRevisions) && self.revision().0 >= RESTORED_MIN {
                 etcd.continue_at(self.revision().0);
             }
             self.extension = Some(Box::new(etcd));

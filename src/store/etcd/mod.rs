@@ -54,6 +54,7 @@ use super::key::Key;
 use super::object::OrderedMap;
 use super::types::ClusterTime;
 use super::version::ClusterVersion;
+use crate::Rule;
 
 /// The metadata of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -356,7 +357,7 @@ impl EtcdKeys {
     pub(super) fn end_command(&mut self, clock: ClusterTime, version: ClusterVersion) {
         if std::mem::take(&mut self.has_changes) {
             self.revision += 1;
-            if version >= ClusterVersion::V5 {
+            if version.has(Rule::EtcdRevisionTimes) {
                 self.history.note_time(clock, self.revision);
             }
         }

@@ -16,6 +16,7 @@ use super::name::{Name, to_integer};
 use super::packed::{Element, Packed};
 use super::small::{Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
 use super::tree::{Removed, Tree, TreeRange};
+use crate::Rule;
 use crate::key::Key;
 use crate::sizes::{Sizes, allocated};
 use crate::version::ClusterVersion;
@@ -57,7 +58,7 @@ impl Map {
 
     /// Sets the value of a name. Returns whether the name is new. Its position depends on the version.
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], version: ClusterVersion) -> bool {
-        let appends = version >= ClusterVersion::V6;
+        let appends = version.has(Rule::RedisElementOrder);
         let is_new = match &mut self.0 {
             Form::Large(large) => large.insert(name, value, appends),
             Form::Small(small) => match insert_in_small(small, name, value, appends) {
@@ -120,7 +121,8 @@ impl Map {
         let mut elements: Vec<_> =
             elements.map(|(name, value)| ((Key::hash_of(name), name), value)).collect();
         let bytes = || elements.iter().map(|((_, name), value)| tree_bytes(name, value)).sum::<usize>();
-        if version < ClusterVersion::V6 || elements.len() > LISTED_MAX || bytes() > LISTED_BYTES_MAX {
+        if !version.has(Rule::RedisElementOrder) || elements.len() > LISTED_MAX || bytes() > LISTED_BYTES_MAX
+        {
             elements.sort_unstable_by_key(|(key, _)| *key);
         }
         Map::in_order(elements.into_iter().map(|((_, name), value)| (name, value)))
@@ -398,7 +400,7 @@ mod tests {
         }
         let is_sorted = model.len() >= 128 && model.is_sorted_by_key(|(name, _)| Key::hash_of(name));
         model.push((name.to_vec(), value.to_vec()));
-        if version < ClusterVersion::V6 || is_sorted || model.len() > LISTED_MAX {
+        if !version.has(Rule::RedisElementOrder) || is_sorted || model.len() > LISTED_MAX {
             model.sort_by_cached_key(|(name, _)| Key::new(name));
         }
         true

@@ -52,6 +52,7 @@ pub use view::ObjectRef;
 
 use super::bytes::Bytes;
 use super::version::ClusterVersion;
+use crate::Rule;
 
 /// The value of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -97,7 +98,7 @@ impl Set {
     /// Adds a member. Returns whether it is new. Its position depends on the version.
     pub fn insert(&mut self, member: &[u8], version: ClusterVersion) -> bool {
         let set = self.view();
-        if version >= ClusterVersion::V6
+        if version.has(Rule::RedisElementOrder)
             && (2..KEPT_ASCENDING_LIMIT).contains(&set.len())
             && name::to_integer(member).is_none()
             && let Some(numbers) = set.ascending_integers()

@@ -6,7 +6,7 @@ use quorate_base::hexadecimal;
 use quorate_base::limits::COMMAND_BYTES_MAX;
 use quorate_lua as lua;
 use quorate_lua::{Arguments, Error, Host, Machine, Name, format_general};
-use quorate_store::{ClusterVersion, Database, Store, Value};
+use quorate_store::{Database, Rule, Store, Value};
 use smallvec::SmallVec;
 
 use super::registry::{Registered, Registry};
@@ -202,7 +202,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             Some(arguments) => (find_name(GEORADIUS_STORE).expect("it is in the table"), &**arguments),
             None => (command, arguments),
         };
-        let is_version_5 = self.access.store().version() < ClusterVersion::V6;
+        let is_version_5 = !self.access.store().version().has(Rule::Redis8Scripts);
         match command.name {
             // No node has the writes of the script before it ends.
             "wait" | "waitaof" if !is_version_5 => {
@@ -274,7 +274,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
                 value => Ok(value),
             },
         };
-        if self.access.store().version() >= ClusterVersion::V6 {
+        if self.access.store().version().has(Rule::StepsFollowWork) {
             self.work = self.work.saturating_add(searches::take_steps());
         }
         outcome
@@ -332,7 +332,8 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         let words = Words::new(words.iter().map(|word| &**word));
         let command = find_active(self.access.store(), &words);
         let command = command.map_err(|_| Error::new("Invalid command passed to redis.acl_check_cmd()"))?;
-        let is_checked = command.name == "select" && self.access.store().version() >= ClusterVersion::V6;
+        let is_checked =
+            command.name == "select" && self.access.store().version().has(Rule::DatabasePermissions);
         if !command.uses_store() && !is_checked {
             return Ok(true);
         }
@@ -352,7 +353,7 @@ fn find_active(store: &Store, words: &[&[u8]]) -> Result<&'static Command, Comma
 /// Finds a command for a script. The texts of errors are those of Redis.
 fn find(store: &Store, words: &[&[u8]]) -> Result<&'static Command, CommandError> {
     let command = find_active(store, words).map_err(|error| {
-        let is_known = store.version() >= ClusterVersion::V6 && administers_redis_cluster(words);
+        let is_known = store.version().has(Rule::Redis8Scripts) && administers_redis_cluster(words);
         if is_known { not_allowed() } else { error }
     })?;
     if command.accepts(words.len()) {

@@ -9,7 +9,7 @@ use quorate_base::text::without_byte_order_mark;
 use quorate_lua::{Failure, Machine, Script, Thrown};
 use quorate_rdb::{OPCODE_FUNCTION, encoding};
 use quorate_store::scripts::{CompiledScripts, KnownScript, Library, LibraryFunction, ScriptHash};
-use quorate_store::{ClusterVersion, Store, Value};
+use quorate_store::{Rule, Store, Value};
 
 use super::host::{Access, ScriptHost};
 use super::machine::{Call, FunctionCall};
@@ -134,7 +134,7 @@ fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, Command
 /// `FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]`. If a library cannot be added, nothing changes.
 pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let policy = args.get(1).map_or("append".to_owned(), |policy| to_option(policy));
-    let is_version_5 = store.version() < ClusterVersion::V6;
+    let is_version_5 = !store.version().has(Rule::Redis8Scripts);
     if args.len() > 2 && !is_version_5 {
         return Err(CommandError::subcommand_syntax("FUNCTION", b"restore"));
     }

@@ -7,7 +7,7 @@ use quorate_base::limits::{SCRIPT_ERROR_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX};
 use quorate_lua as lua;
 use quorate_lua::{Failure, LimitError, Limits, Machine, Name, Thrown};
 use quorate_store::scripts::{CompiledScripts, KnownScript, ScriptHash};
-use quorate_store::{ClusterVersion, Database, Setting, Store, Value};
+use quorate_store::{Database, Rule, Setting, Store, Value};
 
 use super::host::{Access, HostFunction, ScriptHost};
 use super::{check_text, reply, values};
@@ -108,7 +108,7 @@ pub(super) fn set_arguments(machine: &mut Machine, values: [lua::Value; 2]) {
 /// Creates a new one if there is none for the active cluster version, or if it has too many scripts that are
 /// not stored.
 pub(super) fn take(store: &Store) -> Box<CompiledScripts> {
-    let is_version_5 = store.version() < ClusterVersion::V6;
+    let is_version_5 = !store.version().has(Rule::IsolatedScripts);
     let taken = store.interpreter().take().filter(|compiled| {
         compiled.bytes <= store.scripts().bytes() + OUTDATED_BYTES_MAX
             && compiled.machine.is_version_5() == is_version_5
@@ -156,7 +156,7 @@ pub(super) fn run(
     call: &Call<'_>,
 ) -> Result<Value, ScriptError> {
     if let Source::Function(function) = &call.source
-        && access.store().version() >= ClusterVersion::V6
+        && access.store().version().has(Rule::IsolatedScripts)
     {
         return super::loaded::call(access, invocation, function, call);
     }

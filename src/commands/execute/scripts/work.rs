@@ -8,7 +8,7 @@
 //! on, [`searches`](crate::keyspace::searches) and deletions count afterwards, by what they have done.
 
 use quorate_base::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX_V5};
-use quorate_store::{ClusterVersion, EntryRef, Key, ObjectRef, Store, Value};
+use quorate_store::{ClusterVersion, EntryRef, Key, ObjectRef, Rule, Store, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::invocation::Invocation;
@@ -56,7 +56,7 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
         entries.map(size).fold(0, usize::saturating_add).min(SCRIPT_STEPS_MAX_V5)
     };
     let own = COMMAND + ARGUMENT * arguments.len() + argument_bytes / BYTES;
-    let is_version_5 = store.version() < ClusterVersion::V6;
+    let is_version_5 = !store.version().has(Rule::StepsFollowWork);
     let visited = match invocation.command.name {
         "bitcount" | "bitpos" | "lpos" | "lrem" | "linsert" if !is_version_5 => return own,
         "del" | "unlink" | "zremrangebyrank" | "zremrangebyscore" | "zremrangebylex" if !is_version_5 => 0,
@@ -88,7 +88,8 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
 /// such as SETRANGE or COPY.
 pub(super) fn of_memory_change(version: ClusterVersion, before: usize, after: usize) -> usize {
     let (added, freed) = (after.saturating_sub(before), before.saturating_sub(after));
-    added / BYTES + if version < ClusterVersion::V6 { 0 } else { of_storing(added) + freed / FREED_BYTES }
+    added / BYTES
+        + if version.has(Rule::StepsFollowWork) { of_storing(added) + freed / FREED_BYTES } else { 0 }
 }
 
 fn of_storing(bytes: usize) -> usize {
@@ -97,7 +98,7 @@ fn of_storing(bytes: usize) -> usize {
 
 /// The steps to create the reply, and to convert it for the script.
 pub(super) fn of_reply(version: ClusterVersion, reply: &Value) -> usize {
-    if version < ClusterVersion::V6 { reply.size() / 4 } else { (reply.size() - long_bytes(reply)) / 4 }
+    if version.has(Rule::StepsFollowWork) { (reply.size() - long_bytes(reply)) / 4 } else { reply.size() / 4 }
 }
 
 /// The bytes of the strings in a reply beyond [`SHORT_BYTES`]. They only count when the interpreter copies

@@ -2,7 +2,7 @@
 
 use quorate_base::portable::to_usize;
 use quorate_store::stream::{Excess, References, Stream, StreamEntry, StreamId};
-use quorate_store::{ClusterVersion, Key, Keyspace, Value};
+use quorate_store::{ClusterVersion, Key, Keyspace, Rule, Value};
 
 use super::ids::{invalid, reply_id, to_end, to_id, to_number, to_start};
 use super::producers::Producer;
@@ -49,7 +49,7 @@ struct TrimOptions<'a> {
 impl<'a> TrimOptions<'a> {
     /// Parses the options after the key, in the order of Redis.
     fn parse(args: &Arguments<'a>, version: ClusterVersion) -> Result<TrimOptions<'a>, CommandError> {
-        let (mut references, mut producer, has_new_options) = (None, None, version >= ClusterVersion::V6);
+        let (mut references, mut producer, has_new_options) = (None, None, version.has(Rule::Redis8Options));
         let (is_add, mut creates_no_stream) = (args.command == "xadd", false);
         let (mut excess, mut is_approximate, mut limit) = (None, false, None);
         let mut at = 1;
@@ -315,7 +315,7 @@ pub(super) fn set_last_id(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome
         }
     }
     let stream = stream_of(store, args)?.ok_or_else(CommandError::no_such_key)?;
-    if last_id < stream.totals().max_deleted_id && store.version() >= ClusterVersion::V6 {
+    if last_id < stream.totals().max_deleted_id && store.version().has(Rule::Redis8ArgumentChecks) {
         return Err(CommandError::new(
             "The ID specified in XSETID is smaller than current max_deleted_entry_id",
         ));

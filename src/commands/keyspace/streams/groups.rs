@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_base::portable::to_usize;
 use quorate_base::time::WallClock;
 use quorate_store::stream::{GroupEditor, Pending, Stream, StreamId};
-use quorate_store::{ClusterVersion, Keyspace, Value};
+use quorate_store::{ClusterVersion, Keyspace, Rule, Value};
 
 use super::entries::reply_entry;
 use super::ids::{reply_id, to_end, to_id, to_range_id, to_start};
@@ -68,7 +68,7 @@ fn limit_entries_read(
     read: Option<u64>,
 ) -> Result<Option<u64>, CommandError> {
     let added = stream_of(store, args)?.map_or(0, |stream| stream.totals().added);
-    Ok(read.map(|read| if store.version() >= ClusterVersion::V6 { read.min(added) } else { read }))
+    Ok(read.map(|read| if store.version().has(Rule::Redis8GroupCounters) { read.min(added) } else { read }))
 }
 
 /// `XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD number]`
@@ -161,7 +161,11 @@ pub(super) fn is_idle(now: WallClock, pending: &Pending, min_idle: u64) -> bool 
 
 /// The number of deliveries after another one.
 pub(super) fn count_delivery(before: u64, version: ClusterVersion) -> u64 {
-    before.saturating_add(1).min(if version >= ClusterVersion::V6 { DELIVERIES_MAX } else { u64::MAX })
+    before.saturating_add(1).min(if version.has(Rule::Redis8GroupCounters) {
+        DELIVERIES_MAX
+    } else {
+        u64::MAX
+    })
 }
 
 /// `XPENDING key group [[IDLE time] start end count [consumer]]`
@@ -170,7 +174,7 @@ pub(super) fn pending(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         [option, rest @ ..] if to_option(option) == "idle" => match rest {
             [time, rest @ ..] if rest.len() >= 3 => (u64::try_from(to_integer(time)?).unwrap_or(0), rest),
             // An invalid time is reported before a missing count.
-            [time, _, ..] if store.version() >= ClusterVersion::V6 => {
+            [time, _, ..] if store.version().has(Rule::Redis8ArgumentChecks) => {
                 return to_integer(time).and(Err(CommandError::syntax()));
             }
             _ => return Err(CommandError::syntax()),

@@ -3,7 +3,7 @@
 use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::portable::to_usize;
 use quorate_store::stream::{Group, Stream, StreamId};
-use quorate_store::{ClusterVersion, Keyspace, Value};
+use quorate_store::{ClusterVersion, Keyspace, Rule, Value};
 
 use super::entries::reply_entry;
 use super::groups::idle;
@@ -31,7 +31,7 @@ fn map(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
 
 /// The fields of a reply that the cluster version has. Version 6 has added the field `new`.
 fn map_in<const N: usize>(version: ClusterVersion, new: &str, fields: [(&'static str, Value); N]) -> Value {
-    map(fields.into_iter().filter(|(name, _)| version >= ClusterVersion::V6 || *name != new))
+    map(fields.into_iter().filter(|(name, _)| version.has(Rule::Redis8Replies) || *name != new))
 }
 
 fn number(number: u64) -> Value {
@@ -64,7 +64,7 @@ pub(super) fn stream(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         ("entries-added", number(totals.added)),
         ("recorded-first-entry-id", reply_id(stream.first_id().unwrap_or_default())),
     ];
-    if store.version() >= ClusterVersion::V6 {
+    if store.version().has(Rule::Redis8Replies) {
         let (deduplication, (producers, messages)) = (stream.deduplication(), stream.remembered_counts());
         fields.extend([
             ("idmp-duration", number(deduplication.seconds.into())),

@@ -14,7 +14,7 @@
 
 use quorate_base::time::WallClock;
 use quorate_store::stream::{Group, GroupEditor, Stream};
-use quorate_store::{ClusterVersion, Key, Keyspace, Value};
+use quorate_store::{Key, Keyspace, Rule, Value};
 
 use crate::arguments::Arguments;
 use crate::error::CommandError;
@@ -221,7 +221,7 @@ fn add_consumer(store: &mut Keyspace, key: &Key, group: &[u8], name: &[u8]) -> R
     if groups.is_some_and(|groups| groups.get(group).is_some_and(|it| groups.consumer(&it, name).is_some())) {
         return Ok(false);
     }
-    let (now, has_active_time) = (wall_time(store), store.version() >= ClusterVersion::V6);
+    let (now, has_active_time) = (wall_time(store), store.version().has(Rule::ConsumerActiveTimes));
     let add = |group: &mut GroupEditor<'_>| {
         group.add_consumer(name, now);
         if has_active_time {
@@ -236,7 +236,7 @@ fn add_consumer(store: &mut Keyspace, key: &Key, group: &[u8], name: &[u8]) -> R
 /// Records that a consumer has asked for entries, and has got none. Adds it if it does not exist. Cluster
 /// version 5 records nothing.
 fn see_idle_consumer(store: &mut Keyspace, key: &Key, group: &[u8], name: &[u8]) -> Result<(), CommandError> {
-    if store.version() >= ClusterVersion::V6 && !add_consumer(store, key, group, name)? {
+    if store.version().has(Rule::ConsumerActiveTimes) && !add_consumer(store, key, group, name)? {
         let now = wall_time(store);
         let see = |group: &mut GroupEditor<'_>| group.set_times(name, now, |active_at| active_at);
         store.change(key, |stream: &mut Stream| stream.change_group(group, see))?;

@@ -6,7 +6,7 @@
 use quorate_base::portable::to_usize;
 use quorate_base::time::Span;
 use quorate_store::stream::{GroupEditor, Stream, StreamEntry, StreamId};
-use quorate_store::{ClusterVersion, Key, Keyspace, SupportedVersions, Value};
+use quorate_store::{ClusterVersion, Key, Keyspace, Rule, SupportedVersions, Value};
 
 use super::entries::reply_entry;
 use super::groups::{count_delivery, idle, is_idle};
@@ -92,7 +92,7 @@ impl<'a> StreamRead<'a> {
                     reader = Some((*group, *consumer));
                     rest
                 }
-                ("claim", [time, rest @ ..]) if version >= ClusterVersion::V6 => {
+                ("claim", [time, rest @ ..]) if version.has(Rule::Redis8Options) => {
                     if !is_group_read {
                         return Err(only_for_groups("CLAIM"));
                     }
@@ -145,7 +145,7 @@ impl<'a> StreamRead<'a> {
             }
             match (*id, self.reader) {
                 (b"$", None) => Ok(Start::After(stream.map_or(StreamId::MIN, |it| it.totals().last_id))),
-                (b"+", _) if store.version() < ClusterVersion::V6 => Err(invalid()),
+                (b"+", _) if !store.version().has(Rule::Redis8Options) => Err(invalid()),
                 (b"+", None) => {
                     let last =
                         stream.and_then(|stream| stream.range_back(StreamId::MIN, StreamId::MAX).next());
@@ -261,7 +261,7 @@ impl<'a> StreamRead<'a> {
     pub(crate) fn serve(&self, store: &mut Keyspace, key: &Key) -> Result<Option<Value>, CommandError> {
         let key = key.as_bytes();
         let count = Some(self.count.unwrap_or(SERVED_MAX));
-        if store.version() >= ClusterVersion::V6 {
+        if store.version().has(Rule::BlockedCommandsRunAgain) {
             // As in Redis, the whole command is executed again.
             let again = StreamRead { count, has_waited: true, ..*self };
             return if self.reader.is_some() { again.deliver(store) } else { again.read(store) };
@@ -291,7 +291,7 @@ impl<'a> StreamRead<'a> {
 /// The error for an odd number of words after `STREAMS`.
 fn unbalanced(is_group_read: bool, version: ClusterVersion) -> CommandError {
     let (name, id) = match is_group_read {
-        _ if version < ClusterVersion::V6 => ("XREAD", "ID or '$'"),
+        _ if !version.has(Rule::Redis8ArgumentChecks) => ("XREAD", "ID or '$'"),
         true => ("'xreadgroup'", "ID or '>'"),
         false => ("'xread'", "ID, '+', or '$'"),
     };
@@ -400,7 +400,8 @@ fn deliver_new(
     add_consumer(store, &key, reader.group, reader.consumer)?;
     let deliver = |group: &mut GroupEditor<'_>| {
         // As in Redis, only an entry that becomes pending makes the consumer active.
-        let is_active = reader.needs_acknowledgement || !claimed.is_empty() || version < ClusterVersion::V6;
+        let is_active =
+            reader.needs_acknowledgement || !claimed.is_empty() || !version.has(Rule::ConsumerActiveTimes);
         let consumer =
             group.set_times(reader.consumer, now, |before| if is_active { Some(now) } else { before });
         let consumer = consumer.expect("it was added");
@@ -444,7 +445,7 @@ fn deliver_again(
     });
     let entries = reply_within(*bytes_max, entries)?;
     let deliver = |group: &mut GroupEditor<'_>| {
-        let active_at = |before| if version >= ClusterVersion::V6 { before } else { Some(now) };
+        let active_at = |before| if version.has(Rule::ConsumerActiveTimes) { before } else { Some(now) };
         let consumer = group.set_times(reader.consumer, now, active_at).expect("it was added");
         delivered.iter().for_each(|(id, deliveries)| group.deliver(*id, &consumer, now, *deliveries));
     };

@@ -4,6 +4,7 @@
 //! Redis, so that XINFO returns the same.
 
 use super::{Group, Stream, StreamId, Totals};
+use crate::Rule;
 use crate::version::ClusterVersion;
 
 /// What is known about the entries of a stream.
@@ -32,7 +33,7 @@ impl EntryCounter {
     /// The counter with the rules of this cluster version.
     #[must_use]
     pub fn in_version(self, version: ClusterVersion) -> EntryCounter {
-        EntryCounter { is_version_5: version < ClusterVersion::V6, ..self }
+        EntryCounter { is_version_5: !version.has(Rule::Redis8GroupCounters), ..self }
     }
 
     /// Whether an entry with this id or a higher one was deleted from the middle of the stream.

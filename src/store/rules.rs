@@ -1,0 +1,160 @@
+//! The differences between cluster versions, by name.
+//!
+//! All nodes must execute a log entry in the same way, also while they run different releases, and when a
+//! later release replays the entry. So a change of a result, a step count, a format or a message is a
+//! [`Rule`], which applies from a [`ClusterVersion`] on. Code asks for the rule, with
+//! [`ClusterVersion::has`]. The rules of a released version never change.
+
+use crate::ClusterVersion;
+
+macro_rules! rules {
+    ($($version:ident { $($(#[$description:meta])+ $name:ident,)+ })+) => {
+        /// A behaviour that a cluster has from a certain version on.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        #[non_exhaustive]
+        pub enum Rule {
+            $($($(#[$description])+ $name,)+)+
+        }
+
+        impl Rule {
+            /// The first cluster version with this rule.
+            #[inline]
+            pub const fn since(self) -> ClusterVersion {
+                match self {
+                    $($(Rule::$name)|+ => ClusterVersion::$version,)+
+                }
+            }
+        }
+    };
+}
+
+impl ClusterVersion {
+    /// Whether a cluster with this version follows the rule.
+    #[inline]
+    pub const fn has(self, rule: Rule) -> bool {
+        self.0 >= rule.since().0
+    }
+}
+
+rules! {
+    V4 {
+        /// Values and replies have the higher limits, and LCS is limited by the memory that it needs.
+        LongValues,
+        /// A command checks that its reply fits before it changes anything.
+        ReplyRoomChecks,
+        /// RANDOMKEY uses no random number in an empty database.
+        EmptyDatabaseDrawsNothing,
+        /// Deletions are recorded, so that WATCH notices a key that was created and deleted.
+        DeletionMarks,
+        /// An entry can name its client, for CLIENT TRACKING with NOLOOP.
+        EntryOrigins,
+        /// The leader counts the nodes that have a write, for WAIT.
+        ReplicaCounts,
+        /// The leader proposes entries for its own state, such as renewed leases.
+        LeaderStateEntries,
+        /// The leader evicts keys above the memory limit.
+        Eviction,
+        /// Nodes send each other their client address and their etcd URL.
+        NodeAnnouncements,
+        /// Nodes tell each other whether their clients cache values.
+        CacheAnnouncements,
+        /// Nodes send each other reports for the dashboard.
+        DashboardReports,
+    }
+    V5 {
+        /// ACL rules can have selectors.
+        AclSelectors,
+        /// ACL rules can name commands of Redis that quorate lacks.
+        AclForMissingCommands,
+        /// The store has scripts and functions.
+        Scripts,
+        /// ONCE does not remember the error for invalid arguments.
+        OnceIgnoresInvalidArguments,
+        /// Counts, scores, increments and repeated options are rejected as in Redis 7.0.
+        Redis7ArgumentChecks,
+        /// A range of names in a sorted set with several scores is that of Redis.
+        LexRangesWithMixedScores,
+        /// Large random samples of a set depend on its revision, so another thread can draw them.
+        SamplesByRevision,
+        /// The history of etcd records when its revisions were made.
+        EtcdRevisionTimes,
+        /// Flushing a small database aborts only transactions that watch an existing key.
+        FlushMarksEachKey,
+        /// A follower asks the leader for a read index, and executes reads itself.
+        FollowerReads,
+        /// The leader reports which forwarded requests are in progress, and which it has executed.
+        ForwardingProgress,
+        /// Nodes send each other all their client addresses.
+        SeveralClientAddresses,
+        /// A removed node is told about its removal.
+        RemovalNotices,
+        /// The leader tells the other nodes which followers have stopped replying.
+        UnresponsiveReports,
+    }
+    V6 {
+        /// Descriptions of users, denials and ACL DRYRUN are those of Redis 8.8.
+        Redis8Acl,
+        /// ACL rules can name databases and first arguments.
+        DatabasePermissions,
+        /// The leader checks the permissions of a command when it is queued.
+        PermissionChecksInMulti,
+        /// Commands can have more keys, and transactions more commands. The error names the limit.
+        ManyKeys,
+        /// Nested etcd transactions can have more operations.
+        LongEtcdTransactions,
+        /// Negative revisions and lease ids mean what they mean in etcd.
+        SignedEtcdNumbers,
+        /// The etcd API continues at the revision of a restore, also if the backup had not used it.
+        RestoredEtcdRevisions,
+        /// A stopped script leaves the revisions and leases of etcd unchanged.
+        UndoRestoresEtcd,
+        /// Commands that cannot give a blocked client anything do not wake it.
+        SelectiveWakeUps,
+        /// A blocked client is served by executing its whole command again.
+        BlockedCommandsRunAgain,
+        /// Every reply of a script can be stored in a snapshot, so none is replaced.
+        StorableReplies,
+        /// Scripts and FUNCTION accept and reject what Redis 8.8 does.
+        Redis8Scripts,
+        /// No script or function can change the interpreter for later ones.
+        IsolatedScripts,
+        /// The steps of a command in a script follow the work that it has done.
+        StepsFollowWork,
+        /// `script-steps-max` limits scripts, and their errors name the limit.
+        ScriptStepsSetting,
+        /// Invalid arguments get the errors of Redis 8.8, in its order.
+        Redis8ArgumentChecks,
+        /// Commands have the options that Redis and Valkey have added since 7.0.
+        Redis8Options,
+        /// OBJECT ENCODING, XINFO and LCS reply as Redis 8.8 does.
+        Redis8Replies,
+        /// RESTORE reads the payloads of Redis 8.8.
+        Redis8Payloads,
+        /// Small hashes and sets have the order that Redis gives them.
+        RedisElementOrder,
+        /// The counters and the lag of a consumer group are those of Redis 8.8.
+        Redis8GroupCounters,
+        /// A consumer has separate times for its last request and its last delivery.
+        ConsumerActiveTimes,
+        /// A group or consumer with the name `streams` is not taken for the keyword.
+        StreamKeysAfterOptions,
+        /// A database that was never used has the version of the cluster.
+        CurrentEmptyDatabases,
+        /// Sizes in memory include what the allocator rounds up.
+        AllocatedSizes,
+        /// A forwarded write is marked in the log, so that its node finds its outcome after a failover.
+        MarkedAttempts,
+        /// A node tells the others while it executes a long command.
+        ExecutingNotices,
+        /// A leader announces that it uses no leases, so that it can be replaced at once.
+        LeaseAnnouncements,
+        /// Nodes compare digests of their data, and report their condition.
+        ComparableDigests,
+        /// An entry that no voter can execute is skipped.
+        SkippedEntries,
+    }
+    V7 {
+        /// Nodes report how far they have executed the log while they are busy.
+        BusyReports,
+    }
+}

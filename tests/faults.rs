@@ -57,6 +57,8 @@ mod faults {
     mod large_replies;
     mod large_values;
     mod like_redis;
+    mod local_commands;
+    mod long_commands;
     mod long_scripts;
     mod members;
     mod memory_limit;

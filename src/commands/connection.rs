@@ -33,21 +33,21 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Authenticates the connection."
         syntax "[username] password"
         => Run::Special(Special::Auth);
-    "ping" -1 [FAST] [CONNECTION] Keys::None,
+    "ping" -1 [FAST AFTER_PUSHES] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
         "Returns PONG or the given message."
         syntax "[message]"
         => Run::Local(ping);
-    "echo" 2 [LOADING STALE FAST] [CONNECTION] Keys::None,
+    "echo" 2 [LOADING STALE FAST AFTER_PUSHES] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
         "Returns the given message."
         syntax "message"
         => Run::Local(echo);
-    "quit" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Keys::None,
+    "quit" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY AFTER_PUSHES] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
         "Closes the connection."
         => Run::Special(Special::Quit);
-    "reset" 1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Keys::None,
+    "reset" 1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY AFTER_PUSHES] [CONNECTION] Keys::None,
         "connection" "6.2.0" "O(1)"
         "Resets the connection to its initial state."
         => Run::Special(Special::Reset);
@@ -143,7 +143,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Sets the name of the connection."
         syntax "name"
         => Run::Local(client_setname);
-    "client|tracking" -3 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
+    "client|tracking" -3 [NOSCRIPT LOADING STALE AFTER_WRITES] [CONNECTION] Keys::None,
         "connection" "6.0.0" "O(1)"
         "Controls whether the client is told when keys change that it has cached."
         syntax "<ON | OFF> [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]"

@@ -8,7 +8,8 @@
 //! With shards, the leader also sends the messages of PUBLISH to the other shards. A shard channel belongs to
 //! the owner of its hash slot.
 //!
-//! Each node stores the subscriptions of its own clients, so subscribing needs no leader.
+//! Each node stores the subscriptions of its own clients, and changes them when it has executed all confirmed
+//! writes.
 //!
 //! Differences from Redis:
 //!
@@ -37,22 +38,22 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Sends a message to the subscribers of a channel on all nodes."
         syntax "channel message"
         => Run::Publish { is_sharded: false };
-    "subscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
+    "subscribe" -2 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N channels"
         "Subscribes to channels."
         syntax "channel [channel ...]"
         => Run::Subscription(|call| subscribe(call, Kind::Channel));
-    "unsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
+    "unsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N channels"
         "Unsubscribes from channels, or from all of them."
         syntax "[channel ...]"
         => Run::Subscription(|call| unsubscribe(call, Kind::Channel));
-    "psubscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
+    "psubscribe" -2 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N patterns"
         "Subscribes to the channels that match patterns."
         syntax "pattern [pattern ...]"
         => Run::Subscription(|call| subscribe(call, Kind::Pattern));
-    "punsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
+    "punsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N patterns"
         "Unsubscribes from patterns, or from all of them."
         syntax "[pattern ...]"
@@ -62,12 +63,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Sends a message to the subscribers of a shard channel on all nodes."
         syntax "channel message"
         => Run::Publish { is_sharded: true };
-    "ssubscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
+    "ssubscribe" -2 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Subscribes to shard channels."
         syntax "channel [channel ...]"
         => Run::Subscription(|call| subscribe(call, Kind::ShardChannel));
-    "sunsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] [] Keys::None,
+    "sunsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Unsubscribes from shard channels, or from all of them."
         syntax "[channel ...]"

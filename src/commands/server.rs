@@ -19,7 +19,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Container for configuration commands."
         syntax "subcommand [argument ...]"
         => Run::Local(container);
-    "config|get" -3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
+    "config|get" -3 [ADMIN NOSCRIPT LOADING STALE SHOWS_DATA] [] Keys::None,
         "server" "2.0.0" "O(N) with N patterns"
         "Returns the values of settings."
         syntax "parameter [parameter ...]"
@@ -41,7 +41,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Changes settings."
         syntax "parameter value [parameter value ...]"
         => Run::Local(settings::set);
-    "info" -1 [LOADING STALE] [DANGEROUS] Keys::None,
+    "info" -1 [LOADING STALE SHOWS_DATA] [DANGEROUS] Keys::None,
         "server" "1.0.0" "O(1)"
         "Returns information about the server."
         syntax "[section ...]"
@@ -58,16 +58,16 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "1.0.0" "O(1)"
         "Returns the time of the last snapshot of this node."
         => Run::Local(last_save);
-    "save" 1 [ADMIN NOSCRIPT NO_MULTI] [] Keys::None,
+    "save" 1 [ADMIN NOSCRIPT NO_MULTI AFTER_WRITES] [] Keys::None,
         "server" "1.0.0" "O(1)"
         "Returns OK, because every confirmed write is on the disk. Also takes a snapshot, like BGSAVE."
         => Run::Local(|call| take_snapshot(call, "OK"));
-    "bgsave" -1 [ADMIN NOSCRIPT] [] Keys::None,
+    "bgsave" -1 [ADMIN NOSCRIPT AFTER_WRITES] [] Keys::None,
         "server" "1.0.0" "O(1)"
         "Takes a snapshot of this node in the background."
         syntax "[SCHEDULE]"
         => Run::Local(|call| take_snapshot(call, "Background saving started"));
-    "bgrewriteaof" 1 [ADMIN NOSCRIPT] [] Keys::None,
+    "bgrewriteaof" 1 [ADMIN NOSCRIPT AFTER_WRITES] [] Keys::None,
         "server" "1.0.0" "O(1)"
         "Takes a snapshot of this node in the background, after which the log becomes shorter."
         => Run::Local(|call| take_snapshot(call, "Background append only file rewriting started"));

@@ -237,6 +237,12 @@ impl Flags {
     /// Runs on a background thread if it processes many elements; see `execute::large` for the conditions.
     /// Not reported to clients.
     pub const LARGE: Flags = Flags(1 << 22);
+    /// A node answers it by itself, after it has executed all confirmed writes. Not reported to clients.
+    pub const AFTER_WRITES: Flags = Flags(1 << 31);
+    /// The same, but only for a client that gets messages, invalidations or the lines of MONITOR.
+    pub const AFTER_PUSHES: Flags = Flags(1 << 30);
+    /// The same, but the node waits only for a moment, because operators need the reply during a failure.
+    pub const SHOWS_DATA: Flags = Flags(1 << 29);
     /// Is a subcommand. Not reported to clients.
     const SUBCOMMAND: Flags = Flags(1 << 19);
 

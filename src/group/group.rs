@@ -3,7 +3,7 @@
 //! Any node accepts any command. If this node leads, its replica executes the command; otherwise the command
 //! is sent to the leader (see `forwarding`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Access, AuthenticatedUser};
@@ -12,19 +12,17 @@ use quorate_replica::{
     AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
 use quorate_store::{BlockedId, Rule, Value};
-use quorate_wire::resp::errors::REMOVED;
+use quorate_wire::resp::errors::{NO_LEADER, REMOVED};
 use smallvec::SmallVec;
 
 use super::archive::Archives;
 use super::backup::{
     Backups, {self},
 };
-use super::blocking::BlockedRequests;
 use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::capacity::Capacity;
 use crate::request::{Requester, check_administration};
-use crate::sealed::SealedRequests;
 use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
 use crate::{
     BackupRequest, ClientBatch, ConnectionId, FollowerReads, Integrity, Job, Notice, Silence,
@@ -43,10 +41,8 @@ pub struct Group {
     pub replica: Replica,
     /// The requests of this node's clients that are in progress.
     pub pending: PendingRequests,
-    /// Commands of clients that wait for an element.
-    pub blocked: BlockedRequests,
-    /// Requests for slots whose move to another shard is being decided.
-    pub(crate) sealed: SealedRequests,
+    /// Whether this node has reached no leader for so long that clients should use another node.
+    pub is_cut_off: bool,
     /// Reads that this node executes while another one leads.
     pub reads: FollowerReads,
     /// When the other nodes have sent their last messages.
@@ -61,7 +57,7 @@ pub struct Group {
     /// The output of the replica's last turn, until it is delivered.
     pub output: Output,
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
-    has_flushed: bool,
+    pub(crate) has_flushed: bool,
     /// Whether a request was submitted since the replica's last turn began, so that it needs another turn.
     pub(crate) has_new_requests: bool,
     /// The clock reading of this turn. Every message to another replica contains it.
@@ -92,8 +88,6 @@ pub struct Group {
     removed_candidates: Vec<(NodeId, Index)>,
     /// When a leader whose disk is full tries again to transfer the leadership.
     next_transfer: Instant,
-    /// When the timeouts of requests that wait for large commands begin again.
-    next_timeout_restart: Instant,
     /// The number of replies and log entries since the last `Node::take_activity`.
     pub activity: usize,
     /// The number of questions for the read index in this turn.
@@ -113,8 +107,7 @@ impl Group {
             id,
             replica,
             pending: PendingRequests::new(request_timeout, seed),
-            blocked: BlockedRequests::new(request_timeout),
-            sealed: SealedRequests::default(),
+            is_cut_off: false,
             reads: FollowerReads::default(),
             silence: Silence::default(),
             snapshots,
@@ -137,7 +130,6 @@ impl Group {
             has_stale_caches: false,
             removed_candidates: Vec::new(),
             next_transfer: Instant(0),
-            next_timeout_restart: Instant(0),
             activity: 0,
             questions: 0,
         }
@@ -168,7 +160,7 @@ impl Group {
 
     /// Whether a request has no outcome yet.
     pub fn is_pending(&self, number: RequestNumber) -> bool {
-        self.pending.requests.contains_key(&number)
+        self.pending.requests().contains_key(&number)
     }
 
     /// Whether this node leads.
@@ -264,9 +256,12 @@ impl Group {
             PeerMessage::Response(attempt, response) => {
                 self.activity += 1;
                 let executed = self.executed_by_leader.filter(|(node, _)| *node == from);
-                self.pending.executed = executed.map(|(_, index)| index);
-                self.pending.receive_response(now.monotonic, from, attempt, response);
-                self.pending.executed = None;
+                self.pending.receive_response(
+                    now.monotonic,
+                    (from, attempt),
+                    response,
+                    executed.map(|(_, index)| index),
+                );
             }
             PeerMessage::NoSpace(attempt) => {
                 if let Some(number) = self.pending.request_of(attempt, from) {
@@ -276,11 +271,11 @@ impl Group {
             PeerMessage::InProgress(attempts) => {
                 for attempt in attempts {
                     if let Some(number) = self.pending.request_of(attempt, from) {
-                        self.pending.restart_timeout(now.monotonic, number, from);
+                        self.pending.restart_timeout(now.monotonic, number);
                     }
                 }
             }
-            PeerMessage::Executing => self.pending.wait_for_busy_node(now.monotonic, from, self.id),
+            PeerMessage::Executing => self.wait_for_busy_node(now.monotonic, from, peers),
             PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
             PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
             PeerMessage::HasCaches(true) => drop(self.peers_with_caches.insert(from)),
@@ -348,14 +343,13 @@ impl Group {
         self.replica.announce_commits(!self.peers_with_caches.is_empty());
     }
 
-    /// Records a request of a Redis client as pending, and submits it. `has_cache`: whether the client caches
-    /// values.
+    /// Records a request of a Redis client as pending, and submits it; see `submit_for_session`.
     pub(super) fn request_of_client(
         &mut self,
         now: Now,
         client: ConnectionId,
         mut batch: ClientBatch,
-        has_cache: bool,
+        reads_own_node: bool,
         peers: &mut Peers,
     ) -> RequestNumber {
         let number = self.pending.next_number();
@@ -366,9 +360,15 @@ impl Group {
         }
         // Commands that change what this node reads itself, such as settings and users, end their batch.
         let changes_node = batch.admin.is_some() || batch.is_complete && batch.blocks_until.is_none();
-        self.pending.add(now.monotonic, number, Requester::Client(client), &batch).reads_own_node =
-            batch.is_write() && (has_cache || changes_node);
-        self.submit(now, number, batch, peers);
+        self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
+        if (reads_own_node || changes_node) && batch.is_write() {
+            self.pending.update(number, |pending| pending.reads_own_node = true);
+        }
+        // Without `catch_up`, the batch is empty, and so asks for the read index.
+        match batch.catch_up.take() {
+            Some(catch_up) if !self.can_catch_up(catch_up, peers) => self.pending.fail(number, NO_LEADER),
+            _ => self.submit(now, number, batch, peers),
+        }
         number
     }
 
@@ -411,7 +411,6 @@ impl Group {
             }
             return;
         }
-        let is_write = batch.is_write();
         if self.rejects_write(&batch.request) {
             // If the request has an id, an earlier attempt may still be in the log. So the outcome is
             // unknown.
@@ -419,7 +418,7 @@ impl Group {
                 .pending
                 .fail(number, if batch.request.once.is_some() { UNCERTAIN } else { DISK_FULL });
         }
-        self.pending.record_sent(now.monotonic, number, leader, is_write);
+        self.pending.record_local(now.monotonic, number);
         let reply_to = ReplyTo::Local(number);
         match batch.admin {
             Some(admin) => self.administrate(now, reply_to, admin.request, admin.user.as_ref()),
@@ -496,8 +495,15 @@ impl Group {
 
     /// Submits the requests that wait for a leader, if there is one now.
     pub fn submit_queue(&mut self, now: Now, peers: &mut Peers) {
-        if !self.pending.queue.is_empty() && self.leader(now.monotonic, peers).is_some() {
-            for (number, batch) in self.pending.take_queue() {
+        if !self.pending.queued().is_empty() && self.leader(now.monotonic, peers).is_some() {
+            self.submit_all(now, self.pending.queued().iter().copied().collect(), peers);
+        }
+    }
+
+    /// Submits requests that have waited on this node, unless they have ended.
+    pub(crate) fn submit_all(&mut self, now: Now, numbers: Vec<RequestNumber>, peers: &mut Peers) {
+        for number in numbers {
+            if let Some(batch) = self.pending.take_batch(number) {
                 self.submit(now, number, batch, peers);
             }
         }
@@ -617,8 +623,7 @@ impl Group {
             self.deliver_replies(now, read_at, &mut vec![reply], peers);
         }
         self.answer_from_log(now.monotonic);
-        self.restart_timeouts(now.monotonic, peers);
-        self.has_stale_caches |= self.pending.release(now.monotonic, executed);
+        self.pending.release(executed);
         self.handle_blocking_events(now.monotonic);
         self.recover_lost_requests(now, peers);
         self.report_disk(peers);
@@ -629,18 +634,22 @@ impl Group {
             peers.reject_sender(from, &format!("invalid message: {reason}"));
         }
         self.send_messages(peers);
-        self.check_sealed(now.monotonic);
-        self.pending.enforce_timeouts(now.monotonic);
+        self.check_sealed();
+        self.check_timeouts(now.monotonic, peers);
     }
 
     /// Passes replies to the clients of this node, or to the nodes that have forwarded their requests.
     /// `executed`: the last log entry that the replies take into account.
     fn deliver_replies(&mut self, now: Now, executed: Index, replies: &mut Vec<Reply>, peers: &mut Peers) {
-        self.pending.executed = Some(executed);
         let mut informed = SmallVec::<[NodeId; 8]>::new();
         for Reply { reply_to, response } in replies.drain(..) {
             match reply_to {
-                ReplyTo::Local(number) => self.pending.respond(now.monotonic, number, response),
+                ReplyTo::Local(number) => {
+                    if let Response::NotLeader(_) = response {
+                        self.pending.record_denial(now.monotonic, self.id);
+                    }
+                    self.pending.respond_after(now.monotonic, number, response, Some(executed));
+                }
                 ReplyTo::Peer(node, number) | ReplyTo::Tracked(node, number, _) => {
                     if !informed.contains(&node) {
                         informed.push(node);
@@ -661,29 +670,6 @@ impl Group {
                 // client repeats the request, it gets the recorded reply.
                 ReplyTo::ByRequestId(_) => {}
             }
-        }
-        self.pending.executed = None;
-    }
-
-    /// Keeps requests from timing out while they wait for large commands, which other threads execute, or for
-    /// eviction. For forwarded requests, tells the nodes of their clients to do the same.
-    fn restart_timeouts(&mut self, now: Instant, peers: &mut Peers) {
-        if !self.replica.has_delayed_requests() || now < self.next_timeout_restart {
-            return;
-        }
-        self.next_timeout_restart = now + self.pending.restart_interval();
-        let mut forwarded: BTreeMap<NodeId, Vec<RequestNumber>> = BTreeMap::new();
-        for reply_to in self.replica.delayed_requests() {
-            match *reply_to {
-                ReplyTo::Local(number) => self.pending.restart_timeout(now, number, self.id),
-                ReplyTo::Peer(node, number) | ReplyTo::Tracked(node, number, _) => {
-                    forwarded.entry(node).or_default().push(number);
-                }
-                ReplyTo::ByRequestId(_) => {}
-            }
-        }
-        for (node, numbers) in forwarded {
-            send_if_supported(node, Rule::ForwardingProgress, &PeerMessage::InProgress(numbers), peers);
         }
     }
 
@@ -714,7 +700,6 @@ impl Group {
         replica
             .into_iter()
             .chain(self.pending.deadline(now))
-            .chain(self.blocked.deadline())
             .chain(self.reads.deadline(now))
             .chain(self.integrity_deadline())
             .min()
@@ -722,10 +707,7 @@ impl Group {
 
     /// Whether every request of a client has ended, so that the node can shut down.
     pub fn is_idle(&self) -> bool {
-        self.pending.requests.is_empty()
-            && !self.pending.awaits_changes()
-            && self.blocked.is_empty()
-            && !self.replica.has_waiting_writes()
+        self.pending.requests().is_empty() && !self.replica.has_waiting_writes()
     }
 }
 

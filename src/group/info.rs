@@ -103,7 +103,7 @@ impl ClusterView<'_> {
             status: self.group.replica.status(),
             health: self.group.health(),
             clients: ClientsInfo {
-                blocked: clients.counts.blocked + self.group.blocked.len(),
+                blocked: clients.counts.blocked + self.group.pending.blocked_count(),
                 ..clients.counts
             },
             now: now.monotonic,

@@ -42,10 +42,21 @@ pub struct ClientBatch {
     pub blocks_until: Option<Instant>,
     /// A request to copy a snapshot of this node.
     pub backup: Option<BackupRequest>,
+    /// A request that ends when this node has executed all confirmed writes, instead of commands.
+    pub catch_up: Option<CatchUp>,
     /// Whether no other command is added. Reasons: the last command may take long, such as KEYS, and all
     /// commands of a batch are executed in the same turn; or later commands depend on its reply, as after
     /// AUTH.
     pub is_complete: bool,
+}
+
+/// How long a client waits until its node has executed all confirmed writes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum CatchUp {
+    /// For a moment, and only if there is a leader: its next command must also answer during a failure.
+    Brief,
+    /// Until the node has done so, or is cut off.
+    Complete,
 }
 
 /// A request of an administrator, and the user as which the client has authenticated.
@@ -82,7 +93,10 @@ impl ClientBatch {
 
     /// Whether there is nothing to submit.
     pub fn is_empty(&self) -> bool {
-        self.request.batch.is_empty() && self.admin.is_none() && self.backup.is_none()
+        self.request.batch.is_empty()
+            && self.admin.is_none()
+            && self.backup.is_none()
+            && self.catch_up.is_none()
     }
 
     /// Whether no further command may be added. An idempotent request is not batched with other commands,

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use quorate_base::identity::ClusterId;
-use quorate_base::time::{Instant, Now, WallClock};
+use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{Member, NodeProcess, Rejection};
 use quorate_raft::{NodeId, Status};
 use quorate_replica::RequestNumber;
 use quorate_store::{ClusterTime, Rule, Store, Value};
 use serde::Serialize;
 
-use crate::blocking::End;
 use crate::buffers::{ConnectionId, ConnectionIds, ConnectionKind};
 use crate::clock_check::FineClock;
 use crate::first_password::FirstPassword;
@@ -20,7 +19,11 @@ use crate::jobs::Job;
 use crate::notice::Notice;
 use crate::output::{Action, StorageRequests};
 use crate::peers::{ClusterKey, Mac, PeerMessage, Peers};
+use crate::pending::End;
 use crate::request::{ClientBatch, Requester};
+
+/// The shortest time between two checks of a timeout, whose clock may stand still just before it.
+const TIMEOUT_CHECK_MIN: Span = Span::milliseconds(10);
 
 /// The state of a node that its ports share.
 #[derive(Debug)]
@@ -127,15 +130,16 @@ impl ClusterView<'_> {
     }
 
     /// Like [`ClusterView::submit`], for a client whose command may block, or that may read what it has
-    /// written from the state of this node. `has_cache`: whether the client caches values.
+    /// written from the state of this node. `reads_own_node`: whether the reply to a write must wait until
+    /// this node has executed it.
     pub fn submit_for_session(
         &mut self,
         now: Now,
         client: ConnectionId,
         batch: ClientBatch,
-        has_cache: bool,
+        reads_own_node: bool,
     ) -> RequestNumber {
-        self.group.request_of_client(now, client, batch, has_cache, self.peers)
+        self.group.request_of_client(now, client, batch, reads_own_node, self.peers)
     }
 
     /// Whether a request has no outcome yet.
@@ -143,15 +147,24 @@ impl ClusterView<'_> {
         self.group.is_pending(number)
     }
 
+    /// The time on the clock for timeouts, which stands still during long commands.
+    pub fn timeout_clock(&self, now: Instant) -> Instant {
+        self.group.pending.time(now)
+    }
+
+    /// When to check whether that clock has reached `deadline`.
+    pub fn timeout_check(&self, now: Instant, deadline: Instant) -> Instant {
+        self.group.pending.reaches(deadline).max(now + TIMEOUT_CHECK_MIN)
+    }
+
     /// The client of a request has disconnected.
     pub fn forget(&mut self, number: RequestNumber) {
-        self.group.pending.remove(number);
-        self.group.blocked.forget(number);
+        self.group.pending.forget(number);
     }
 
     /// Ends the wait of a command such as BLPOP.
     pub fn unblock(&mut self, number: RequestNumber, end: End) {
-        self.group.blocked.end(number, end);
+        self.group.pending.unblock(number, end);
     }
 
     /// Takes a snapshot for BGSAVE, unless the last one is up to date.

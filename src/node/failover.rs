@@ -33,7 +33,7 @@ impl Node {
         let busy = heartbeats.end(&mut self.peers);
         self.pause.last_turn = self.pause.last_turn + busy;
         self.group.silence.record_busy_time(busy);
-        self.group.pending.record_busy_time(busy);
+        self.group.pending.record_busy_time(heartbeats.began(), busy);
         self.group.replica.record_busy_time(busy);
     }
 

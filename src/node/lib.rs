@@ -216,7 +216,8 @@ impl Node {
         let is_new =
             self.peers.identities.own_added_by().is_none() && self.group.replica.status().leader.is_some();
         if self.shared.is_removed && !was_removed && !is_new {
-            self.group.blocked.fail_all(&mut self.group.pending.outcomes);
+            // The leader removes the blocked commands of this node without being asked.
+            self.group.pending.retain_blocked(&std::collections::BTreeSet::new());
             self.shared.notices.push(Notice::Removed);
         }
         if was_removed && !self.shared.is_removed {
@@ -266,6 +267,6 @@ impl Node {
     /// A measure of how busy the node is: the requests in progress, and the replies and log entries since the
     /// last call. It decides whether the server spins before it sleeps.
     pub fn take_activity(&mut self) -> usize {
-        std::mem::take(&mut self.group.activity) + self.group.pending.requests.len()
+        std::mem::take(&mut self.group.activity) + self.group.pending.active_count()
     }
 }

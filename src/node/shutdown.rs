@@ -9,10 +9,17 @@ use crate::Node;
 /// How long a node that is shutting down waits for the end of requests and for its successor.
 const SHUTDOWN_TIMEOUT: Span = Span::milliseconds(3_000);
 
+/// How long it waits at most while requests wait for long commands. Kubernetes kills a pod after 30 s.
+const SHUTDOWN_TIME_MAX: Span = Span::milliseconds(25_000);
+
 /// The state of a node that is shutting down.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shutdown {
     pub(super) deadline: Instant,
+    /// The latest time to which `deadline` can be postponed.
+    deadline_max: Instant,
+    /// The deadline on the clock for requests.
+    requests_deadline: Instant,
     /// The target of the leadership transfer, if this node was the leader.
     pub(super) successor: Option<NodeId>,
 }
@@ -38,8 +45,22 @@ impl Node {
         if self.shutdown.is_none() {
             self.shared.is_shutting_down = true;
             self.for_each_port(|port, cluster| port.shut_down(cluster));
-            self.shutdown = Some(Shutdown { deadline: now.monotonic + SHUTDOWN_TIMEOUT, successor: None });
+            self.shutdown = Some(Shutdown {
+                deadline: now.monotonic + SHUTDOWN_TIMEOUT,
+                deadline_max: now.monotonic + SHUTDOWN_TIME_MAX,
+                requests_deadline: self.group.pending.time(now.monotonic) + SHUTDOWN_TIMEOUT,
+                successor: None,
+            });
             self.choose_successor(now);
+        }
+    }
+
+    /// The time in which requests wait for long commands does not count: a blocked client may have got an
+    /// element in an entry that this node has yet to execute.
+    pub(super) fn postpone_shutdown(&mut self) {
+        if let Some(shutdown) = &mut self.shutdown {
+            shutdown.deadline =
+                self.group.pending.reaches(shutdown.requests_deadline).min(shutdown.deadline_max);
         }
     }
 
@@ -53,7 +74,7 @@ impl Node {
 
     /// Whether the shutdown is complete.
     pub fn is_shut_down(&self, now: Now) -> bool {
-        let Some(Shutdown { deadline, successor }) = self.shutdown else { return false };
+        let Some(Shutdown { deadline, successor, .. }) = self.shutdown else { return false };
         // Until a heartbeat of the successor arrives, the successor may still need this node's vote.
         let leader = self.group.replica.status().leader;
         let is_replaced = successor.is_none() || leader.is_some_and(|leader| leader != self.id);

@@ -31,6 +31,12 @@ impl Replica {
         !self.effects.committed.is_empty() || !self.pending_reads.is_empty()
     }
 
+    /// Whether committed entries or confirmed reads wait only because other commands take long.
+    pub fn has_backlog(&self) -> bool {
+        self.is_serving()
+            && (self.raft.has_unapplied() && !self.is_paused() || !self.postponed_reads.is_empty())
+    }
+
     /// See [`Raft::heartbeats_while_busy`](quorate_raft::Raft::heartbeats_while_busy).
     pub fn heartbeats_while_busy(&self, now: Instant, send: impl FnMut(Envelope)) {
         self.raft.heartbeats_while_busy(now, send);

@@ -20,7 +20,7 @@ impl World {
             // Each request of another shard is checked against the state of its move, however late it is.
             let is_client = connection.kind() != ConnectionKind::Peer;
             if is_client && self.network.wires.get(wire).is_some_and(|wire| wire.pipes[*side].has_ended) {
-                let mut requests = process.node.group.pending.requests.iter();
+                let mut requests = process.node.group.pending.requests().iter();
                 let in_progress = requests.find(|(_, request)| request.client.client() == Some(*connection));
                 machine.abandoned.insert(*connection, in_progress.map(|(number, _)| *number));
             }
@@ -31,7 +31,7 @@ impl World {
     pub(super) fn check_abandoned(&self, at: usize) -> Checked {
         let machine = &self.machines[at];
         let Some(process) = &machine.process else { return Ok(()) };
-        for (number, request) in &process.node.group.pending.requests {
+        for (number, request) in process.node.group.pending.requests() {
             let abandoned = request.client.client().and_then(|client| machine.abandoned.get(&client));
             if abandoned.is_some_and(|earlier| *earlier != Some(*number)) {
                 return fail("C19", format!("node {at} begins {number:?} for {:?}", request.client));

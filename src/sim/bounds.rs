@@ -1,14 +1,13 @@
 //! Checks of limits: the length of queues, the size of messages, the number of snapshots, the traffic of an
 //! idle cluster (B1 to B7), and the time that requests wait (C9, L3).
 
-use quorate_base::limits::{MAILBOX_BATCHES_MAX, REPLY_BYTES_MAX, SNAPSHOT_REQUESTS_MAX, VALUE_BYTES_MAX_V3};
+use quorate_base::limits::{MAILBOX_BATCHES_MAX, SNAPSHOT_REQUESTS_MAX, VALUE_BYTES_MAX_V3};
 use quorate_base::time::{Now, Span};
 use quorate_group::FollowerReads;
-use quorate_group::pending::{Pending, additional_timeout};
-use quorate_raft::{Envelope, Index, Message, NodeId};
+use quorate_group::pending::{Pending, RequestState, TIMEOUTS_FOR_LOG, additional_timeout};
+use quorate_raft::{Envelope, Index, Message};
 use quorate_store::Database;
 
-use super::fault::Fault;
 use super::machine::Process;
 use super::oracle::{Checked, fail};
 use super::settings::ELECTION_TIMEOUT;
@@ -27,7 +26,6 @@ impl World {
     /// and no request waits for longer than its timeout.
     pub(super) fn check_queues(&mut self, at: usize, now: Now) -> Checked {
         let machine = &mut self.machines[at];
-        let id = NodeId(machine.id());
         let Some(Process { node, workers }) = &machine.process else { return Ok(()) };
         // In addition to writes, the log worker's queue can contain one read of old entries for each
         // follower.
@@ -41,10 +39,12 @@ impl World {
                 ),
             );
         }
-        let requests = &node.group.pending.requests;
+        let requests = node.group.pending.requests();
         // A read that this node has to answer itself, as the leader. XREAD with `BLOCK` has a log entry.
         let is_own_read = |request: &Pending| {
-            request.sent_to == Some(id) && !request.may_take_effect && request.blocks_until.is_none()
+            matches!(request.state, RequestState::Local)
+                && !request.is_write
+                && request.blocks_until.is_none()
         };
         // When the lease of an etcd key has ended, a read goes through the log (see `Replica::request`) and
         // waits like a write. So runs with clients of the etcd port are not checked.
@@ -63,33 +63,45 @@ impl World {
         {
             return fail("C9", format!("read {number:?} waits at node {at}, which is not the leader"));
         }
+        self.check_timeouts(at, now)
+    }
+
+    /// L3: no request waits for longer than its timeout, not counting the time of long commands.
+    fn check_timeouts(&mut self, at: usize, now: Now) -> Checked {
+        let machine = &mut self.machines[at];
+        let Some(Process { node, .. }) = &machine.process else { return Ok(()) };
+        let (pending, status) = (&node.group.pending, node.group.replica.status());
+        let time = pending.time(now.monotonic);
         // After a pause, all timeouts begin again.
         let was_paused = now.monotonic > machine.checked_at + ELECTION_TIMEOUT;
         machine.checked_at = now.monotonic;
-        machine.requests.retain(|number, _| requests.contains_key(number) && !was_paused);
-        for (number, request) in requests {
-            let since = machine.requests.entry(*number).or_insert(now.monotonic);
-            // While a request waits for a large command, a long script or eviction, its timeout begins again.
-            let may_wait = self.settings.work_max.is_some()
-                || self.settings.memory_limit.bytes > 0
-                || self.settings.injected_faults.contains(&Fault::LongScript);
-            if request.is_large && may_wait && now.monotonic <= request.deadline {
-                *since = now.monotonic;
+        let can_time_out = |request: &Pending| request.deadline.is_some();
+        machine
+            .requests
+            .retain(|number, _| pending.requests().get(number).is_some_and(can_time_out) && !was_paused);
+        // Nodes wait longer for large requests. No pipeline is larger than this.
+        let bytes_max = if self.settings.clients.has_large_values { 16 * VALUE_BYTES_MAX_V3 } else { 0 };
+        let timeout = self.settings.request_timeout + additional_timeout(bytes_max);
+        // While a request waits for a large command or for eviction, its timeout begins again.
+        let may_be_delayed = self.settings.work_max.is_some() || self.settings.memory_limit.bytes > 0;
+        for (number, request) in pending.requests().iter().filter(|(_, request)| can_time_out(request)) {
+            let since = machine.requests.entry(*number).or_insert(time);
+            let is_behind = request.may_take_effect() && status.applied < status.commit;
+            if (may_be_delayed || is_behind)
+                && request.deadline.is_some_and(|it| (time..=time + timeout).contains(&it))
+            {
+                *since = time;
+            }
+            let awaits_log = request.blocks_until.is_some() || request.catch_up.is_some();
+            let limit = timeout.times(if awaits_log { TIMEOUTS_FOR_LOG } else { 1 });
+            if *since + limit < time && !node.group.replica.has_backlog() {
+                return fail(
+                    "L3",
+                    format!("request {number:?} waits at node {at} for longer than its timeout"),
+                );
             }
         }
-        // Nodes wait longer for large requests and replies. No pipeline is larger than `request_bytes_max`.
-        let request_bytes_max =
-            if self.settings.clients.has_large_values { 16 * VALUE_BYTES_MAX_V3 } else { 0 };
-        let reply_bytes_max = if self.settings.clients.has_large_values { REPLY_BYTES_MAX } else { 0 };
-        let timeout = self.settings.request_timeout
-            + additional_timeout(request_bytes_max)
-            + additional_timeout(reply_bytes_max);
-        match machine.requests.iter().find(|(_, since)| **since + timeout < now.monotonic) {
-            Some((number, _)) => {
-                fail("L3", format!("request {number:?} waits at node {at} for longer than its timeout"))
-            }
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// B1: if a follower does not read, a leader buffers a limited amount of data for it. After a change of

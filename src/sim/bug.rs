@@ -314,6 +314,12 @@ named! {
     IgnoreWithdrawal = "ignore-withdrawal",
     /// A deposed leader replies with an error instead of sending its clients' writes to the new leader.
     FailReplacedWrite = "fail-replaced-write",
+    /// A node gives up a blocked client whose removal from the queue waits for a long command.
+    GiveUpUnblocking = "give-up-unblocking",
+    /// Requests time out while another node executes a long script.
+    IgnoreBusyLeader = "ignore-busy-leader",
+    /// A node answers the commands of a subscriber before it has executed the confirmed writes.
+    OvertakeWrites = "overtake-writes",
     /// Nodes do not get the digests of the others.
     LoseStateReports = "lose-state-reports",
     /// Nodes compare digests that belong to different entries.

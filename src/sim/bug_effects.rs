@@ -11,8 +11,9 @@ use quorate_base::time::{Instant, Span};
 use quorate_commands::etcd::{EtcdRequest, Operation, PutRequest, Txn};
 use quorate_commands::{Batch, Update};
 use quorate_group::peers::{Caller, Hello, PeerMessage};
+use quorate_group::pending::{Pending, RequestState};
 use quorate_group::workers::{LogReport, SnapshotReport, SnapshotRequest};
-use quorate_group::{Action, BlockedRequest, ClientBatch, ConnectionId, Group, Outcome, pending};
+use quorate_group::{Action, ClientBatch, ConnectionId, Group, Outcome, Requester, pending};
 use quorate_node::Node;
 use quorate_raft::{
     AppendOutcome, Entry, Envelope, HardState, LogStart, Message, NodeId, Payload, Position, Recovered,
@@ -101,12 +102,13 @@ impl World {
             }
             Bug::TrustLoggedLeases => trust_logged_leases(node),
             Bug::SubmitTwice => copy_queued(node, |_| true),
-            Bug::QueueForgetsToken => {
-                node.group.pending.queue.iter_mut().for_each(|(_, batch)| batch.request.once = None);
-            }
+            Bug::QueueForgetsToken => change_requests(node, |request| {
+                if let RequestState::Queued(batch) = &mut request.state {
+                    batch.request.once = None;
+                }
+            }),
             Bug::IgnoreTimeouts => {
-                let far = Instant(u64::MAX);
-                node.group.pending.requests.values_mut().for_each(|pending| pending.deadline = far);
+                change_requests(node, |it| it.deadline = it.deadline.map(|_| Instant(u64::MAX / 2)))
             }
             Bug::TrustOldConnections => {
                 let identities = &mut node.peers.identities;
@@ -123,13 +125,13 @@ impl World {
                 bug_state.unnecessary_write_at = now.monotonic;
                 node.group.replica.unblock_node(now, NodeId(u16::MAX));
             }
-            Bug::RejectAtTimeout => {
-                node.group.pending.requests.values_mut().for_each(|pending| pending.may_take_effect = false);
-            }
+            Bug::RejectAtTimeout => change_requests(node, |request| request.is_write = false),
             Bug::WakeAtLeaderChange if node.group.replica.status().leader.is_none() => {
                 wake_blocked(node, |_| true);
             }
-            Bug::ReplyAtBlockingTimeout => wake_blocked(node, |request| request.until <= now.monotonic),
+            Bug::ReplyAtBlockingTimeout => {
+                wake_blocked(node, |request| request.blocks_until <= Some(now.monotonic))
+            }
             _ => inject_into_reads(bug, node, bug_state.read_index),
         }
     }
@@ -154,7 +156,7 @@ impl World {
     pub(super) fn inject_bugs_before_delivery(&mut self, at: usize) {
         let Some(bug) = self.bug else { return };
         let now = self.local_time(at);
-        let Machine { process, data, .. } = &mut self.machines[at];
+        let Machine { process, .. } = &mut self.machines[at];
         let Some(process) = process else { return };
         let node = &mut process.node;
         match bug {
@@ -162,10 +164,7 @@ impl World {
                 node.group.output.replies.retain(|reply| !matches!(reply.response, Response::NotLeader(_)));
             }
             Bug::BusyAfterForwarding => {
-                let requests = &node.group.pending.requests;
-                let own = Some(data.settings.config.id);
-                let forwarded = requests.iter().filter(|(_, pending)| pending.sent_to != own);
-                let forwarded: Vec<RequestNumber> = forwarded.map(|(number, _)| *number).collect();
+                let forwarded = node.group.pending.find(|request| request.attempt().is_some());
                 forwarded.into_iter().for_each(|number| node.group.pending.fail(number, pending::BUSY));
             }
             Bug::ServeAnotherClient | Bug::ServeTwoClients => {
@@ -211,11 +210,9 @@ impl World {
     /// Injects a bug: a leader that steps down reports "nothing was done" for its pending requests.
     pub(super) fn inject_bugs_at_step_down(&mut self, at: usize) {
         if self.has_bug(Bug::RejectAtStepDown) {
-            let this_node = Some(self.machines[at].data.settings.config.id);
             let Some(process) = &mut self.machines[at].process else { return };
             let pending = &mut process.node.group.pending;
-            let own = pending.requests.iter().filter(|(_, request)| request.sent_to == this_node);
-            let numbers: Vec<RequestNumber> = own.map(|(number, _)| *number).collect();
+            let numbers = pending.find(|request| matches!(request.state, RequestState::Local));
             numbers.into_iter().for_each(|number| pending.fail(number, pending::OVERWRITTEN));
         }
     }
@@ -377,9 +374,9 @@ impl World {
             }
             PeerMessage::Response(number, _) if bug == Bug::MisrouteResponse => {
                 let from = Some(NodeId(u16::try_from(from).expect("few nodes")));
-                let requests = &process.node.group.pending.requests;
-                let first = requests.iter().find(|(_, pending)| pending.sent_to == from);
-                *number = first.and_then(|(_, pending)| pending.attempt).unwrap_or(*number);
+                let requests = process.node.group.pending.requests();
+                let first = requests.values().filter_map(Pending::attempt).find(|(to, _)| Some(*to) == from);
+                *number = first.map_or(*number, |(_, attempt)| attempt);
             }
             PeerMessage::Response(_, Response::Done(values)) if bug == Bug::ClaimOutOfMemory => {
                 values.fill(Value::Error("OOM command not allowed".into()));
@@ -470,20 +467,28 @@ impl World {
 }
 
 /// Injects a bug: replies to blocked clients as if their timeouts had passed.
-fn wake_blocked(node: &mut Node, is_affected: impl Fn(&BlockedRequest) -> bool) {
-    let group = &mut node.group;
-    for request in group.blocked.requests.values_mut().filter(|request| is_affected(request)) {
-        let reply = Outcome::Done(vec![Value::NilArray]);
-        group.pending.outcomes.extend(request.client.take().map(|client| (client, reply)));
+fn wake_blocked(node: &mut Node, is_affected: impl Fn(&Pending) -> bool) {
+    let pending = &mut node.group.pending;
+    for number in pending.find(|request| request.is_blocked() && is_affected(request)) {
+        let client =
+            pending.update(number, |request| std::mem::replace(&mut request.client, Requester::Nobody));
+        pending.outcomes.extend(client.map(|client| (client, Outcome::Done(vec![Value::NilArray]))));
+    }
+}
+
+/// Changes all requests of a node.
+fn change_requests(node: &mut Node, change: impl Fn(&mut Pending)) {
+    for number in node.group.pending.find(|_| true) {
+        node.group.pending.update(number, &change);
     }
 }
 
 /// Injects a bug: gives the element for a blocked client to another client instead, or to both.
 fn serve_another(node: &mut Node, to_both: bool) {
-    let Group { blocked, output, .. } = &mut node.group;
+    let Group { pending, output, .. } = &mut node.group;
     let served = output.blocking.iter_mut().find(|(_, event)| matches!(event, BlockingEvent::Served(_)));
     let Some((number, event)) = served else { return };
-    let other = blocked.requests.keys().find(|other| *other != number).copied();
+    let other = pending.find(Pending::is_blocked).into_iter().find(|other| other != number);
     if to_both {
         let copy = other.map(|other| (other, event.clone()));
         output.blocking.extend(copy);
@@ -692,11 +697,17 @@ fn trust_logged_leases(node: &mut Node) {
 /// Copies some of the requests that wait for a leader. The copies have other numbers, and no clients.
 pub(super) fn copy_queued(node: &mut Node, is_copied: impl Fn(&ClientBatch) -> bool) {
     let pending = &mut node.group.pending;
-    let originals = pending
-        .queue
-        .iter()
-        .filter(|(number, batch)| pending.requests.contains_key(number) && is_copied(batch));
-    let copies: Vec<_> =
-        originals.map(|(number, batch)| (RequestNumber(number.0 / 2), batch.clone())).collect();
-    pending.queue.extend(copies);
+    for number in pending.queued().clone() {
+        let (original, copy) = (&pending.requests()[&number], RequestNumber(number.0 / 2));
+        if let RequestState::Queued(batch) = &original.state
+            && original.client != Requester::Nobody
+            && is_copied(batch)
+            && !pending.requests().contains_key(&copy)
+        {
+            let (batch, deadline) = (ClientBatch::clone(batch), original.deadline);
+            pending.add(Instant(0), copy, Requester::Nobody, &batch);
+            pending.update(copy, |copy| copy.deadline = deadline);
+            pending.enqueue(copy, batch);
+        }
+    }
 }

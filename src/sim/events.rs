@@ -48,6 +48,8 @@ pub(super) enum Event {
     ClientTimeout(ClientNumber, AttemptNumber),
     /// The subscriber connects to a node.
     Subscribe,
+    /// The subscriber sends PING, or moves to another node.
+    PingSubscriber(WireId),
     /// The next step of the caching client.
     UseCache,
     /// A client of the etcd port sends its next request, or has waited too long for a response.

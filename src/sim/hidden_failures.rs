@@ -7,6 +7,7 @@
 use quorate_base::prng::Prng;
 use quorate_base::time::{Now, Span};
 use quorate_group::peers::PeerMessage;
+use quorate_group::pending::Pending;
 use quorate_node::Node;
 use quorate_raft::{Index, Position, Transport};
 use quorate_replica::{ReplyTo, Response};
@@ -41,6 +42,9 @@ impl Settings {
                     | Bug::OverlookOwnEntry
                     | Bug::IgnoreWithdrawal
                     | Bug::FailReplacedWrite
+                    | Bug::GiveUpUnblocking
+                    | Bug::IgnoreBusyLeader
+                    | Bug::OvertakeWrites
             ),
         };
         if self.hides_failures {
@@ -147,7 +151,7 @@ impl World {
         self.settings.hides_failures && !self.must_hide_failures()
     }
 
-    fn must_hide_failures(&self) -> bool {
+    pub(crate) fn must_hide_failures(&self) -> bool {
         self.hides_failures_from.is_some_and(|from| from <= self.now) && !self.faults_stopped
     }
 
@@ -173,10 +177,16 @@ pub(crate) fn inject_before_delivery(bug: Bug, node: &mut Node, now: Now) {
             group.pending.queue_lost(now.monotonic, Position { term, index: Index(0) });
         }
         Bug::ResendAfterLostConnection => {
-            let is_lost = |to| !node.peers.is_connected(to);
-            let lost = group.pending.requests.values().filter(|request| request.sent_to.is_some_and(is_lost));
-            let attempts: Vec<_> = lost.filter_map(|request| request.attempt).collect();
+            let attempts = group.pending.requests().values().filter_map(Pending::attempt);
+            let attempts: Vec<_> =
+                attempts.filter(|(to, _)| !node.peers.is_connected(*to)).map(|it| it.1).collect();
             attempts.into_iter().for_each(|attempt| group.pending.repeat(now.monotonic, attempt));
+        }
+        Bug::GiveUpUnblocking => crate::long_commands::give_up_unblocking(node, now),
+        Bug::OvertakeWrites => {
+            for number in group.pending.find(|request| request.catch_up.is_some()) {
+                group.pending.respond(now.monotonic, number, Response::Done(Vec::new()));
+            }
         }
         Bug::OverlookOwnEntry => group.replica.attempts.own_entries.clear(),
         Bug::ResendAfterSnapshot => group.replica.attempts.has_gap = false,
@@ -198,7 +208,8 @@ pub(crate) fn inject_into_message(bug: Bug, node: &Node, message: &mut PeerMessa
     match (bug, message) {
         (Bug::AppendInLaterTerm, PeerMessage::Write(_, term, _)) => *term = node.group.replica.status().term,
         (Bug::ResendBeforeEndOfLog, PeerMessage::Withdrawn(.., index)) => *index = Index(0),
-        (Bug::IgnoreWithdrawal, PeerMessage::Withdraw(..)) => return false,
+        (Bug::IgnoreWithdrawal, PeerMessage::Withdraw(..))
+        | (Bug::IgnoreBusyLeader, PeerMessage::Executing) => return false,
         _ => {}
     }
     true

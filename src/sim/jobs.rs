@@ -5,7 +5,7 @@ use quorate_group::Job;
 
 use super::bug::Bug;
 use super::events::{Event, Report};
-use super::settings::{ELECTION_TIMEOUT, up_to};
+use super::settings::up_to;
 use super::world::World;
 
 /// The longest duration of most jobs.
@@ -18,8 +18,7 @@ impl World {
     /// Chooses how long a job takes. [`World::job_done`] executes it when that time has passed.
     pub(super) fn start_job(&mut self, at: usize, job: Job) {
         let is_long = self.prng.chance(LONG_JOBS);
-        let duration =
-            up_to(&mut self.prng, if is_long { ELECTION_TIMEOUT.times(4) } else { USUAL_DURATION });
+        let duration = if is_long { self.long_duration() } else { up_to(&mut self.prng, USUAL_DURATION) };
         let machine = &mut self.machines[at];
         let number = machine.jobs.last_key_value().map_or(0, |(last, _)| last + 1);
         machine.jobs.insert(number, job);

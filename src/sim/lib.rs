@@ -57,6 +57,7 @@ mod faults;
 mod hidden_failures;
 mod history;
 mod jobs;
+mod long_commands;
 mod long_scripts;
 mod machine;
 mod members;

@@ -7,7 +7,7 @@ use quorate_group::peers::BusyHeartbeats;
 
 use super::bug::Bug;
 use super::events::Event;
-use super::settings::{ELECTION_TIMEOUT, up_to};
+use super::settings::ELECTION_TIMEOUT;
 use super::world::World;
 
 impl World {
@@ -21,7 +21,7 @@ impl World {
         process.node.begin_execution(now, &mut heartbeats);
         let (interval, process_number) = (heartbeats.interval(), machine.process_number);
         (machine.is_paused, machine.paused_at, machine.busy) = (true, self.now, Some(heartbeats));
-        let span = up_to(&mut self.prng, ELECTION_TIMEOUT.times(4));
+        let span = self.long_duration();
         self.enqueue(span, Event::Resume(at, process_number));
         self.enqueue(interval, Event::BusyTick(at, self.now));
     }

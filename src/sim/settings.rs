@@ -141,6 +141,8 @@ pub(super) struct Settings {
     pub(super) versions: SupportedVersions,
     /// Whether the faults are so mild that no client may get an error; see `hidden_failures`.
     pub(super) hides_failures: bool,
+    /// Whether commands take longer than every timeout; see `long_commands`.
+    pub(super) has_long_commands: bool,
 }
 
 /// The network. The counts say how many of 1,000 messages are lost, duplicated and so on.
@@ -264,6 +266,7 @@ impl Settings {
             work_max: None,
             versions: SupportedVersions::default(),
             hides_failures: false,
+            has_long_commands: false,
             panicking_nodes: Vec::new(),
             config,
         };
@@ -279,6 +282,7 @@ impl Settings {
         }
         settings.tolerate_long_scripts();
         settings.choose_hidden_failures(options);
+        settings.choose_long_commands(options);
         settings.choose_broken_commands(options);
         settings.prefer_snapshots();
         if settings.clients.has_large_values {

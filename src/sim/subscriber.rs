@@ -2,6 +2,7 @@
 //!
 //! The subscriber connects to a random node, and to another one when the connection ends. As long as a
 //! connection is open, the subscriber must get every message once and in the order of the log (C13).
+//! In runs without lasting faults, its commands must also follow the messages that were committed before.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,8 @@ pub(super) struct Subscriber {
     node: usize,
     input: Vec<u8>,
     subscription: Option<Subscription>,
+    /// The number of messages that were committed when it sent its latest command.
+    committed_before: usize,
     /// The number of the last message that each node has delivered, by the node's incarnation. The node must
     /// not deliver this message or an earlier one again, not even after a restart.
     delivered: BTreeMap<u64, usize>,
@@ -37,6 +40,8 @@ struct Subscription {
     /// The number of messages that were committed when the confirmation arrived. The subscriber may get some
     /// of them, but must get all later ones.
     committed: usize,
+    /// The number of messages that it must not get, because they were committed before it sent SUBSCRIBE.
+    excluded: usize,
     /// The number of the next expected message; `None` before the first one.
     next: Option<usize>,
 }
@@ -58,8 +63,37 @@ impl World {
             let subscribe = ["SUBSCRIBE", CHANNEL].map(|word| word.as_bytes().to_vec()).to_vec();
             let mut bytes = Vec::new();
             login.iter().chain([&subscribe]).for_each(|words| clients::encode(words, &mut bytes));
+            self.subscriber.committed_before = self.oracle.messages().len();
             self.send_to_node(wire, &bytes);
         }
+    }
+
+    /// Sends PING, or sometimes subscribes again.
+    pub(super) fn ping_subscriber(&mut self, wire: WireId) {
+        if self.subscriber.wire != Some(wire) || self.faults_stopped {
+            return;
+        }
+        if self.prng.chance(50) {
+            return self.subscriber_disconnected(wire);
+        }
+        self.subscriber.committed_before = self.oracle.messages().len();
+        self.send_to_node(wire, b"*1\r\n$4\r\nPING\r\n");
+    }
+
+    fn schedule_ping(&mut self, wire: WireId) {
+        if self.settings.hides_failures {
+            let wait = up_to(&mut self.prng, Span(100_000));
+            self.enqueue(wait, Event::PingSubscriber(wire));
+        }
+    }
+
+    /// C13: checks that the reply to PING follows the messages that were committed before PING was sent.
+    fn check_pong(&self) -> Checked {
+        let next = self.subscriber.subscription.map_or(0, |it| it.next.unwrap_or(it.committed));
+        if next < self.subscriber.committed_before && self.must_hide_failures() {
+            return fail("C13", format!("the reply to PING overtakes message {next}"));
+        }
+        Ok(())
     }
 
     /// Closes a connection that has ended or is given up, and schedules the next one.
@@ -91,7 +125,14 @@ impl World {
                 Value::Array(parts) => match &parts[..] {
                     [Value::Bytes(kind), _, Value::Integer(1)] if **kind == *b"subscribe" => {
                         let committed = self.oracle.messages().len();
-                        self.subscriber.subscription = Some(Subscription { committed, next: None });
+                        let excluded =
+                            if self.must_hide_failures() { self.subscriber.committed_before } else { 0 };
+                        self.subscriber.subscription = Some(Subscription { committed, excluded, next: None });
+                        self.schedule_ping(wire);
+                    }
+                    [Value::Bytes(kind), _] if **kind == *b"pong" => {
+                        self.check_pong()?;
+                        self.schedule_ping(wire);
                     }
                     [Value::Bytes(kind), _, Value::Bytes(payload)] if **kind == *b"message" => {
                         self.check_message(payload)?;
@@ -109,15 +150,15 @@ impl World {
         let messages = self.oracle.messages();
         let Subscriber { node, subscription, delivered, .. } = &mut self.subscriber;
         let text = payload.escape_ascii();
-        let Some(Subscription { committed, next }) = subscription else {
+        let Some(Subscription { committed, excluded, next }) = subscription else {
             return fail("C13", format!("message {text} arrives before the reply to SUBSCRIBE"));
         };
         let Some(number) = messages.iter().rposition(|message| **message == *payload) else {
             return fail("C13", format!("message {text} is not committed"));
         };
-        let is_expected = next.map_or(number <= *committed, |next| number == next);
+        let is_expected = next.map_or((*excluded..=*committed).contains(&number), |next| number == next);
         if !is_expected {
-            let wanted = next.map_or(format!("at most {committed}"), |next| next.to_string());
+            let wanted = next.map_or(format!("{excluded} to {committed}"), |next| next.to_string());
             return fail("C13", format!("message {text} has number {number}, expected {wanted}"));
         }
         *next = Some(number + 1);
@@ -136,7 +177,7 @@ impl World {
     /// C13: checks that the subscriber of an idle cluster has got all messages, unless its node has faults.
     pub(super) fn check_subscriber(&mut self, healthy: &[usize]) -> Checked {
         let (count, node) = (self.oracle.messages().len(), self.subscriber.node);
-        let Some(Subscription { committed, next }) =
+        let Some(Subscription { committed, next, .. }) =
             self.subscriber.subscription.filter(|_| healthy.contains(&node))
         else {
             return Ok(());

@@ -225,6 +225,7 @@ impl World {
             Event::ClientSend(client, attempt) => self.client_send(client, attempt),
             Event::ClientTimeout(client, attempt) => return self.client_timeout(client, attempt),
             Event::Subscribe => self.subscribe(),
+            Event::PingSubscriber(wire) => self.ping_subscriber(wire),
             Event::UseCache if self.settings.clients.has_cache => return self.use_cache(),
             Event::EtcdStep(client, step) => self.etcd_step(client, step),
             Event::InjectFault if !self.faults_stopped => {

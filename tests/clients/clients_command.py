@@ -13,7 +13,7 @@ from developer.command_options import (EXIT_FAILED, EXIT_PASSED, BuildFailed, Pa
                                        at_least)
 
 from . import (control_plane, etcd_administration, etcd_failover, etcdctl, examples, failover,
-               haproxy, install, kube_apiserver, kubernetes, one_address, raw_protocol,
+               haproxy, install, kube_apiserver, kubernetes, raw_protocol,
                redis_benchmark, redis_tools, scripts, sentinel)
 from .certificates import make_certificates
 from .endpoint import PASSWORD, USER, Endpoint, endpoints, etcd_endpoints, tls_endpoints
@@ -122,8 +122,9 @@ def parser() -> Parser:
                       help="%s (default: all of these); %s; %s, or one of them: %s" % (
                           ", ".join(NAMES), ", ".join(WITH_FAILURES), APPLICATIONS,
                           ", ".join(failover.APPLICATIONS)))
-    made.add_argument("--through", choices=one_address.WAYS, default="follower",
-                      help="how applications reach the cluster (default: follower)")
+    made.add_argument("--through", choices=failover.WAYS, default="follower",
+                      help="how applications reach the cluster (default: follower); at a busy "
+                      "node, commands and scripts of 10 s take the place of failures")
     made.add_argument("--failures", type=at_least(1), default=1, metavar="N",
                       help="for applications: N crashes and N freezes of the leader, or N rolling "
                       "restarts (default: 1)")

@@ -16,11 +16,15 @@ from contextlib import suppress
 from bench.systems.process import StartFailed
 
 from .install import HERE, NotAvailable, ioredis, python_environment, system_package
-from .one_address import WAYS, Follower
+from .long_commands import BusyFollower, BusyLeader
+from .one_address import BehindHaproxy, Follower, Learner
 from .results import Results
 from .scripts import parse
 
 PROGRAMS = os.path.join(HERE, "applications")
+WAYS: dict[str, type[Follower]] = {
+    "follower": Follower, "learner": Learner, "haproxy": BehindHaproxy,
+    "busy-follower": BusyFollower, "busy-leader": BusyLeader}
 READY_TIMEOUT = 120.0
 END_TIMEOUT = 300.0
 # The checks that must pass even if the application loses its connections.

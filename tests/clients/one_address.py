@@ -184,7 +184,3 @@ class BehindHaproxy(Follower):
             for name in self.names():
                 self.restart(name)
                 yield
-
-
-WAYS: dict[str, type[Follower]] = {
-    "follower": Follower, "learner": Learner, "haproxy": BehindHaproxy}

@@ -65,7 +65,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "server" "4.0.0" "O(1)"
         "Accepted for compatibility; has no effect."
         => Run::Local(|call| call.reply.ok());
-    "memory|stats" 2 [] [] Keys::None,
+    "memory|stats" 2 [SHOWS_DATA] [] Keys::None,
         "server" "4.0.0" "O(1)"
         "Returns the memory of the keys and of the process."
         => Run::Local(memory_stats);

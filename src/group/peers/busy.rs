@@ -15,8 +15,12 @@ use quorate_wire::frame::append_frame_of;
 use super::{PeerMessage, Peers};
 use crate::{Buffers, ConnectionId};
 
-/// A node whose turn takes longer than this counts as hanging, and sends no more heartbeats.
-const BUSY_TIME_MAX: Span = Span::milliseconds(10_000);
+/// A node whose turn takes longer than this, plus the time for the longest script, counts as hanging, and
+/// sends no more heartbeats.
+const BUSY_TIME_MAX: Span = Span::milliseconds(60_000);
+
+/// The steps of a script that even a slow machine executes in a microsecond.
+const STEPS_PER_MICROSECOND: usize = 10;
 
 /// Number of ticks in an election timeout.
 const TICKS_PER_TIMEOUT: u64 = 10;
@@ -32,6 +36,8 @@ pub struct BusyHeartbeats {
     last_tick: Instant,
     /// For how long the ticks have shown that the process is running.
     busy_time: Span,
+    /// How long the execution may take.
+    busy_time_max: Span,
 }
 
 /// The connection to another node, and the message for it.
@@ -53,6 +59,7 @@ impl BusyHeartbeats {
             began: (Instant(0), ClockReading::default()),
             last_tick: Instant(0),
             busy_time: Span(0),
+            busy_time_max: BUSY_TIME_MAX,
         }
     }
 
@@ -65,6 +72,8 @@ impl BusyHeartbeats {
     pub fn begin(&mut self, now: Now, replica: &Replica, peers: &mut Peers) {
         (self.cluster, self.began) = (peers.cluster(), (now.monotonic, replica.clock_reading(now)));
         (self.last_tick, self.busy_time) = (now.monotonic, Span(0));
+        self.busy_time_max =
+            BUSY_TIME_MAX + Span((replica.store().script_steps_max() / STEPS_PER_MICROSECOND) as u64);
         // Nothing may be sent before new identities of other nodes are stored.
         if !peers.storing.is_empty() {
             return;
@@ -84,7 +93,7 @@ impl BusyHeartbeats {
     pub fn tick(&mut self, now: Now) -> bool {
         let (began, clocks) = self.began;
         let elapsed = now.monotonic - began;
-        if elapsed < self.interval() || elapsed > BUSY_TIME_MAX {
+        if elapsed < self.interval() || elapsed > self.busy_time_max {
             return false;
         }
         let gap = now.monotonic - std::mem::replace(&mut self.last_tick, now.monotonic);
@@ -105,6 +114,11 @@ impl BusyHeartbeats {
             }
         }
         true
+    }
+
+    /// When the execution began.
+    pub fn began(&self) -> Instant {
+        self.began.0
     }
 
     /// The connections, each with the output to send.

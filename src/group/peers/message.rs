@@ -86,7 +86,7 @@ pub enum PeerMessage {
     /// The state of the sender's store. Sent to all nodes after a change, and at least once in an election
     /// timeout. Needs cluster version 6.
     State(StateReport),
-    /// The sender executes a long script, so requests that wait for it must not time out (R30). Sent with
-    /// each heartbeat during that time. Needs cluster version 6.
+    /// The sender executes long commands, or leads and waits for a voter that does. So requests must not time
+    /// out (R30). Repeated during that time. Needs cluster version 6.
     Executing,
 }

@@ -12,6 +12,7 @@ impl Node {
     /// The first part of a turn: handles the input from other nodes and from clients, and lets the consensus
     /// core produce its log write and its messages.
     pub(super) fn process(&mut self, now: Now) {
+        self.group.pending.begin_turn(now.monotonic);
         self.check_pause(now);
         self.activate_version(now);
         self.peers
@@ -29,7 +30,6 @@ impl Node {
         let (ports, mut cluster) = self.parts();
         ports.redis.check_up_to_date(now, &mut cluster);
         ports.shards.turn(now, &mut cluster);
-        self.group.pending.end_pause(now.monotonic);
         if !self.is_resuming() {
             self.group.submit_queue(now, &mut self.peers);
         }
@@ -77,7 +77,7 @@ impl Node {
         // A large message may be the reply to a client's request, which must not time out while the message
         // arrives.
         for from in std::mem::take(&mut self.peers.sending_large) {
-            self.group.pending.extend_timeouts(now.monotonic, from);
+            self.group.wait_for_leader(now.monotonic, from, &self.peers);
             self.group.silence.record_message(now.monotonic, from);
         }
         self.group.expect_messages(now.monotonic);

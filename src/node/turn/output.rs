@@ -53,13 +53,15 @@ impl Node {
         let has_leader = self.group.reachable_leader(&self.peers).is_some_and(|it| self.group.is_serving(it));
         let CutOff { is_cut_off, has_given_up } = self.isolation.turn(now.monotonic, has_leader);
         self.shared.cut_off_since = self.isolation.cut_off_since(now.monotonic);
+        self.group.is_cut_off = self.shared.cut_off_since.is_some();
         self.group.deliver(now, &mut self.peers);
         if has_given_up {
-            self.group.blocked.give_up_all(&mut self.group.pending.outcomes);
+            self.group.pending.give_up_blocked();
         }
         if self.shutdown.is_some() {
             // Also for commands that were on their way to the log when the shutdown began.
-            self.group.blocked.end_all(End::Shutdown);
+            self.group.pending.unblock_all(End::Shutdown);
+            self.postpone_shutdown();
         }
         self.deliver_outcomes(now);
         // Subscribers and watchers get their changes from the store of this node.

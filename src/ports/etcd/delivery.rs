@@ -106,7 +106,7 @@ impl Handler<'_> {
             connection.for_each_watch(|call, reply| {
                 let failure = if self.cluster.is_removed() {
                     Some(Failure::of_reply(REMOVED))
-                } else if call.deadline().is_some_and(|deadline| deadline <= now) {
+                } else if call.deadline().is_some_and(|it| it <= self.cluster.timeout_clock(now)) {
                     Some(Failure::new(UNAVAILABLE, "etcdserver: request timed out"))
                 } else if is_cut_off && matches!(call, Call::Copying(..) | Call::Listing(_)) {
                     // Neither needs further changes, and a snapshot may be the last copy of the data.
@@ -140,7 +140,8 @@ impl Handler<'_> {
         if etcd.delivered.store != delivered.store {
             etcd.notify_at = etcd.notify_at.or(Some(now + NOTIFICATION_INTERVAL));
         }
-        (etcd.delivered, self.lists.large_deadline) = (delivered, next_deadline);
+        etcd.delivered = delivered;
+        self.lists.large_deadline = next_deadline.map(|it| self.cluster.timeout_check(now, it));
     }
 
     /// Unparks the streams that the latest changes concern, or all streams. Returns the connections with

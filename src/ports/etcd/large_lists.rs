@@ -72,7 +72,7 @@ enum Phase {
 }
 
 impl LargeList {
-    /// A list that begins when this node has applied `revision`.
+    /// A list that begins when this node has applied `revision`. `now` is on the clock for timeouts.
     pub(super) fn new(now: Instant, request: RangeRequest, revision: u64, queue: &ListQueue) -> LargeList {
         LargeList {
             request,

@@ -221,9 +221,11 @@ impl Handler<'_> {
         revision: u64,
         reply: &mut Reply<'_>,
     ) -> Option<Call> {
-        let list = LargeList::new(now.monotonic, request, revision, &self.lists.large);
+        let list =
+            LargeList::new(self.cluster.timeout_clock(now.monotonic), request, revision, &self.lists.large);
         if self.etcd_keys().is_none_or(|keys| keys.revision() < revision) {
-            self.lists.large_deadline = self.lists.large_deadline.or(list.deadline());
+            let check = list.deadline().map(|deadline| self.cluster.timeout_check(now.monotonic, deadline));
+            self.lists.large_deadline = self.lists.large_deadline.or(check);
         }
         self.begin_waiting(now, Call::Listing(Box::new(list)), reply)
     }

@@ -200,6 +200,7 @@ impl Client {
         if self.awaits_long_argument() {
             self.buffers.reserve_input(self.missing_bytes());
         }
+        self.session.freshness.reset();
         self.buffers.receive(bytes);
         self.needs_input = false;
     }
@@ -433,6 +434,7 @@ impl Client {
     /// Called before a batch is submitted. Sets the limit for its reply, reserves memory for the batch and
     /// for the reply to a read, and starts to measure the latency.
     pub(super) fn begin(&mut self, now: Instant, batch: &mut ClientBatch) {
+        self.session.freshness.reset();
         self.began.get_or_insert((now, batch.is_write()));
         self.replica_wait = self.session.next_wait.take();
         (self.may_block, self.early_end) = (batch.blocks_until.is_some(), None);
@@ -602,7 +604,7 @@ impl Client {
         if let Some(request) = self.deferred.take() {
             let handled = self.session.receive(request.view(), node, &mut batch, self.buffers.output());
             if handled == Handled::Deferred {
-                // CLIENT PAUSE continues. There is no other reason to defer the first request of a batch.
+                // CLIENT PAUSE continues, or this node has to catch up first.
                 self.deferred = Some(request);
                 return batch;
             }

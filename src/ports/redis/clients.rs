@@ -279,6 +279,10 @@ impl Clients {
             if client.discards_input() && !had_protocol_error {
                 self.paused.insert((now.monotonic + DISCARD_TIMEOUT, *connection));
             }
+            if batch.catch_up.is_some() {
+                client.may_block = false;
+                client.in_progress = Some(submit(*connection, std::mem::take(&mut batch)));
+            }
             if !batch.is_empty() && self.cut_off_since.is_some_and(|since| client.must_leave(since)) {
                 self.killed.push(*connection);
                 continue;
@@ -430,6 +434,10 @@ impl Clients {
     /// are any.
     pub(super) fn reply(&mut self, now: Now, connection: ConnectionId, mut outcome: Outcome) {
         let Some(client) = self.connections.get_mut(&connection) else { return };
+        if std::mem::take(&mut client.session.freshness.is_waiting) {
+            client.in_progress = None;
+            return enqueue(&mut self.busy, connection, client);
+        }
         if let Some(migration) = &mut client.session.migration {
             let next = migration.handle_outcome(outcome);
             return self.continue_migration(now, connection, next);

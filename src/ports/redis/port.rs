@@ -154,8 +154,10 @@ impl RedisPort {
         self.clients.cut_off_since = cluster.cut_off_since();
         let info = cluster.info(now);
         self.clients.handle_requests(now, &info, &mut |client, batch| {
-            let has_cache = info.tracking.borrow().contains(client.0 as u64);
-            cluster.submit_for_session(now, client, batch, has_cache)
+            // MONITOR shows the commands of a script when this node executes it, and later ones must follow.
+            let reads_own_node =
+                info.tracking.borrow().contains(client.0 as u64) || !info.modes.monitors.borrow().is_empty();
+            cluster.submit_for_session(now, client, batch, reads_own_node)
         });
         self.deliver_monitored(now, cluster);
         if self.clients.modes.wants_snapshot.take() {

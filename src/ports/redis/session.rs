@@ -3,6 +3,7 @@
 //! Replies are written in the order of the commands. While a command waits for the store, the replies to all
 //! later commands wait in a queue.
 
+mod catch_up;
 mod errors;
 mod modes;
 pub(super) mod replies;
@@ -27,6 +28,7 @@ use crate::login::Login;
 use crate::migration::{Migration, Next};
 use crate::rdb_transfer::RdbTransfer;
 use crate::replica_wait::ReplicaWait;
+use crate::session::catch_up::Freshness;
 use crate::session::errors::Errors;
 use crate::session::replies::{QueuedReply, write_selected};
 use crate::session::transaction::{LOCAL_REPLY_BYTES, Transaction, certain_replicas};
@@ -41,6 +43,7 @@ pub(super) struct Session {
     /// How often each command was sent since the last batch ended, for the statistics.
     pub(super) counts: CommandCounts,
     pub(super) errors: Errors,
+    pub(super) freshness: Freshness,
     /// A command about all client connections, to be answered before anything else is handled.
     pub(super) clients_request: Option<Box<ClientsRequest>>,
     /// The state of a WAIT whose next question to the leader is not submitted yet.
@@ -91,6 +94,7 @@ impl Session {
             last_command: None,
             counts: CommandCounts::default(),
             errors: Errors::default(),
+            freshness: Freshness::default(),
             clients_request: None,
             next_wait: None,
             transfer: None,
@@ -209,6 +213,9 @@ impl Session {
                 return Handled::Done;
             }
         };
+        if !command.uses_store() && self.must_catch_up(command, &words, node, batch) {
+            return Handled::Deferred;
+        }
         let previous = self.last_command.replace(command);
         let handled = self.handle_command(command, previous, (request, &words), node, batch, output);
         match handled {

@@ -11,7 +11,6 @@
 use quorate_base::time::{Instant, Span};
 use quorate_group::Outcome;
 use quorate_raft::Index;
-use quorate_store::Value;
 
 /// How long this node may be behind until its clients must empty their caches.
 pub const LIMIT: Span = Span::milliseconds(3_000);
@@ -72,13 +71,7 @@ impl UpToDateCheck {
 
     /// The question was answered, or has failed and will be repeated.
     pub fn handle_answer(&mut self, outcome: &Outcome) {
-        self.index = match outcome {
-            Outcome::Done(values) => match values[..] {
-                [Value::Integer(index)] => Some(Index(index.unsigned_abs())),
-                _ => None,
-            },
-            Outcome::Partial(..) | Outcome::Blocked | Outcome::Failed(_) => None,
-        };
+        self.index = outcome.read_index();
         self.asked = self.asked.filter(|_| self.index.is_some());
     }
 
@@ -91,6 +84,8 @@ impl UpToDateCheck {
 
 #[cfg(test)]
 mod tests {
+    use quorate_store::Value;
+
     use super::*;
 
     const fn at(milliseconds: u64) -> Instant {

@@ -14,12 +14,13 @@
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Run;
-use quorate_raft::{Index, NodeId};
+use quorate_raft::NodeId;
 use quorate_replica::RequestNumber;
-use quorate_store::{Database, Rule, Value};
+use quorate_store::{Database, Rule};
 
-use super::peers::Peers;
 use super::question_pacing::QuestionPacing;
+use super::state::RequestState;
+use crate::peers::Peers;
 use crate::request::Requester;
 use crate::{ClientBatch, ConnectionId, Group, Outcome};
 
@@ -33,7 +34,7 @@ const PAUSE: Span = Span::milliseconds(1_000);
 #[derive(Debug, Default)]
 pub struct FollowerReads {
     /// Reads that have arrived since the present question was sent.
-    pub waiting: Vec<(RequestNumber, ClientBatch)>,
+    pub waiting: Vec<RequestNumber>,
     /// The question for the read index that has no answer yet.
     pub question: Option<Question>,
     /// The answer to the question.
@@ -48,7 +49,7 @@ pub struct FollowerReads {
 pub struct Question {
     pub number: RequestNumber,
     leader: Option<NodeId>,
-    pub reads: Vec<(RequestNumber, ClientBatch)>,
+    pub reads: Vec<RequestNumber>,
 }
 
 impl FollowerReads {
@@ -59,13 +60,13 @@ impl FollowerReads {
     }
 
     /// Adds a read of this client. It waits for the next question.
-    fn add(&mut self, now: Instant, client: ConnectionId, read: (RequestNumber, ClientBatch)) {
+    fn add(&mut self, now: Instant, client: ConnectionId, read: RequestNumber) {
         self.pacing.record_read(now, client);
         self.waiting.push(read);
     }
 
     /// Takes the waiting reads, if the next question is due.
-    fn take_for_question(&mut self, now: Instant) -> Option<Vec<(RequestNumber, ClientBatch)>> {
+    fn take_for_question(&mut self, now: Instant) -> Option<Vec<RequestNumber>> {
         if self.question.is_some() || self.pacing.question_at(now, self.waiting.len())? > now {
             return None;
         }
@@ -74,7 +75,7 @@ impl FollowerReads {
     }
 
     /// When `continue_reads` has to handle the answer, or to send the next question.
-    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         match (&self.answer, &self.question) {
             (Some(_), _) => Some(now),
             (None, Some(_)) => None,
@@ -106,7 +107,7 @@ fn can_follower_execute(batch: &ClientBatch) -> bool {
 impl Group {
     /// Keeps a request to execute it on this node, if it only reads. Otherwise returns it, to be forwarded to
     /// the leader.
-    pub(super) fn read_on_follower(
+    pub(crate) fn read_on_follower(
         &mut self,
         now: Instant,
         (number, batch): (RequestNumber, ClientBatch),
@@ -120,12 +121,12 @@ impl Group {
         if !is_supported || is_leader_needed || !can_follower_execute(&batch) {
             return Some(batch);
         }
-        let Some(client) = self.pending.requests.get(&number).and_then(|pending| pending.client.client())
+        let Some(client) = self.pending.requests().get(&number).and_then(|pending| pending.client.client())
         else {
             return Some(batch);
         };
-        self.pending.record_sent(now, number, self.id(), false);
-        self.reads.add(now, client, (number, batch));
+        self.pending.update(number, |pending| pending.state = RequestState::AwaitsReadIndex(Box::new(batch)));
+        self.reads.add(now, client, number);
         None
     }
 
@@ -147,10 +148,11 @@ impl Group {
         }
         // An answer never belongs to a later question.
         self.reads.answer = None;
-        let late = self.replica.take_late_reads(now.monotonic);
-        if !late.is_empty() {
-            let late = late.into_iter().map(|(number, request)| (number, request.into()));
-            self.forward_all(now, late.collect(), peers);
+        for (number, request) in self.replica.take_late_reads(now.monotonic) {
+            self.reads.paused_until = now.monotonic + PAUSE;
+            if self.is_pending(number) {
+                self.submit(now, number, request.into(), peers);
+            }
         }
         if let Some(reads) = self.reads.take_for_question(now.monotonic) {
             let number = self.request(now, Requester::FollowerReads, ClientBatch::default(), peers);
@@ -160,38 +162,15 @@ impl Group {
 
     /// Passes reads to the replica, which executes them when it has applied the read index in `answer`. If
     /// the answer contains no index, forwards them to the leader.
-    fn handle_answer(
-        &mut self,
-        now: Now,
-        answer: &Outcome,
-        reads: Vec<(RequestNumber, ClientBatch)>,
-        peers: &mut Peers,
-    ) {
-        let index = match answer {
-            Outcome::Done(values) => match values[..] {
-                [Value::Integer(index)] => Some(Index(index.unsigned_abs())),
-                _ => None,
-            },
-            Outcome::Partial(..) | Outcome::Blocked | Outcome::Failed(_) => None,
+    fn handle_answer(&mut self, now: Now, answer: &Outcome, reads: Vec<RequestNumber>, peers: &mut Peers) {
+        let Some(index) = answer.read_index() else {
+            self.reads.paused_until = now.monotonic + PAUSE;
+            return self.submit_all(now, reads, peers);
         };
-        let Some(index) = index else { return self.forward_all(now, reads, peers) };
-        for (number, batch) in reads {
-            self.replica.read_at(index, now.monotonic + PATIENCE, number, batch.request);
-        }
-    }
-
-    /// Forwards these reads to the leader, because this node is too far behind or has got no read index. New
-    /// reads are forwarded, too, until `PAUSE` has passed.
-    fn forward_all(&mut self, now: Now, reads: Vec<(RequestNumber, ClientBatch)>, peers: &mut Peers) {
-        self.reads.paused_until = now.monotonic + PAUSE;
-        self.submit_all(now, reads, peers);
-    }
-
-    /// Submits reads again, unless their clients do not wait any more.
-    fn submit_all(&mut self, now: Now, reads: Vec<(RequestNumber, ClientBatch)>, peers: &mut Peers) {
-        for (number, batch) in reads {
-            if self.pending.requests.contains_key(&number) {
-                self.submit(now, number, batch, peers);
+        for number in reads {
+            if let Some(batch) = self.pending.take_batch(number) {
+                self.pending.record_local(now.monotonic, number);
+                self.replica.read_at(index, now.monotonic + PATIENCE, number, batch.request);
             }
         }
     }
@@ -207,7 +186,7 @@ mod tests {
         // Each of 40 clients reads once in a millisecond, and the leader answers at once.
         for read in 0..1_003 {
             let now = Instant(25 * read as u64);
-            reads.add(now, ConnectionId(read % 40), (RequestNumber(now.0), ClientBatch::default()));
+            reads.add(now, ConnectionId(read % 40), RequestNumber(now.0));
             questions.extend(reads.take_for_question(now).map(|reads| reads.len()));
         }
         assert_eq!((questions.first(), questions.last()), (Some(&1), Some(&20)));

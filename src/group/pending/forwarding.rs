@@ -1,4 +1,4 @@
-//! Both ends of a forwarded request: the node of the client, and the leader. `forwarded` has the rules by
+//! Both ends of a forwarded request: the node of the client, and the leader. `attempts` has the rules by
 //! which a request survives a failure between them.
 
 use quorate_base::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
@@ -7,7 +7,7 @@ use quorate_raft::{NodeId, Term};
 use quorate_replica::{Event, Job, OwnEntry, Reply, ReplyTo, Request, RequestNumber, Response};
 use quorate_store::Rule;
 
-use crate::forwarded::{Attempt, Tracking};
+use super::attempts::{Attempt, Tracking};
 use crate::group::Group;
 use crate::peers::{PeerMessage, Peers};
 use crate::pending::BUSY;
@@ -85,7 +85,7 @@ impl Group {
     /// Answers the forwarded requests whose entries this node has just executed, unless the response of the
     /// leader has arrived before.
     pub(crate) fn answer_from_log(&mut self, now: Instant) {
-        self.pending.executed = Some(self.replica.status().applied);
+        let executed = Some(self.replica.status().applied);
         for OwnEntry { attempt, values, is_large } in self.replica.attempts.own_entries.drain(..) {
             match self.pending.forwarded.get(attempt) {
                 // A slot of the request was sealed.
@@ -96,13 +96,13 @@ impl Group {
                 Some(attempt) => {
                     let (request, response) =
                         (attempt.request, Response::to_first(values, &attempt.batch.request.batch));
-                    self.pending.respond(now, request, response);
+                    self.pending.respond_after(now, request, response, executed);
                 }
                 None if is_large => self.output.jobs.push(Job::Free(Vec::new(), values)),
                 None => {}
             }
         }
-        self.pending.executed = None;
+
         if std::mem::take(&mut self.replica.attempts.has_gap) {
             self.pending.forwarded.entries_skipped();
         }

@@ -1,0 +1,183 @@
+//! Commands of this node's clients that wait for an element (BLPOP and similar ones).
+//!
+//! The queue of all clients that wait is part of the replicated state (`store::blocked`). One log entry puts
+//! a command into the queue, and a later entry gives it an element. When this node executes the later entry,
+//! it replies to its client. So clients continue to wait when the leader changes.
+//!
+//! When a wait ends without an element, the client must leave the queue before it gets its reply: otherwise
+//! it could still be given an element. So this node sends the leader a request to remove the client when
+//!
+//! * the timeout of the command has passed,
+//! * CLIENT UNBLOCK asks for it, or this node shuts down,
+//! * the client has disconnected, or has been told that the outcome is unknown, or belonged to an earlier
+//!   process of this node.
+//!
+//! When the leader loses the connection to a node, or the node is silent for an election timeout or not a
+//! member any more, the leader removes all clients of that node, because they have probably lost their
+//! connections too. If they have not, the node adds them again, at the end of the queue.
+
+use std::collections::BTreeSet;
+
+use quorate_base::limits::CLIENT_BATCH_OPERATIONS_MAX;
+use quorate_base::time::{Instant, Now};
+use quorate_raft::NodeId;
+use quorate_replica::RequestNumber;
+use quorate_store::{BlockingEvent, Value};
+
+use super::outcome::{Outcome, UNCERTAIN};
+use super::state::{End, Pending, RequestState};
+use super::table::PendingRequests;
+use crate::group::Group;
+use crate::peers::Peers;
+use crate::request::{ClientBatch, Requester};
+
+/// A timer that is due.
+const AT_ONCE: Option<Instant> = Some(Instant(0));
+
+impl PendingRequests {
+    /// Ends the wait of a command. Its client gets the reply when the command has been removed from the
+    /// queue. If the wait is ending already, `end` is ignored.
+    pub(crate) fn unblock(&mut self, number: RequestNumber, end: End) {
+        self.update(number, |pending| {
+            if let RequestState::Blocked = pending.state {
+                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE);
+            }
+        });
+    }
+
+    /// Ends the waits of all commands.
+    pub fn unblock_all(&mut self, end: End) {
+        self.indexes.blocked.clone().into_iter().for_each(|number| self.unblock(number, end));
+    }
+
+    /// The client of a request needs no outcome. A blocked command remains until it has left the queue.
+    pub(crate) fn forget(&mut self, number: RequestNumber) {
+        if self.indexes.blocked.contains(&number) {
+            self.unblock(number, End::Timeout);
+            self.update(number, |pending| (pending.client, pending.deadline) = (Requester::Nobody, None));
+        } else {
+            self.remove(number);
+        }
+    }
+
+    /// This node may never learn how the blocked commands end. Their clients get the error `UNCERTAIN`, and
+    /// the commands are removed from the queue as if the clients had disconnected.
+    pub fn give_up_blocked(&mut self) {
+        self.indexes.blocked.clone().into_iter().for_each(|number| self.fail(number, UNCERTAIN));
+    }
+
+    /// The queue has only these commands of this node, and it is unknown how the others have ended.
+    pub fn retain_blocked(&mut self, queued: &BTreeSet<RequestNumber>) {
+        for number in &self.indexes.blocked - queued {
+            self.end(number, Outcome::Failed(UNCERTAIN.into()));
+        }
+    }
+
+    /// Records the leader. The previous one may not have removed the commands whose clients have
+    /// disconnected, so a new one is asked at once.
+    fn set_leader(&mut self, leader: NodeId) {
+        if self.leader.replace(leader) != Some(leader) {
+            for number in self.indexes.abandoned.clone() {
+                self.update(number, |pending| pending.timer = AT_ONCE);
+            }
+        }
+    }
+
+    /// A command of this node has entered the queue, has got an element, or was removed.
+    pub(super) fn handle_blocking_event(
+        &mut self,
+        now: Instant,
+        number: RequestNumber,
+        event: BlockingEvent,
+    ) {
+        match event {
+            BlockingEvent::Blocked => self.begin_to_wait(now, number),
+            BlockingEvent::Executed => unreachable!("the replica turns it into `Served`"),
+            // Also if the command did not have to wait, and the reply of the leader has not arrived yet.
+            BlockingEvent::Served(value) => self.end(number, Outcome::Done(vec![value])),
+            BlockingEvent::Removed(command) => {
+                if self.indexes.blocked.contains(&number)
+                    && let Some(pending) = self.remove(number)
+                {
+                    self.outcomes
+                        .extend(outcome_of_removal(&pending, &command).map(|it| (pending.client, it)));
+                }
+            }
+        }
+    }
+
+    /// A command of this node has entered the queue. If its client does not wait any more, the wait ends at
+    /// once, which removes the command.
+    fn begin_to_wait(&mut self, now: Instant, number: RequestNumber) {
+        if !self.requests().contains_key(&number) {
+            self.add(now, number, Requester::Nobody, &ClientBatch::default());
+        }
+        let client = self.update(number, |pending| {
+            (pending.state, pending.deadline) = (RequestState::Blocked, None);
+            pending.timer = pending.blocks_until.or(AT_ONCE).filter(|until| *until < Instant(u64::MAX));
+            pending.client
+        });
+        self.outcomes.extend(client.map(|client| (client, Outcome::Blocked)));
+    }
+}
+
+impl Group {
+    /// Runs the timers of the requests, and asks the leader to remove commands of this node from the queue if
+    /// their clients do not wait any more. If this node leads, it also removes all commands of other nodes
+    /// that have lost the connection to it or are silent, one node at a time.
+    pub fn unblock(&mut self, now: Now, peers: &mut Peers) {
+        if let Some(leader) = self.replica.status().leader {
+            self.pending.set_leader(leader);
+        }
+        let due = self.pending.run_timers(now.monotonic);
+        self.has_stale_caches |= due.has_stale_caches;
+        for numbers in due.removals.chunks(CLIENT_BATCH_OPERATIONS_MAX) {
+            let batch = ClientBatch::new(quorate_commands::unblocking(self.id().0, numbers));
+            self.request(now, Requester::Nobody, batch, peers);
+        }
+        if self.replica.store().blocked().is_empty() || !self.leads() {
+            return;
+        }
+        let membership = self.replica.membership();
+        let is_lost = |node: &NodeId| {
+            let is_cut_off = !peers.is_connected(*node) || self.silence.is_silent(now.monotonic, *node);
+            *node != self.id() && (membership.get(*node).is_none() || is_cut_off)
+        };
+        let lost = self.replica.store().blocked().nodes().map(NodeId).find(is_lost);
+        if let Some(node) = lost {
+            self.replica.unblock_node(now, node);
+        }
+    }
+
+    /// Handles the changes of the queue by the log entries that were just executed. If this node may have
+    /// missed some, for example because of a snapshot, compares its commands with the queue in the store.
+    pub(crate) fn handle_blocking_events(&mut self, now: Instant) {
+        for (number, event) in self.output.blocking.drain(..) {
+            self.pending.handle_blocking_event(now, number, event);
+        }
+        if std::mem::take(&mut self.output.has_blocking_gap) {
+            let queued: BTreeSet<RequestNumber> =
+                self.replica.store().blocked().of_node(self.id().0).map(RequestNumber).collect();
+            self.pending.retain_blocked(&queued);
+            for number in &queued - &self.pending.indexes.blocked {
+                self.pending.begin_to_wait(now, number);
+            }
+        }
+    }
+}
+
+/// The outcome of a command that was removed from the queue. If this node did not ask for that, the leader
+/// had lost the connection to this node. Then the command is sent again.
+fn outcome_of_removal(pending: &Pending, command: &[u8]) -> Option<Outcome> {
+    let RequestState::Unblocking(end) = pending.state else {
+        let commands = quorate_commands::Batch::try_from(command.to_vec()).unwrap_or_default();
+        let batch = ClientBatch { blocks_until: pending.blocks_until, ..ClientBatch::new(commands) };
+        return Some(Outcome::Partial(Vec::new(), Box::new(batch)));
+    };
+    let reply = match end {
+        End::Timeout => Value::NilArray,
+        End::Error => Value::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
+        End::Shutdown => return None,
+    };
+    Some(Outcome::Done(vec![reply]))
+}

@@ -1,0 +1,29 @@
+//! The requests of this node's clients, from their submission to their outcome.
+//!
+//! Each request is one [`Pending`] in [`PendingRequests`], and its [`RequestState`] says what it waits for.
+//! It ends with an [`Outcome`]. An error says whether the request may have been executed: "nothing was done"
+//! is certain, and `UNCERTAIN` means that it is unknown. `timeouts` has the one rule by which a node gives up
+//! a request.
+
+mod attempts;
+mod blocking;
+mod clock;
+mod follower_reads;
+mod forwarding;
+mod outcome;
+mod question_pacing;
+mod responses;
+mod sealed;
+mod state;
+mod table;
+#[cfg(test)]
+mod tests;
+mod timeouts;
+
+pub use clock::additional_timeout;
+pub use follower_reads::FollowerReads;
+pub(crate) use outcome::DISK_FULL;
+pub use outcome::{BUSY, OVERWRITTEN, Outcome, UNCERTAIN};
+pub use state::{End, Pending, RequestState};
+pub use table::PendingRequests;
+pub use timeouts::TIMEOUTS_FOR_LOG;

@@ -1,0 +1,54 @@
+//! How a request ends, and the errors about the cluster.
+
+use std::borrow::Cow;
+
+use quorate_raft::Index;
+use quorate_store::Value;
+
+use crate::request::ClientBatch;
+
+/// The reply to a change of the members whose log entry was replaced.
+pub const OVERWRITTEN: &str = "TRYAGAIN nothing was done: the leader changed, send the request again";
+/// The reply if a queue is full.
+pub const BUSY: &str = "TRYAGAIN nothing was done: too many requests are waiting, try again later";
+/// The reply to a read that the leader, or a majority, does not answer in time.
+pub(super) const NO_ANSWER: &str =
+    "CLUSTERDOWN nothing was done: the leader is slow, or cannot reach a majority; send the request again";
+pub(crate) const DISK_FULL: &str =
+    "MISCONF nothing was done: the disk of the leader, or of too many other nodes, is full; free some space";
+/// The reply to a write whose outcome is unknown.
+pub const UNCERTAIN: &str =
+    "UNCERTAIN the request may or may not be executed: the leader is slow, or the connection to it was lost";
+pub(super) const READ_LOST: &str =
+    "TRYAGAIN nothing was done: the connection to the leader was lost, try again";
+pub(super) const STILL_MOVING: &str =
+    "TRYAGAIN nothing was done: the slot is moving to a shard that does not answer";
+
+/// How a request ended.
+#[derive(Clone, Debug)]
+pub enum Outcome {
+    /// All commands were executed. These are their replies.
+    Done(Vec<Value>),
+    /// The first commands were executed. These are their replies, and the other commands.
+    Partial(Vec<Value>, Box<ClientBatch>),
+    /// The command of the request, such as BLPOP, waits for an element. The reply follows later.
+    Blocked,
+    /// The request has failed. Every command gets this error as its reply.
+    Failed(Cow<'static, str>),
+}
+
+impl Outcome {
+    /// The replies of the commands that were executed.
+    pub fn values_mut(&mut self) -> Option<&mut Vec<Value>> {
+        match self {
+            Outcome::Done(values) | Outcome::Partial(values, _) => Some(values),
+            Outcome::Blocked | Outcome::Failed(_) => None,
+        }
+    }
+
+    /// The read index, if this is the outcome of a request without commands that has succeeded.
+    pub fn read_index(&self) -> Option<Index> {
+        let Outcome::Done(values) = self else { return None };
+        if let [Value::Integer(index)] = values[..] { Some(Index(index.unsigned_abs())) } else { None }
+    }
+}

@@ -1,0 +1,102 @@
+//! A request in progress, and what it waits for.
+
+use quorate_base::time::Instant;
+use quorate_raft::{Index, NodeId};
+use quorate_replica::RequestNumber;
+
+use super::outcome::Outcome;
+use crate::request::{CatchUp, ClientBatch, Requester};
+
+/// A request in progress.
+#[derive(Debug)]
+pub struct Pending {
+    /// Who gets the outcome.
+    pub client: Requester,
+    /// What it waits for.
+    pub state: RequestState,
+    /// When it times out, on the clock for requests. `None` while it waits as its client has asked, or has
+    /// its outcome already.
+    pub deadline: Option<Instant>,
+    /// When its timeout has last begun, on the same clock.
+    pub(super) since: Instant,
+    /// When it takes its next step without an event, on the monotonic clock. This never causes an error.
+    pub(super) timer: Option<Instant>,
+    /// When it was last passed to a replica.
+    pub(super) sent_at: Instant,
+    /// Whether it can change something. XREAD with `BLOCK` has a log entry, but cannot.
+    pub is_write: bool,
+    /// For a command such as BLPOP: until when its client waits for an element. `None` for all others.
+    pub blocks_until: Option<Instant>,
+    /// Set if it has no commands, and only waits until this node has executed all confirmed writes.
+    pub catch_up: Option<CatchUp>,
+    /// Whether the client may next read from the state of this node what the request has changed.
+    pub(crate) reads_own_node: bool,
+    /// The maximum size of the replies, in bytes.
+    pub(super) reply_bytes_max: usize,
+}
+
+/// What a request waits for.
+#[derive(Debug)]
+pub enum RequestState {
+    /// It is being submitted, or this node reads a file for it.
+    Unsent,
+    /// A leader.
+    Queued(Box<ClientBatch>),
+    /// The decision whether its slot moves to another shard.
+    Sealed(Box<ClientBatch>),
+    /// The read index, after which this follower executes it.
+    AwaitsReadIndex(Box<ClientBatch>),
+    /// The replica of this node.
+    Local,
+    /// The response of the leader, or its own entry in the log of this node.
+    Forwarded {
+        /// The node that got it.
+        leader: NodeId,
+        /// The number of the present attempt.
+        attempt: RequestNumber,
+    },
+    /// An element. It is in the replicated queue of blocked clients.
+    Blocked,
+    /// The log entry that removes it from that queue. Until then, it can still get an element.
+    Unblocking(End),
+    /// The execution of this log entry on this node. Then its client gets the outcome.
+    Held(Index, Box<Outcome>),
+}
+
+/// Why a blocked command ends without an element, and thus which reply its client gets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum End {
+    /// The timeout has passed: the reply is nil.
+    Timeout,
+    /// `CLIENT UNBLOCK id ERROR`: the reply is the error of that command.
+    Error,
+    /// This node shuts down: there is no reply, as in Redis. The connection ends with the node, and the
+    /// client sends its command to another one.
+    Shutdown,
+}
+
+impl Pending {
+    /// Whether a replica has the request, and has not responded.
+    pub fn is_sent(&self) -> bool {
+        matches!(self.state, RequestState::Local | RequestState::Forwarded { .. })
+    }
+
+    /// Whether it is in the replicated queue of blocked clients.
+    pub fn is_blocked(&self) -> bool {
+        matches!(self.state, RequestState::Blocked | RequestState::Unblocking(_))
+    }
+
+    /// Whether it may change something even if there is no reply.
+    pub fn may_take_effect(&self) -> bool {
+        self.is_write && self.is_sent() || self.is_blocked()
+    }
+
+    /// The leader and the number of the attempt, while it is forwarded.
+    pub fn attempt(&self) -> Option<(NodeId, RequestNumber)> {
+        if let RequestState::Forwarded { leader, attempt } = self.state {
+            Some((leader, attempt))
+        } else {
+            None
+        }
+    }
+}

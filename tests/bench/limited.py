@@ -29,6 +29,14 @@ exec {program} "$@"
 """
 
 
+def own_group(folder: str) -> str:
+    """The group of this process in the hierarchy that is mounted at `folder`."""
+    controller = "" if folder == CGROUPS else os.path.basename(folder)
+    with open("/proc/self/cgroup", encoding="utf-8") as lines:
+        paths = dict(line.rstrip("\n").split(":", 2)[1:] for line in lines)
+    return folder + paths.get(controller, "")
+
+
 def to_one_core() -> int:
     """Restricts this process and its children to one core. Returns the number of the core."""
     core = max(os.sched_getaffinity(0))
@@ -48,7 +56,7 @@ class MemoryLimit:
     def __enter__(self) -> "MemoryLimit":
         name = "quorate-bench-%d" % os.getpid()
         for folder, file, sign in FORMS:
-            base = os.path.join(folder, name)
+            base = os.path.join(own_group(folder), name)
             if not os.path.exists(os.path.join(folder, sign)):
                 continue
             try:

@@ -5,9 +5,17 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-/// Controller directory and name of the limit, in versions 1 and 2 of control groups.
-const VERSIONS: [(&str, &str); 2] =
-    [("/sys/fs/cgroup/memory", "memory.limit_in_bytes"), ("/sys/fs/cgroup", "memory.max")];
+/// The groups of this process that may limit memory, each with the name of the limit. A new group must be
+/// below them, or its processes would escape the limits of this one.
+fn own_groups() -> Vec<(String, &'static str)> {
+    let lines = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let group = |line: &str| match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+        [_, "memory", path] => Some((format!("/sys/fs/cgroup/memory{path}"), "memory.limit_in_bytes")),
+        ["0", "", path] => Some((format!("/sys/fs/cgroup{path}"), "memory.max")),
+        _ => None,
+    };
+    lines.lines().filter_map(group).collect()
+}
 
 /// A control group, removed when it is dropped. Its processes must have ended by then.
 pub(super) struct ControlGroup(PathBuf);
@@ -17,8 +25,8 @@ impl ControlGroup {
     /// `None`.
     pub(super) fn new(name: &str, limit: u64) -> Option<ControlGroup> {
         let mut reasons = Vec::new();
-        for (parent, file) in VERSIONS {
-            let path = Path::new(parent).join(format!("quorate-{name}-{}", std::process::id()));
+        for (parent, file) in own_groups() {
+            let path = Path::new(&parent).join(format!("quorate-{name}-{}", std::process::id()));
             let made = fs::create_dir(&path).and_then(|()| {
                 let group = ControlGroup(path.clone());
                 fs::metadata(path.join(file))?;

@@ -92,6 +92,11 @@ impl ShardClient {
         &self.addresses
     }
 
+    /// The certificates and the password that it uses.
+    pub fn access(&self) -> &Access {
+        &self.access
+    }
+
     /// Sends a request once.
     pub fn request<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, RequestError> {
         let was_connected = self.client.is_some();

@@ -131,6 +131,8 @@ impl ClusterView<'_> {
                 scripts: self.group.replica.store().scripts().usage().0,
                 memory: databases.memory(),
                 memory_limit: self.group.replica.memory_limit(),
+                configured_limit: self.group.replica.configured_memory_limit(),
+                settings: *self.store().databases().settings(),
                 capacity: self.group.replica.memory_capacity(),
                 key_counts: clients.statistics.borrow().key_counts(databases),
             },

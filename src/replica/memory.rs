@@ -49,6 +49,11 @@ impl Replica {
         self.configured_memory_limit = configured;
     }
 
+    /// See [`Replica::configure_memory_limit`].
+    pub fn configured_memory_limit(&self) -> MemoryLimit {
+        self.configured_memory_limit
+    }
+
     /// The memory limit that applies: that of CONFIG SET or, if there is none, that in the configuration of
     /// this node.
     pub fn memory_limit(&self) -> MemoryLimit {

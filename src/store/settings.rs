@@ -176,7 +176,7 @@ impl EvictionPolicy {
     }
 
     /// Whether only keys with an expiry time are evicted.
-    pub(super) fn is_volatile(self) -> bool {
+    pub fn is_volatile(self) -> bool {
         self.name().starts_with("volatile")
     }
 
@@ -220,6 +220,11 @@ impl Settings {
             bytes: self.maxmemory.unwrap_or(configured.bytes),
             policy: self.maxmemory_policy.unwrap_or(configured.policy),
         }
+    }
+
+    /// The names of the settings that were changed.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+        SETTINGS.iter().filter(|setting| (setting.get)(self).is_some()).map(|setting| setting.name)
     }
 
     /// The keyspace notifications that are published.

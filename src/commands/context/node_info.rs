@@ -7,7 +7,7 @@ use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::time::{Instant, WallClock};
 use quorate_raft::{Index, MemberRole, NodeId, Status};
 use quorate_store::shards::Shard;
-use quorate_store::{ClusterVersion, EventClasses, MemoryLimit, Users};
+use quorate_store::{ClusterVersion, EventClasses, MemoryLimit, Settings, Users};
 use smallvec::SmallVec;
 
 use super::denials::DenialLog;
@@ -118,6 +118,10 @@ pub struct KeyspaceInfo {
     pub memory: usize,
     /// The limit for `memory`.
     pub memory_limit: MemoryLimit,
+    /// The limit in the configuration of this node.
+    pub configured_limit: MemoryLimit,
+    /// The settings that were changed for the whole cluster.
+    pub settings: Settings,
     /// How much of `memory` the smallest voter can hold; 0 if that is unknown.
     pub capacity: u64,
     /// How many keys were deleted and read since the start, or since the last CONFIG RESETSTAT.

@@ -10,10 +10,11 @@ use quorate_console::{Failure, show};
 use quorate_net::Address;
 use quorate_store::shards::{Shard, ShardId, ShardNode};
 
+use super::eviction;
 use super::operator::Operator;
 use super::progress::note;
 use super::requests::{change, failed, failure_of, first_state, repeat};
-use super::survey::{Finding, Survey};
+use super::survey::{Finding, Survey, obstacle};
 
 const REMINDER: &str = "All clients must use cluster mode from the first split on: others fail with MOVED. \
 Scripts must declare their keys.";
@@ -30,7 +31,6 @@ pub(super) struct Cluster {
 pub(super) struct Addition {
     existing: Cluster,
     new: Vec<Cluster>,
-    access: Access,
     timeout: Duration,
 }
 
@@ -96,19 +96,14 @@ impl Cluster {
         Ok(state)
     }
 
-    fn survey(&mut self, access: &Access, timeout: Duration) -> Result<Survey, Failure> {
-        Survey::of(&mut self.client, access, timeout).map_err(|error| failure_of(&self.name, &error))
+    fn survey(&mut self, timeout: Duration) -> Result<Survey, Failure> {
+        Survey::of(&mut self.client, timeout).map_err(|error| failure_of(&self.name, &error))
     }
 }
 
 impl Addition {
     /// Fails if one of the clusters is a shard that cannot be used.
-    pub(super) fn new(
-        existing: Cluster,
-        new: Vec<Cluster>,
-        access: Access,
-        timeout: Duration,
-    ) -> Result<Addition, Failure> {
+    pub(super) fn new(existing: Cluster, new: Vec<Cluster>, timeout: Duration) -> Result<Addition, Failure> {
         let set = existing.state.as_ref().map(|state| state.set);
         for Cluster { name, state, .. } in new.iter().chain([&existing]) {
             match state {
@@ -123,24 +118,26 @@ impl Addition {
                 _ => {}
             }
         }
-        Ok(Addition { existing, new, access, timeout })
+        Ok(Addition { existing, new, timeout })
     }
 
     /// What would break, and whether this is the first split of a cluster that has keys.
     fn findings(&mut self) -> Result<(Vec<Finding>, bool), Failure> {
-        let (mut findings, mut surveys) = (Vec::new(), Vec::new());
-        if self.existing.state.is_none() {
-            surveys.push(self.existing.survey(&self.access, self.timeout)?);
-            findings = surveys[0].findings_for_first();
-        }
-        let is_in_use = surveys.iter().any(|survey| survey.keys() > 0);
+        let mut surveys = vec![self.existing.survey(self.timeout)?];
+        let is_first = self.existing.state.is_none();
+        let mut findings = if is_first { surveys[0].findings_for_first() } else { Vec::new() };
+        let is_in_use = is_first && surveys[0].keys() > 0;
+        let shards = self.existing.state.as_ref().map_or(1, |it| it.directory.shards().count()) as u64;
+        let share = surveys[0].number("used_memory") * shards / (shards + self.new.len() as u64);
         for cluster in self.new.iter_mut().filter(|cluster| cluster.state.is_none()) {
-            let survey = cluster.survey(&self.access, self.timeout)?;
+            let survey = cluster.survey(self.timeout)?;
             if surveys.iter().any(|other| survey.is_same_cluster(other)) {
                 let text = "is named twice; each shard needs nodes of its own";
                 return Err(failed(format!("{} {text}", cluster.name)));
             }
             findings.extend(survey.findings_for_new(&cluster.name));
+            let risk = eviction::risk(&surveys[0], &survey, share);
+            findings.extend(risk.map(|risk| obstacle(format!("{} {risk}", cluster.name))));
             surveys.push(survey);
         }
         findings.extend(self.slots_without_keys());
@@ -172,7 +169,7 @@ impl Addition {
             show(&format!("{REMINDER}\n"))?;
         }
         if findings.iter().any(|finding| !finding.can_be_forced) {
-            Err(failed("nothing was changed; --force cannot override keys that are in the way"))
+            Err(failed("nothing was changed; --force cannot override this"))
         } else if is_only_check && findings.is_empty() {
             show("nothing else was found, and nothing was changed\n")
         } else if is_only_check || (!is_forced && (is_in_use || !findings.is_empty())) {

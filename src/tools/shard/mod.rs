@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `add`, `survey` | making clusters shards, and what would break |
 //! | `balance` | which slots move where |
+//! | `eviction` | whether their receiver would evict keys |
 //! | `forget` | removing shards that are lost |
 //! | `operator`, `progress` | planning moves, and waiting for them |
 //! | `requests` | requests that are repeated after failures |
@@ -11,6 +12,7 @@
 
 mod add;
 mod balance;
+mod eviction;
 mod forget;
 mod operator;
 mod overview;
@@ -103,7 +105,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         "list" => list(cluster, matches.get_flag("json")),
         "add" => {
             let new = Cluster::open_all(new, &access, timeout)?;
-            add(Addition::new(cluster, new, access, timeout)?, matches)
+            add(Addition::new(cluster, new, timeout)?, matches)
         }
         _ => operate(name, matches, cluster, timeout),
     };
@@ -123,7 +125,7 @@ pub(crate) fn connect_all(
     if clusters.len() > 1 {
         clusters.iter_mut().try_for_each(|cluster| cluster.await_present_addresses(timeout))?;
         let is_new = clusters.iter().any(|cluster| cluster.state.is_none());
-        let mut operator = Addition::new(clusters.remove(0), clusters, access.clone(), timeout)?.join()?;
+        let mut operator = Addition::new(clusters.remove(0), clusters, timeout)?.join()?;
         operator.wait(&operator.ids(), |shard, all| {
             (shard.directory != all.directory).then_some("does not know the addresses of the others")
         })?;

@@ -3,7 +3,7 @@
 //! Each step begins with the state in the logs of the shards. So a command that was interrupted continues
 //! when it is run again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,8 +12,10 @@ use quorate_console::{Failure, show_progress};
 use quorate_store::shards::{Cleanup, Shard, ShardId, SlotSet};
 
 use super::balance::{self, Owners, Transfer};
+use super::eviction;
 use super::progress::{Progress, note};
 use super::requests::{POLL_INTERVAL, change, failed, failure_of};
+use super::survey::Survey;
 
 const AFTER_TIMEOUT: &str = "The shards keep trying. Run this command again to wait for them; \
 'quorate shard cancel' ends the moves, and 'quorate shard forget' removes a shard that is lost for good";
@@ -135,8 +137,51 @@ impl Operator {
         self.wait(ids, unfinished)
     }
 
-    /// Plans moves, and waits until these shards are idle. Returns the number of slots.
+    /// Queries all nodes of the senders and receivers.
+    fn survey(&mut self, transfers: &[Transfer]) -> Result<BTreeMap<ShardId, Survey>, Failure> {
+        let ids: BTreeSet<ShardId> = transfers.iter().flat_map(|it| [it.from, it.to]).collect();
+        let (mut surveys, timeout) = (BTreeMap::new(), self.timeout);
+        for id in ids {
+            let survey = Survey::of(&mut self.found(id)?.client, timeout);
+            surveys.insert(id, survey.map_err(|error| failure_of(&format!("shard {id}"), &error))?);
+        }
+        Ok(surveys)
+    }
+
+    /// Like [`Operator::transfer`], unless a receiver would evict keys that their sender keeps.
     fn carry_out(&mut self, transfers: &[Transfer], ids: &[ShardId]) -> Result<usize, Failure> {
+        let (before, owners) = (self.survey(transfers)?, self.owners());
+        let mut arriving: BTreeMap<ShardId, u64> = BTreeMap::new();
+        for Transfer { from, to, slots } in transfers {
+            *arriving.entry(*to).or_default() +=
+                before[from].number("used_memory") * slots.len() as u64 / owners[from].len().max(1) as u64;
+        }
+        let risk = |surveys: &BTreeMap<ShardId, Survey>, to: ShardId, bytes: u64| {
+            let mut senders = transfers.iter().filter(|it| it.to == to);
+            senders.find_map(|it| eviction::risk(&surveys[&it.from], &surveys[&to], bytes))
+        };
+        for (to, bytes) in &arriving {
+            if let Some(risk) = risk(&before, *to, *bytes) {
+                return Err(failed(format!("no slots were moved: shard {to} {risk}")));
+            }
+            before[to].findings_about_nodes(&format!("shard {to}: ")).iter().for_each(|it| note(&it.text));
+        }
+        let (count, after) = (self.transfer(transfers, ids)?, self.survey(transfers)?);
+        for to in arriving.keys() {
+            let evicted = after[to].number("evicted_keys").saturating_sub(before[to].number("evicted_keys"));
+            if evicted > 0 {
+                note(&format!("shard {to} has evicted {evicted} keys during the move"));
+            }
+            // A node may have started with other settings meanwhile.
+            if let Some(risk) = risk(&after, *to, 0) {
+                return Err(failed(format!("the slots have moved, but shard {to} {risk}")));
+            }
+        }
+        Ok(count)
+    }
+
+    /// Plans moves, and waits until these shards are idle. Returns the number of slots.
+    fn transfer(&mut self, transfers: &[Transfer], ids: &[ShardId]) -> Result<usize, Failure> {
         let timeout = self.timeout;
         for Transfer { from, to, slots } in transfers {
             note(&format!("moving {} slots from shard {from} to shard {to}", slots.len()));

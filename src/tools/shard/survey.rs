@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_client::{Access, RequestError, ShardClient, parse_database, parse_info, reported_address};
+use quorate_client::{RequestError, ShardClient, parse_database, parse_info, reported_address};
 use quorate_net::Address;
 use quorate_store::Database;
 
@@ -13,13 +13,13 @@ use super::requests::repeat;
 const RECENT_SECONDS: u64 = 86_400;
 
 /// The fields of INFO.
-type Info = BTreeMap<String, String>;
+pub(super) type Info = BTreeMap<String, String>;
 
 /// What the nodes of a cluster have reported.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     /// That of the node that the user has named comes first.
-    infos: Vec<Info>,
+    pub(super) infos: Vec<Info>,
     /// The ids of the nodes without an address that clients can use.
     without_address: Vec<u16>,
     /// The nodes that have not replied, with the cause.
@@ -38,7 +38,7 @@ fn warning(text: String) -> Finding {
     Finding { text, can_be_forced: true }
 }
 
-fn obstacle(text: String) -> Finding {
+pub(super) fn obstacle(text: String) -> Finding {
     Finding { text, can_be_forced: false }
 }
 
@@ -52,21 +52,19 @@ fn info(client: &mut ShardClient) -> Result<Info, RequestError> {
 
 impl Survey {
     /// Queries the nodes of the cluster to which `client` is connected.
-    pub(super) fn of(
-        client: &mut ShardClient,
-        access: &Access,
-        timeout: Duration,
-    ) -> Result<Survey, RequestError> {
+    pub(super) fn of(client: &mut ShardClient, timeout: Duration) -> Result<Survey, RequestError> {
         let (own, nodes) = repeat(timeout, || Ok((info(client)?, client.request(&["CLUSTER", "NODES"])?)))?;
         let (first, mut survey) = (&client.addresses()[0], Survey { infos: vec![own], ..Survey::default() });
-        for line in nodes.text().unwrap_or_default().lines() {
+        // The name of a node begins with the id of its shard.
+        let shard = survey.infos[0].get("shard").cloned().unwrap_or_default();
+        for line in nodes.text().unwrap_or_default().lines().filter(|line| line.starts_with(&shard)) {
             let [name, endpoint, flags, ..] = line.split(' ').collect::<Vec<_>>()[..] else { continue };
             let id = name.get(8..).and_then(|digits| u16::from_str_radix(digits, 16).ok()).unwrap_or(0);
             let endpoint = endpoint.split('@').next().unwrap_or_default();
             match reported_address(endpoint, matches!(first, Address::Tls(_)), first) {
                 None => survey.without_address.push(id),
                 Some(_) if flags.contains("myself") => {}
-                Some(address) => match info(&mut ShardClient::new(vec![address.clone()], access)) {
+                Some(address) => match info(&mut ShardClient::new(vec![address.clone()], client.access())) {
                     Ok(info) if info.get("cluster_id") == survey.infos[0].get("cluster_id") => {
                         survey.infos.push(info);
                     }
@@ -90,6 +88,11 @@ impl Survey {
     /// The numbers and sizes of the databases that have keys.
     fn databases(&self) -> impl Iterator<Item = (&str, u64)> {
         self.infos[0].iter().filter_map(|(name, text)| parse_database(name, text))
+    }
+
+    /// A field of the first node; 0 if it is missing.
+    pub(super) fn number(&self, field: &str) -> u64 {
+        self.infos[0].get(field).and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
     pub(super) fn keys(&self) -> u64 {
@@ -140,7 +143,7 @@ impl Survey {
         findings
     }
 
-    fn findings_about_nodes(&self, prefix: &str) -> Vec<Finding> {
+    pub(super) fn findings_about_nodes(&self, prefix: &str) -> Vec<Finding> {
         let without_address = self.without_address.iter().map(|id| {
             format!(
                 "{prefix}node {id} has no known TCP address at which clients on this machine reach it; see \

@@ -63,6 +63,11 @@ pub(super) fn my_shard_id(call: &mut Call<'_, '_>) {
     call.reply.bulk(node_name(call.node, WHOLE_SHARD).as_bytes());
 }
 
+/// The epoch of a shard. Clients that scan it assume that it has kept its slots while this stays the same.
+fn epoch(node: &NodeInfo, claim: &Claim) -> u64 {
+    claim.counter.saturating_add(node.shard.as_ref().map_or(0, |shard| shard.directory.moves()))
+}
+
 /// The shard of this node, about which it knows more than the directory.
 fn own_shard(node: &NodeInfo, uses_tls: bool) -> ShardView {
     let master = node.leader().map_or(node.id, |leader| leader.id);
@@ -79,7 +84,7 @@ fn own_shard(node: &NodeInfo, uses_tls: bool) -> ShardView {
     members.sort_by_key(|member| (member.id != master, member.id));
     ShardView {
         slots: node.shard.as_ref().map_or_else(SlotSet::all, |shard| shard.slots()),
-        epoch: claim.map_or(node.status.term.0, |claim| claim.counter),
+        epoch: claim.map_or(node.status.term.0, |claim| epoch(node, claim)),
         offset: node.status.commit.0,
         nodes: members.into_iter().map(view).collect(),
     }
@@ -100,7 +105,7 @@ fn all_shards(call: &Call<'_, '_>) -> Vec<ShardView> {
         });
         ShardView {
             slots: own.directory.slots_of(id),
-            epoch: claim.counter,
+            epoch: epoch(node, claim),
             offset: 0,
             nodes: nodes.collect(),
         }

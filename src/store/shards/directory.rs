@@ -120,6 +120,13 @@ impl Directory {
         self.ranges.iter().zip(ends).map(|((first, owner), end)| (*first..=end - 1, owner.shard, owner.epoch))
     }
 
+    /// A number that grows whenever a slot moves.
+    pub fn moves(&self) -> u64 {
+        let moves =
+            self.ranges().map(|(slots, _, epoch)| epoch.saturating_sub(1).saturating_mul(slots.len() as u64));
+        moves.fold(0, u64::saturating_add)
+    }
+
     /// The slots of a shard.
     pub fn slots_of(&self, shard: ShardId) -> SlotSet {
         SlotSet::of_ranges(self.ranges().filter(|(_, owner, _)| *owner == shard).map(|(range, ..)| range))

@@ -80,6 +80,7 @@ mod faults {
     mod shard_set;
     mod shard_sharing;
     mod shard_tools;
+    mod shard_users;
     mod shards;
     mod signals;
     mod small_memory;

@@ -50,6 +50,7 @@ mod hot_keys;
 mod info;
 mod introspection;
 mod invocation;
+mod item_scope;
 mod keyspace;
 mod leader_state;
 mod memory_limit;
@@ -100,6 +101,7 @@ pub use execute::{
 pub use growth::Growth;
 pub use hot_keys::HotKeys;
 pub use invocation::Invocation;
+pub use item_scope::ItemScope;
 pub use keyspace::blocking::{may_wait, timeout};
 pub use keyspace::payloads::{ObjectBuilder, visit};
 pub use keyspace::streams::message_of_fields;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use quorate_store::scripts::ScriptHash;
 use quorate_store::shards::ItemName;
-use quorate_store::{ClusterVersion, DEFAULT_USER, Store, Users, Value};
+use quorate_store::{ClusterVersion, DEFAULT_USER, Rule, Store, Users, Value};
 
+use super::acl;
 use super::arguments::Arguments;
 use super::error::CommandError;
 use super::spec::Outcome;
@@ -32,6 +33,12 @@ pub(super) fn change_users(
         check_joined(store)?;
     }
     let (version, revision) = (store.version(), store.users().revision());
+    // Cluster clients send the command to all shards, so its change may have arrived from another one.
+    let may_repeat =
+        args.command == "acl|setuser" && store.shard().is_some() && version.has(Rule::RepeatableUserChanges);
+    let receipt = may_repeat.then(|| ItemName::receipt(&String::from_utf8_lossy(args[0]), &args[1..]));
+    let is_repeated = receipt.as_ref().is_some_and(|receipt| store.versions().get(receipt).is_some());
+    let change = if is_repeated { acl::repetition::set_again } else { change };
     let reply = change(store.users_mut(), version, args)?;
     if store.shard().is_none() || store.users().revision() == revision {
         return Ok(reply);
@@ -46,6 +53,9 @@ pub(super) fn change_users(
         store.date_new_user(new);
     }
     store.share(names().map(|name| ItemName::User(name.into())));
+    if let Some(receipt) = receipt.filter(|_| !acl::repetition::is_idempotent(store.users(), version, args)) {
+        store.share_receipt(receipt);
+    }
     Ok(reply)
 }
 

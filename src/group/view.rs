@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_base::identity::ClusterId;
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{Member, NodeProcess, Rejection};
-use quorate_raft::{NodeId, Status};
+use quorate_raft::{NodeId, Status, Term};
 use quorate_replica::RequestNumber;
 use quorate_store::{ClusterTime, Rule, Store, Value};
 use serde::Serialize;
@@ -21,6 +21,7 @@ use crate::output::{Action, StorageRequests};
 use crate::peers::{ClusterKey, Mac, PeerMessage, Peers};
 use crate::pending::End;
 use crate::request::{ClientBatch, Requester};
+use crate::shared_changes::SharedChange;
 
 /// The shortest time between two checks of a timeout, whose clock may stand still just before it.
 const TIMEOUT_CHECK_MIN: Span = Span::milliseconds(10);
@@ -62,6 +63,8 @@ pub struct Shared {
     /// The process in which the node runs.
     pub process: NodeProcess,
     pub(crate) fine_clock: FineClock,
+    /// Requests that the port for shards takes over in this turn.
+    pub(crate) changes: Vec<SharedChange>,
 }
 
 impl Shared {
@@ -86,6 +89,7 @@ impl Shared {
             etcd_counts: None,
             process,
             fine_clock: FineClock::default(),
+            changes: Vec::new(),
         }
     }
 
@@ -139,6 +143,9 @@ impl ClusterView<'_> {
         batch: ClientBatch,
         reads_own_node: bool,
     ) -> RequestNumber {
+        if let Some(scope) = self.shared_scope(&batch) {
+            return self.divert(SharedChange { client, batch, scope, arrived_at: now.monotonic });
+        }
         self.group.request_of_client(now, client, batch, reads_own_node, self.peers)
     }
 
@@ -203,6 +210,11 @@ impl ClusterView<'_> {
     /// The leader, the term and the positions in the log.
     pub fn status(&self) -> Status {
         self.group.replica.status()
+    }
+
+    /// The term, if this node leads and has executed all entries of earlier leaders.
+    pub fn term_as_current_leader(&self) -> Option<Term> {
+        (self.group.leads() && self.group.replica.has_applied_term()).then(|| self.status().term)
     }
 
     /// The keys and users as this node knows them. It may lack the latest writes.

@@ -75,6 +75,9 @@ impl Node {
     /// Whether the shutdown is complete.
     pub fn is_shut_down(&self, now: Now) -> bool {
         let Some(Shutdown { deadline, successor, .. }) = self.shutdown else { return false };
+        if self.ports.shards.has_changes() && now.monotonic < deadline {
+            return false;
+        }
         // Until a heartbeat of the successor arrives, the successor may still need this node's vote.
         let leader = self.group.replica.status().leader;
         let is_replaced = successor.is_none() || leader.is_some_and(|leader| leader != self.id);

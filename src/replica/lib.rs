@@ -619,7 +619,7 @@ impl Replica {
 
     /// Whether this replica has applied an entry of the current term, and so all entries of earlier terms.
     /// Until then, the store of a new leader may lack committed writes.
-    fn has_applied_term(&self) -> bool {
+    pub fn has_applied_term(&self) -> bool {
         self.raft.applied_position().term == self.raft.status().term
     }
 

@@ -156,5 +156,9 @@ rules! {
     V7 {
         /// Nodes report how far they have executed the log while they are busy.
         BusyReports,
+        /// A shard accepts an ACL SETUSER again whose change has arrived from another shard.
+        RepeatableUserChanges,
+        /// A shard without the present users of its set exchanges no published messages with it.
+        MessagesNeedSharedUsers,
     }
 }

@@ -31,11 +31,12 @@ fn await_reply(client: &mut Client, line: &str, expected: &str) {
     wait_until(&format!("{line} returns {expected}"), || text(&run(client, line)) == expected);
 }
 
+fn code(library: &str, function: &str) -> String {
+    format!("#!lua name={library}\nredis.register_function('{function}', function() return '{library}' end)")
+}
+
 fn load(client: &mut Client, library: &str, function: &str) {
-    let code = format!(
-        "#!lua name={library}\nredis.register_function('{function}', function() return '{library}' end)"
-    );
-    assert_eq!(client.run(&["FUNCTION", "LOAD", &code]), Reply::bulk(library));
+    assert_eq!(client.run(&["FUNCTION", "LOAD", &code(library, function)]), Reply::bulk(library));
 }
 
 fn subscriber(mut client: Client, line: &str) -> Client {
@@ -81,10 +82,13 @@ fn a_shard_that_was_down_catches_up_from_a_third_one() {
     await_reply(&mut set.client(2), "ACL USERS", "default old");
     set.0[2].kill(1);
     let (mut first, mut listener) = (set.client(0), subscriber(set.client(1), "SUBSCRIBE c"));
-    for line in ["ACL DELUSER old", "ACL SETUSER new", "CONFIG SET maxmemory 12345678", "PUBLISH c hello"] {
+    for line in
+        ["PUBLISH c hello", "MULTI", "ACL DELUSER old", "ACL SETUSER new", "CONFIG SET maxmemory 12345678"]
+    {
         assert!(!run(&mut first, line).is_error(""), "{line}");
     }
-    load(&mut first, "a", "f");
+    assert!(!first.run(&["FUNCTION", "LOAD", &code("a", "f")]).is_error(""));
+    assert!(run(&mut first, "EXEC").is_error("UNCERTAIN"));
     assert_eq!(next(&mut listener), "message c hello");
     await_reply(&mut set.client(1), "FCALL f 0", "a");
     set.0[0].kill(1);
@@ -97,14 +101,17 @@ fn a_shard_that_was_down_catches_up_from_a_third_one() {
 
 #[test]
 fn shards_that_cannot_agree_report_that_and_then_send_nothing() {
-    let mut set = ShardSet::started("sharing-conflict", 2, 1);
-    await_reply(&mut set.client(1), "ACL DELUSER nobody", "0");
-    set.0[1].kill(1);
-    load(&mut set.client(0), "a", "f");
-    set.0[0].kill(1);
-    set.0[1].restart(1);
-    load(&mut set.client(1), "b", "f");
-    set.0[0].restart(1);
+    // Changes have one order, so the conflict needs two clusters that have begun the same set on their own.
+    let set = ShardSet((0..2).map(|_| Nodes::new("sharing-conflict", 1).for_shard().started()).collect());
+    for (at, library) in ["a", "b"].into_iter().enumerate() {
+        wait_until("it is a shard", || {
+            run(&mut set.client(at), &format!("SHARD.ENABLE {} 7", id(at))) == Reply::ok()
+        });
+        load(&mut set.client(at), library, "f");
+    }
+    wait_until("it has its claim", || set.state(0).directory.address(0, false).is_some());
+    let state = quorate_base::codec::encode(&set.state(0));
+    assert_eq!(set.client(1).run(&[b"SHARD.JOIN", id(1).to_string().as_bytes(), &state]), Reply::ok());
     wait_until("both report it", || {
         (0..2).all(|at| set.state(at).problem.contains("function with the same name"))
     });
@@ -184,7 +191,11 @@ fn clients_get_the_replies_of_redis_cluster() {
     for line in [&tracking, "SET a 1", "GET a", "SPUBLISH a last", "SENTINEL MASTERS"] {
         assert!(!run(&mut client, line).is_error(""), "{line}");
     }
+    let epoch =
+        |at| text(&run(&mut set.client(at), "CLUSTER INFO")).split("my_epoch").nth(1).map(String::from);
+    let epochs = [0, 1].map(epoch);
     set.move_slots(0, 1, "8192-16383");
+    assert!((0..2).all(|at| epoch(at) != epochs[at]), "scans must notice the move");
     assert_eq!([next(&mut listener), next(&mut listener)], ["smessage a last", "sunsubscribe a 1"]);
     assert_eq!(next(&mut invalidations), "message __redis__:invalidate nil");
     for line in ["SELECT 0", "READONLY", "READWRITE", "ASKING"] {

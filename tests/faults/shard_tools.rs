@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use super::client::{Reply, command};
 use super::http::get;
-use super::nodes::{Nodes, wait_until};
+use super::nodes::{Nodes, program, wait_until};
 use super::shard_set::{ShardSet, id, state_at, stop_in};
 
 fn cluster(name: &str, size: u16) -> Nodes {
@@ -18,7 +18,7 @@ fn address(nodes: &Nodes) -> String {
 }
 
 fn tool(nodes: &Nodes, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = Command::new(program());
     command.args(line.split(' ')).env("QUORATE_CONNECT", address(nodes)).env_remove("QUORATE_PASSWORD");
     command
 }
@@ -127,6 +127,37 @@ fn another_secret_and_a_full_receiver_are_reported() {
 }
 
 #[test]
+fn keys_do_not_move_to_a_shard_that_would_evict_them() {
+    let cache = ["--maxmemory", "10k", "--maxmemory-policy", "allkeys-lru"];
+    let (mut first, mut new) = (cluster("shard-evict", 1).started(), cluster("shard-evict", 3).started());
+    fill(&first, 2_000);
+    // Only one node has the flags, behind a setting that its cluster drops when it joins.
+    run(&new, "cli config set maxmemory-policy noeviction", 0);
+    new.kill(3);
+    new.start(3, &cache);
+    new.await_ready(3);
+    let add = format!("shard add {} --force", address(&new));
+    for (bytes, policy, reason) in [
+        ("1g", "volatile-lru", "only those that expire"),
+        ("1g", "allkeys-lru", "has room for"),
+        ("0", "allkeys-lru", "evicts none"),
+        ("0", "noeviction", "evicts none"),
+    ] {
+        first.kill(1);
+        first.start(1, &["--maxmemory", bytes, "--maxmemory-policy", policy]);
+        first.await_ready(1);
+        assert_has(&run(&first, &add, 1), &["would evict", reason, "nothing was changed"]);
+    }
+    let set = ShardSet::of(vec![first, new]);
+    for line in ["shard balance", "shard move 0-9 00000002", "shard remove 00000001"] {
+        assert_has(&run(&set.0[0], line, 1), &["no slots were moved", "would evict"]);
+    }
+    run(&set.0[0], "cli config set maxmemory 0", 0);
+    run(&set.0[0], "shard remove 00000001", 0);
+    assert_eq!(set.client(1).run(&["DBSIZE"]), Reply::Integer(2_000));
+}
+
+#[test]
 fn an_interrupted_removal_continues_after_a_leader_has_failed() {
     let mut set =
         ShardSet::of(vec![cluster("shard-again", 3).started(), cluster("shard-again", 1).started()]);
@@ -179,14 +210,12 @@ fn lost_shards_are_forgotten_and_get_no_slots_back_if_they_return() {
     }
     set.0[0].kill(1);
     set.0[1].restart(1);
-    assert_eq!(set.client(1).run(&["ACL", "SETUSER", "late"]), Reply::ok());
+    assert!(set.client(1).run_once(&["ACL", "SETUSER", "late"]).is_error("TRYAGAIN"));
     set.0[0].restart(1);
     wait_until("it knows of its removal", || set.state(1).has_left());
     assert!(set.client(1).run(&["GET", "b"]).is_error("MOVED"));
     assert_eq!((set.state(1).cleanup, set.client(1).run(&["DBSIZE"])), (None, Reply::Integer(2)));
     assert_eq!(run(&set.0[0], "cli incr b", 0), "2\n");
-    // Nothing shows when the user would have arrived. The leader repeats a refused request every 250 ms.
-    std::thread::sleep(std::time::Duration::from_millis(600));
     assert_eq!(run(&set.0[0], "cli acl users", 0), "default\n");
     assert_has(&run(&set.0[0], &format!("shard remove {}", id(0)), 0), &["no shards any more"]);
 }
@@ -208,6 +237,7 @@ fn a_removed_shard_cannot_change_users() {
     let set = ShardSet::started("shard-removed", 2, 1);
     run(&set.0[0], "shard remove 00000002", 0);
     assert!(set.client(1).run(&["ACL", "SETUSER", "late"]).is_error("ERR this shard was removed"));
+    assert!(set.client(1).run(&["PUBLISH", "c", "late"]).is_error("MOVED"));
 }
 
 #[test]

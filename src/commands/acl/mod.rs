@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `rules` | what ACL SETUSER changes, and how ACL LIST shows it |
 //! | `permissions` | whether a user may execute a command |
+//! | `repetition` | an ACL SETUSER that a client sends to all shards |
 //! | `missing` | names of Redis commands that rules may contain although they do not exist here |
 //!
 //! Commands that change users go through the log, so all nodes have the same users. Commands that read users
@@ -20,6 +21,7 @@
 mod databases;
 pub(crate) mod missing;
 pub(crate) mod permissions;
+pub(crate) mod repetition;
 mod rules;
 
 pub use permissions::{

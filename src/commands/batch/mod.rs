@@ -54,6 +54,7 @@ use super::acl;
 use super::arguments::Words;
 use super::error::CommandError;
 use super::invocation::Invocation;
+use super::item_scope::may_have_scope;
 use super::keyspace::blocking::BLOCK;
 use super::keyspace::geo::{
     GEORADIUS_STORE, {self},
@@ -88,6 +89,8 @@ pub struct Batch {
     usually_changes_data: bool,
     /// Whether one of the commands can be large.
     may_be_large: bool,
+    /// See [`Batch::may_change_items`].
+    may_change_items: bool,
     /// The cluster version that the commands need.
     version: ClusterVersion,
 }
@@ -216,6 +219,7 @@ impl Batch {
         self.has_writes |= command.is_write();
         self.usually_changes_data = self.usually_changes_data || command.usually_changes_data(arguments);
         self.may_be_large |= command.may_be_large();
+        self.may_change_items |= may_have_scope(command);
         self.version = self.version.max(needed_version(command, self.database, arguments));
         Ok(())
     }
@@ -236,6 +240,7 @@ impl Batch {
         self.has_writes |= other.has_writes;
         self.usually_changes_data |= other.usually_changes_data;
         self.may_be_large |= other.may_be_large;
+        self.may_change_items |= other.may_change_items;
         self.version = self.version.max(other.version);
     }
 
@@ -296,6 +301,11 @@ impl Batch {
         self.may_be_large
     }
 
+    /// Whether one of the commands may change users, functions or settings.
+    pub fn may_change_items(&self) -> bool {
+        self.may_change_items
+    }
+
     /// Whether this is XREAD with a client that may have to wait. This needs a log entry, but changes no
     /// keys. So unlike BLPOP, it cannot have taken effect if its reply is lost.
     pub fn is_blocking_read(&self) -> bool {
@@ -321,9 +331,10 @@ impl TryFrom<Vec<u8>> for Batch {
     fn try_from(bytes: Vec<u8>) -> Result<Batch, Malformed> {
         let mut commands = Commands::read(&bytes)?;
         let (mut count, mut has_writes, mut version) = (0, false, ClusterVersion::default());
-        let (mut may_be_large, mut usually_changes_data) = (false, false);
+        let (mut may_be_large, mut usually_changes_data, mut may_change_items) = (false, false, false);
         for invocation in commands.by_ref() {
             may_be_large |= invocation.command.may_be_large();
+            may_change_items |= may_have_scope(invocation.command);
             count += 1;
             has_writes |= invocation.command.is_write();
             let Invocation { command, database, words, .. } = &invocation;
@@ -335,7 +346,16 @@ impl TryFrom<Vec<u8>> for Batch {
         }
         let database = commands.database;
         version = version.max(commands.origin.map_or(version, |_| ORIGIN_VERSION));
-        Ok(Batch { bytes, database, count, has_writes, usually_changes_data, may_be_large, version })
+        Ok(Batch {
+            bytes,
+            database,
+            count,
+            has_writes,
+            usually_changes_data,
+            may_be_large,
+            may_change_items,
+            version,
+        })
     }
 }
 

@@ -1,6 +1,6 @@
 //! The context of a command that the receiving node executes without the store.
 
-use quorate_store::{ClientId, DEFAULT_USER, Database, UserId};
+use quorate_store::{ClientId, DEFAULT_USER, Database, PasswordHash, UserId};
 use quorate_wire::resp::{Protocol, ReplyWriter};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -39,6 +39,8 @@ pub struct ClientState {
     pub database: Database,
     /// The user as which the client has authenticated.
     pub user: Option<AuthenticatedUser>,
+    /// The password with which it has authenticated.
+    pub password: Option<PasswordHash>,
     /// How many subscriptions the client has.
     pub subscriptions: SubscriptionCounts,
     /// Whether the client has enabled CLIENT TRACKING.
@@ -98,6 +100,7 @@ impl ClientState {
             protocol: Protocol::default(),
             database: Database::default(),
             user: None,
+            password: None,
             subscriptions: SubscriptionCounts::default(),
             is_tracking: false,
             is_tls: false,

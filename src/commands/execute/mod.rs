@@ -311,6 +311,9 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
         Run::CountReplicas | Run::Lease => Ok(Value::Nil),
         Run::Publish { is_sharded } => {
             let args = invocation.arguments();
+            if !is_sharded {
+                routing::check_publisher(store, args[0])?;
+            }
             // Every node compares the channel with the patterns of its subscribers, so its length is limited.
             store.publish(is_sharded, args.key(0)?.as_bytes(), args[1]);
             if !is_sharded {

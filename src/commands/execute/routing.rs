@@ -1,7 +1,7 @@
 //! Whether a shard serves the keys of a command. The errors are those of Redis Cluster.
 
 use quorate_store::shards::{Shard, SlotState};
-use quorate_store::{Database, RequestId, Store, Value};
+use quorate_store::{Database, RequestId, Rule, Store, Value};
 use quorate_wire::resp::hash_slot::{hash_slot, tag};
 
 use crate::batch::Commands;
@@ -131,6 +131,15 @@ pub(super) fn check(shard: &Shard, invocation: &Invocation<'_>) -> Result<(), Co
         }
         SlotState::Sealed => Err(CommandError("TRYAGAIN nothing was done: the slot is moving".into())),
         SlotState::Foreign => Err(redirection(shard, slot, false)),
+    }
+}
+
+/// Refuses PUBLISH in a shard that lacks the present users of its set, whose subscribers would get it.
+pub(super) fn check_publisher(store: &Store, channel: &[u8]) -> Result<(), CommandError> {
+    match store.shard().filter(|_| store.version().has(Rule::MessagesNeedSharedUsers)) {
+        Some(shard) if shard.has_left() => Err(redirection(shard, hash_slot(channel), false)),
+        Some(_) => crate::sharing::check_joined(store),
+        None => Ok(()),
     }
 }
 

@@ -29,7 +29,7 @@ impl Node {
         self.set_first_password(now);
         let (ports, mut cluster) = self.parts();
         ports.redis.check_up_to_date(now, &mut cluster);
-        ports.shards.turn(now, &mut cluster);
+        ports.shards.turn(now, &ports.redis, &mut cluster);
         if !self.is_resuming() {
             self.group.submit_queue(now, &mut self.peers);
         }

@@ -102,6 +102,9 @@ impl Node {
             requester.client().into_iter().for_each(|client| self.ports.redis.set_read_at(client, index));
         }
         let mut outcomes = std::mem::take(&mut self.group.pending.outcomes);
+        for (client, outcome) in self.ports.shards.take_outcomes() {
+            outcomes.push((Requester::Client(client), outcome));
+        }
         for (requester, outcome) in outcomes.drain(..) {
             match requester {
                 Requester::Client(id) if id.kind() == ConnectionKind::Peer => {
@@ -109,7 +112,9 @@ impl Node {
                 }
                 Requester::Client(client) => {
                     let (ports, mut cluster) = self.parts();
-                    if let Some(port) = ports.of_client(client) {
+                    if let Some(outcome) = ports.shards.intercept(client, outcome)
+                        && let Some(port) = ports.of_client(client)
+                    {
                         port.answer(now, client, outcome, &mut cluster);
                     }
                 }

@@ -71,7 +71,7 @@ pub(super) struct Clients {
     /// The latest time at which the user `default` certainly needed no password; `None` if that is unknown.
     /// Connections that were open at this time keep their permissions when it gets a password. A node that is
     /// behind cannot know this from its own data, so only replies of the leader count.
-    no_password_at: Option<Instant>,
+    pub(super) no_password_at: Option<Instant>,
     /// The limit for the messages that wait for one subscriber, in bytes.
     pub(super) subscriber_bytes_max: usize,
     /// The size of all messages that wait for subscribers, in bytes.

@@ -23,6 +23,7 @@ mod replica_wait;
 mod session;
 #[cfg(test)]
 mod session_tests;
+mod shard_logins;
 mod subscribers;
 pub mod up_to_date;
 

@@ -7,7 +7,7 @@ use quorate_commands::{
     Access, AuthenticatedUser, ClientState, Command, CommandError, Credentials, Flags, Handshake, Hello,
     NodeInfo,
 };
-use quorate_store::{DEFAULT_USER, Rule, Value};
+use quorate_store::{DEFAULT_USER, PasswordHash, Rule, Value};
 use quorate_wire::resp::ReplyWriter;
 
 /// An AUTH or HELLO in progress.
@@ -15,6 +15,7 @@ use quorate_wire::resp::ReplyWriter;
 pub(super) struct Login {
     /// The requested user. `None` if the user does not change.
     user: Option<Box<str>>,
+    password: Option<PasswordHash>,
     /// The other arguments of HELLO; `None` for AUTH.
     hello: Option<Hello>,
     /// Whether this node leads: the reply to HELLO contains its role.
@@ -37,7 +38,7 @@ impl Login {
             return Err(awaits_password());
         }
         let hello = hello.map(|hello| hello.in_shard(node.shard.is_some()));
-        let login = Login { user: None, hello, is_leader: node.is_leader() };
+        let login = Login { user: None, password: None, hello, is_leader: node.is_leader() };
         let Some(Credentials { user, password }) = credentials else {
             return if client.user.is_some() || node.needs_no_password() {
                 Ok((login, None))
@@ -53,7 +54,11 @@ impl Login {
         let wrong = |_| CommandError::wrong_password();
         let user = user.map(std::str::from_utf8).transpose().map_err(wrong)?;
         let password_check = quorate_commands::authentication(user, password);
-        Ok((Login { user: Some(user.unwrap_or(DEFAULT_USER).into()), ..login }, Some(password_check)))
+        let password = Some(quorate_commands::hash_password(password));
+        Ok((
+            Login { user: Some(user.unwrap_or(DEFAULT_USER).into()), password, ..login },
+            Some(password_check),
+        ))
     }
 
     /// The requested user, if it changes.
@@ -68,6 +73,7 @@ impl Login {
             return ReplyWriter::new(output, client.protocol).error(error);
         }
         if let Some(name) = self.user {
+            client.password = self.password;
             client.user = match reply {
                 Value::Integer(created) => Some(AuthenticatedUser { name, created: created.unsigned_abs() }),
                 _ => None,

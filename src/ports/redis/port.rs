@@ -16,6 +16,7 @@ use quorate_store::shards::Shard;
 use crate::client::Client;
 use crate::clients::Clients;
 use crate::long_replies::LongReplies;
+use crate::shard_logins::ShardLogins;
 use crate::subscribers::OwnSlots;
 use crate::up_to_date::UpToDateCheck;
 
@@ -59,6 +60,7 @@ pub struct RedisPort {
     /// The latest denied requests.
     denials: Arc<DenialLog>,
     pub(crate) own_slots: OwnSlots,
+    pub(crate) shard_logins: ShardLogins,
 }
 
 impl RedisPort {
@@ -71,6 +73,7 @@ impl RedisPort {
             up_to_date: UpToDateCheck::default(),
             denials: Arc::default(),
             own_slots: OwnSlots::default(),
+            shard_logins: ShardLogins::default(),
         }
     }
 
@@ -135,7 +138,7 @@ impl RedisPort {
     }
 
     /// Closes a connection after this output.
-    fn close(&mut self, id: ConnectionId, last_output: &[u8], cluster: &mut ClusterView<'_>) {
+    pub(crate) fn close(&mut self, id: ConnectionId, last_output: &[u8], cluster: &mut ClusterView<'_>) {
         self.remove(id, cluster);
         cluster.close(id, last_output.to_vec());
     }
@@ -296,6 +299,7 @@ impl ClientPort for RedisPort {
     }
 
     fn deliver_changes(&mut self, now: Now, changes: &Changes, cluster: &mut ClusterView<'_>) {
+        self.check_shard_logins(now.monotonic, cluster);
         self.deliver_monitored(now, cluster);
         self.count_script_calls(cluster);
         self.deliver_invalidations(changes, cluster);

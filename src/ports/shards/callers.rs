@@ -10,6 +10,7 @@ use quorate_group::{Buffers, ClientBatch, ClusterView, ConnectionId, Outcome, Re
 use quorate_store::Value;
 use quorate_store::shards::{Operation, ShardId};
 
+use crate::changes::LockQueue;
 use crate::link::{Hello, Link, Message, Side, UNEXPECTED, WRONG_PROOF, reply_of};
 
 /// Maximum number of callers that are not authenticated yet. Beyond that, the oldest is closed.
@@ -94,7 +95,7 @@ impl Callers {
     }
 
     /// Sends replies, and handles what has arrived.
-    pub(crate) fn turn(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+    pub(crate) fn turn(&mut self, now: Now, lock: &mut LockQueue, cluster: &mut ClusterView<'_>) {
         let mut authenticated = Vec::new();
         self.0.retain(|id, caller| {
             if caller.due_at().is_none_or(|due| due > now.monotonic) {
@@ -102,12 +103,13 @@ impl Callers {
             }
             caller.link.has_news = false;
             let before = caller.shard();
-            let Err(reason) = caller.serve(now, cluster) else {
+            let Err(reason) = caller.serve(now, lock, cluster) else {
                 authenticated.extend(caller.shard().filter(|_| before.is_none()).map(|shard| (*id, shard)));
                 return true;
             };
             caller.link.send(&Message::Failed(reason.into()), cluster);
             caller.link.close(cluster);
+            lock.release(*id);
             false
         });
         // A shard has one leader, so its older connections are not used any more.
@@ -143,7 +145,7 @@ impl Caller {
     }
 
     /// An error is the reason to close the connection.
-    fn serve(&mut self, now: Now, cluster: &mut ClusterView<'_>) -> Result<(), String> {
+    fn serve(&mut self, now: Now, lock: &mut LockQueue, cluster: &mut ClusterView<'_>) -> Result<(), String> {
         if let State::Postponed(shard, request) = &mut self.state {
             self.link.end.clone().map_or(Ok(()), Err)?;
             if request.retry_at <= now.monotonic {
@@ -152,17 +154,23 @@ impl Caller {
             }
         }
         if let State::Executed(shard, reply) = &self.state {
-            if self.link.buffers.unsent().len() > quorate_base::limits::PEER_OUTPUT_RESERVE_BYTES {
-                return Err("the replies are not read".to_owned());
-            }
-            self.link.send(&Message::Reply(reply.clone()?), cluster);
-            self.state = State::Ready(*shard);
+            let (shard, reply) = (*shard, reply.clone()?);
+            self.reply(reply, cluster)?;
+            self.state = State::Ready(shard);
         }
         while self.is_idle()
             && let Some(message) = self.link.next_message(self.shard().is_some())?
         {
-            self.state = self.handle(now, message, cluster)?;
+            self.state = self.handle(now, message, lock, cluster)?;
         }
+        Ok(())
+    }
+
+    fn reply(&mut self, value: Value, cluster: &mut ClusterView<'_>) -> Result<(), String> {
+        if self.link.buffers.unsent().len() > quorate_base::limits::PEER_OUTPUT_RESERVE_BYTES {
+            return Err("the replies are not read".to_owned());
+        }
+        self.link.send(&Message::Reply(value), cluster);
         Ok(())
     }
 
@@ -172,7 +180,13 @@ impl Caller {
     }
 
     /// Returns the next state.
-    fn handle(&mut self, now: Now, message: Message, cluster: &mut ClusterView<'_>) -> Result<State, String> {
+    fn handle(
+        &mut self,
+        now: Now,
+        message: Message,
+        lock: &mut LockQueue,
+        cluster: &mut ClusterView<'_>,
+    ) -> Result<State, String> {
         match (&self.state, message) {
             (State::New, Message::Hello(hello)) => {
                 if cluster.store().shard().is_none_or(|shard| shard.id != hello.to) || cluster.is_removed() {
@@ -189,6 +203,17 @@ impl Caller {
             }
             (State::Ready(_), Message::Request(_)) if cluster.is_shutting_down() => {
                 Err("it is shutting down".to_owned())
+            }
+            (State::Ready(_), Message::Lock) if cluster.status().leader != Some(cluster.id()) => {
+                Err("it does not lead".to_owned())
+            }
+            (&State::Ready(shard), Message::Lock) => {
+                let ahead = lock.request(now.monotonic, self.link.id);
+                self.reply(Value::count(ahead), cluster).map(|()| State::Ready(shard))
+            }
+            (&State::Ready(shard), Message::Unlock) => {
+                lock.release(self.link.id);
+                self.reply(Value::Okay, cluster).map(|()| State::Ready(shard))
             }
             // It may still exchange directories, and so learn of its removal.
             (&State::Ready(shard), Message::Request(operation))

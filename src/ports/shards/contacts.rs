@@ -39,6 +39,8 @@ pub(crate) enum Purpose {
     Move(u64),
     /// The verdict on the departure with this number.
     Verdict(u64),
+    /// A round of requests for a client's change of users, functions or settings.
+    Change(u64),
     /// The response is not needed.
     None,
 }
@@ -90,8 +92,12 @@ struct Connection {
 impl Contacts {
     /// Queues a request. The caller limits the number of those that have no response yet.
     pub(crate) fn send(&mut self, to: ShardId, purpose: Purpose, operation: Operation) {
-        let queue = &mut self.contacts.entry(to).or_default().queue;
-        queue.push_back((purpose, codec::encode(&Message::Request(operation))));
+        self.send_message(to, purpose, &Message::Request(operation));
+    }
+
+    /// The same for any message that gets a reply.
+    pub(crate) fn send_message(&mut self, to: ShardId, purpose: Purpose, message: &Message) {
+        self.contacts.entry(to).or_default().queue.push_back((purpose, codec::encode(message)));
     }
 
     pub(crate) fn link(&mut self, id: ConnectionId) -> Option<&mut Link> {
@@ -127,6 +133,7 @@ impl Contacts {
     pub(crate) fn turn(
         &mut self,
         now: Instant,
+        caller: ShardId,
         shard: &Shard,
         cluster: &mut ClusterView<'_>,
     ) -> Vec<Response> {
@@ -140,7 +147,7 @@ impl Contacts {
             }
             let is_kept = claim.is_some() && now < contact.needed_at + IDLE_TIMEOUT;
             let served = match claim.filter(|_| is_kept) {
-                Some(_) => contact.serve(now, (shard.id, *to), nodes, &mut respond, cluster),
+                Some(_) => contact.serve(now, (caller, *to), nodes, &mut respond, cluster),
                 None => Err("it is not needed any more".to_owned()),
             };
             if let Some(connection) = &contact.connection {

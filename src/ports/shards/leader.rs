@@ -61,7 +61,7 @@ impl Leader {
                 _ => {}
             }
         }
-        for Response { from, purpose, reply } in self.contacts.turn(now.monotonic, shard, cluster) {
+        for Response { from, purpose, reply } in self.contacts.turn(now.monotonic, shard.id, shard, cluster) {
             match purpose {
                 Purpose::Announcement => self.announcements.handle(from, reply, shard),
                 Purpose::Move(_) | Purpose::Verdict(_) => {
@@ -69,7 +69,7 @@ impl Leader {
                 }
                 Purpose::Sharing => self.sharing.handle(from, reply.as_ref(), cluster.store()),
                 Purpose::Relay => self.relay.handle(from, reply.as_ref()),
-                Purpose::None => {}
+                Purpose::Change(_) | Purpose::None => {}
             }
         }
         if self.next_check <= now.monotonic {

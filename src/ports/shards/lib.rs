@@ -1,8 +1,10 @@
 //! The connections between shards, and the work of a leader that moves slots.
 //!
 //! A shard changes another one only by sending it an [`Operation`](quorate_store::shards::Operation), which
-//! that shard executes through its log. Only leaders send; any node receives. Nothing here is needed after a
-//! restart: the next leader continues from the replicated state. `docs/internals/shards.md` has the protocol.
+//! that shard executes through its log. Only leaders send, except for `changes`; any node receives.
+//!
+//! Nothing here is needed after a restart: the next leader continues from the replicated state.
+//! `docs/internals/shards.md` has the protocol.
 //!
 //! | module | contents |
 //! |---|---|
@@ -13,12 +15,14 @@
 //! | `announcements` | tells the other shards about the nodes and slots of this one |
 //! | `departure` | moves slots away |
 //! | `sharing` | gives all shards the same users, functions and settings |
+//! | `changes` | orders the changes of these by this node's clients, and confirms them |
 //! | `relay` | sends published messages to the other shards |
 //! | `leader` | what a leader does, and when |
 //! | `port` | what the node calls |
 
 mod announcements;
 mod callers;
+mod changes;
 mod contacts;
 mod departure;
 mod leader;

@@ -41,6 +41,10 @@ pub(crate) enum Message {
     Reply(Value),
     /// The sender cannot serve this connection, for this reason. The outcome of open requests is unknown.
     Failed(#[serde(deserialize_with = "quorate_base::bounded::text")] Box<str>),
+    /// Asks a leader for the lock on users, functions and settings. The reply is the number of callers that
+    /// are ahead. Release 0.4.0 closes the connection.
+    Lock,
+    Unlock,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ use quorate_group::{
 use quorate_raft::Term;
 
 use crate::callers::Callers;
+use crate::changes::{LockQueue, SharedChanges};
 use crate::leader::Leader;
 use crate::link::Link;
 
@@ -14,6 +15,9 @@ use crate::link::Link;
 #[derive(Debug, Default)]
 pub struct ShardPort {
     callers: Callers,
+    /// The callers that want to change users, functions or settings.
+    lock: LockQueue,
+    changes: SharedChanges,
     /// `None` unless this node leads a shard.
     leader: Option<Box<Leader>>,
     /// The digest of the shard at the end of the last turn.
@@ -38,8 +42,10 @@ impl ShardPort {
     }
 
     /// Handles the input and the outcomes, and takes the next steps. Called before entries are executed.
-    pub fn turn(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
-        self.callers.turn(now, cluster);
+    /// `clients` is the port whose clients can change users, functions and settings.
+    pub fn turn(&mut self, now: Now, clients: &dyn Port, cluster: &mut ClusterView<'_>) {
+        self.callers.turn(now, &mut self.lock, cluster);
+        self.changes.turn(now, &|id| clients.contains(id), cluster);
         cluster.sockets().1.append(&mut self.opened);
         let term = term_led(cluster);
         if let Some(former) = self.leader.take_if(|leader| Some(leader.term) != term) {
@@ -63,9 +69,26 @@ impl ShardPort {
     /// Records the outcome of a request that this port has submitted.
     pub fn answer(&mut self, id: ConnectionId, outcome: Outcome) {
         match &mut self.leader {
+            _ if self.changes.requests.awaits(id) => self.changes.requests.answer(outcome),
             Some(leader) if !self.callers.contains(id) => leader.own.answer(id, outcome),
             _ => self.callers.answer(id, outcome),
         }
+    }
+
+    /// Returns the outcome of a client's request, unless other shards must get its changes first.
+    #[inline]
+    pub fn intercept(&mut self, client: ConnectionId, outcome: Outcome) -> Option<Outcome> {
+        self.changes.intercept(client, outcome)
+    }
+
+    /// Whether a client waits for a change of users, functions or settings.
+    pub fn has_changes(&self) -> bool {
+        self.changes.is_busy()
+    }
+
+    /// The outcomes of changes of users, functions and settings that their clients may get now.
+    pub fn take_outcomes(&mut self) -> Vec<(ConnectionId, Outcome)> {
+        std::mem::take(&mut self.changes.finished)
     }
 
     /// Called after entries were executed.
@@ -86,7 +109,10 @@ impl ShardPort {
     }
 
     fn link(&mut self, id: ConnectionId) -> Option<&mut Link> {
-        self.callers.link(id).or_else(|| self.leader.as_mut()?.contacts.link(id))
+        self.callers
+            .link(id)
+            .or_else(|| self.changes.requests.contacts.link(id))
+            .or_else(|| self.leader.as_mut()?.contacts.link(id))
     }
 }
 
@@ -109,7 +135,9 @@ impl Port for ShardPort {
     }
 
     fn contains(&self, id: ConnectionId) -> bool {
-        self.callers.contains(id) || self.leader.as_ref().is_some_and(|leader| leader.contacts.contains(id))
+        self.callers.contains(id)
+            || self.changes.requests.contacts.contains(id)
+            || self.leader.as_ref().is_some_and(|leader| leader.contacts.contains(id))
     }
 
     fn mark_readable(&mut self, id: ConnectionId) {
@@ -118,6 +146,7 @@ impl Port for ShardPort {
 
     fn reads(&mut self, _: Instant, reads: &mut Vec<Read>) {
         reads.extend(self.callers.reads());
+        reads.extend(self.changes.requests.contacts.reads());
         reads.extend(self.leader.iter().flat_map(|leader| leader.contacts.reads()));
     }
 
@@ -138,6 +167,7 @@ impl Port for ShardPort {
             return Some(now);
         }
         let of_leader = self.leader.as_ref().map(|leader| leader.deadline());
-        self.callers.deadline().into_iter().chain(of_leader).min().map(|deadline| deadline.max(now))
+        let deadlines = [self.callers.deadline(), self.changes.deadline(), of_leader];
+        deadlines.into_iter().flatten().min().map(|deadline| deadline.max(now))
     }
 }

@@ -13,7 +13,7 @@ use quorate_group::ClusterView;
 use quorate_store::shards::{
     Exchange, ItemName, Items, Operation, Shard, ShardId, Summary, Version, Versions,
 };
-use quorate_store::{Store, Value};
+use quorate_store::{DEFAULT_USER, Store, Value};
 
 use crate::contacts::{Contacts, Purpose};
 use crate::link::decode_reply;
@@ -216,6 +216,12 @@ impl Partner {
         }
         self.to_fetch.retain(|name, version| store.versions().lacks(name, *version));
         if !self.to_fetch.is_empty() {
+            // A new shard must need the password before its clients can read other items. The next
+            // comparison finds those again.
+            let default = ItemName::User(DEFAULT_USER.into());
+            if store.versions().is_joining && self.to_fetch.contains_key(&default) {
+                self.to_fetch.retain(|name, _| *name == default);
+            }
             self.step = Step::Fetching;
             return Some(Exchange::Fetch(
                 self.to_fetch.keys().take(SHARED_ITEMS_PER_REQUEST).cloned().collect(),

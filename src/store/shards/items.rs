@@ -136,6 +136,18 @@ impl Versions {
 }
 
 impl ItemName {
+    /// The **receipt** for an ACL SETUSER with these arguments: a tombstone that tells all shards that it was
+    /// executed. No user has a space in its name. The hash is short, so it cannot identify a password.
+    pub fn receipt(user: &str, rules: &[&[u8]]) -> ItemName {
+        ItemName::User(format!("{user} {:08x}", xxh3_64(&rules.join(&0)) >> 32).into())
+    }
+
+    /// The user, if this is a receipt.
+    pub fn user_of_receipt(&self) -> Option<ItemName> {
+        let ItemName::User(name) = self else { return None };
+        name.split_once(' ').map(|(user, _)| ItemName::User(user.into()))
+    }
+
     /// The name without its kind; empty for a script.
     pub(super) fn text(&self) -> &str {
         match self {

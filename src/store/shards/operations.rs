@@ -19,6 +19,7 @@ use super::relay::RelayedMessage;
 use super::sharing::Exchange;
 use super::slot_set::SlotSet;
 use super::state::{Arrival, Cleanup, Departure, Move, Shard};
+use crate::Rule;
 use crate::key::{Key, KeyRef};
 use crate::keyspace::Keyspace;
 use crate::state_machine::Store;
@@ -128,6 +129,11 @@ impl Store {
                 return Err(ShardError::no_shard());
             }
             Operation::Share(exchange) => return Ok(self.exchange(exchange)),
+            Operation::Publish(..)
+                if self.versions().is_joining && self.version().has(Rule::MessagesNeedSharedUsers) =>
+            {
+                return Err(ShardError::new("this shard waits for the users of the others"));
+            }
             Operation::Publish(from, messages) => return Ok(self.receive_messages(from, &messages)),
             Operation::Close(from, number) => {
                 self.change_shard(|shard| shard.close(from, number))?;

@@ -111,6 +111,13 @@ impl Store {
         self.versions.set(changes);
     }
 
+    /// Stores an [`ItemName::receipt`] for the change that was just shared.
+    pub fn share_receipt(&mut self, receipt: ItemName) {
+        let Some(shard) = self.shard().map(|shard| shard.id) else { return };
+        let version = Version { counter: self.versions.latest(), shard, is_deleted: true };
+        self.versions.set(vec![(receipt, version)]);
+    }
+
     /// Raises [`User::created`] of a new user to the present time. In other shards, it is then above the
     /// revision of the users until it has arrived, as if it had been created there.
     pub fn date_new_user(&mut self, name: &str) {

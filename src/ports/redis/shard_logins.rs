@@ -1,0 +1,69 @@
+//! What open connections may do after users have arrived from other shards.
+//!
+//! A cluster that joins shards replaces its users. A connection then keeps its access only if it could get it
+//! from the new users, too: their names, and even their ids, can be those of the old ones.
+
+use quorate_base::time::Instant;
+use quorate_commands::ClientState;
+use quorate_group::{ClusterView, ConnectionId};
+use quorate_raft::Term;
+use quorate_store::Users;
+
+use crate::RedisPort;
+
+#[derive(Debug, Default)]
+pub(crate) struct ShardLogins {
+    /// Whether this node had all users of its set at the end of the last turn.
+    has_joined: bool,
+    /// When the users were last replaced.
+    replaced_at: Option<Instant>,
+    /// The connections that have a request from before that time. It may be AUTH.
+    unchecked: Vec<ConnectionId>,
+    /// The term and the time of the last turn, if this node led then, and no password was needed.
+    led_without_password: Option<(Term, Instant)>,
+}
+
+/// Whether these users would not give a client the user that it has.
+fn has_foreign_login(client: &ClientState, users: &Users) -> bool {
+    // `close_for_deleted_users` handles missing users.
+    let user = client.user.as_ref().and_then(|user| users.get(&user.name));
+    user.is_some_and(|user| client.password.map_or(!user.needs_no_password, |hash| !user.accepts(&hash)))
+}
+
+impl RedisPort {
+    /// Called after entries were executed, before the other checks of changed users.
+    pub(crate) fn check_shard_logins(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
+        let (store, logins, clients) = (cluster.store(), &mut self.shard_logins, &mut self.clients);
+        if store.shard().is_none() {
+            logins.has_joined = false;
+            return;
+        }
+        let users = store.users();
+        let had_joined = std::mem::replace(&mut logins.has_joined, !store.versions().is_joining);
+        if !had_joined && users.revision() != clients.checked_users {
+            logins.replaced_at = Some(now);
+            logins.unchecked = clients.iter().map(|(id, _)| id).collect();
+            logins.unchecked.sort_unstable();
+        }
+        // Tools send the first password to all masters, over connections that they have opened before. Only a
+        // leader knows that these are older than the password.
+        let term = cluster.term_as_current_leader().filter(|_| logins.has_joined);
+        let present = term.filter(|_| users.needs_no_password()).map(|term| (term, now));
+        if let Some((former, time)) = std::mem::replace(&mut logins.led_without_password, present)
+            && present.is_none()
+            && term == Some(former)
+        {
+            clients.no_password_at = clients.no_password_at.max(Some(time));
+        }
+        clients.no_password_at.take_if(|time| Some(*time) <= logins.replaced_at);
+        // The reply to a change of the users can come long after its execution.
+        clients.keep_default_user(users);
+        let mut foreign = Vec::new();
+        logins.unchecked.retain(|id| {
+            let Some(client) = clients.get(*id) else { return false };
+            foreign.extend(has_foreign_login(client.state(), users).then_some(*id));
+            !client.is_blocked && client.in_progress.is_some() && client.began_at() <= logins.replaced_at
+        });
+        foreign.into_iter().for_each(|id| self.close(id, &[], cluster));
+    }
+}

@@ -42,7 +42,7 @@ const SECTIONS: [Section; 14] = [
     Section { title: "Commandstats", is_default: false, write: |node, _| command_stats(node) },
     section("Errorstats", |node, _| error_stats(node)),
     Section { title: "Latencystats", is_default: false, write: |node, _| latency_stats(node) },
-    section("Cluster", |node, _| cluster(node)),
+    section("Cluster", |node, _| cluster(node) + &for_new_shards(node)),
     section("Keyspace", |node, _| keyspace(node)),
     section("Raft", |node, _| raft(node)),
 ];
@@ -269,6 +269,12 @@ fn cluster(node: &NodeInfo) -> String {
         shard.problem,
         shard.failure,
     )
+}
+
+/// What `quorate shard add` checks before it connects two clusters.
+fn for_new_shards(node: &NodeInfo) -> String {
+    let is_archived = u8::from(node.persistence.is_archived);
+    format!("peer_secret_tag:{:04x}\r\nlog_archived:{is_archived}\r\n", node.process.secret_tag)
 }
 
 /// When this node last had requests that shards would reject. Empty if it had none.

@@ -52,6 +52,11 @@ pub(super) struct Archives {
 }
 
 impl Archives {
+    /// Whether a client has recently requested entries.
+    pub(super) fn is_in_use(&self, now: Instant) -> bool {
+        self.needed.is_some_and(|(_, requested_at)| now < requested_at + IDLE_MAX)
+    }
+
     /// Handles a request for the entries from `first` on. Returns its reply, or `None` if the log worker has
     /// to read first.
     ///

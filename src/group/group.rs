@@ -50,7 +50,7 @@ pub struct Group {
     /// When snapshots are taken.
     pub snapshots: SnapshotSchedule,
     pub(crate) backups: Backups,
-    archives: Archives,
+    pub(crate) archives: Archives,
     /// What is known about the stores of all nodes.
     pub integrity: Integrity,
     pub(crate) capacity: Capacity,

@@ -122,6 +122,7 @@ impl ClusterView<'_> {
                 is_taking_snapshot: self.group.snapshots.is_in_progress(),
                 last_save: self.shared.last_save,
                 has_failed_to_save: self.group.snapshots.has_failed(),
+                is_archived: self.group.archives.is_in_use(now.monotonic),
             },
             keyspace: KeyspaceInfo {
                 databases: databases.stored().collect(),

@@ -121,7 +121,7 @@ impl Node {
         let ports = Ports::new(Limits { clients_max, value_bytes_max, subscriber_bytes_max }, seed);
         let mut run_id = [0; 20];
         (setup.random)(&mut run_id);
-        let process = NodeProcess { run_id, info: setup.process, random: setup.random };
+        let process = NodeProcess { run_id, secret_tag: 0, info: setup.process, random: setup.random };
         let mut shared = Shared::new(now, process, ports.redis.state());
         (shared.is_protected, shared.log_bytes) = (setup.is_protected, setup.log_bytes);
         shared.first_password =
@@ -141,6 +141,8 @@ impl Node {
         };
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };
         (node.group.silence, node.group.integrity) = (silence, integrity);
+        let [high, low, ..] = node.parts().1.key_for_shards().sign(&"tag of the secret").to_bytes();
+        node.shared.process.secret_tag = u16::from_be_bytes([high, low]);
         node.configure(now.monotonic);
         node
     }

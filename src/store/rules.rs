@@ -160,5 +160,7 @@ rules! {
         RepeatableUserChanges,
         /// A shard without the present users of its set exchanges no published messages with it.
         MessagesNeedSharedUsers,
+        /// A shard that has never got the items of its set can join another set.
+        SecondJoin,
     }
 }

@@ -95,8 +95,9 @@ fn the_first_split_reports_what_would_break() {
     };
     send(&first, leader, "MGET a b|DEL {a}1 {a}2|ONCE token UNLINK a b|EVAL return 2 {a}1 {a}2");
     send(&first, followers[0], "MULTI|GET a|GET b|EXEC|SET {a}1 1|BLPOP c d 0.001");
+    send(&first, followers[1], "DBSIZE|SENTINEL MASTERS|RAFT.BACKUP ENTRIES 1");
     let text = run(&first, &format!("{add} --check"), 1);
-    assert_has(&text, &["CROSSSLOT: BLPOP (", "EXEC (", "MGET (", "UNLINK ("]);
+    assert_has(&text, &["CROSSSLOT: BLPOP (", "EXEC (", "MGET (", "UNLINK (", "Sentinel", "an archive"]);
     assert!(!text.contains("DEL") && !text.contains("EVAL") && !text.contains("- node"), "{text}");
     send(&first, leader, "SELECT 3|SET a 1");
     send(&new, 1, "SET a 1");
@@ -115,15 +116,26 @@ fn another_secret_and_a_full_receiver_are_reported() {
     });
     fill(&first, 1_000);
     let add = format!("shard add {} --force", address(&new));
-    assert_has(&run(&first, &format!("{add} --timeout 2"), 1), &["no progress", "cannot reach", "secret"]);
+    assert_has(&run(&first, &format!("{add} --check"), 1), &["another secret", "cannot be checked"]);
     new.kill(1);
     fs::copy(first.folder.join("secret"), new.folder.join("secret")).unwrap();
     // CONFIG SET would change the limit of both shards.
     new.start(1, &["--maxmemory", "1"]);
     new.await_ready(1);
-    run(&first, &format!("{add} --no-balance"), 0);
-    let slots = format!("shard move 0-16383 {}", state_at(&new, 1).unwrap().id);
-    assert_has(&run(&first, &slots, 1), &["have not moved", "OOM"]);
+    assert_has(&run(&first, &add, 1), &["have not moved", "OOM"]);
+    assert_eq!(first.client(1).run(&["EXISTS", "key:1", "key:2"]), Reply::Integer(2));
+}
+
+#[test]
+fn a_first_split_without_a_connection_is_undone_and_the_new_cluster_stays_usable() {
+    // The peer address is relative to the folder of this cluster, so the new one does not find it.
+    let hidden = cluster("shard-undo", 1).with_peer_addresses(|id| format!("unix:p{id}")).started();
+    let [first, new] = [(); 2].map(|()| cluster("shard-undo", 1).started());
+    let add = format!("shard add {}", address(&new));
+    assert_has(&run(&hidden, &format!("{add} --timeout 2"), 1), &["no progress"]);
+    assert_eq!(hidden.client(1).run(&["EXISTS", "a", "b"]), Reply::Integer(0));
+    wait_until("it has given up", || !state_at(&new, 1).unwrap().unreachable.is_empty());
+    run(&first, &add, 0);
 }
 
 #[test]

@@ -270,6 +270,7 @@ impl Nodes {
         if let Some(latest) = self.versions.get(&id) {
             command.env("TEST_CLUSTER_VERSION", latest.to_string());
         }
+        command.env_remove("QUORATE_PROGRAM");
         command.args(&self.options).args(words).current_dir(&self.folder).stdin(Stdio::null());
         let out = |name: &str| {
             File::create(self.folder.join(format!("{name}{id}"))).expect("a file that this test created")

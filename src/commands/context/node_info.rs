@@ -143,6 +143,8 @@ pub struct PersistenceInfo {
     pub last_save: WallClock,
     /// Whether the last snapshot was cancelled because the disk was full.
     pub has_failed_to_save: bool,
+    /// Whether a client has recently copied log entries from this node.
+    pub is_archived: bool,
 }
 
 /// The process in which the node runs.
@@ -150,6 +152,8 @@ pub struct PersistenceInfo {
 pub struct NodeProcess {
     /// Identifies this process.
     pub run_id: [u8; 20],
+    /// Equal on nodes with the same secret. It is too short to identify the secret.
+    pub secret_tag: u16,
     /// Reads the id, memory usage and uptime of the process from the operating system. Called only for
     /// commands such as INFO.
     pub info: fn() -> ProcessInfo,
@@ -180,6 +184,7 @@ impl Default for NodeInfo {
             clock: ClockInfo::default(),
             process: NodeProcess {
                 run_id: [0; 20],
+                secret_tag: 0,
                 info: ProcessInfo::default,
                 random: |bytes| bytes.fill(7),
             },

@@ -4,6 +4,7 @@ use super::directory::{Directory, ShardId};
 use super::error::ShardError;
 use super::items::Versions;
 use super::state::{Move, SetId, Shard};
+use crate::Rule;
 use crate::state_machine::Store;
 use crate::types::Database;
 
@@ -35,7 +36,11 @@ impl Store {
             self.merge_directory(&other.directory)?;
             return self.change_shard(|shard| shard.change_claim(|_| {}));
         }
-        self.check_unsharded()?;
+        let is_stranded = self.versions == Versions::of_new_shard()
+            && self.shard().is_some_and(|shard| shard.set != other.set && !shard.has_left());
+        if !is_stranded || !self.version().has(Rule::SecondJoin) {
+            self.check_unsharded()?;
+        }
         if self.databases().entries() > 0 {
             return Err(ShardError::new("this cluster has keys; a new shard must be empty"));
         }

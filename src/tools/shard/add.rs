@@ -8,7 +8,7 @@ use quorate_base::codec;
 use quorate_client::{Access, RequestError, ShardClient, Shards};
 use quorate_console::{Failure, show};
 use quorate_net::Address;
-use quorate_store::shards::{Shard, ShardId, ShardNode};
+use quorate_store::shards::{SetId, Shard, ShardId, ShardNode, SlotSet};
 
 use super::eviction;
 use super::operator::Operator;
@@ -86,9 +86,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sends a command that makes it a shard, unless it is one. Returns its state.
-    fn make_shard(&mut self, words: &[&[u8]], timeout: Duration) -> Result<Shard, Failure> {
-        let changed = change(&mut self.client, words, timeout, |state| state.is_some());
+    /// Sends a command that makes it a shard, unless it is one of `set`, or of any without that.
+    /// Returns its state.
+    fn make_shard(
+        &mut self,
+        words: &[&[u8]],
+        set: Option<SetId>,
+        timeout: Duration,
+    ) -> Result<Shard, Failure> {
+        let changed = change(&mut self.client, words, timeout, |state| {
+            state.is_some_and(|it| set.is_none_or(|set| it.set == set))
+        });
         let state = changed.and_then(|()| repeat(timeout, || self.client.state()));
         let state = state.map_err(|error| failure_of(&self.name, &error))?;
         let state = state.ok_or_else(|| failed(format!("{} is not a shard any more", self.name)))?;
@@ -103,8 +111,20 @@ impl Cluster {
 
 impl Addition {
     /// Fails if one of the clusters is a shard that cannot be used.
-    pub(super) fn new(existing: Cluster, new: Vec<Cluster>, timeout: Duration) -> Result<Addition, Failure> {
+    pub(super) fn new(
+        existing: Cluster,
+        mut new: Vec<Cluster>,
+        timeout: Duration,
+    ) -> Result<Addition, Failure> {
         let set = existing.state.as_ref().map(|state| state.set);
+        // After a failed attempt, a new cluster knows a set that does not exist any more.
+        let is_stranded = |it: &mut Shard| {
+            Some(it.set) != set
+                && it.slots().is_empty()
+                && !it.has_left()
+                && it.unreachable.contains(&it.directory.owner(0))
+        };
+        new.iter_mut().for_each(|cluster| drop(cluster.state.take_if(is_stranded)));
         for Cluster { name, state, .. } in new.iter().chain([&existing]) {
             match state {
                 Some(state) if state.has_left() => {
@@ -126,6 +146,7 @@ impl Addition {
         let mut surveys = vec![self.existing.survey(self.timeout)?];
         let is_first = self.existing.state.is_none();
         let mut findings = if is_first { surveys[0].findings_for_first() } else { Vec::new() };
+        surveys[0].unknown_requests().filter(|_| is_first).iter().for_each(|text| note(text));
         let is_in_use = is_first && surveys[0].keys() > 0;
         let shards = self.existing.state.as_ref().map_or(1, |it| it.directory.shards().count()) as u64;
         let share = surveys[0].number("used_memory") * shards / (shards + self.new.len() as u64);
@@ -136,6 +157,12 @@ impl Addition {
                 return Err(failed(format!("{} {text}", cluster.name)));
             }
             findings.extend(survey.findings_for_new(&cluster.name));
+            if survey.has_other_secret(&surveys[0]) {
+                findings.push(obstacle(format!(
+                    "{} has another secret (setting peer-secret-file)",
+                    cluster.name
+                )));
+            }
             let risk = eviction::risk(&surveys[0], &survey, share);
             findings.extend(risk.map(|risk| obstacle(format!("{} {risk}", cluster.name))));
             surveys.push(survey);
@@ -179,13 +206,42 @@ impl Addition {
         }
     }
 
+    /// Adds the shards. If the first split fails before a slot has moved, it is undone.
+    pub(super) fn carry_out(&mut self, balances: bool) -> Result<Operator, Failure> {
+        let is_first = self.existing.state.is_none();
+        let result = self.join().and_then(|mut it| if balances { it.balance().map(|_| it) } else { Ok(it) });
+        if result.is_err() && is_first {
+            let state = match self.undo() {
+                Ok(()) => "has no shards, as before".to_owned(),
+                Err(Failure { message, .. }) => format!("remains a shard, and replies CROSSSLOT: {message}"),
+            };
+            note(&format!("{} {state}", self.existing.name));
+        }
+        result
+    }
+
+    fn undo(&mut self) -> Result<(), Failure> {
+        let (Cluster { name, client, .. }, timeout) = (&mut self.existing, self.timeout);
+        let state = repeat(timeout, || client.state()).map_err(|error| failure_of(name, &error))?;
+        let Some(state) = state else { return Ok(()) };
+        if state.slots() != SlotSet::all() || !state.plan.is_empty() {
+            return Err(failed("slots have begun to move"));
+        }
+        let (own, mut operator) = (state.id, Operator { shards: Shards::find(client, state), timeout });
+        for id in operator.ids_without(&[own]) {
+            operator.remove(id)?;
+            note(&format!("shard {id} was removed; before another attempt, empty its data directories"));
+        }
+        change(client, &["SHARD.LEAVE"], timeout, |it| it.is_none()).map_err(|it| failure_of(name, &it))
+    }
+
     /// Makes all clusters shards, and waits until they know each other.
-    pub(super) fn join(mut self) -> Result<Operator, Failure> {
+    pub(super) fn join(&mut self) -> Result<Operator, Failure> {
         let (existing, timeout) = (&mut self.existing, self.timeout);
         let (id, set) = (random_id(), (random() >> 1).to_string());
         let first = match existing.state.take() {
             Some(state) => state,
-            None => existing.make_shard(&[b"SHARD.ENABLE", id.as_bytes(), set.as_bytes()], timeout)?,
+            None => existing.make_shard(&[b"SHARD.ENABLE", id.as_bytes(), set.as_bytes()], None, timeout)?,
         };
         let first_id = first.id;
         let mut operator = Operator { shards: Shards::find(&existing.client, first), timeout };
@@ -208,7 +264,7 @@ impl Addition {
                 told.map_err(|error| failure_of(&cluster.name, &error))?;
                 continue;
             }
-            let joined = cluster.make_shard(&words, timeout)?;
+            let joined = cluster.make_shard(&words, Some(operator.shards.set()), timeout)?;
             if joined.set != operator.shards.set() {
                 return Err(failed(format!("{} has joined other clusters meanwhile", cluster.name)));
             }

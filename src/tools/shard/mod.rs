@@ -150,10 +150,7 @@ fn add(mut addition: Addition, matches: &ArgMatches) -> Result<ExitCode, Failure
     if matches.get_flag("check") {
         return Ok(code);
     }
-    let mut operator = addition.join()?;
-    if !matches.get_flag("no-balance") {
-        operator.balance()?;
-    }
+    let mut operator = addition.carry_out(!matches.get_flag("no-balance"))?;
     show(&Overview::of(&mut operator.shards).text())
 }
 

@@ -47,7 +47,7 @@ fn ago(seconds: u64) -> String {
 }
 
 fn info(client: &mut ShardClient) -> Result<Info, RequestError> {
-    Ok(parse_info(&client.request(&["INFO"])?.text().unwrap_or_default()))
+    Ok(parse_info(&client.request(&["INFO", "all"])?.text().unwrap_or_default()))
 }
 
 impl Survey {
@@ -130,8 +130,30 @@ impl Survey {
                 names.join(", ")
             )));
         }
+        // Such clients ask once, and then stay connected, so the time does not matter.
+        if self.infos.iter().flat_map(Info::keys).any(|name| name.starts_with("cmdstat_sentinel")) {
+            findings.push(warning("clients have used Sentinel, which shards refuse".to_owned()));
+        }
+        if self.infos.iter().any(|info| info.get("log_archived").is_some_and(|it| it == "1")) {
+            let text =
+                "an archive is running; it will cover only this shard, and each other one needs its own";
+            findings.push(warning(text.to_owned()));
+        }
         findings.extend(self.findings_about_nodes(""));
         findings
+    }
+
+    /// Says which requests are unknown, if a node was started recently.
+    pub(super) fn unknown_requests(&self) -> Option<String> {
+        let uptimes = self.infos.iter().filter_map(|info| info.get("uptime_in_seconds")?.parse().ok());
+        let seconds = uptimes.min().filter(|seconds| *seconds < RECENT_SECONDS)?;
+        Some(format!("a node was started {}; its requests before that cannot be checked", ago(seconds)))
+    }
+
+    /// Whether the two clusters certainly have different secrets.
+    pub(super) fn has_other_secret(&self, other: &Survey) -> bool {
+        let [one, other] = [self, other].map(|survey| survey.infos[0].get("peer_secret_tag"));
+        one.zip(other).is_some_and(|(one, other)| one != other)
     }
 
     /// What keeps this cluster from becoming a further shard. `name` is how the user has named it.

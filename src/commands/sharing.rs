@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_store::scripts::ScriptHash;
 use quorate_store::shards::ItemName;
-use quorate_store::{ClusterVersion, DEFAULT_USER, Rule, Store, Users, Value};
+use quorate_store::{Store, Value};
 
-use super::acl;
-use super::arguments::Arguments;
 use super::error::CommandError;
 use super::spec::Outcome;
 
@@ -20,43 +18,6 @@ pub(super) fn check_joined(store: &Store) -> Result<(), CommandError> {
     let text =
         "TRYAGAIN nothing was done: this shard waits for the users, functions and settings of the others";
     if store.versions().is_joining { Err(CommandError(text.into())) } else { Ok(()) }
-}
-
-/// Executes a command that changes users.
-pub(super) fn change_users(
-    store: &mut Store,
-    args: &Arguments<'_>,
-    change: fn(&mut Users, ClusterVersion, &Arguments<'_>) -> Outcome,
-) -> Outcome {
-    // A first password protects a new shard until it has the users of the others.
-    if args.command != "_password" {
-        check_joined(store)?;
-    }
-    let (version, revision) = (store.version(), store.users().revision());
-    // Cluster clients send the command to all shards, so its change may have arrived from another one.
-    let may_repeat =
-        args.command == "acl|setuser" && store.shard().is_some() && version.has(Rule::RepeatableUserChanges);
-    let receipt = may_repeat.then(|| ItemName::receipt(&String::from_utf8_lossy(args[0]), &args[1..]));
-    let is_repeated = receipt.as_ref().is_some_and(|receipt| store.versions().get(receipt).is_some());
-    let change = if is_repeated { acl::repetition::set_again } else { change };
-    let reply = change(store.users_mut(), version, args)?;
-    if store.shard().is_none() || store.users().revision() == revision {
-        return Ok(reply);
-    }
-    let names = match args.command {
-        "acl|setuser" => &args[..1],
-        "acl|deluser" => &args[..],
-        _ => &[DEFAULT_USER.as_bytes()],
-    };
-    let names = || names.iter().filter_map(|name| std::str::from_utf8(name).ok());
-    if let Some(new) = names().find(|name| store.users().get(name).is_some_and(|it| it.created > revision)) {
-        store.date_new_user(new);
-    }
-    store.share(names().map(|name| ItemName::User(name.into())));
-    if let Some(receipt) = receipt.filter(|_| !acl::repetition::is_idempotent(store.users(), version, args)) {
-        store.share_receipt(receipt);
-    }
-    Ok(reply)
 }
 
 /// Executes a command that changes libraries of functions.

@@ -12,6 +12,7 @@
 //! | `lookups` | counts how many keys reads have found |
 //! | `notifications` | messages about changed keys |
 //! | `unchanged` | writes that would change nothing, which need no log entry |
+//! | `user_changes` | changes of users, which other shards must get |
 
 mod blocked_clients;
 mod checks;
@@ -23,6 +24,7 @@ mod routing;
 mod scripts;
 mod transaction;
 mod unchanged;
+mod user_changes;
 
 pub(super) use checks::check;
 pub use key_listing::KeyListing;
@@ -299,7 +301,7 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
         Run::WriteDatabases(run) => run(store.databases_mut(), database, &invocation.arguments()),
         Run::ReadGuarded(run) => run(store, invocation),
         Run::ReadUsers(run) => run(store.users(), &invocation.arguments()),
-        Run::WriteUsers(run) => crate::sharing::change_users(store, &invocation.arguments(), run),
+        Run::WriteUsers(run) => user_changes::change_users(store, &invocation.arguments(), run),
         Run::WriteGuarded(run, _) => run(store, invocation),
         Run::Transaction => transaction::execute(store, invocation),
         Run::WriteStore(run) => run(store, &invocation.arguments()),

@@ -65,6 +65,7 @@ mod named;
 mod network;
 mod options;
 mod oracle;
+mod picture;
 mod random_scripts;
 mod read_bugs;
 mod releases;

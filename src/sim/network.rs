@@ -205,6 +205,7 @@ impl World {
         let to = 1 - side;
         let Some(other) = self.network.wires.get(&id).map(|wire| wire.ends[to]) else { return };
         self.trace.add_event(&[at as u64, bytes.len() as u64]);
+        self.draw_sent(id, to, &bytes);
         if other.machine().is_none() {
             return self.transmit(id, to, Chunk::Bytes(bytes));
         }
@@ -251,6 +252,7 @@ impl World {
 
     /// A client sends bytes.
     pub(super) fn send_to_node(&mut self, id: WireId, bytes: &[u8]) {
+        self.draw_sent(id, 1, bytes);
         // One write can arrive in two pieces, but not with most injected bugs: `premature_reply_by_bug` needs
         // whole requests.
         let may_split = self.bug.is_none_or(|bug| bug == Bug::LoseSplitByte);
@@ -355,11 +357,13 @@ impl World {
 
     /// Passes bytes to one end of a connection.
     fn receive(&mut self, id: WireId, to: Side, bytes: &[u8]) -> Checked {
+        self.draw_arrival(id, to, bytes);
         let Some(wire) = self.network.wires.get_mut(&id) else { return Ok(()) };
         match wire.ends[to] {
             End::Node { at, connection } => {
                 let from = wire.ends[1 - to];
                 if let Some(reply) = self.premature_reply_by_bug(at, from, bytes) {
+                    self.draw_sent(id, 1 - to, &reply);
                     self.transmit(id, 1 - to, Chunk::Bytes(reply));
                     return Ok(());
                 }

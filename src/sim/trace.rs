@@ -1,11 +1,12 @@
 //! The trace of a run: a hash of all events, to compare two runs, and optionally the last lines as text.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use quorate_base::time::Instant;
 
 use super::fault::Fault;
+use super::picture::Picture;
 
 /// The size of a run, which shrinking tries to reduce.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,6 +31,7 @@ pub struct TraceBuffer {
     lines_max: usize,
     lines: Arc<Mutex<VecDeque<String>>>,
     size: Arc<Mutex<RunSize>>,
+    picture: Option<Arc<Mutex<Picture>>>,
 }
 
 /// Two buffers are equal if they share their lines.
@@ -44,7 +46,17 @@ impl Eq for TraceBuffer {}
 impl TraceBuffer {
     /// Creates a buffer for this number of lines.
     pub fn new(lines_max: usize) -> TraceBuffer {
-        TraceBuffer { lines_max, lines: Arc::default(), size: Arc::default() }
+        TraceBuffer { lines_max, lines: Arc::default(), size: Arc::default(), picture: None }
+    }
+
+    /// Also records a picture of the run.
+    pub(super) fn with_picture(self) -> TraceBuffer {
+        TraceBuffer { picture: Some(Arc::default()), ..self }
+    }
+
+    /// The picture, if one is recorded.
+    pub(super) fn picture(&self) -> Option<MutexGuard<'_, Picture>> {
+        self.picture.as_ref()?.try_lock().ok()
     }
 
     /// The lines, oldest first.
@@ -113,7 +125,18 @@ impl Trace {
     pub(super) fn trace_line(&self, now: Instant, line: impl FnOnce() -> String) {
         if let Some(lines) = &self.lines {
             let (seconds, micros) = (now.0 / 1_000_000, now.0 % 1_000_000);
-            lines.add(format!("{seconds:>5}.{micros:06}  {}{}", self.prefix, line()));
+            let line = line();
+            lines.add(format!("{seconds:>5}.{micros:06}  {}{line}", self.prefix));
+            if let Some(fault) = line.strip_prefix("-- ") {
+                self.draw(|picture| picture.add_event(now, format!("{}{fault}", self.prefix)));
+            }
+        }
+    }
+
+    /// Changes the picture, if one is recorded.
+    pub(super) fn draw(&self, change: impl FnOnce(&mut Picture)) {
+        if let Some(mut picture) = self.lines.as_ref().and_then(TraceBuffer::picture) {
+            change(&mut picture);
         }
     }
 }

@@ -202,7 +202,9 @@ impl World {
         if self.trace.is_recorded() {
             self.trace.set_size(self.size());
         }
-        self.handle_event(event)?;
+        let outcome = self.handle_event(event);
+        self.draw_states();
+        outcome?;
         if self.events.is_multiple_of(PERIODIC_CHECK_INTERVAL) {
             self.run_periodic_checks()?;
         }

@@ -68,9 +68,11 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
             let text = if options.is_json {
                 report::json(&sum, repeated, clock.now().0.max(1), Some(&failed))
             } else {
-                failed.text(&trace_of(&options, seed))
+                failed.text(&trace_of(&options, seed).lines())
             };
-            return show(&text).map(|_| ExitCode::from(EXIT_FAILED));
+            show(&text)?;
+            write_picture(&options, seed, Some(&failed), || trace_of(&options, seed))?;
+            return Ok(ExitCode::from(EXIT_FAILED));
         }
         let hours = hours(sum.time.0);
         let (runs, events) = (sum.runs, sum.events);
@@ -78,6 +80,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     }
     show_progress("");
     let real_micros = clock.now().0.max(1);
+    write_picture(&options, first, None, || trace_of(&options, first))?;
     show(&match options.is_json {
         true => report::json(&sum, repeated, real_micros, None),
         false => report::table(&sum, repeated, real_micros),
@@ -96,6 +99,22 @@ fn failure(options: &SimOptions, seed: u64, outcome: RunResult, traces_differ: b
         None => return None,
     };
     Some(Failed { run: options.run(seed), size: outcome.size, id, sentence, detail })
+}
+
+/// Writes the picture of a seed, if the options ask for one.
+fn write_picture(
+    options: &SimOptions,
+    seed: u64,
+    failed: Option<&Failed>,
+    trace: impl FnOnce() -> TraceBuffer,
+) -> Result<(), Failure> {
+    let Some(path) = &options.html else { return Ok(()) };
+    let title = format!("quorate-sim {}", options::arguments(&options.run(seed)).join(" "));
+    let lines =
+        failed.map(|failed| vec![format!("{}: {}", failed.id, failed.sentence), failed.detail.clone()]);
+    let page = trace().picture().map(|picture| picture.html(&title, lines.as_deref()));
+    let page = page.ok_or_else(|| Failure::io("the picture could not be recorded"))?;
+    std::fs::write(path, page).map_err(|error| Failure::io(format!("cannot write {path}: {error}")))
 }
 
 /// The current seed, for the panic hook.
@@ -128,23 +147,29 @@ fn report_panic(options: &SimOptions, panic: &PanicHookInfo<'_>) {
     let text = if options.is_json {
         report::json(&RunStatistics::default(), 0, 1, Some(&failed))
     } else {
-        failed.text(&trace.map_or_else(Vec::new, |trace| trace.lines()))
+        failed.text(&trace.as_ref().map_or_else(Vec::new, TraceBuffer::lines))
     };
     // The exit code reports the failure even if stdout is closed.
     let _ = show(&text);
+    if let Some(trace) = trace
+        && let Err(failure) = write_picture(options, seed, Some(&failed), || trace)
+    {
+        failure.report("quorate-sim");
+    }
     process::exit(i32::from(EXIT_INTERNAL));
 }
 
-/// Runs a seed again and returns the end of its trace.
-fn trace_of(options: &SimOptions, seed: u64) -> Vec<String> {
+/// Runs a seed again and returns its trace.
+fn trace_of(options: &SimOptions, seed: u64) -> TraceBuffer {
     let buffer = TraceBuffer::new(options.lines.unwrap_or(LINES).max(1));
+    let buffer = if options.html.is_some() { buffer.with_picture() } else { buffer };
     if let Ok(mut trace) = TRACE.lock() {
         *trace = Some(buffer.clone());
     }
     let mut run = options.run(seed);
     run.trace = Some(buffer.clone());
     run_seed(&run);
-    buffer.lines()
+    buffer
 }
 
 /// Runs `quorate-sim`. Returns its exit code.

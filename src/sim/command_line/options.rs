@@ -12,7 +12,8 @@ invariants are checked after every event, and the cluster must recover when the 
 arguments give the same run; one seed in a hundred is run twice to verify that.";
 
 const NOTES: &str = "\
-Exit codes: 0 no violation, 1 a violation, 64 invalid arguments, 70 a failed assertion in a node";
+Exit codes: 0 no violation, 1 a violation, 64 invalid arguments, 70 a failed assertion in a node, \
+74 the picture cannot be written";
 
 pub(super) fn command() -> Command {
     let faults: Vec<&str> = Fault::ALL.iter().map(|fault| fault.name()).collect();
@@ -26,6 +27,8 @@ pub(super) fn command() -> Command {
             number("seeds", 0..=u64::MAX, "number of seeds (default: 1 with --seed, else 100)"),
             number("lines", 0..=usize::MAX, "number of trace lines to print for a violation (default: 60)"),
             switch("json", "print the result as one line of JSON"),
+            option("html", "FILE", "write a picture of the seed that fails, or else of the first seed")
+                .conflicts_with("shrink"),
             switch("shrink", "find and print a smaller run with the same violation"),
             number("attempts", 0..=u64::MAX, "maximum number of runs for --shrink (default: 600)"),
         ])
@@ -58,6 +61,8 @@ pub(super) struct SimOptions {
     /// Number of trace lines to print.
     pub(super) lines: Option<usize>,
     pub(super) is_json: bool,
+    /// The file for the picture of a run.
+    pub(super) html: Option<String>,
     /// Whether to find a smaller run with the same failure.
     pub(super) shrinks: bool,
     /// Maximum number of runs to find it.
@@ -85,6 +90,7 @@ impl SimOptions {
             run,
             lines: value(matches, "lines"),
             is_json: matches.get_flag("json"),
+            html: value(matches, "html"),
             shrinks: matches.get_flag("shrink"),
             attempts: value(matches, "attempts"),
         })

@@ -98,6 +98,9 @@ impl ShardSet {
             self.worlds[wire.0].close_end(wire.1, side, End::Closed);
             self.worlds[shard].close_end(other, 1 - side, End::Closed);
         } else {
+            if let Chunk::Bytes(bytes) = &chunk {
+                self.worlds[shard].draw_sent(other, side, bytes);
+            }
             self.worlds[shard].transmit(other, side, chunk);
         }
     }

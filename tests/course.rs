@@ -208,7 +208,7 @@ fn stored_random_configs_pass_in_every_dialect() {
     let mut command = Command::new("python3");
     command
         .current_dir(root)
-        .args(["run.py", "random", "--short", "--jobs", "4", "--replica"])
+        .args(["run.py", "random", "--short", "--dialect", "mixed", "--jobs", "4", "--replica"])
         .arg(replica)
         .env("QUORATE_UNDER_TEST", env!("CARGO_BIN_EXE_quorate"));
     let mut run = || command.output().expect("python3 is installed");

@@ -23,6 +23,7 @@ ELSEWHERE = {
     "packages": "packaging.packages_command",
     "patroni": "patroni.patroni_command",
     "queue": "queues.queue_command",
+    "scenarios": "course.simulator.scenario_runs",
     "shards": "shards.shards_command",
     "sim": "sim.sim_command",
     "bench": "bench.bench_command",

@@ -9,16 +9,23 @@ import subprocess
 import time
 from typing import Any, Callable, Dict, List
 
+from clients.install import system_package
 from clients.results import expect_true
 
 TIMEOUT = 60.0
 POLL_INTERVAL = 0.25
 # Chromium reads commands from descriptor 3, and writes to descriptor 4.
 LAUNCH = 'exec chromium "$@" 3<&0 4>&1 </dev/null >/dev/null'
-OPTIONS = ["--headless", "--no-sandbox", "--disable-gpu", "--remote-debugging-pipe",
+OPTIONS = ["--headless", "--disable-gpu", "--disable-quic", "--remote-debugging-pipe",
            "--hide-scrollbars", "--no-first-run", "--disable-background-networking",
-           "--disable-component-update", "--no-proxy-server",
+           "--disable-component-update", "--disable-sync", "--no-proxy-server",
            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+if os.geteuid() == 0:
+    OPTIONS.append("--no-sandbox")  # Chromium does not start as root without it
+
+
+def install() -> None:
+    system_package("chromium", "chromium")
 
 
 class Browser:

@@ -4,6 +4,9 @@ them.
 Reading order: `config` and `timeline` (the parameters of a run), `dialect`, `wire` and
 `message_form` (the protocol), `replica_process`, `network`, `client`, `simulation` (the event
 loop), `checks` and `linearizability` (grading), `results` and `report` (statistics). `single_run`
-is the process of one simulation, and `campaign` starts several of them. `course_runs` and
-`random_runs` are the commands of `run.py`.
+is the process of one simulation, and `campaign` starts several of them. `course_runs`,
+`random_runs` and `scenario_runs` are the commands of `run.py`.
+
+`journal` records a run, for `explanation` and `picture`. `scripted` runs the `scenarios`, and
+`dialect_probe` finds the dialect of a program.
 """

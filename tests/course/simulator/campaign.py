@@ -36,13 +36,22 @@ class Run:
     floor: Optional[str] = None
     retry: bool = True
     about: str = ""
+    is_graded: bool = True
+    scenario: Optional[str] = None
+    # Only tests whether the program connects.
+    is_probe: bool = False
+    # The file for the picture, which is written if the run fails, or always.
+    picture: Optional[str] = None
+    always_draws: bool = False
 
     def parameters(self, replica: str, progress: bool, silence: bool,
                    phase: Any = None) -> Dict[str, Any]:
         """The parameters for the process of the simulation."""
         return {"name": self.name, "document": self.document, "dialect": self.dialect,
                 "seed": self.seed, "replica": replica, "silence": silence, "progress": progress,
-                "phase": phase}
+                "phase": phase, "label": self.label, "is_graded": self.is_graded,
+                "scenario": self.scenario, "is_probe": self.is_probe,
+                "picture": None if phase else self.picture, "always_draws": self.always_draws}
 
 
 class SimulationFailed(Exception):
@@ -174,6 +183,8 @@ class Campaign:
     def _handle(self, active: _Active, process: _Process, message: Dict[str, Any]) -> None:
         if "result" in message:
             process.result = message["result"]
+            if process is active.main and active.floor and process.result["stopped"]:
+                active.floor.process.terminate()
         elif "start_error" in message:
             process.start_error = message["start_error"]
         elif "progress" in message and process is active.main:

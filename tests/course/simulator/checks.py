@@ -33,7 +33,7 @@ def correctness(config: Config, figures: Dict[str, float]) -> List[Check]:
         Check("incorrect", figures["incorrect"] == 0,
               "%d incorrect messages or replies" % figures["incorrect"]),
         Check("died", figures["died"] == 0,
-              "%d replicas exited without being killed" % figures["died"]),
+              "%d replicas exited or could not be reached" % figures["died"]),
         Check("no-puts", acknowledged > 0, "%d puts acknowledged" % acknowledged),
         _share(config, "get", "maximum_get_fail_fraction", figures["unanswered_gets"],
                figures["gets"], "gets unanswered"),

@@ -17,6 +17,7 @@ from .network import UNKNOWN
 MID_ALPHABET = string.ascii_uppercase + string.digits
 MID_LENGTH = 16
 KEY_LENGTH = 32
+WRONG_VALUE = "get returned a wrong value"
 
 
 class Operation:
@@ -24,6 +25,7 @@ class Operation:
 
     __slots__ = (
         "client", "mid", "kind", "key", "value", "invoked", "answered", "outcome", "result",
+        "replica", "replier",
     )
 
     def __init__(self, client: str, mid: str, kind: str, key: str, value: Optional[str],
@@ -37,6 +39,15 @@ class Operation:
         self.answered: Optional[float] = None
         self.outcome: Optional[str] = None
         self.result: Any = None
+        self.replica: Optional[str] = None
+        self.replier: Optional[str] = None
+
+    def request(self, destination: Optional[str], leader: str) -> Dict[str, Any]:
+        message = {"src": self.client, "dst": destination, "leader": leader, "type": self.kind,
+                   "MID": self.mid, "key": self.key}
+        if self.value is not None:
+            message["value"] = self.value
+        return message
 
 
 class Counters:
@@ -95,17 +106,18 @@ class Client:
             self._ask("put", key, digest(self.values[key]))
 
     def _ask(self, kind: str, key: str, value: Optional[str]) -> None:
-        destination = self._destination()
+        self.ask_at(self._destination(), kind, key, value)
+
+    def ask_at(self, destination: Optional[str], kind: str, key: str,
+               value: Optional[str]) -> Operation:
         mid = "".join(self._routing.choices(MID_ALPHABET, k=MID_LENGTH))
-        message = {"src": self.identity, "dst": destination, "leader": self.leader, "type": kind,
-                   "MID": mid, "key": key}
-        if value is not None:
-            message["value"] = value
         operation = Operation(self.identity, mid, kind, key, value, time.monotonic())
+        operation.replica = destination
         self.open[mid] = operation
         self.counters.operations.append(operation)
         if destination is not None:
-            self.send(destination, json.dumps(message).encode())
+            self.send(destination, json.dumps(operation.request(destination, self.leader)).encode())
+        return operation
 
     def _destination(self) -> Optional[str]:
         """The known leader if it is running, otherwise a random running replica, or None.
@@ -137,6 +149,7 @@ class Client:
             return
         operation.answered = time.monotonic()
         operation.outcome = outcome
+        operation.replier = message.get("src")
         self.leader = message["leader"]
         if outcome == "ok":
             self.completed.add(mid)
@@ -157,5 +170,4 @@ class Client:
         else:
             operation.result = message["value"]
             if message["value"] != self.values[key]:
-                self.report_incorrect(
-                    "get returned a wrong value, expected " + self.values[key], message)
+                self.report_incorrect(WRONG_VALUE + ", expected " + self.values[key], message)

@@ -2,13 +2,17 @@
 
 import argparse
 import os
+import re
 import shutil
-from typing import Optional
+from typing import Any, Dict, List, Optional
 
 from developer import build
 from developer.command_options import BuildFailed, UsageError, at_least, writable
 
+from .campaign import Run
+
 COURSE = os.path.join(build.REPOSITORY, "tests", "course")
+PICTURES = os.path.join(build.REPOSITORY, "target", "pictures")
 
 EPILOG = """\
 exit status: 0 all passed, 1 a check failed, 64 invalid arguments or config, 70 internal error,
@@ -24,6 +28,9 @@ def add_common(parser: argparse.ArgumentParser) -> None:
                         help="number of parallel simulations (default 1)")
     parser.add_argument("--json", metavar="FILE", type=writable, default=None,
                         help="write the results to FILE as JSON")
+    parser.add_argument("--html", metavar="FILE", default=None,
+                        help="write a picture of the run to FILE; several runs add their names to "
+                        "it (default: only failed runs, in target/pictures)")
     parser.add_argument("-s", "--silence", action="store_true",
                         help="do not show the output of the replicas")
 
@@ -40,6 +47,29 @@ def find_replica(path: Optional[str]) -> str:
     if not os.path.isfile(found) or not os.access(found, os.X_OK):
         raise UsageError("--replica: is %s, must be an executable file" % path)
     return found
+
+
+def plan_pictures(runs: List[Run], html: Optional[str]) -> None:
+    """Chooses the file for the picture of each run."""
+    if html is not None:
+        html = os.path.abspath(html)
+        if os.path.isdir(html) or not os.access(os.path.dirname(html), os.W_OK):
+            raise UsageError("--html: is %s, must be a file in a writable directory" % html)
+    for run in runs:
+        name = "%s-%d" % (re.sub(r" (#|seed )\d+$", "", run.label), run.seed)
+        run.always_draws = html is not None
+        if html is None:
+            run.picture = os.path.join(PICTURES, name + ".html")
+        else:
+            stem, extension = os.path.splitext(html)
+            run.picture = html if len(runs) == 1 else "%s-%s%s" % (stem, name, extension)
+
+
+def check_pictures(results: List[Dict[str, Any]], html: Optional[str]) -> None:
+    """Fails if a picture that was asked for is missing."""
+    for result in results:
+        if html is not None and "picture_error" in result:
+            raise UsageError("--html: " + result["picture_error"])
 
 
 def warn_about_parallel_runs(jobs: int) -> None:

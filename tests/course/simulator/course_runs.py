@@ -43,6 +43,7 @@ Simulations of the networks course (docs/course.md):
   ./run.py CONFIG...   run configs: JSON files, or names from tests/course such as simple-1
   ./run.py all         run all 17 configs of the course and print a table
   ./run.py random      run random configs and check only correctness
+  ./run.py scenarios   look for the classic mistakes in Raft
 
 './run.py COMMAND --help' describes the options of a command. Those below are for CONFIG and all.
 """
@@ -51,8 +52,8 @@ Simulations of the networks course (docs/course.md):
 def parser() -> argparse.ArgumentParser:
     made = command_options.Parser(
         prog="run.py",
-        usage="run.py CONFIG [CONFIG...] | all | random | cluster | clients | monitoring | "
-        "patroni | queue | shards | sim | bench | profile | build | test",
+        usage="run.py CONFIG [CONFIG...] | all | random | scenarios | cluster | clients | "
+        "monitoring | patroni | queue | shards | sim | bench | profile | build | test",
         description=DESCRIPTION, epilog=common_options.EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("configs", metavar="CONFIG", nargs="+",
@@ -129,6 +130,7 @@ def plan(options: argparse.Namespace) -> List[Run]:
                 label if options.repeat == 1 else "%s #%d" % (label, repetition + 1), path,
                 document, options.dialect, replica, base + repetition, options.silence, floor,
                 not options.no_retry, config.description))
+    common_options.plan_pictures(runs, options.html)
     return runs
 
 
@@ -149,4 +151,5 @@ def main(arguments: List[str]) -> int:
         print(report.table(results))
     common_options.warn_about_parallel_runs(options.jobs)
     command_options.write_json(options.json, results)
+    common_options.check_pictures(results, options.html)
     return EXIT_PASSED if all(map(report.verdict, results)) else EXIT_FAILED

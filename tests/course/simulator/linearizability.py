@@ -143,10 +143,7 @@ def check_register(accesses: Iterable[Access], initial: Hashable = "") -> Option
 
 
 def check_history(histories: Dict[str, List[Access]]) -> Optional[Tuple[str, Access]]:
-    """Checks every key. Returns the first one that is not linearizable, with its reply, or None.
-    """
-    for key, accesses in histories.items():
-        culprit = check_register(accesses)
-        if culprit is not None:
-            return key, culprit
-    return None
+    """Checks every key. Returns the earliest reply that is not linearizable, with its key."""
+    culprits = [(key, check_register(accesses)) for key, accesses in histories.items()]
+    return min((culprit for culprit in culprits if culprit[1] is not None),
+               key=lambda culprit: culprit[1].answered, default=None)

@@ -15,6 +15,8 @@ class Network:
         self.drops = drops
         self._random = randomness
         self.majority: Optional[FrozenSet[str]] = None
+        # The partition of a scenario, whose groups can overlap.
+        self.groups: List[FrozenSet[str]] = []
 
     def delivers(self, source: str, destination: str) -> bool:
         """Whether a message reaches this receiver. A broadcast is decided for each receiver
@@ -22,6 +24,11 @@ class Network:
         """
         if self.drops and self._random.random() < self.drops:
             return False
+        return self.connects(source, destination)
+
+    def connects(self, source: str, destination: str) -> bool:
+        if self.groups:
+            return any(source in group and destination in group for group in self.groups)
         majority = self.majority
         return majority is None or (source in majority) == (destination in majority)
 
@@ -34,6 +41,7 @@ class Network:
 
     def heal(self) -> None:
         self.majority = None
+        self.groups = []
 
     def can_change_leader(self, replica: str) -> bool:
         """During a partition, only the majority can change the known leader."""

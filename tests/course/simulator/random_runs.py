@@ -11,7 +11,9 @@ from developer.command_options import EXIT_FAILED, EXIT_PASSED, UsageError, at_l
 from . import common_options, random_config, report
 from .campaign import Campaign, Run
 from .dialect import names
+from .dialect_probe import dialects_of, preferred
 from .progress import Progress
+from .results import UNGRADED_CHECKS
 
 KEPT_SEEDS = os.path.join(common_options.COURSE, "random-seeds.txt")
 LIFETIME, SHORT_LIFETIME = 10, 6
@@ -40,9 +42,8 @@ def parser() -> argparse.ArgumentParser:
                       help="run only the seeds marked 'short' in the file (default: "
                       "tests/course/random-seeds.txt), for %d seconds each" % SHORT_LIFETIME)
     made.add_argument("--dialect", choices=names() + (random_config.MIXED,),
-                      default=random_config.MIXED,
                       help="protocol of the course's simulator, or mixed: depends on the seed "
-                      "(default mixed)")
+                      "(default: that of the program, or mixed if it has all)")
     made.add_argument("--lifetime", metavar="SECONDS", type=at_least(LIFETIME_MIN), default=None,
                       help="duration of the load, at least %d (default %d)" % (
                           LIFETIME_MIN, LIFETIME))
@@ -82,7 +83,7 @@ def chosen_seeds(options: argparse.Namespace) -> List[int]:
 def failures(result: Dict[str, Any]) -> List[str]:
     """Why a random run failed; empty if it passed."""
     wrong = [check["text"] for check in result["checks"]
-             if check["name"] in ("incorrect", "died", "no-puts") and not check["passed"]]
+             if check["name"] in UNGRADED_CHECKS and not check["passed"]]
     return wrong + ([] if result["linearizable"] else ["history not linearizable"])
 
 
@@ -98,12 +99,17 @@ def main(arguments: List[str]) -> int:
     lifetime = options.lifetime or (SHORT_LIFETIME if options.short else LIFETIME)
     seeds = chosen_seeds(options)
     replica = common_options.find_replica(options.replica)
+    chosen = options.dialect
+    if chosen is None:
+        found = dialects_of(replica) if options.replica else names()
+        chosen = random_config.MIXED if len(found) == len(names()) else preferred(found)
     runs = []
     for seed in seeds:
-        document, dialect = random_config.generate(seed, lifetime, options.dialect)
+        document, dialect = random_config.generate(seed, lifetime, chosen)
         about = random_config.describe(document, dialect, lifetime)
         runs.append(Run("random seed %d" % seed, "random-%d" % seed, document, dialect, replica,
-                        seed, options.silence, retry=False, about=about))
+                        seed, options.silence, retry=False, about=about, is_graded=False))
+    common_options.plan_pictures(runs, options.html)
     live = sys.stderr.isatty()
     progress = Progress(len(runs), live)
 
@@ -113,6 +119,8 @@ def main(arguments: List[str]) -> int:
         print(report.random_row(result, not wrong, "%s: %s" % (run.label, run.about)))
         for line in wrong + report.trouble_lines(result):
             print("     " + line.strip())
+        for line in report.explanation_lines(result):
+            print("     " + line)
         if wrong:
             print("     reproduce: " + repeat_command(run, options, lifetime))
         sys.stdout.flush()
@@ -123,4 +131,5 @@ def main(arguments: List[str]) -> int:
     print("\nPassed %d out of %d random configs" % (passed, len(results)))
     common_options.warn_about_parallel_runs(options.jobs)
     command_options.write_json(options.json, results)
+    common_options.check_pictures(results, options.html)
     return EXIT_PASSED if passed == len(results) else EXIT_FAILED

@@ -1,5 +1,6 @@
 """Prints results: each run like the course's simulators, and a table at the end."""
 
+import os
 from typing import Any, Dict, List, Optional
 
 from .checks import TIER_NAMES, TIER_TITLES
@@ -44,7 +45,22 @@ def run_text(result: Dict[str, Any], about: str) -> str:
     else:
         for name, tier in result["tiers"]:
             lines.append(_line(TIER_TITLES[name], "%s (tier %d)" % (TIER_NAMES[tier], tier)))
+    if result["explanation"]:
+        lines += ["", "## What Went Wrong"]
+    if explanation_lines(result):
+        lines += [""] + explanation_lines(result)
     return "\n".join(lines)
+
+
+def explanation_lines(result: Dict[str, Any]) -> List[str]:
+    """Why a run failed, and where its picture is."""
+    lines = list(result["explanation"])
+    if "picture" in result:
+        lines.append("Picture: " + min(os.path.relpath(result["picture"]), result["picture"],
+                                       key=len))
+    if "picture_error" in result:
+        lines.append("The picture could not be written: " + result["picture_error"])
+    return lines
 
 
 def statistics_lines(result: Dict[str, Any]) -> List[str]:
@@ -89,8 +105,8 @@ def trouble_lines(result: Dict[str, Any]) -> List[str]:
     """Details about errors; empty after a successful run."""
     lines = ["[FAIL] linearizable: " + result["culprit"]] if "culprit" in result else []
     lines += ["  died: " + death for death in result["deaths"]]
-    lines += ["  incorrect: " + complaint for complaint in result["complaints"]]
-    hidden = result["incorrect"] - len(result["complaints"])
+    lines += ["  incorrect: " + complaint for complaint in result["complaints"][:1]]
+    hidden = result["incorrect"] - 1
     if hidden > 0:
         lines.append("  incorrect: and %d more" % hidden)
     if result["strangers"]:

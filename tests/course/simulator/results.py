@@ -2,16 +2,20 @@
 
 import time
 from collections import defaultdict
-from typing import Any, Dict, List, Optional
+from typing import Any, Dict, List, Optional, Tuple
 
 from . import linearizability
-from .checks import correctness, tiers
+from .checks import Check, correctness, tiers
 from .client import Operation
 from .dialect import thresholds
+from .explanation import Explanation, explain
 from .linearizability import NEVER, Access
 from .simulation import Simulation
 
 NO_LATENCY = float("inf")
+# The checks that mean something if a run was stopped by a mistake, and if it has no grades.
+MISTAKE_CHECKS = ("incorrect", "died")
+UNGRADED_CHECKS = MISTAKE_CHECKS + ("no-puts", "progress")
 
 
 def percentile(ordered: List[float], share: float) -> Optional[float]:
@@ -36,35 +40,40 @@ def latencies(operations: List[Operation]) -> Dict[str, Any]:
     }
 
 
-def history(operations: List[Operation]) -> Dict[str, List[Access]]:
+def history(operations: List[Operation], trusts_redirects: bool = True) -> Dict[str, List[Access]]:
     """Converts the operations to histories for the linearizability check, one for each key.
 
     A redirected request was certainly not executed. After a `fail` or without a reply, the outcome
-    is unknown.
+    is unknown. Scenarios also allow a deposed leader to redirect a put that is in its log.
     """
     keys = defaultdict(list)
     for operation in operations:
-        if operation.outcome == "redirect":
+        if operation.outcome == "redirect" and trusts_redirects:
             continue
         known = operation.outcome == "ok"
         value = operation.value if operation.kind == "put" else operation.result
         if operation.kind == "get" and not isinstance(value, str):
-            known = False
+            known, value = False, None
         keys[operation.key].append(Access(
             operation.kind, value, operation.invoked, operation.answered if known else NEVER,
             "%s %s" % (operation.client, operation.mid)))
     return keys
 
 
-def _judge_history(simulation: Simulation) -> Dict[str, Any]:
+def _judge_history(simulation: Simulation) -> Tuple[Dict[str, Any], Optional[Operation]]:
+    """The verdict, and the first get with a wrong value."""
     began = time.monotonic()
-    culprit = linearizability.check_history(history(simulation.counters.operations))
+    operations = simulation.counters.operations
+    culprit = linearizability.check_history(history(operations, not simulation.is_scenario))
+    mids = [(simulation.journal.wrong_reply or {}).get("MID")]
     verdict = {"linearizable": culprit is None, "check_seconds": time.monotonic() - began}
     if culprit is not None:
         key, access = culprit
         verdict["culprit"] = "key %s: the %s of %s with value %s at %.3f s is not linearizable" % (
             key, access.kind, access.label, access.value, access.answered - simulation.started)
-    return verdict
+        mids.append(access.label.split()[1])
+    wrong = [operation for operation in operations if operation.mid in mids]
+    return verdict, min(wrong, key=lambda operation: operation.answered, default=None)
 
 
 def figures(simulation: Simulation) -> Dict[str, Any]:
@@ -93,6 +102,7 @@ def figures(simulation: Simulation) -> Dict[str, Any]:
         "undeliverable": simulation.undeliverable,
         "strangers": simulation.strangers,
         "ended_early": simulation.ended_early,
+        "stopped": simulation.journal.mistake is not None,
         "gets": counters.gets,
         "puts": counters.puts,
         "ungenerated_gets": counters.ungenerated_gets,
@@ -111,13 +121,21 @@ def figures(simulation: Simulation) -> Dict[str, Any]:
     }
 
 
-def summarise(simulation: Simulation) -> Dict[str, Any]:
-    """The complete record of a run. Tiers are only included if all checks pass."""
+def summarise(simulation: Simulation) -> Tuple[Dict[str, Any], Optional[Explanation]]:
+    """The complete record of a run, and why it failed. It has tiers only if all checks pass."""
     record = figures(simulation)
     checks = correctness(simulation.config, record)
+    if simulation.journal.mistake or simulation.is_scenario:
+        checks = [check for check in checks if check.name in MISTAKE_CHECKS]
+    if simulation.is_scenario and (simulation.stall or simulation.ended_early):
+        checks.append(Check("progress", False, simulation.stall or "too many messages"))
     passed = all(check.passed for check in checks)
     reached = tiers(thresholds(simulation.config, simulation.dialect), record) if passed else None
-    record.update(_judge_history(simulation))
+    verdict, wrong_get = _judge_history(simulation)
+    record.update(verdict)
+    explanation = explain(simulation, wrong_get, [
+        check.text for check in checks
+        if not check.passed and (simulation.is_graded or check.name in UNGRADED_CHECKS)])
     if record["median"] == NO_LATENCY:
         record["median"] = None
     record.update(
@@ -129,6 +147,7 @@ def summarise(simulation: Simulation) -> Dict[str, Any]:
         passed=passed,
         checks=[{"name": check.name, "passed": check.passed, "text": check.text}
                 for check in checks],
-        tiers=reached,
+        tiers=None if simulation.is_scenario else reached,
+        explanation=explanation.lines if explanation else [],
     )
-    return record
+    return record, explanation

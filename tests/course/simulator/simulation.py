@@ -10,12 +10,13 @@ import json
 import random
 import time
 from functools import partial
-from typing import Any, Callable, Dict, List, Optional
+from typing import Any, Callable, Dict, List, Optional, Sequence
 
 from . import message_form, wire
-from .client import Client, Counters
+from .client import WRONG_VALUE, Client, Counters
 from .config import EVENT_TYPES, Config
 from .dialect import Dialect, Schedule, schedule
+from .journal import DELIVERED, LEADER, Journal
 from .network import BROADCAST, UNKNOWN, Network
 from .replica_process import ReplicaProcess, end_all
 from .timeline import FINISH, REQUEST, timeline
@@ -26,6 +27,9 @@ CLIENTS = 8
 COMPLAINTS_KEPT = 20
 # A connection can end shortly before its process. Wait for the exit status.
 DEATH_TIMEOUT = 1.0
+# Runs without grades wait this long for the replicas to start. The course does not wait.
+CONNECT_TIMEOUT = 30.0
+PROBE_TIMEOUT = 8.0
 
 
 class Replica:
@@ -40,7 +44,16 @@ class Replica:
 class Simulation:
     """One simulation. After `run`, its counters contain the results."""
 
-    def __init__(self, config: Config, dialect: Dialect, program: str, seed: int, silence: bool):
+    client_type = Client
+    is_scenario = False
+
+    def __init__(self, config: Config, dialect: Dialect, program: str, seed: int, silence: bool,
+                 is_graded: bool = True):
+        self.is_graded = is_graded
+        self.journal = Journal()
+        # Only in scenarios: the usual cause of a wrong value, and the request that got no ok.
+        self.hint = ""
+        self.stall = ""
         self.config = config
         self.dialect = dialect
         self.program = program
@@ -60,7 +73,10 @@ class Simulation:
         self._load = random.Random("%d load" % seed)
         self._queue: List[Any] = []
         self._asked = 0
+        # The replica whose message is being handled.
+        self._sender = self.identities[0]
         self.started = 0.0
+        self.ended = 0.0
         self.finished = False
         self.ended_early = False
         self.leader = UNKNOWN
@@ -80,24 +96,27 @@ class Simulation:
         first = self.config.replicas + 16
         identities = ["%04X" % number for number in range(first, first + CLIENTS)]
         return {
-            identity: Client(identity, self.counters, self.running, str(self.seed),
-                             self._send_request, self._report_incorrect)
+            identity: self.client_type(
+                identity, self.counters, self.running, str(self.seed),
+                partial(self._send_request, identity), self._report_incorrect)
             for identity in identities
         }
 
     # Start and end.
 
-    def launch(self) -> None:
-        """Creates all sockets, then starts the processes one after the other."""
+    def launch(self, count: Optional[int] = None) -> None:
+        """Creates all sockets, then starts all processes, or `count`, one after the other."""
         for identity in self.identities:
             replica = Replica(identity)
             replica.endpoint = self.dialect.endpoint(
                 identity, self.poller, partial(self._on_message, replica),
                 partial(self._lose, replica))
+            if not self.is_graded and isinstance(replica.endpoint, wire.UdpEndpoint):
+                replica.endpoint.enlarge_buffer()
             replica.process = ReplicaProcess(identity, self.poller)
             self.replicas[identity] = replica
         output = "pipe" if self.dialect.reads_output else "inherit"
-        for identity, replica in self.replicas.items():
+        for identity, replica in list(self.replicas.items())[:count]:
             others = [other for other in self.identities if other != identity]
             self._chance.shuffle(others)
             command = [self.program]
@@ -108,6 +127,8 @@ class Simulation:
 
     def run(self) -> None:
         """Runs the simulation. The replicas must have been started."""
+        if not self.is_graded:
+            self._await_connections()
         self._fill_queue()
         handlers = self.poller.handlers
         wait = self.poller.wait
@@ -120,12 +141,36 @@ class Simulation:
                 if handler is not None:
                     handler()
             now = clock()
-            while queue and queue[-1][0] <= now:
+            while queue and queue[-1][0] <= now and not self.journal.mistake:
                 queue.pop()[1]()
             if now >= next_check:
                 next_check = now + CHECK_SECONDS
                 self._check_processes()
                 self.on_check(now)
+        self.ended = clock()
+
+    def probe(self) -> bool:
+        """Whether the first replica connects."""
+        return not self._unconnected_after(PROBE_TIMEOUT, [self.replicas[self.identities[0]]])
+
+    def _await_connections(self) -> None:
+        self.started = time.monotonic()
+        for replica in self._unconnected_after(CONNECT_TIMEOUT, list(self.replicas.values())):
+            self._lose(replica, "had not connected after %d s" % CONNECT_TIMEOUT)
+
+    def _unconnected_after(self, seconds: float, replicas: List[Replica]) -> List[Replica]:
+        deadline = time.monotonic() + seconds
+        while replicas and not self.finished and time.monotonic() < deadline:
+            self._handle_ready(WAIT_MS)
+            replicas = [replica for replica in replicas if not replica.endpoint.connected]
+        return replicas
+
+    def _handle_ready(self, wait_ms: int) -> None:
+        for descriptor, _ in self.poller.wait(wait_ms):
+            handler = self.poller.handlers.get(descriptor)
+            if handler is not None:
+                handler()
+        self._check_processes()
 
     def end(self) -> None:
         """Closes all sockets and ends all processes. Can be called at any time, also repeatedly.
@@ -133,7 +178,7 @@ class Simulation:
         processes = [replica.process for replica in self.replicas.values()]
         stubborn = end_all(processes, self._close_endpoints)
         for identity in stubborn:
-            self._report_incorrect("did not end on SIGTERM", identity)
+            self._report_stubborn(identity)
 
     def _close_endpoints(self) -> None:
         for replica in self.replicas.values():
@@ -142,11 +187,12 @@ class Simulation:
     def _fill_queue(self) -> None:
         """Schedules everything, latest first. The clock starts here."""
         wall = time.time()
-        self.started = time.monotonic()
+        now = time.monotonic()
+        self.started = self.started or now
         actions = {event: getattr(self, "_" + event) for event in EVENT_TYPES}
         actions.update({REQUEST: self._next_request, FINISH: self._finish})
         self._queue = [
-            (self.started + seconds, actions[what])
+            (now + seconds, actions[what])
             for seconds, what in reversed(timeline(self.config, self.schedule, wall))
         ]
 
@@ -158,6 +204,7 @@ class Simulation:
 
     def _on_message(self, replica: Replica, raw: bytes) -> None:
         """Checks a message from a replica, updates the known leader, and forwards the message."""
+        self._sender = replica.identity
         try:
             message = json.loads(raw.decode())
         except UnicodeDecodeError:
@@ -180,11 +227,16 @@ class Simulation:
         if self.dialect.has_hello and message["type"] == "hello":
             replica.endpoint.on_hello()
             return
+        if not self.is_graded and not replica.endpoint.connected:
+            self._report_incorrect("message before its hello", raw)
+            return
         leader = message["leader"]
+        self.journal.set_state(self._sender, LEADER, LEADER if leader == self._sender else "")
         if leader != self.leader and self.network.can_change_leader(source):
             self.leader = leader
             self.leaders.append(leader)
         if destination in self.clients:
+            self.journal.add_message(self._sender, destination, raw)
             self.clients[destination].reply(message)
         elif destination in self.replicas:
             self._count(1)
@@ -206,57 +258,68 @@ class Simulation:
 
     def _forward(self, source: str, destination: str, raw: bytes) -> None:
         if self.network.delivers(source, destination):
-            self._send(self.replicas[destination], raw)
+            fate = self._send(self.replicas[destination], raw)
         else:
             self.dropped += 1
+            fate = "lost at random" if self.network.connects(source, destination) else "partition"
+        self.journal.add_message(self._sender, destination, raw, fate)
 
-    def _send_request(self, destination: str, raw: bytes) -> None:
-        self._send(self.replicas[destination], raw)
+    def _send_request(self, client: str, destination: str, raw: bytes) -> None:
+        fate = self._send(self.replicas[destination], raw)
+        self.journal.add_message(client, destination, raw, fate)
 
-    def _send(self, replica: Replica, raw: bytes) -> None:
+    def _send(self, replica: Replica, raw: bytes) -> str:
+        """Returns the fate of the message, for the journal."""
         endpoint = replica.endpoint
-        if endpoint.closed:
+        if endpoint.closed or not (self.is_graded or endpoint.connected):
             self.undeliverable += 1
-            return
+            return "the receiver is not running"
         outcome = endpoint.send(raw)
         if outcome is wire.SENT:
-            return
+            return DELIVERED
         if outcome is wire.BLOCKED:
             self.blocked += 1
         elif outcome is wire.NOT_CONNECTED:
             self._lose(replica, "had not connected when it was sent its first message")
         else:
             self._lose(replica, "did not accept a message")
+        return outcome
 
     def _report_incorrect(self, what: str, about: Any) -> None:
+        """The run has failed. A mistake in the protocol also ends it."""
         self.incorrect += 1
+        if isinstance(about, bytes):
+            self.journal.add_message(self._sender, "simulator", about, what)
+            text = about.decode("utf-8", "replace")
+        else:
+            text = about if isinstance(about, str) else json.dumps(about)
+        if what.startswith(WRONG_VALUE):
+            self.journal.wrong_reply = self.journal.wrong_reply or about
+        else:
+            self.journal.add_mistake(self._sender, what, text)
+            self.finished = True
         if len(self.complaints) < COMPLAINTS_KEPT:
-            if isinstance(about, bytes):
-                about = about.decode("utf-8", "replace")
-            elif not isinstance(about, str):
-                about = json.dumps(about)
             self.complaints.append("%.3f s: %s: %.300s" % (
-                time.monotonic() - self.started, what, about))
+                time.monotonic() - self.started, what, text))
 
     # Replicas that exit.
 
     def _lose(self, replica: Replica, reason: str) -> None:
-        """Handles a replica that exited or failed although it was not killed. The run has failed.
-
-        With UDP, the replica may still be running, because there is no connection that could have
-        closed. It continues to get messages.
-        """
-        if replica.identity not in self.running:
+        """Handles a replica that exited or failed although it was not killed, and ends the run."""
+        if replica.identity not in self.running or self.journal.mistake:
             return
         self.running.remove(replica.identity)
+        self.finished = True
+        self.journal.add_mistake(replica.identity, reason)
+        self.journal.add_end(replica.identity, "lost")
         exit_text = replica.process.exit_text(DEATH_TIMEOUT)
+        self.journal.mistake = self.journal.mistake._replace(what=exit_text or reason)
         self.died.append(
             "%s %s%s (at %.3f s)" % (replica.identity, reason,
                                      ", " + exit_text if exit_text else "",
-                                     time.monotonic() - self.started))
-        if exit_text or not self.dialect.has_hello:
-            replica.endpoint.close()
-            replica.process.terminate()
+                                     self.journal.mistake.time - self.started))
+        replica.endpoint.close()
+        replica.process.terminate()
 
     def _check_processes(self) -> None:
         for identity in list(self.running):
@@ -268,9 +331,14 @@ class Simulation:
         replica = self.replicas[identity]
         self.running.remove(identity)
         self.killed.append(identity)
+        self.journal.add_end(identity, "killed")
         replica.endpoint.close()
         if not replica.process.kill():
-            self._report_incorrect("did not end on SIGTERM", identity)
+            self._report_stubborn(identity)
+
+    def _report_stubborn(self, identity: str) -> None:
+        self.journal.add_mistake(identity, "did not end on SIGTERM")
+        self._report_incorrect("did not end on SIGTERM", identity)
 
     # Scheduled events.
 
@@ -298,16 +366,25 @@ class Simulation:
 
     def _part_easy(self) -> None:
         if self.leader in self.replicas:
-            self.network.cut(self.leader)
+            self._cut(self.leader)
         else:
             self._part_hard()
 
     def _part_hard(self) -> None:
-        self.network.cut(None)
+        self._cut(None)
         self._forget_leader()
 
     def _part_end(self) -> None:
         self.network.heal()
+        self.journal.add_partition("the partition ends", self.identities, self.network.connects)
+
+    def _cut(self, keep: Optional[str]) -> None:
+        self.network.cut(keep)
+        self._note_partition([self.network.majority, set(self.identities) - self.network.majority])
+
+    def _note_partition(self, groups: Sequence[Any]) -> None:
+        text = "partition: " + " | ".join(" ".join(sorted(group)) for group in groups)
+        self.journal.add_partition(text, self.identities, self.network.connects)
 
     def progress(self, now: float) -> Dict[str, Any]:
         """The values in the live line."""

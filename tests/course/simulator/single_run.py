@@ -18,9 +18,11 @@ from typing import Any, Dict
 
 from developer import interruption
 
-from . import config
+from . import config, picture
 from .dialect import DIALECTS
 from .results import summarise
+from .scenarios import SCENARIOS
+from .scripted import ScriptedRun
 from .simulation import Simulation
 
 PROGRESS_SECONDS = 0.5
@@ -65,11 +67,32 @@ def wait_for_phase(phase: Any) -> None:
         time.sleep((phase[0] - time.monotonic()) % phase[1])
 
 
+def new_simulation(parameters: Dict[str, Any]) -> Simulation:
+    arguments = (config.parse(parameters["name"], parameters["document"]),
+                 DIALECTS[parameters["dialect"]], parameters["replica"], parameters["seed"],
+                 parameters["silence"], parameters["is_graded"])
+    if parameters["scenario"] is None:
+        return Simulation(*arguments)
+    scenario = SCENARIOS[parameters["scenario"]]
+    return ScriptedRun(scenario.play, scenario.hint, *arguments)
+
+
+def conclude(simulation: Simulation, parameters: Dict[str, Any]) -> Dict[str, Any]:
+    """Grades a simulation, and writes its picture if one is wanted."""
+    record, explanation = summarise(simulation)
+    path = parameters["picture"]
+    if path and (explanation or parameters["always_draws"]):
+        try:
+            picture.write(path, picture.data_of(simulation, parameters["label"], explanation))
+            record["picture"] = path
+        except OSError as error:
+            record["picture_error"] = "%s: %s" % (path, error.strerror)
+    return record
+
+
 def run_simulation(parameters: Dict[str, Any], parent: Parent) -> Dict[str, Any]:
     """Starts, runs and grades a simulation in the current directory."""
-    settings = config.parse(parameters["name"], parameters["document"])
-    simulation = Simulation(settings, DIALECTS[parameters["dialect"]], parameters["replica"],
-                            parameters["seed"], parameters["silence"])
+    simulation = new_simulation(parameters)
     simulation.poller.watch(parent.fileno(), parent.gone)
     next_report = [0.0]
 
@@ -82,9 +105,11 @@ def run_simulation(parameters: Dict[str, Any], parent: Parent) -> Dict[str, Any]
         simulation.on_check = send_progress
     try:
         try:
-            simulation.launch()
+            simulation.launch(1 if parameters["is_probe"] else None)
         except OSError as error:
             raise StartFailed(str(error)) from error
+        if parameters["is_probe"]:
+            return {"connected": simulation.probe(), "checks": []}
         wait_for_phase(parameters["phase"])
         parent.send("started", [time.monotonic(), simulation.schedule.spacing])
         gc.collect()
@@ -95,7 +120,7 @@ def run_simulation(parameters: Dict[str, Any], parent: Parent) -> Dict[str, Any]
     finally:
         with interruption.deferred():
             simulation.end()
-    return summarise(simulation)
+    return conclude(simulation, parameters)
 
 
 def main() -> int:

@@ -5,10 +5,12 @@ it reads one packet (or one part of a stream) and passes complete messages to `o
 parsing them. `on_lost` is called when the replica closes the connection or the connection fails.
 """
 
+import contextlib
 import os
 import select
 import socket
 import struct
+import sys
 from typing import Callable, Dict
 
 SENT, BLOCKED, NOT_CONNECTED, LOST = "sent", "blocked", "not connected", "lost"
@@ -18,6 +20,9 @@ RECEIVE_MAX = 16384
 DATAGRAM_MAX = 65535
 # A version 0.8 simulator would wait forever for a replica that does not read.
 STALLED_SECONDS = 10
+LARGE_BUFFER = 4 << 20
+# An option of Linux: nine numbers, of which the last counts the datagrams that did not fit.
+SO_MEMINFO, MEMINFO = 55, struct.Struct("9I")
 
 
 class Poller:
@@ -51,6 +56,9 @@ class _Endpoint:
         self.on_message = on_message
         self.on_lost = on_lost
         self.closed = False
+        self.connected = False
+        # After `close`: the number of the replica's messages that the kernel has dropped.
+        self.overflows = 0
         self.socket = None
         self.argument = replica
 
@@ -83,7 +91,6 @@ class _UnixEndpoint(_Endpoint):
 
     def __init__(self, *arguments):
         super().__init__(*arguments)
-        self.connected = False
         listener = socket.socket(socket.AF_UNIX, self.kind)
         listener.bind(self.replica)
         listener.listen(1)
@@ -203,9 +210,21 @@ class UdpEndpoint(_Endpoint):
         else:
             self.on_lost("sent an empty datagram")
 
+    def enlarge_buffer(self) -> None:
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, LARGE_BUFFER)
+
+    def close(self) -> None:
+        if self.socket is not None and sys.platform == "linux":
+            # Without this option, an explanation only lacks a hint.
+            with contextlib.suppress(OSError, struct.error):
+                numbers = self.socket.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, MEMINFO.size)
+                self.overflows = MEMINFO.unpack(numbers)[-1]
+        super().close()
+
     def on_hello(self) -> None:
         """Stores the address of the replica, after the last message was its hello."""
         self.peer = self.sender
+        self.connected = True
 
     def send(self, message: bytes) -> str:
         if self.peer is None:

@@ -59,6 +59,9 @@ class WrongUsage(InDirectory):
                      self.config(replicas=99), "--replica", "/bin/true")
         self.refused("--json: /nowhere/at/all: No such file", "simple-1", "--json",
                      "/nowhere/at/all")
+        self.refused("nonsense: no such scenario", "scenarios", "nonsense")
+        self.refused("--html: is /nowhere/a.html", "simple-1", "--html", "/nowhere/a.html",
+                     "--replica", "/bin/true", "--no-floor")
         self.refused("--seeds: /nowhere", "random", "--seeds", "/nowhere")
         self.refused("is 4, must be a whole number, at least 5", "random", "--lifetime", "4")
 

@@ -12,6 +12,8 @@ from course.simulator.timeline import timeline
 class FakeEndpoint:
     def __init__(self):
         self.closed = False
+        self.connected = True
+        self.overflows = 0
         self.sent = []
         self.outcome = wire.SENT
         self.greeted = 0

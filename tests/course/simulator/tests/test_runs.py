@@ -126,9 +126,9 @@ class Runs(unittest.TestCase):
                      "stuck"):
             self.assertEqual(self.failed(name), ["incorrect"], name)
             self.assertEqual(self.results[name]["incorrect"], 1, self.results[name]["complaints"])
-        for name in ("wrong-value", "no-value"):
-            self.assertEqual(self.failed(name), ["incorrect"], name)
-            self.assertGreater(self.results[name]["incorrect"], 10)
+        self.assertEqual(self.failed("wrong-value"), ["incorrect"])
+        self.assertGreater(self.results["wrong-value"]["incorrect"], 10)
+        self.assertEqual(self.failed("no-value"), ["incorrect"])
         for name in ("empty-packet", "not-utf8"):
             self.assertIn("died", self.failed(name), name)
         self.assertIn("died", self.failed("no-hello"))
@@ -136,6 +136,18 @@ class Runs(unittest.TestCase):
         self.assertEqual(self.failed("silent"), ["too-few-messages"])
         self.assertEqual(self.failed("never-answers"),
                          ["no-puts", "put", "get-generation", "too-few-messages"])
+
+    def test_a_mistake_in_the_protocol_ends_the_run_and_is_named(self):
+        for name, part in (("no-hello", "had sent no hello"), ("bad-json", "not JSON"),
+                           ("no-mid", "without a MID"), ("dies udp", "exited with status 3")):
+            result = self.results[name]
+            self.assertIn(part, result["explanation"][0])
+            self.assertLess(result["gets"] - result["ungenerated_gets"] + result["puts"], 60)
+
+    def test_exactly_the_failed_runs_are_explained(self):
+        for name, result in self.results.items():
+            self.assertIn(len(result["explanation"]), [0] if verdict(result) else range(3, 11),
+                          name)
 
     def test_an_exited_replica_is_reported_with_its_exit_status(self):
         for name in ("dies udp", "dies seqpacket", "dies stream"):

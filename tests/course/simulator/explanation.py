@@ -1,0 +1,241 @@
+"""Explains a failed run in ten lines: what went wrong first, what led to it, and the broken rule.
+
+The simulator does not understand the messages between replicas. So a rule is a fact about the
+history, and a hint only names the usual cause.
+"""
+
+import json
+from collections import Counter
+from typing import Any, List, NamedTuple, Optional, Sequence, Tuple
+
+from .client import Operation
+from .journal import CUT, LEADER, Mistake, fields_of, type_of
+from .simulation import Simulation
+from .wire import RECEIVE_MAX
+
+HISTORY_LINES = 7
+VALUE_LENGTH = 10
+
+ENVELOPE = "A message is one JSON object in UTF-8, with src, dst, leader and type."
+IDS = 'src, dst and leader are strings of four hexadecimal digits; "FFFF" is all, or unknown.'
+# A part of the description of a mistake, and the rule. The first match counts.
+PROTOCOL_RULES = (
+    ("did not end on SIGTERM", "A replica exits when it gets SIGTERM."),
+    ("exited", "A replica runs until it is killed. Without -s, its output is shown above."),
+    ("by signal", "A replica runs until it is killed. Without -s, its output is shown above."),
+    ("hello", 'The first message of a replica is {"src": ID, "dst": "FFFF", "leader": "FFFF", '
+              '"type": "hello"}.'),
+    ("had not connected", "A replica first connects to the Unix socket that has its id as name."),
+    ("connection", "A replica keeps its connection open."),
+    ("did not accept", "A replica always reads its socket, also while it waits for something."),
+    ("matches no pending", "A reply goes to the client that sent the MID. After a redirect or a "
+                           "fail, no replica may answer that MID."),
+    ("without a MID", "A reply has the MID of its request."),
+    ("of an unknown type", "A message to a client has the type ok, redirect or fail."),
+    ("without a value", 'The ok to a get has a value, which is "" if the key does not exist.'),
+    ("unknown recipient", "dst is the id of a replica or of a client, or FFFF for all replicas."),
+    ("bad type", "The type of a message is a string."),
+    ("with a bad", IDS),
+)
+
+Line = Tuple[float, str]
+
+
+class Explanation(NamedTuple):
+    """The text, and what the picture marks. `since` is the time of the first line of history."""
+
+    lines: List[str]
+    time: float
+    since: float
+    lane: Optional[str] = None
+    key: Optional[str] = None
+
+
+def explain(simulation: Simulation, wrong_get: Optional[Operation],
+            failed_checks: Sequence[str]) -> Optional[Explanation]:
+    """Explains the first failure of a run; None if it has passed."""
+    mistake = simulation.journal.mistake
+    if wrong_get and not (mistake and mistake.time < _end(wrong_get)):
+        return _wrong_value(simulation, wrong_get)
+    if mistake:
+        return _protocol(simulation, mistake)
+    if simulation.ended_early and failed_checks:
+        return _too_many_messages(simulation)
+    return _no_progress(simulation, failed_checks[0]) if failed_checks else None
+
+
+def _end(operation: Operation) -> float:
+    return operation.invoked if operation.answered is None else operation.answered
+
+
+def _short(value: Any) -> str:
+    if isinstance(value, str) and len(value) > VALUE_LENGTH:
+        return json.dumps(value[:VALUE_LENGTH - 2] + "..")
+    return "%.40s" % json.dumps(value)
+
+
+def _line(operation: Operation) -> Line:
+    request = "put " + _short(operation.value) if operation.kind == "put" else "get"
+    reply = operation.outcome or "no reply"
+    if (operation.kind, reply) == ("get", "ok"):
+        reply = _short(operation.result)
+    if operation.replier not in (None, operation.replica):
+        reply += " from %s" % operation.replier
+    if _end(operation) - operation.invoked > 0.1:
+        reply += ", after %.1f s" % (_end(operation) - operation.invoked)
+    return _end(operation), "client %s: %s at %s -> %s" % (
+        operation.client, request, operation.replica, reply)
+
+
+def _context(simulation: Simulation, until: float, focus: float) -> List[Line]:
+    """Faults and new leaders, the most relevant first: those around `focus`, then the latest."""
+    faults = [event for event in simulation.journal.events if event[0] <= until]
+    leaders = [(change.time, "%s becomes leader" % change.lane)
+               for change in simulation.journal.states
+               if change.kind == LEADER and change.text and change.time <= until]
+    before = [fault for fault in faults if fault[0] <= focus]
+    around = before[-1:] + faults[len(before):][:1]
+    return around + leaders[-1:] + sorted(faults + leaders, reverse=True)
+
+
+def _compose(simulation: Simulation, headline: str, history: List[Line], rule: str,
+             hint: str = "") -> Explanation:
+    """`history` has the most relevant lines first, beginning with the failure itself."""
+    kept = sorted(list(dict.fromkeys(history))[:HISTORY_LINES])
+    lines = [headline]
+    lines += ["%9.3f s  %s" % (moment - simulation.started, text) for moment, text in kept]
+    lines += ["Rule: " + rule] + (["Hint: " + hint] if hint else [])
+    # A replica's message must not break lines or control the terminal.
+    lines = ["".join(c if c.isprintable() else ascii(c)[1:-1] for c in line) for line in lines]
+    return Explanation(lines, history[0][0], kept[0][0])
+
+
+def _wrong_value(simulation: Simulation, get: Operation) -> Explanation:
+    earlier = sorted((other for other in simulation.counters.operations
+                      if other.key == get.key and other is not get and other.invoked < _end(get)),
+                     key=_end, reverse=True)
+    done = [other for other in earlier if other.outcome == "ok" and _end(other) < _end(get)]
+    # The last put, or else the last get, that the wrong value contradicts.
+    newer = [other for other in done if _value(other) != get.result]
+    sources = [other for other in done + earlier
+               if other.kind == "put" and other.value == get.result][:1]
+    puts = [other for other in newer
+            if other.kind == "put" and not (sources and _end(other) < sources[0].invoked)]
+    witness = (puts + newer)[:1]
+    headline = "Key %s: replica %s returned %s" % (get.key, get.replier, _short(get.result))
+    headline += "".join(" instead of " + _short(_value(other)) for other in witness) + "."
+    history = [(_end(get), _line(get)[1] + "   <-- wrong"), *map(_line, witness + sources)]
+    history += _context(simulation, _end(get), _end((witness + [get])[0]))
+    history += map(_line, done)
+    if not sources and get.result != "":
+        rule, hint = "A get returns a value that was put for its key.", ""
+    elif sources and sources[0] not in done and not simulation.is_scenario:
+        rule = "A put that takes effect gets its ok before a get returns its value."
+        hint = _overflow(simulation) or (
+            "Apply only committed entries. Never redirect a put that is in the log: the leader "
+            "that commits it answers it.")
+    else:
+        rule = "Once a value was acknowledged or read, no later get returns an older one."
+        hint = _cause_of_old_value(simulation, get, witness)
+    replies = [moment for moment, _, receiver, _, _ in simulation.journal.messages
+               if receiver == get.client and moment <= _end(get)]
+    return _compose(simulation, headline, history, rule, hint)._replace(
+        time=max(replies, default=_end(get)), lane=get.replier, key=get.key)
+
+
+def _overflow(simulation: Simulation) -> str:
+    count = sum(replica.endpoint.overflows for replica in simulation.replicas.values())
+    return ("The simulator's sockets were full and lost %d messages, perhaps also replies. Send "
+            "fewer or smaller messages at once." % count if count else "")
+
+
+def _value(operation: Operation) -> Any:
+    return operation.value if operation.kind == "put" else operation.result
+
+
+def _cause_of_old_value(simulation: Simulation, get: Operation, witness: List[Operation]) -> str:
+    journal = simulation.journal
+
+    def was_in_minority(operation: Operation) -> bool:
+        return all(journal.was(operation.replier, CUT, moment)
+                   for moment in (operation.invoked, _end(operation)))
+
+    if witness and witness[0].kind == "put" and was_in_minority(witness[0]):
+        return ("%s acknowledged the put in a minority. Reply only when a majority of all "
+                "replicas has the entry (Raft, 5.3)." % witness[0].replier)
+    if not journal.was(get.replier, LEADER, _end(get)):
+        return ("%s answered although it was not the leader. A follower can be behind, so it "
+                "redirects (Raft, 8)." % get.replier)
+    if was_in_minority(get):
+        return ("%s answered in a minority. Before a read, a majority must confirm that the leader "
+                "still leads (Raft, 8)." % get.replier)
+    if simulation.is_scenario:
+        return simulation.hint
+    if witness and witness[0].replier != get.replier:
+        return ("The new leader lacks the put, or has not applied it yet (Raft, 5.4 and 8). "
+                "'./run.py scenarios' tests the usual causes.")
+    return "Apply entries once and in order, and send the replies in the same order."
+
+
+def _protocol(simulation: Simulation, mistake: Mistake) -> Explanation:
+    what, hint = mistake.what, ""
+    if not simulation.replicas[mistake.replica].endpoint.connected:
+        has_hello = simulation.dialect.has_hello
+        if has_hello:
+            what = what.replace("had not connected", "had sent no hello")
+        hint = "The dialect was %s, with the arguments %sID OTHER-ID...; see --dialect." % (
+            simulation.dialect.name, "PORT " if has_hello else "")
+        if "first message" in what:
+            what = what.replace("it was sent its first message", "the first message for it arrived")
+            hint += " A replica also fails if another one sends to it before it has started."
+    if simulation.dialect.name == "seqpacket" and len(mistake.about.encode()) >= RECEIVE_MAX:
+        hint = "The message was cut off after %d bytes. Send fewer entries at once." % RECEIVE_MAX
+    rule = next((rule for part, rule in PROTOCOL_RULES if part in what), ENVELOPE)
+    last = "sends %.200s" % mistake.about if mistake.about else what
+    history = [(mistake.time, "%s %s" % (mistake.replica, last))]
+    history += [_line(operation) for operation in simulation.counters.operations
+                if operation.mid in mistake.about]
+    received = [message for message in simulation.journal.messages
+                if message[2] == mistake.replica and message[0] <= mistake.time and not message[4]]
+    history += [(moment, "%s receives %.200s" % (receiver, raw.decode("utf-8", "replace")))
+                for moment, _, receiver, raw, _ in received[-2:]]
+    history += _context(simulation, mistake.time, mistake.time)
+    headline = "Replica %s: %s." % (mistake.replica, what)
+    return _compose(simulation, headline, history, rule, hint)._replace(lane=mistake.replica)
+
+
+def _too_many_messages(simulation: Simulation) -> Explanation:
+    types = Counter(type_of(fields_of(raw)) for _, sender, receiver, raw, _
+                    in simulation.journal.messages
+                    if sender in simulation.replicas and receiver in simulation.replicas)
+    end = simulation.ended
+    return _compose(
+        simulation, "The replicas sent too many messages.",
+        [(end, "the run is stopped"), *_context(simulation, end, end)],
+        "A run ends after %d messages between replicas." % simulation.config.max_packets,
+        "The most frequent types: " + ", ".join("%s (%d)" % it for it in types.most_common(3)))
+
+
+def _no_progress(simulation: Simulation, check: str) -> Explanation:
+    end, headline = simulation.ended, "Failed: %s." % check
+    operations = simulation.counters.operations
+    waiting = [operation for operation in operations if operation.outcome is None]
+    if "messages between replicas" in check or not operations:
+        return _compose(simulation, headline, [(end, "the run ends")],
+                        "Every put is sent to other replicas, through the simulator.")
+    first = operations[-1] if simulation.is_scenario else (waiting + operations)[0]
+    history = [(_end(first), "%s (key %s)" % (_line(first)[1], first.key))]
+    history += _context(simulation, end, first.invoked)
+    outcomes = Counter(operation.outcome or "no reply" for operation in operations)
+    hint = "The requests got: %s." % ", ".join("%s (%d)" % it for it in outcomes.most_common())
+    if any(getattr(replica.endpoint, "buffer", b"") for replica in simulation.replicas.values()):
+        hint += " In the dialect stream, each message must end with } and a line feed."
+    elif not any(change.kind == LEADER for change in simulation.journal.states):
+        hint += " No replica has named itself in the field leader."
+    elif _overflow(simulation):
+        hint += " " + _overflow(simulation)
+    elif simulation.is_scenario and simulation.journal.events:
+        hint += " " + simulation.hint
+    rule = "While a majority is connected, it elects a leader and answers requests."
+    return _compose(simulation, headline, history, rule, hint)._replace(
+        lane=first.replica, key=first.key)

@@ -1,0 +1,106 @@
+"""Explanations of failed runs, without processes."""
+
+import socket
+import time
+import unittest
+from unittest import mock
+
+from course.simulator import journal, wire
+from course.simulator.results import summarise
+from course.simulator.tests.test_routing import make, send_message
+
+
+def started(dialect="udp"):
+    simulation = make(dialect)
+    simulation.started = time.monotonic()
+    return simulation
+
+
+def exchange(simulation, replica, kind, key, value, outcome="ok"):
+    """A request of the first client, and its reply."""
+    put, reply = (value, {}) if kind == "put" else (None, {"value": value})
+    operation = simulation.clients["0015"].ask_at(replica, kind, key, put)
+    if outcome:
+        send_message(simulation, replica, "0015", replica, outcome, MID=operation.mid, **reply)
+    return operation
+
+
+def lose_a_put(simulation, key):
+    exchange(simulation, "0000", "put", key, "old")
+    exchange(simulation, "0000", "put", key, "new")
+    simulation._kill_leader()
+    exchange(simulation, "0001", "get", key, "old")
+
+
+def explained(simulation):
+    simulation.ended = time.monotonic()
+    return summarise(simulation)[1]
+
+
+class Explanations(unittest.TestCase):
+    def test_the_first_wrong_key_is_shown_with_faults_and_leaders(self):
+        simulation = started()
+        exchange(simulation, "0000", "put", "later", "1")
+        for number in range(50):
+            exchange(simulation, "0000", "put", "k", str(number))
+        lose_a_put(simulation, "k")
+        exchange(simulation, "0001", "get", "later", "")
+        lines = explained(simulation).lines
+        self.assertEqual(len(lines), 10)
+        self.assertEqual(lines[0], 'Key k: replica 0001 returned "old" instead of "new".')
+        self.assertEqual([line.split(" s  ")[1] for line in lines[3:8]], [
+            'client 0015: put "old" at 0000 -> ok', 'client 0015: put "new" at 0000 -> ok',
+            "0000 is killed", "0001 becomes leader",
+            'client 0015: get at 0001 -> "old"   <-- wrong'])
+
+    def test_each_kind_of_wrong_value_has_its_rule(self):
+        for value, rule in (("", "an older one"), ("2", "gets its ok before"),
+                            ("3", "was put for its key"), (None, "was put for its key"),
+                            ({"a": []}, "was put for its key")):
+            simulation = started()
+            exchange(simulation, "0000", "put", "k", "1")
+            exchange(simulation, "0000", "put", "k", "2", outcome=None)
+            exchange(simulation, "0000", "get", "k", value)
+            self.assertIn(rule, "\n".join(explained(simulation).lines))
+
+    def test_a_full_socket_is_named_as_the_cause_of_a_missing_ok(self):
+        simulation = started()
+        exchange(simulation, "0000", "put", "k", "1")
+        exchange(simulation, "0000", "put", "k", "2", outcome=None)
+        exchange(simulation, "0000", "get", "k", "2")
+        endpoint = wire.UdpEndpoint("0000", simulation.poller, None, None)
+        endpoint.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+            for _ in range(100):
+                sender.sendto(bytes(1000), endpoint.socket.getsockname())
+        endpoint.close()
+        simulation.replicas["0000"].endpoint = endpoint
+        self.assertIn("sockets were full", explained(simulation).lines[-1])
+
+    def test_an_ok_after_a_redirect_ends_the_run_and_shows_both(self):
+        simulation = started()
+        put = exchange(simulation, "0000", "put", "k", "1", "redirect")
+        send_message(simulation, "0002", "0015", kind="ok", MID=put.mid)
+        self.assertTrue(simulation.finished)
+        text = "\n".join(explained(simulation).lines)
+        for part in ("Replica 0002", "at 0000 -> redirect", put.mid, "After a redirect"):
+            self.assertIn(part, text)
+
+    def test_a_message_that_was_cut_off_is_named_and_printed_safely(self):
+        simulation = started("seqpacket")
+        simulation._on_message(simulation.replicas["0003"], b"{\n\x1b[2J".ljust(16384))
+        text = "".join(explained(simulation).lines)
+        self.assertIn("cut off after 16384 bytes", text)
+        self.assertTrue(text.isprintable())
+
+    def test_a_full_journal_keeps_the_messages_before_the_failure(self):
+        simulation = started()
+        with mock.patch.object(journal, "BYTES_MAX", 5000):
+            for number in range(200):
+                send_message(simulation, "0002", "0003")
+                if number == 100:
+                    lose_a_put(simulation, "k")
+        kept = simulation.journal.messages
+        self.assertLess(len(kept), 30)
+        self.assertEqual(len(kept) + simulation.journal.omitted, 206)
+        self.assertEqual(sum("0015" in message[1:3] for message in kept), 6)

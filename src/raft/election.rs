@@ -186,6 +186,10 @@ impl Raft {
     /// voters receive their requests after the vote was stored.
     pub(super) fn advance_if_won(&mut self, now: Instant) {
         match &self.role {
+            // The campaign began before this node learned that it has lost its data (R18).
+            Role::PreCandidate(_) | Role::Candidate(_) if self.must_abstain() => {
+                self.become_follower(now, None);
+            }
             Role::PreCandidate(campaign) if campaign.is_won(self.memberships.voters()) => {
                 self.become_candidate(now, campaign.commit, false);
             }

@@ -62,6 +62,8 @@ pub struct Raft {
     pub(super) failover: Option<Failover>,
     /// Whether another node has detected that this node has lost its data (R18).
     has_lost_data: bool,
+    /// See [`Raft::abstain`].
+    abstains: bool,
     /// Election priority, as assigned by the last leader; 0 is highest. Initially by node id.
     pub(super) priority: usize,
     pub(super) prng: Prng,
@@ -182,6 +184,7 @@ impl Raft {
             last_contact: (!is_new).then_some(now),
             failover: None,
             has_lost_data: false,
+            abstains: false,
             prng: Prng::new(seed ^ u64::from(config.id.0)),
             send_after_write: Vec::new(),
             send_now: Vec::new(),
@@ -236,11 +239,23 @@ impl Raft {
         self.has_lost_data = true;
     }
 
+    /// Keeps this node out of elections, whatever its log contains, or ends that and the effect of
+    /// [`Raft::data_lost`]. A leader or candidate becomes a follower at once (R18). The caller repeats this
+    /// after a restart.
+    pub fn abstain(&mut self, now: Instant, abstains: bool) {
+        if std::mem::replace(&mut self.abstains, abstains) != abstains {
+            self.has_lost_data = abstains;
+            if abstains {
+                self.become_follower(now, None);
+            }
+        }
+    }
+
     /// Whether this node takes no part in elections (R18). If it has lost its data and has received nothing
     /// since, it could elect a leader together with other such nodes. That would be a new, empty cluster
     /// beside the node that still has the data.
     pub(super) fn must_abstain(&self) -> bool {
-        self.has_lost_data && self.log.last() == Position::default()
+        self.abstains || self.has_lost_data && self.log.last() == Position::default()
     }
 
     /// Whether this node is the leader of its term.

@@ -319,6 +319,21 @@ fn r18_a_node_that_has_lost_its_data_takes_no_part_in_elections() {
 }
 
 #[test]
+fn r18_a_campaign_ends_when_the_node_learns_that_it_has_lost_its_data() {
+    for has_lost_data in [false, true] {
+        let mut node = Node::fresh(3);
+        node.raft.become_candidate(node.now, Index(0), false);
+        node.settle();
+        if has_lost_data {
+            node.raft.data_lost();
+        }
+        node.receive(1, 1, vote_reply(true));
+        node.settle();
+        assert_eq!(node.raft.is_leader(), !has_lost_data);
+    }
+}
+
+#[test]
 fn r23_the_leader_is_known_only_from_its_own_messages() {
     let mut node = Node::fresh(3);
     node.receive(1, 3, vote_reply(false));

@@ -154,6 +154,10 @@ rules! {
         SkippedEntries,
     }
     V7 {
+        /// The leader gives the cluster a random id, which snapshots contain.
+        UniqueIds,
+        /// Renewing and listing leases needs permissions for their keys.
+        LeasePermissions,
         /// Nodes report how far they have executed the log while they are busy.
         BusyReports,
         /// A shard accepts an ACL SETUSER again whose change has arrived from another shard.

@@ -2,7 +2,7 @@
 
 use quorate_base::work;
 use quorate_store::etcd::{EtcdKeys, KeyRange, LeaseId, RangeEnd};
-use quorate_store::{Database, Store, User};
+use quorate_store::{Database, Rule, Store, User};
 
 use super::requests::{Accesses, EtcdRequest};
 use crate::acl::Access;
@@ -25,6 +25,14 @@ pub(super) fn check(
     let Accesses { ranges, leases } = request.accesses();
     ranges.iter().try_for_each(|(name, range)| check_range(user, name, range))?;
     let Some(etcd) = store.databases().get(invocation.database).etcd() else { return Ok(()) };
+    match request {
+        _ if !store.version().has(Rule::LeasePermissions) => {}
+        EtcdRequest::KeepAlive(lease) => check_lease(user, "set", etcd, *lease)?,
+        EtcdRequest::Leases if check_range(user, "get", &KeyRange::all()).is_err() => {
+            etcd.leases().ids().try_for_each(|lease| check_lease(user, "get", etcd, lease))?;
+        }
+        _ => {}
+    }
     Ok(leases.into_iter().try_for_each(|(name, lease)| check_lease(user, name, etcd, lease))?)
 }
 

@@ -228,6 +228,11 @@ impl Handler<'_> {
         form: Encoding,
         user: &Option<AuthenticatedUser>,
     ) -> Option<Result<Answer, Failure>> {
+        // A hash shows when keys change, and can confirm a guessed value.
+        let is_about_all_keys = path.starts_with("/maintenance/hash") || path == "/maintenance/defragment";
+        if is_about_all_keys && !self.may_watch(user.as_ref(), &KeyRange::all()) {
+            return Some(Err(Failure::permission_denied()));
+        }
         if let Some(answer) = self.answer_about_node(path, form) {
             return Some(Ok(Answer::Done(answer)));
         }

@@ -17,6 +17,9 @@ const VERSION: &str = "3.6.99";
 /// The version of the cluster and of its data, which have no third number in etcd.
 const CLUSTER_VERSION: &str = "3.6.0";
 
+/// The size that is reported for a database without keys. etcdctl divides by the size.
+const EMPTY_BYTES: u64 = 4096;
+
 /// The response to `/version`.
 pub(super) fn version() -> Value {
     json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION, "storage": CLUSTER_VERSION})
@@ -104,7 +107,7 @@ impl Handler<'_> {
     /// The response to `Status` of the Maintenance service (`etcdctl endpoint status`).
     fn etcd_status(&self, form: Encoding) -> Object {
         let status = self.cluster.status();
-        let size = self.cluster.store().databases().get(Database::ETCD).etcd_size() as u64;
+        let size = self.cluster.store().databases().get(Database::ETCD).etcd_size() as u64 + EMPTY_BYTES;
         let leader = status.leader.map_or(0, |leader| member_id(leader.0));
         let is_this_learner =
             self.cluster.members().iter().any(|member| member.id == self.cluster.id() && is_learner(member));

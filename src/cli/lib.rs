@@ -27,7 +27,7 @@ Try it:
   quorate status                  show the nodes
 
 Environment:
-  QUORATE_CONNECT    client addresses of the nodes, instead of --connect (except for import)
+  QUORATE_CONNECT    client addresses of the nodes, instead of --connect
   QUORATE_LOG        log level: error, warn, info, debug, off (default: warn for course, else info)
   QUORATE_PLACEMENT  for course: fused (one thread) or split (one thread for the socket, one for the
                      replica); default: split if there are two cores for each replica

@@ -30,3 +30,24 @@ pub fn path(text: &str) -> PathBuf {
 
 /// The environment variable for the client addresses of the nodes.
 pub const CONNECT_VARIABLE: &str = "QUORATE_CONNECT";
+
+/// Checks that a path which is about to be created means a place on this machine.
+///
+/// # Errors
+///
+/// For `s3://bucket/a`, `host:/a`, `user@host:a`, and a `~/` that no shell has replaced.
+pub fn check_is_local(text: &str) -> Result<(), Failure> {
+    let (first, rest) = text.split_at(text.find('/').unwrap_or(text.len()));
+    let is_remote = first.split_once(':').is_some_and(|(host, name)| {
+        // A name such as `backup-12:30` contains a time.
+        let is_time = host.ends_with(char::is_numeric) && name.starts_with(char::is_numeric);
+        let is_new = !is_time && !Path::new(first).exists();
+        name.is_empty() && !rest.is_empty() || is_new && (host.contains('@') || !rest.is_empty())
+    });
+    let advice = match first {
+        "~" => "Write the home directory in full",
+        _ if is_remote => "Mount that storage, or copy the files there afterwards",
+        _ => return Ok(()),
+    };
+    Err(Failure::usage(format!("{text} is not a local path. {advice}. For a local name, put ./ before it")))
+}

@@ -3,7 +3,7 @@
 //! Administrators run `quorate recover` and `quorate restore` as root, but the service has a user of its own,
 //! who must be able to open the new files.
 
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::Path;
 use std::{fs, io};
 
@@ -14,6 +14,25 @@ use super::Failure;
 pub fn create_private_directory(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Takes the permissions of all but the owner from a file, or from a directory and its contents. Symbolic
+/// links in the directory are not followed.
+pub fn make_private(path: &Path) -> io::Result<()> {
+    let metadata = path.metadata()?;
+    if metadata.mode() & 0o077 != 0 {
+        fs::set_permissions(path, fs::Permissions::from_mode(metadata.mode() & !0o077))?;
+    }
+    if metadata.is_dir() {
+        for entry in fs::read_dir(path)? {
+            let entry = entry?;
+            // The root of a file system can have this directory, which belongs to root.
+            if !entry.file_type()?.is_symlink() && entry.file_name() != "lost+found" {
+                make_private(&entry.path())?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Gives everything in a data directory to the owner of the directory.

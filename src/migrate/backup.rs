@@ -103,6 +103,7 @@ const TEMPORARY_ERRORS: [&[u8]; 3] = [b"TRYAGAIN", b"CLUSTERDOWN", b"LOADING"];
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
+    quorate_console::check_is_local(&file)?;
     if matches.get_flag("follow") {
         return follow(&file, matches);
     }
@@ -351,6 +352,20 @@ impl<R: Read> Read for Tee<'_, R> {
     }
 }
 
+/// Where symbolic links lead, also if nothing is there yet. A link in `/proc` remains, because it stands for
+/// an open file, as with `/dev/stdout`.
+pub(super) fn follow_links(path: &Path) -> io::Result<PathBuf> {
+    // This fails for a circle, and for a link that the kernel does not let this user follow.
+    path.try_exists()?;
+    // With a slash at its end, the name would not be that of the link.
+    let link = path.components().as_path();
+    let folder = link.parent().unwrap_or(link);
+    if !link.is_symlink() || folder.canonicalize().is_ok_and(|folder| folder.starts_with("/proc")) {
+        return Ok(path.to_owned());
+    }
+    follow_links(&folder.join(link.read_link()?))
+}
+
 /// Where the backup goes.
 pub(super) enum Output {
     Stdout,
@@ -363,18 +378,18 @@ pub(super) enum Output {
 impl Output {
     /// Opens the output. A new file has a temporary name until [`Output::complete`].
     pub(super) fn create(name: &str) -> io::Result<Output> {
-        let path = Path::new(name);
         if name == STDOUT {
             return Ok(Output::Stdout);
         }
-        if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
-            return OpenOptions::new().write(true).open(path).map(Output::Special);
+        let path = follow_links(Path::new(name))?;
+        if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
+            return OpenOptions::new().write(true).append(path.is_file()).open(path).map(Output::Special);
         }
         // Another backup to the same file may be running, so each has its own temporary file.
-        let unfinished = PathBuf::from(format!("{name}.{}.unfinished", arbitrary_seed()));
+        let unfinished = path.with_added_extension(format!("{}.unfinished", arbitrary_seed()));
         // The backup contains the data of all users, and hashes of their passwords.
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
-        Ok(Output::File(file, unfinished, path.to_owned()))
+        Ok(Output::File(file, unfinished, path))
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {

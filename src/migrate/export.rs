@@ -86,6 +86,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
+    quorate_console::check_is_local(&file)?;
     let version: u16 = value(matches, "valkey").unwrap_or_else(|| required(matches, "redis"));
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("export", "an RDB file cannot be shown on a terminal"));

@@ -106,7 +106,11 @@ fn no_tool_takes_some_shards_for_all() {
     let mut set = thirds("shards-incomplete", write_keys);
     let first = &set.0[0];
     let backup = |name| ["backup", name, "--connect", "unix:c1"];
-    succeed(first, &backup("old"));
+    std::os::unix::fs::symlink("old", first.folder.join("link")).expect("a link of this test");
+    for name in ["link", "link/"] {
+        succeed(first, &backup(name));
+        assert!(first.folder.join("link").is_symlink() && first.folder.join("old").is_dir());
+    }
     assert_fails(first, &backup("-"), 64, "the backup is a directory");
     assert_fails(first, &backup("d1"), 64, "is no such directory");
     assert_fails(first, &["restore", "old", "--data", "new"], 64, "shard-00000002.backup");

@@ -1,9 +1,9 @@
 //! The command line of `quorate import`.
 
 use clap::{ArgMatches, Command};
-use quorate_client::{ADDRESS_DEFAULT, AccessOptions, parse_addresses};
+use quorate_client::{AccessOptions, default_addresses, parse_addresses};
 use quorate_console::Failure;
-use quorate_console::arguments::{self, operand, option, required, switch, value};
+use quorate_console::arguments::{self, operand, option, switch, value};
 use quorate_net::Address;
 
 use super::switch::SwitchOptions;
@@ -34,7 +34,7 @@ pub fn command() -> Command {
                the cluster has the last changes. Then compare both sides. If anything is missing or differs, \
                list it, and let the server continue";
     let connect = "a node of the cluster. With FILE, several nodes can be given, separated by commas: if one \
-                   fails, the next one is used";
+                   fails, the next one is used. Or set QUORATE_CONNECT (default: tcp:127.0.0.1:6379)";
     arguments::command("import", "copy a file of Redis or Valkey, or a running server, into a cluster")
         .override_usage("quorate import [OPTIONS] FILE\n       quorate import [OPTIONS] --from ADDRESS")
         .before_help(DESCRIPTION)
@@ -50,7 +50,7 @@ pub fn command() -> Command {
             switch("compare-all", "with --switch: compare all keys, not at most 100,000 of each database"),
             switch("force", "with --switch: switch although something is missing or differs"),
             switch("keep-existing", "replace no keys: copy only those that the cluster does not have"),
-            option("connect", "ADDRESS", connect).default_value(ADDRESS_DEFAULT),
+            option("connect", "ADDRESS", connect),
         ])
         .args(AccessOptions::arguments())
         .args(AccessOptions::source_arguments())
@@ -109,7 +109,8 @@ impl ImportOptions {
             }
             (Some(_), _) => return Err(usage("use either FILE or --from ADDRESS".to_owned())),
         };
-        let to = parse_addresses(&required::<String>(matches, "connect")).map_err(usage)?;
+        let to = matches.get_one::<String>("connect");
+        let to = to.map_or_else(default_addresses, |text| parse_addresses(text)).map_err(usage)?;
         Ok(ImportOptions { source, from_access, to, to_access, keeps_existing })
     }
 }

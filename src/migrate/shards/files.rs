@@ -13,7 +13,7 @@ use quorate_store::shards::{Shard, ShardId};
 use super::agreement::Agreement;
 use super::describe;
 use super::downloads::Downloads;
-use crate::backup::{Download, Output, cannot_write, prefixed};
+use crate::backup::{Download, Output, cannot_write, follow_links, prefixed};
 use crate::snapshot::Backup;
 
 /// The files of a backup, by the shards in their names.
@@ -82,7 +82,7 @@ pub(crate) fn back_up(
     name: &str,
     begin: impl FnOnce() -> Result<Downloads, Failure>,
 ) -> Result<String, Failure> {
-    let path = Path::new(name);
+    let path = &follow_links(Path::new(name)).map_err(|error| cannot_write(name, &error))?;
     // Nothing else than an earlier backup may be deleted.
     let is_backup = |files: Vec<PathBuf>| files.iter().all(|file| shard_of(file).is_some());
     if path.file_name().is_none() || path.exists() && !entries(path).is_ok_and(is_backup) {

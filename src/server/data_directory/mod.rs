@@ -24,7 +24,7 @@ use quorate_node::recovery::{Storage, StorageError};
 use quorate_raft::NodeId;
 use quorate_runtime::arbitrary_seed;
 use quorate_storage::disk::{Directory, sync_directories_above};
-use quorate_storage::node_files::{FileError, IDENTITY, NodeFiles, NodeIdentity};
+use quorate_storage::node_files::{FileError, IDENTITY, NodeFiles, NodeIdentity, PEERS};
 use quorate_storage::snapshot::SnapshotError;
 use quorate_storage::wal;
 use quorate_storage::wal::ReadError;
@@ -74,6 +74,7 @@ pub(super) fn open(
         if !settings.bootstrap && !settings.join {
             return Err(Failure::usage_of("serve", not_formatted(data)));
         }
+        quorate_console::check_is_local(&settings.data)?;
         *listeners = listen(settings, listeners.tls.take())?;
         if !settings.bootstrap {
             info!(
@@ -223,7 +224,7 @@ pub(super) fn format(
     let cannot_create =
         |error| Failure::io(format!("cannot create a directory in {}: {error}", data.display()));
     for name in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY] {
-        fs::create_dir_all(data.join(name)).map_err(cannot_create)?;
+        ownership::create_private_directory(&data.join(name)).map_err(cannot_create)?;
     }
     // The data directory may be new. If it were missing after a power failure, the node could vote again.
     sync_directories_above(data).map_err(cannot_create)?;
@@ -241,18 +242,33 @@ pub(crate) fn snapshot_bytes(data: &Path) -> usize {
     usize::try_from(largest.unwrap_or(0)).unwrap_or(usize::MAX)
 }
 
+/// Makes the node's files private, which releases before 0.5.0 did not. The directory may have other uses.
+fn protect(data: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(data)? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        let is_in_use = [LOG_DIRECTORY, SNAPSHOT_DIRECTORY, IDENTITY, PEERS, "lock"].contains(&&*name);
+        if is_in_use || name.starts_with("before-recovery-") {
+            ownership::make_private(&data.join(name))?;
+        }
+    }
+    Ok(())
+}
+
 /// Opens the Raft log and the snapshots, and logs which damage was repaired.
 pub(super) fn open_storage(
     data: &Path,
     identity: wal::Identity,
     versions: SupportedVersions,
 ) -> Result<Storage<Directory>, Failure> {
+    if let Err(error) = protect(data) {
+        warn!("other users may be able to read {}: cannot change permissions: {error}", data.display());
+    }
     let open = |name: &str| {
         let path = data.join(name);
         let created = if path.exists() {
             Ok(())
         } else {
-            fs::create_dir(&path).and_then(|()| sync_directories_above(&path))
+            ownership::create_private_directory(&path).and_then(|()| sync_directories_above(&path))
         };
         created.map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
         Directory::open(&path).map_err(|error| lock_failure(&error))

@@ -8,7 +8,7 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{
     ErrorKind, IoSlice, Read, Seek, SeekFrom, Write, {self},
 };
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::direct::AppendBuffer;
@@ -38,6 +38,9 @@ pub enum LockError {
 /// The lock file. It is never deleted, because a lock on a deleted file would not exclude other processes.
 const LOCK_NAME: &str = "lock";
 
+/// Only the owner can open a new file, whatever the directory permits.
+const FILE_MODE: u32 = 0o600;
+
 impl Directory {
     /// Opens and locks an existing directory.
     ///
@@ -47,7 +50,12 @@ impl Directory {
     pub fn open(path: &Path) -> Result<Directory, LockError> {
         let shown = path.display().to_string();
         let handle = File::open(path).during("open", &shown)?;
-        let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join(LOCK_NAME));
+        let lock = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .mode(FILE_MODE)
+            .open(path.join(LOCK_NAME));
         let lock = lock.during("open the lock in", &shown)?;
         match lock.try_lock() {
             Ok(()) => Ok(Directory { path: path.to_owned(), handle, _lock: lock }),
@@ -109,7 +117,14 @@ impl Disk for Directory {
 
     fn create(&mut self, name: &str) -> io::Result<OpenFile> {
         let path = self.path.join(name);
-        OpenOptions::new().create(true).truncate(true).read(true).write(true).open(path).map(OpenFile::from)
+        OpenOptions::new()
+            .create(true)
+            .truncate(true)
+            .read(true)
+            .write(true)
+            .mode(FILE_MODE)
+            .open(path)
+            .map(OpenFile::from)
     }
 
     fn open(&mut self, name: &str) -> io::Result<OpenFile> {

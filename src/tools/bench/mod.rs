@@ -12,8 +12,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 use quorate_client::{Access, encode};
-use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
+use quorate_console::{CONNECT_VARIABLE, EXIT_FAILED, Failure, show, show_progress};
 use signal_hook::consts::SIGINT;
 
 use self::options::BenchOptions;
@@ -25,6 +26,11 @@ use crate::load::{
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let mut options = BenchOptions::of(matches).map_err(|error| Failure::usage_of("bench", error))?;
+    let is_default = matches.value_source("addresses") == Some(ValueSource::DefaultValue);
+    if is_default && std::env::var_os(CONNECT_VARIABLE).is_some() {
+        // The variable often names a cluster in production.
+        eprintln!("bench ignores {CONNECT_VARIABLE}, and writes to {}", options.plan.addresses[0]);
+    }
     let Access { tls, login } = options.access.read(&options.plan.addresses)?;
     options.plan.tls = tls;
     if let Some(login) = login {

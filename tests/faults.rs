@@ -22,8 +22,11 @@ mod faults {
     mod redis;
     mod relay;
 
+    mod access;
     mod archive;
+    mod archive_origin;
     mod backup;
+    mod backup_places;
     mod blocking;
     mod broken_commands;
     mod caches;
@@ -60,6 +63,7 @@ mod faults {
     mod local_commands;
     mod long_commands;
     mod long_scripts;
+    mod lost_disks;
     mod members;
     mod memory_limit;
     mod migrate;

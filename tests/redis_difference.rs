@@ -204,6 +204,11 @@ impl Ours {
                 Err(CommandError(error)) => Value::Error(error),
             };
         }
+        if command.name == "acl|setuser"
+            && let Err(error) = commands::check_rules(self.store.users(), self.store.version(), &words[2..])
+        {
+            return error.into();
+        }
         let mut batch = Batch::default();
         batch.select(self.database);
         batch.push(command, command.arguments(&words)).expect("it is short");

@@ -38,6 +38,7 @@ pub(crate) fn command() -> Command {
         .arg(option("data", "DIR", "the data directory").required(true))
         .arg(number("id", 0..=u16::MAX, "the id of the node").default_value("1"))
         .args(archive::point_options())
+        .arg(number("revision-above", 0..=1_u64 << 60, "make new revisions higher than this one, too"))
         .arg(option("rejoin", "ADDRESS", rejoin).value_parser(|text: &str| text.parse::<Address>()))
         .args(AccessOptions::arguments().map(|option| option.requires("rejoin")))
         .after_help(NOTES)
@@ -55,6 +56,7 @@ struct Loaded {
 pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
     let (data, id) = (PathBuf::from(required::<String>(matches, "data")), NodeId(required(matches, "id")));
+    quorate_console::check_is_local(&data.to_string_lossy())?;
     let existed = check_empty(&data)?;
     shards::check_is_one_shard(Path::new(&file))?;
     let live: Option<Address> = value(matches, "rejoin");
@@ -64,6 +66,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let Loaded { mut store, last, summary, is_complete } = loaded?;
     let shard = shards::restore(&mut store, live.as_ref().zip(access.as_ref()))?;
     let is_complete = is_complete && shard.as_ref().is_none_or(|shard| shard.is_complete);
+    store.skip_revisions(value(matches, "revision-above").unwrap_or(0));
     new_cluster::create(&data, id, last, store).inspect_err(|_| remove(&data, existed))?;
     ownership::give_to_owner(&data)?;
     summary.inspect(|summary| eprintln!("{summary}"));

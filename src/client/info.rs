@@ -13,3 +13,12 @@ pub fn parse_database<'a>(name: &'a str, text: &str) -> Option<(&'a str, u64)> {
     let keys = text.strip_prefix("keys=")?.split(',').next()?;
     Some((name.strip_prefix("db")?, keys.parse().ok()?))
 }
+
+/// Whether two nodes with these fields belong to one cluster. A node that is behind may not know the random
+/// id of its cluster yet, and then reports its `bootstrap_id` instead.
+pub fn is_same_cluster(one: &BTreeMap<String, String>, other: &BTreeMap<String, String>) -> bool {
+    let fits = |one: &BTreeMap<String, String>, other: &BTreeMap<String, String>| {
+        one.get("cluster_id").is_some_and(|id| other.get("bootstrap_id") == Some(id))
+    };
+    one.get("cluster_id") == other.get("cluster_id") || fits(one, other) || fits(other, one)
+}

@@ -1,6 +1,6 @@
 //! Commands about the cluster: those of Redis Cluster, and those that show and change its members.
 
-use quorate_store::{ClusterVersion, Keyspace, Store, Value};
+use quorate_store::{ClusterVersion, Keyspace, Store, UniqueId, Value};
 use quorate_wire::resp::ReplyWriter;
 use quorate_wire::resp::hash_slot::{SLOTS, hash_slot};
 
@@ -78,7 +78,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "raft.backup" -1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(N) with N keys for a new snapshot, O(1) for a chunk of it"
         "Copies a snapshot or the log of this node, including the users; see quorate backup."
-        syntax "[index [term offset] | ENTRIES index]"
+        syntax "[index [term offset] | ENTRIES index | ID]"
         => Run::Special(Special::RaftBackup);
     "raft.members" 1 [ADMIN LOADING STALE] [ADMIN] Keys::None,
         "cluster" "1.0.0" "O(N) with N members"
@@ -108,6 +108,10 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "1.0.0" "O(1)"
         "Chooses the data of this node, if the nodes differ and no majority agrees."
         => Run::Special(Special::RaftTrust);
+    "_identify" 2 [WRITE INTERNAL VERSION_7] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Gives the cluster its random id, unless it has one."
+        => Run::WriteStore(identify);
     "_skip" 2 [WRITE INTERNAL VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Says that an earlier log entry is not executed. It has no effect of its own."
@@ -128,6 +132,12 @@ pub(super) fn to_version(args: &Arguments<'_>) -> Result<ClusterVersion, Command
 /// and the behavior of that version at the same entry.
 fn activate_version(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     store.activate(to_version(args)?);
+    Ok(Value::Okay)
+}
+
+/// `_identify id`
+fn identify(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    store.set_unique_id(store.unique_id().or_else(|| UniqueId::decode(args[0])));
     Ok(Value::Okay)
 }
 

@@ -303,7 +303,8 @@ fn raft(node: &NodeInfo) -> String {
     let leader = node.status.leader.map_or("none".to_owned(), |leader| leader.0.to_string());
     let mut text = format!(
         "node:{}\r\nstate:{}\r\nterm:{}\r\nleader:{leader}\r\nlast:{}\r\ncommit:{}\r\napplied:{}\r\n\
-         clock_ahead_ms:{}\r\nclock_ignored:{}\r\ncluster_id:{:016x}\r\ncluster_version:{}\r\n",
+         clock_ahead_ms:{}\r\nclock_ignored:{}\r\ncluster_id:{:016x}\r\nbootstrap_id:{:016x}\r\n\
+         cluster_version:{}\r\n",
         node.id.0,
         node.role(),
         node.status.term.0,
@@ -313,6 +314,7 @@ fn raft(node: &NodeInfo) -> String {
         node.clock.ahead,
         u8::from(node.clock.is_ignored),
         node.cluster_id.0,
+        node.bootstrap_id.0,
         node.version,
     );
     let statistics = node.statistics.borrow();

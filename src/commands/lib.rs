@@ -75,13 +75,13 @@ mod tests;
 
 pub use acl::{
     Access, allows_on_some_keys, allows_request, allows_subscriptions, authentication, check_local,
-    check_queued, hash_password,
+    check_queued, check_rules, hash_password,
 };
 pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
     Attempt, Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password,
-    new_version, new_wall_offset, password_reset, replica_count, skipped_entry, skipping, transaction,
-    unblocking, without_growth, without_growth_of,
+    identification, identified, new_version, new_wall_offset, password_reset, replica_count, skipped_entry,
+    skipping, transaction, unblocking, without_growth, without_growth_of,
 };
 pub use cluster_settings::{cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};

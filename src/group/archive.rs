@@ -3,6 +3,7 @@
 //! `RAFT.BACKUP ENTRIES index` returns applied entries of one term, from this index on. The reply is nil if
 //! the log no longer has that entry. Otherwise it contains the cluster id, the last applied index, the term,
 //! the wall-clock offset, and the entries: each is its length (four bytes) and its commands.
+//! `RAFT.BACKUP ID` returns the encoded [`UniqueId`](quorate_store::UniqueId), or nil.
 //!
 //! The entries come from the log files, in the same way as those for a follower that is behind. A node never
 //! reads entries for itself, so its own id marks these reads.

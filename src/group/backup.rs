@@ -42,6 +42,8 @@ pub enum BackupRequest {
     Read(Position, u64),
     /// Read log entries from this index on, for an archive.
     Entries(Index),
+    /// Return the random id of the cluster, for an archive.
+    Id,
 }
 
 /// A snapshot that a client has read to its end.

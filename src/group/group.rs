@@ -462,6 +462,9 @@ impl Group {
                     Err(error) => return self.pending.fail(number, error),
                 }
             }
+            BackupRequest::Id => {
+                self.replica.store().unique_id().map_or(Value::Nil, |id| Value::bytes(&id.encode()))
+            }
             BackupRequest::Read(last, offset) => {
                 match self.backups.read(now, number, (last, offset), bytes_max) {
                     Ok(()) => return,

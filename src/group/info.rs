@@ -95,7 +95,8 @@ impl ClusterView<'_> {
         NodeInfo {
             id: self.id(),
             cluster: Arc::clone(&self.peers.cluster_name),
-            cluster_id: self.peers.cluster(),
+            cluster_id: self.cluster_id(),
+            bootstrap_id: self.peers.cluster(),
             members: Arc::clone(&self.shared.members),
             members_for_tls: Arc::clone(&self.shared.members_for_tls),
             links: links.collect(),

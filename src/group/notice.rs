@@ -21,6 +21,7 @@ pub enum Notice {
     ShuttingDown { successor: Option<NodeId> },
     Removed,
     AddedAgain,
+    DiskLost,
     SlotsMoved { slots: usize, to: ShardId },
     ShardProblem(String),
     Connected { to: NodeId, address: Address, attempts: u64 },
@@ -82,6 +83,7 @@ impl Notice {
                 | Notice::SteppedDown { .. }
                 | Notice::Disconnected { .. }
                 | Notice::RejectedBy { .. }
+                | Notice::DiskLost
                 | Notice::Rejected { .. }
                 | Notice::SlowClient { .. }
                 | Notice::HttpClient { .. }
@@ -97,6 +99,9 @@ impl Notice {
         )
     }
 }
+
+const DISK_LOST: &str = "another node knows an earlier data directory of this node, so it neither votes \
+    nor serves clients; see 'Which nodes have the data?' in docs/operations.md";
 
 impl fmt::Display for Notice {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -241,6 +246,7 @@ impl Notice {
                     from.0
                 )
             }
+            Notice::DiskLost => DISK_LOST.to_owned(),
             Notice::RejectedBy { by, address, reason } => {
                 format!("node {} at {address} rejects this node: {reason}", by.0)
             }

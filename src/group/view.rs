@@ -202,9 +202,9 @@ impl ClusterView<'_> {
         self.group.id()
     }
 
-    /// The id of the cluster.
+    /// The random id of the cluster. Until this node knows one, the id in its messages and files.
     pub fn cluster_id(&self) -> ClusterId {
-        self.peers.cluster()
+        self.group.replica.store().unique_id().map_or(self.peers.cluster(), |unique| unique.id)
     }
 
     /// The leader, the term and the positions in the log.

@@ -57,10 +57,15 @@ impl Backup {
 
     /// Reads the first blocks. Returns the time of the last log entry that the backup includes.
     pub(crate) fn read_time(&mut self) -> Result<WallClock, Failure> {
+        self.read_header()?.time().ok_or_else(|| self.invalid())
+    }
+
+    /// Reads the blocks up to the header of the store.
+    pub(crate) fn read_header(&mut self) -> Result<Restorer, Failure> {
         let mut restorer = Restorer::new();
         while self.add_next_block(&mut restorer, &mut Vec::new())? {
-            if let Some(time) = restorer.time() {
-                return Ok(time);
+            if restorer.time().is_some() {
+                return Ok(restorer);
             }
         }
         Err(self.invalid())

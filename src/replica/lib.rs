@@ -29,6 +29,7 @@ mod execution;
 mod failover;
 mod follower_reads;
 mod health;
+mod identity;
 mod large_commands;
 #[cfg(test)]
 mod large_tests;
@@ -146,6 +147,8 @@ pub struct Replica {
     /// The version of the cluster that this replica has proposed since it became leader. It applies to
     /// everything that is proposed later, even before it is committed.
     proposed_version: ClusterVersion,
+    /// The term in which this replica has proposed an id for the cluster.
+    identified_in: Option<quorate_raft::Term>,
     /// The last log index at the latest comparison of the wall clocks. If the log has not grown since, the
     /// cluster is idle.
     last_at_clock_check: Index,
@@ -225,6 +228,7 @@ impl Replica {
             window: WriteWindow::new(0, 0),
             held,
             proposed_version: ClusterVersion::default(),
+            identified_in: None,
             last_at_clock_check: Index(0),
             next_work_at: None,
             replies: Vec::new(),

@@ -67,6 +67,10 @@ named! {
     LoseWrite = "lose-write",
     /// Some power failures erase the whole disk, and the node restarts with its old id.
     WipeDisk = "wipe-disk",
+    /// A node that is told during a campaign that it has lost its disk keeps campaigning.
+    CampaignAfterRejection = "campaign-after-rejection",
+    /// After a restart, a node has forgotten that it has lost its disk.
+    ForgetRejection = "forget-rejection",
     /// Any reply of a follower confirms the leader's latest heartbeat round (etcd issue 20418).
     ConfirmWithAnyReply = "confirm-with-any-reply",
     /// A leader that steps down reports "nothing was done" for all its pending requests.

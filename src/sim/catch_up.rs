@@ -114,7 +114,12 @@ impl World {
                 }
             }
             Notice::LeaderDown { .. } => self.sometimes.leaders_forgotten += 1,
-            Notice::Rejected { .. } => self.sometimes.connections_rejected += 1,
+            Notice::Rejected { reason, .. } => {
+                self.sometimes.connections_rejected += 1;
+                self.note_rejection(at, reason);
+            }
+            Notice::RejectedBy { reason, .. } => self.note_rejection(at, reason),
+            Notice::DiskLost => self.sometimes.lost_disks_noticed += 1,
             Notice::ConnectionOutdated { .. } => self.sometimes.connections_outlived += 1,
             _ => {}
         }

@@ -59,6 +59,7 @@ mod history;
 mod jobs;
 mod long_commands;
 mod long_scripts;
+mod lost_disks;
 mod machine;
 mod members;
 mod named;

@@ -45,13 +45,17 @@ pub fn run(options: &RunOptions) -> RunResult {
     if options.shards.is_some() || options.bug.is_some_and(Bug::is_about_shards) {
         return super::shards::run(options);
     }
-    let trace = Trace::new(options.trace.clone());
-    let mut world = World::new(options, trace);
+    let with_lost_disks = super::lost_disks::world(options);
+    let has_lost_disks = with_lost_disks.is_some();
+    let mut world = with_lost_disks.unwrap_or_else(|| World::new(options, Trace::new(options.trace.clone())));
     let mut recovery_time = Span(0);
     lower_limits::set(world.settings.reply_bytes_max, world.settings.work_max);
     // The same limit in all cluster versions, so that one script comes close to it in each.
     lower_limits::set_script_steps(Some(quorate_base::limits::SCRIPT_STEPS_MAX_V5));
-    let violation = run_phases(&mut world, options, &mut recovery_time).err();
+    let violation = match has_lost_disks {
+        true => world.run_with_lost_disks().err(),
+        false => run_phases(&mut world, options, &mut recovery_time).err(),
+    };
     lower_limits::set(None, None);
     lower_limits::set_script_steps(None);
     let summary = RunStatistics {

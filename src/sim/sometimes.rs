@@ -42,6 +42,7 @@ counters! {
     etcd_events = "changes received by a watch",
     elections = "leaders elected",
     stepped_down = "leaders stepped down",
+    lost_disks_noticed = "nodes that know that they have lost their disks",
     leaders_forgotten = "leaders forgotten because they refused connections",
     single_links_broken = "single links broken in a run whose leader must not change",
     busy_heartbeats = "heartbeats sent during a long script",

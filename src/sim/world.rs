@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use quorate_base::identity::ClusterId;
 use quorate_base::prng::Prng;
@@ -90,6 +90,8 @@ pub(super) struct World {
     /// For each node, the status that was last written to the trace. It is written again only after it has
     /// changed.
     pub(super) traced_status: BTreeMap<usize, Status>,
+    /// The nodes that were told that they have lost their disks.
+    pub(super) told_of_loss: BTreeSet<usize>,
     /// In a run with shards: what the set has not handled yet.
     pub(super) outside: Vec<OutsideEvent>,
 }
@@ -167,6 +169,7 @@ impl World {
             idle_traffic: None,
             history: History::default(),
             traced_status: BTreeMap::new(),
+            told_of_loss: BTreeSet::new(),
             outside: Vec::new(),
         };
         world.sometimes.clocks_drifting = world.settings.drifting_clocks();

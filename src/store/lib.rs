@@ -58,6 +58,7 @@ mod state_machine;
 mod table;
 mod types;
 mod undo;
+mod unique_id;
 mod users;
 mod value;
 pub mod version;
@@ -83,6 +84,7 @@ pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
 pub use snapshot::{KeyReader, Restorer, find_shard};
 pub use state_machine::Store;
 pub use types::{ClientId, ClusterTime, Database, Origin, RequestId, Token, WallOffset};
+pub use unique_id::UniqueId;
 pub use users::{
     CommandRule, DEFAULT_USER, DatabaseSet, KeyPattern, PasswordHash, Permissions, TooManyUsers, User,
     UserId, Users,

@@ -22,7 +22,7 @@ use super::types::{ClusterTime, Database, Origin, RequestId, WallOffset};
 use super::users::Users;
 use super::value::Value;
 use super::version::ClusterVersion;
-use crate::Rule;
+use crate::{Rule, UniqueId};
 
 /// The state that results from all applied log entries.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +32,7 @@ pub struct Store {
     /// Shared with the node and with a snapshot in progress. They change rarely.
     users: Arc<Users>,
     version: ClusterVersion,
+    unique_id: Option<UniqueId>,
     blocked: BlockedClients,
     scripts: Scripts,
     /// `None` unless this cluster is one of several shards. Shared like the users.
@@ -73,7 +74,8 @@ struct SnapshotInProgress {
 /// The part of the snapshot that is saved next. A variant contains the data that later parts still need.
 #[derive(Clone, Copy, Debug)]
 enum NextPart {
-    Version(ClusterVersion, Header),
+    Version(ClusterVersion, Option<UniqueId>, Header),
+    UniqueId(Option<UniqueId>, Header),
     Header(Header),
     Settings,
     Users,
@@ -95,6 +97,16 @@ impl Store {
     /// The keys, for commands that change them.
     pub fn databases_mut(&mut self) -> &mut Databases {
         &mut self.databases
+    }
+
+    /// The random id of the cluster, if it has one yet.
+    pub fn unique_id(&self) -> Option<UniqueId> {
+        self.unique_id
+    }
+
+    /// Sets that id. Without one, the next leader draws another.
+    pub fn set_unique_id(&mut self, id: Option<UniqueId>) {
+        self.unique_id = id;
     }
 
     /// The users.
@@ -349,7 +361,8 @@ impl Store {
     /// every change, so this call is cheap.
     pub fn digest(&self) -> u64 {
         let parts = [self.databases.digest(), self.sessions.digest()].map(u64::to_le_bytes);
-        let digest = xxh3_64(parts.as_flattened());
+        let unique_id = self.unique_id.map_or(0, |it| it.id.0.wrapping_add(it.after));
+        let digest = xxh3_64(parts.as_flattened()).wrapping_add(unique_id);
         // Earlier builds lack the users, the blocked clients and the version. Each of these parts is 0 until
         // it is used. So until then, the digest is equal to that of an earlier build.
         let version = self.version.0 - ClusterVersion::default().0;
@@ -373,7 +386,8 @@ impl Store {
     /// If another snapshot is in progress.
     pub fn begin_snapshot(&mut self, bytes: usize) {
         assert!(self.snapshot.is_none(), "only one snapshot at a time");
-        let (next, users) = (NextPart::Version(self.version, self.header()), Arc::clone(&self.users));
+        let (next, users) =
+            (NextPart::Version(self.version, self.unique_id, self.header()), Arc::clone(&self.users));
         let blocked = Block::of_blocked(&self.blocked);
         let scripts = Block::of_scripts(&self.scripts);
         let (settings, shard) = (*self.databases.settings(), self.shard.clone());
@@ -389,7 +403,8 @@ impl Store {
         loop {
             let snapshot = self.snapshot.as_mut()?;
             let block = match snapshot.next {
-                NextPart::Version(version, _) => Block::of_version(version),
+                NextPart::Version(version, ..) => Block::of_version(version),
+                NextPart::UniqueId(id, _) => id.map(Block::of_unique_id),
                 NextPart::Header(header) => Some(header.encode()),
                 NextPart::Settings => Block::of_settings(&snapshot.settings),
                 NextPart::Users => Block::of_users(&snapshot.users),
@@ -401,7 +416,8 @@ impl Store {
                 NextPart::Replies => self.sessions.next_snapshot_block(snapshot.bytes),
             };
             match (snapshot.next, &block) {
-                (NextPart::Version(_, header), _) => snapshot.next = NextPart::Header(header),
+                (NextPart::Version(_, id, header), _) => snapshot.next = NextPart::UniqueId(id, header),
+                (NextPart::UniqueId(_, header), _) => snapshot.next = NextPart::Header(header),
                 (NextPart::Header(_), _) => snapshot.next = NextPart::Settings,
                 (NextPart::Settings, _) => snapshot.next = NextPart::Users,
                 (NextPart::Users, _) => snapshot.next = NextPart::Blocked,
@@ -478,6 +494,7 @@ impl PartialEq for Store {
         let Store { databases, sessions, users, version, blocked, scripts, shard, .. } = self;
         (databases, sessions, users, version)
             == (&other.databases, &other.sessions, &other.users, &other.version)
+            && self.unique_id == other.unique_id
             && (blocked, scripts, shard) == (&other.blocked, &other.scripts, &other.shard)
             && (&self.versions, &self.relay.positions) == (&other.versions, &other.relay.positions)
     }

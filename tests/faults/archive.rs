@@ -16,15 +16,25 @@ pub(super) struct Archiver(Child);
 impl Archiver {
     /// Starts it with the addresses of these nodes, and waits until the archive can be restored.
     pub(super) fn start(nodes: &Nodes, ids: &[u16], keep: &str) -> Archiver {
-        let addresses: Vec<String> = ids.iter().map(|id| format!("unix:c{id}")).collect();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        command.args(["backup", "--follow", "archive", "--keep", keep, "--connect", &addresses.join(",")]);
-        let log = File::create(nodes.folder.join("archiver")).expect("a file of this test");
-        command.current_dir(&nodes.folder).stdin(Stdio::null()).stderr(log);
-        let archiver = Archiver(command.spawn().expect("the binary starts"));
+        let archiver = Archiver::spawn(nodes, ids, keep);
         wait_until("it has begun", || log_of_archiver(nodes).contains("archiving from"));
         wait_until("there is a base backup", || verify(nodes).1.contains("can be restored: positions"));
         archiver
+    }
+
+    /// Its exit code, if it has ended.
+    pub(super) fn exit_code(&mut self) -> Option<i32> {
+        self.0.try_wait().expect("a child")?.code()
+    }
+
+    /// Like [`Archiver::start`], without waiting.
+    pub(super) fn spawn(nodes: &Nodes, ids: &[u16], keep: &str) -> Archiver {
+        let addresses: Vec<String> = ids.iter().map(|id| format!("unix:c{id}")).collect();
+        let mut command = Command::new(super::nodes::program());
+        command.args(["backup", "--follow", "archive", "--keep", keep, "--connect", &addresses.join(",")]);
+        let log = File::create(nodes.folder.join("archiver")).expect("a file of this test");
+        command.current_dir(&nodes.folder).stdin(Stdio::null()).stderr(log);
+        Archiver(command.spawn().expect("the binary starts"))
     }
 }
 
@@ -40,12 +50,12 @@ pub(super) fn log_of_archiver(nodes: &Nodes) -> String {
     fs::read_to_string(nodes.folder.join("archiver")).expect("a file of this test")
 }
 
-fn verify(nodes: &Nodes) -> (Option<i32>, String) {
+pub(super) fn verify(nodes: &Nodes) -> (Option<i32>, String) {
     program(nodes, &["archive", "verify", "archive"])
 }
 
 /// Waits until the listing with these options is not empty. Returns the words of its lines.
-fn await_listing(nodes: &Nodes, options: &[&str]) -> Vec<Vec<String>> {
+pub(super) fn await_listing(nodes: &Nodes, options: &[&str]) -> Vec<Vec<String>> {
     let mut listing = String::new();
     wait_until("the archive has the command", || {
         listing = program(nodes, &[&["archive", "list", "archive"], options].concat()).1;
@@ -55,12 +65,12 @@ fn await_listing(nodes: &Nodes, options: &[&str]) -> Vec<Vec<String>> {
     lines.map(|line| line.split_whitespace().map(str::to_owned).collect()).collect()
 }
 
-fn keys(client: &mut Client) -> BTreeSet<String> {
+pub(super) fn keys(client: &mut Client) -> BTreeSet<String> {
     elements(&client.run(&["KEYS", "*"])).iter().map(text).collect()
 }
 
 /// Restores the archive as node `id`, and starts it.
-fn restore(nodes: &mut Nodes, id: u16, options: &[&str]) -> Client {
+pub(super) fn restore(nodes: &mut Nodes, id: u16, options: &[&str]) -> Client {
     let words = ["restore", "archive", "--data", &format!("d{id}"), "--id", &id.to_string()];
     succeed(nodes, &[&words, options].concat());
     nodes.start_with_options(id, &[]);

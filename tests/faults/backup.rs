@@ -9,7 +9,7 @@ use super::nodes::{Nodes, is_root, wait_until};
 
 /// Runs the program in the folder of these nodes. Returns the exit code and everything that was printed.
 pub(super) fn program(nodes: &Nodes, words: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = Command::new(super::nodes::program());
     command.args(words).current_dir(&nodes.folder).env("QUORATE_PASSWORD", "sesame");
     let output = command.stdin(Stdio::null()).output().expect("the binary starts");
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())

@@ -5,10 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use super::client::{Client, Reply};
-use super::nodes::Nodes;
+use super::nodes::{Nodes, program};
 use super::redis::Redis;
-
-const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 
 /// The beginning of the SHA-256 hash of `secret`.
 const SECRET: &str = "'#2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6";
@@ -28,7 +26,7 @@ fn convert_in(folder: &Path, files: &[(&str, &[u8])]) -> Converted {
         fs::create_dir_all(path.parent().expect("it is in the folder")).expect("a folder of this test");
         fs::write(path, bytes).expect("a file of this test");
     }
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(program());
     let output = command.arg("import-config").arg(folder.join(files[0].0)).output().expect("it starts");
     let text = |bytes| String::from_utf8(bytes).expect("the output is text");
     let converted =
@@ -60,7 +58,8 @@ impl Converted {
         let commands = self.toml.lines().filter_map(|line| line.strip_prefix("#   quorate cli "));
         let script: String =
             commands.map(|words| format!("\"$0\" cli --connect unix:c1 {words}\n")).collect();
-        let output = Command::new("sh").args(["-ec", &script, PROGRAM]).current_dir(&nodes.folder).output();
+        let output =
+            Command::new("sh").args(["-ec", &script, &program()]).current_dir(&nodes.folder).output();
         let output = output.expect("there is a shell");
         assert!(output.status.success(), "{script}\n{output:?}");
     }
@@ -274,4 +273,27 @@ fn text_from_the_files_remains_text() {
     converted.check(1, &[]);
     let mut lines = converted.toml.lines().chain(converted.errors.lines());
     assert!(!lines.any(|line| line.starts_with("protected-mode")), "{converted:?}");
+}
+
+#[test]
+fn a_user_that_could_not_change_the_cluster_cannot_move_slots_or_skip_entries() {
+    let nodes = Nodes::new("counterparts", 1).started();
+    let cases = [
+        ("-cluster", "SHARD.MOVE 1 2,SHARD.LEAVE,SHARD.JOIN a b,SHARD.CANCEL,RAFT.SKIP 1,RAFT.TRUST"),
+        ("-replicaof", "RAFT.SKIP 1,RAFT.TRUST,RAFT.REMOVE 1"),
+        ("-CLUSTER|SETSLOT", "SHARD.MOVE 1 2,SHARD.ENABLE a b"),
+        ("-cluster|migration", "SHARD.MOVE 1 2"),
+        ("-cluster|forget", "RAFT.REMOVE 1,SHARD.LEAVE"),
+        ("-cluster|failover", "RAFT.TRANSFER"),
+        ("-@dangerous", "SHARD.MOVE 1 2,RAFT.SKIP 1"),
+    ];
+    for (rule, commands) in cases {
+        convert(format!("user u reset on nopass ~* +@all {rule}")).paste(&nodes);
+        let dry_run =
+            |line: &str| nodes.client(1).run(&format!("ACL DRYRUN u {line}").split(' ').collect::<Vec<_>>());
+        assert_eq!(dry_run("SET k v"), Reply::ok());
+        for command in commands.split(',') {
+            assert!(matches!(dry_run(command), Reply::Bulk(_)), "{rule} permits {command}");
+        }
+    }
 }

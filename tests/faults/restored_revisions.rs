@@ -47,8 +47,31 @@ fn revisions_never_go_back_and_old_watches_end() {
         let first = write(&nodes, id);
         assert!(first.0 > highest.0 && first.1 > highest.1, "{words:?}: {first:?} after {highest:?}");
         highest = write(&nodes, id);
+        assert!(highest.0.max(highest.1) < 10_i64.pow(14), "Lua would round {highest:?}");
         nodes.kill(id);
     }
+}
+
+#[test]
+fn long_revisions_like_those_of_release_0_4_do_not_go_back() {
+    let mut nodes = etcd::nodes("long-revisions", 1).started();
+    let mut highest = 628_000_000_000_000;
+    for (id, option) in [(2, &["--revision-above", "628000000000000"][..]), (3, &[])] {
+        succeed(&nodes, &["backup", "--connect", &format!("unix:c{}", id - 1), "copy"]);
+        highest = write(&nodes, id - 1).0.max(highest);
+        let words = ["restore", "copy", "--data", &format!("d{id}"), "--id", &id.to_string()];
+        assert!(succeed(&nodes, &[&words, option].concat()).contains("more than 14 digits"));
+        start(&mut nodes, id);
+        let first = write(&nodes, id);
+        assert!(first.0.min(first.1) > highest, "{first:?} after {highest}");
+    }
+}
+
+#[test]
+fn an_empty_database_has_a_size() {
+    let nodes = etcd::nodes("empty-size", 1).started();
+    let status = etcd::connect(&nodes, 1).done("/v3/maintenance/status", &json!({}));
+    assert!(status["dbSize"] == "4096" && status["dbSizeInUse"] == "4096", "{status}");
 }
 
 /// A process of etcd, which is killed in the end.

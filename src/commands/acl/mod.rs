@@ -12,7 +12,7 @@
 //! new rules.
 //!
 //! Passwords never leave the node that receives them: it replaces them by their hashes before it sends AUTH
-//! or ACL SETUSER to the leader.
+//! or ACL SETUSER to the leader. Invalid rules do not leave it either.
 //!
 //! # Known limitations
 //!
@@ -189,6 +189,30 @@ fn put(users: &mut Users, name: &str, user: User) -> Result<(), CommandError> {
 
 /// `ACL SETUSER user [rule ...]`: if one rule is invalid, none is applied.
 fn set(users: &mut Users, version: ClusterVersion, args: &Arguments<'_>) -> Outcome {
+    let (name, user) = changed_user(users, version, args)?;
+    put(users, name, user)?;
+    Ok(Value::Okay)
+}
+
+/// Checks the arguments of ACL SETUSER before they become a log entry. An entry contains no invalid rule, so
+/// its error cannot quote one.
+///
+/// # Errors
+///
+/// The reply, if the command fails even with other `users`.
+pub fn check_rules(users: &Users, version: ClusterVersion, args: &[&[u8]]) -> Result<(), CommandError> {
+    if let Some(hashed) = rules::hash_passwords(args) {
+        return check_rules(users, version, &hashed.iter().map(Vec::as_slice).collect::<Vec<_>>());
+    }
+    rules::hide_mistake(args).map_or(Ok(()), |_| changed_user(users, version, args).map(drop))
+}
+
+/// The name in the arguments of ACL SETUSER, and this user after the rules.
+fn changed_user<'a>(
+    users: &Users,
+    version: ClusterVersion,
+    args: &[&'a [u8]],
+) -> Result<(&'a str, User), CommandError> {
     let name = std::str::from_utf8(args[0]).map_err(|_| CommandError::new("Usernames must be UTF-8 text"))?;
     // A name that is too long gets this error, too, because earlier releases reply with it. If the request
     // has an id (ONCE), every node stores the reply, so all releases must return the same one.
@@ -199,8 +223,7 @@ fn set(users: &mut Users, version: ClusterVersion, args: &Arguments<'_>) -> Outc
     for rule in rules::join_selectors(&args[1..], version)? {
         rules::apply(&mut user, &rule, version)?;
     }
-    put(users, name, user.build())?;
-    Ok(Value::Okay)
+    Ok((name, user.build()))
 }
 
 /// `ACL DELUSER user ...`

@@ -7,7 +7,8 @@ use std::mem;
 use quorate_base::hexadecimal;
 use quorate_base::limits::PATTERN_BYTES_MAX;
 use quorate_store::{
-    Bytes, ClusterVersion, CommandRule, KeyPattern, PasswordHash, Permissions, Rule, User, Value,
+    Bytes, ClusterVersion, CommandRule, KeyPattern, PasswordHash, Permissions, Rule, SupportedVersions, User,
+    Value,
 };
 
 use super::missing::is_missing;
@@ -47,11 +48,38 @@ pub(crate) fn version_of_rules(arguments: &[&[u8]]) -> ClusterVersion {
 }
 
 /// Converts the arguments of ACL SETUSER to their form in log entries. Returns `None` if they need no change.
-///
-/// Passwords are replaced by their hashes: `>password` becomes `#hash`, and `<password` becomes `!hash`. Very
-/// long rules are shortened: the error for an invalid rule quotes it, and must fit into a message to another
-/// node.
 pub(crate) fn to_logged_rules(arguments: &[&[u8]]) -> Option<Vec<Vec<u8>>> {
+    // The caller repeats this until nothing changes.
+    hash_passwords(arguments).or_else(|| {
+        let hidden = hide_mistake(arguments).filter(|hidden| hidden != arguments)?;
+        Some(hidden.map(<[u8]>::to_vec).to_vec())
+    })
+}
+
+/// If the arguments are invalid for every user and cluster version, returns others with a similar error. An
+/// invalid word is often a password without its `>`. Passwords must have been replaced by their hashes.
+pub(super) fn hide_mistake<'a>(arguments: &[&'a [u8]]) -> Option<[&'a [u8]; 2]> {
+    let ((name, rules), latest) = (arguments.split_first()?, SupportedVersions::default().latest);
+    if name.contains(&b' ') {
+        return Some([b" ", b"..."]);
+    }
+    let is_invalid = |rule: &[u8]| match rule {
+        [b'!', hash @ ..] => parse_hash(hash).is_none(),
+        rule => apply(&mut UserBuilder::new(User::default()), rule, latest).is_err(),
+    };
+    let Ok(rules) = join_selectors(rules, latest) else { return Some([name, b"..."]) };
+    let hidden: &[u8] = match rules.iter().find(|rule| is_invalid(rule))?.first() {
+        Some(b'+') => b"+...",
+        Some(b'-') => b"-...",
+        Some(b'#' | b'!') => b"#...",
+        _ => b"...",
+    };
+    Some([name, hidden])
+}
+
+/// Replaces passwords by their hashes: `>password` becomes `#hash`, and `<password` becomes `!hash`. Very
+/// long rules are shortened, because the error quotes them. Returns `None` if nothing changes.
+pub(super) fn hash_passwords(arguments: &[&[u8]]) -> Option<Vec<Vec<u8>>> {
     let (user, rules) = arguments.split_first()?;
     // Passwords in a selector are an error, but they must not reach the log.
     let has_password = |rule: &[u8]| {

@@ -3,7 +3,7 @@
 
 use quorate_base::hexadecimal;
 use quorate_raft::Index;
-use quorate_store::{BlockedId, ClusterVersion, Database, PasswordHash, Victims, WallOffset};
+use quorate_store::{BlockedId, ClusterVersion, Database, PasswordHash, UniqueId, Victims, WallOffset};
 
 use super::Batch;
 use super::update::Update;
@@ -118,6 +118,17 @@ pub fn activated_version(entry: &[u8]) -> Option<ClusterVersion> {
     let command = Update::decode(entry).ok()?.commands.next()?;
     let activates = command.command.name == "_version";
     activates.then(|| to_version(&command.arguments()).ok()).flatten()
+}
+
+/// The command that gives a cluster its random id.
+pub fn identification(id: UniqueId) -> Batch {
+    Batch::one(&[&b"_identify"[..], &id.encode()])
+}
+
+/// The id in a log entry, if it is `_identify`.
+pub fn identified(update: &Update<'_>) -> Option<UniqueId> {
+    let command = update.commands.clone().next().filter(|it| it.command.name == "_identify")?;
+    UniqueId::decode(command.arguments()[0])
 }
 
 /// The command that makes all nodes leave out an earlier log entry.

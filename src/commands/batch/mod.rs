@@ -38,8 +38,9 @@ mod update;
 use std::fmt;
 
 pub use internal::{
-    activated_version, blocking, eviction, first_password, new_version, new_wall_offset, password_reset,
-    replica_count, skipped_entry, skipping, transaction, unblocking, without_growth, without_growth_of,
+    activated_version, blocking, eviction, first_password, identification, identified, new_version,
+    new_wall_offset, password_reset, replica_count, skipped_entry, skipping, transaction, unblocking,
+    without_growth, without_growth_of,
 };
 use quorate_base::limits::{
     COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, RESP_ARGUMENTS_MAX,

@@ -24,8 +24,10 @@ pub struct NodeInfo {
     pub id: NodeId,
     /// The name of the cluster.
     pub cluster: Arc<str>,
-    /// The id of the cluster, which changes with a recovery or a restore.
+    /// The random id of the cluster. Until this node knows one, it is `bootstrap_id`.
     pub cluster_id: ClusterId,
+    /// The id in messages and files. Clusters that were bootstrapped with the same settings share it.
+    pub bootstrap_id: ClusterId,
     /// All members, this node included.
     pub members: Arc<[Member]>,
     /// The same members, with their addresses for clients that use TLS.
@@ -168,6 +170,7 @@ impl Default for NodeInfo {
             id: NodeId(1),
             cluster: "quorate".into(),
             cluster_id: ClusterId(1),
+            bootstrap_id: ClusterId(1),
             members: Arc::default(),
             members_for_tls: Arc::default(),
             links: SmallVec::new(),

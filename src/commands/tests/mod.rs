@@ -64,7 +64,11 @@ impl Shell {
     }
 
     fn execute(&mut self, command: &str) -> Value {
-        match parse(command) {
+        let checked = command.strip_prefix("acl setuser ").map_or(Ok(()), |rules| {
+            let rules: Vec<&[u8]> = rules.split(' ').map(unquoted).collect();
+            check_rules(self.store.users(), self.store.version(), &rules)
+        });
+        match checked.and_then(|()| parse(command)) {
             Ok(batch) => self.execute_batch(&batch),
             Err(error) => error.into(),
         }

@@ -24,6 +24,13 @@
 //! connects again, and is accepted as soon as both sides have the same configuration. All connections are
 //! checked again when the configuration changes.
 //!
+//! # A founder that has lost its disk
+//!
+//! Founders that are bootstrapped again accept each other, and can elect a leader before they meet a node
+//! with the data. When one of them learns of its loss, it records its own id, so that a restart does not
+//! forget it. From then on it no longer claims to be a member, and rejects the nodes that take it for one.
+//! That ends when a log entry adds it again.
+//!
 //! # Known limitations
 //!
 //! * If an id was added, removed and added again, twice with new disks, then two entries have added it. While
@@ -42,6 +49,9 @@ use quorate_raft::{Index, Membership, NodeId};
 use quorate_storage::node_files::MemberIdentity;
 use quorate_store::{NodeVersions, UnsupportedVersion};
 use serde::{Deserialize, Serialize};
+
+/// What a founder records under its own id when it learns that it has lost its disk.
+const LOST: MemberIdentity = MemberIdentity { added_by: Index(0), incarnation: Incarnation(0) };
 
 /// The first message on every connection between nodes: who opened it, and what that node knows. Sent again
 /// when `added_by` changes.
@@ -125,6 +135,10 @@ pub struct PeerIdentities {
     voters: BTreeSet<NodeId>,
     /// For each member whose identity is known, its data directory and the entry that added it.
     recorded: BTreeMap<NodeId, MemberIdentity>,
+    /// Whether this node knows that it has lost its disk. This remains if the record cannot be stored.
+    has_lost_disk: bool,
+    /// Whether that was recorded since `Peers` has last checked.
+    pub(super) is_loss_new: bool,
     /// The versions of this node and of its cluster. After a change, all connections are checked again.
     pub versions: NodeVersions,
 }
@@ -139,7 +153,18 @@ impl PeerIdentities {
     ) -> PeerIdentities {
         let (peers, voters) = (BTreeMap::new(), BTreeSet::new());
         let versions = NodeVersions::default();
-        PeerIdentities { node, incarnation, is_founder, added_by: None, peers, voters, recorded, versions }
+        PeerIdentities {
+            node,
+            incarnation,
+            is_founder,
+            added_by: None,
+            peers,
+            voters,
+            has_lost_disk: recorded.contains_key(&node),
+            is_loss_new: false,
+            recorded,
+            versions,
+        }
     }
 
     /// Applies another configuration. All connections have to be checked again, with
@@ -153,13 +178,48 @@ impl PeerIdentities {
         let own = added_by(self.node).filter(|added_by| self.is_founder || *added_by > Index(0));
         // Keep the value when the node is removed: the removal may be uncommitted, and can be truncated.
         self.added_by = own.or(self.added_by);
+        self.has_lost_disk &= self.added_by <= Some(Index(0));
         let voters = membership.members().iter().filter(|member| !member.role.is_learner());
         self.voters = voters.map(|member| member.id).collect();
         self.peers = peers.iter().map(|id| (*id, added_by(*id))).collect();
         // `peers` contains a removed member until its removal is committed.
-        let removed = self.recorded.keys().copied().filter(|id| !self.peers.contains_key(id)).collect();
-        self.recorded.retain(|id, _| self.peers.contains_key(id));
+        let is_kept =
+            |id: &NodeId| if *id == self.node { self.has_lost_disk } else { self.peers.contains_key(id) };
+        let removed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
+        self.recorded.retain(|id, _| !removed.contains(id));
         removed
+    }
+
+    /// Whether this node is a founder that knows that it has lost its disk.
+    pub fn has_lost_disk(&self) -> bool {
+        self.has_lost_disk
+    }
+
+    /// Records the loss of this node's disk if a hello shows it. A data directory that this cluster has
+    /// removed or replaced does not count: a forgotten machine must not stop the cluster.
+    pub(super) fn learn_from_hello(&mut self, hello: &Hello) {
+        let is_replaced =
+            self.recorded.get(&hello.from).is_some_and(|it| it.incarnation != hello.incarnation);
+        let is_removed = hello.added_by == Some(Index(0)) && self.added_by(hello.from) != hello.added_by;
+        let knows_other = hello.known.is_some_and(|known| known.incarnation != self.incarnation);
+        if hello.to == self.node && knows_other && !is_replaced && !is_removed {
+            self.record_loss();
+        }
+    }
+
+    /// Records the loss of this node's disk after the node `by` has named it in a rejection. Rejections have
+    /// no MAC, so only that of a founder counts which this node has never accepted.
+    pub(super) fn learn_from_rejection(&mut self, by: NodeId) {
+        if self.added_by(by) == Some(Index(0)) && !self.recorded.contains_key(&by) {
+            self.record_loss();
+        }
+    }
+
+    fn record_loss(&mut self) {
+        if self.added_by == Some(Index(0)) {
+            self.has_lost_disk = true;
+            self.is_loss_new |= self.recorded.insert(self.node, LOST).is_none();
+        }
     }
 
     /// Whether the consensus core may send messages to the node `id`.
@@ -190,7 +250,7 @@ impl PeerIdentities {
             from: self.node,
             to,
             incarnation: self.incarnation,
-            added_by: self.added_by,
+            added_by: self.added_by.filter(|_| !self.has_lost_disk),
             known: known.copied(),
             process,
             address: address.into(),
@@ -210,6 +270,9 @@ impl PeerIdentities {
         let (own_versions, other_versions) = (self.versions, hello.versions);
         other_versions.supported.check(&format!("node {}", hello.from.0), own_versions.active)?;
         own_versions.supported.check(&format!("node {}", self.node.0), other_versions.active)?;
+        if self.has_lost_disk && hello.known.is_some_and(|known| known.added_by == Index(0)) {
+            return Err(Rejection::DiskReplaced(self.node));
+        }
         // The sender has recorded another data directory for the id of this node. That is harmless if this
         // node was added by a later entry: then the record is about an earlier member with the same id.
         if let Some(known) = hello.known.filter(|known| known.incarnation != self.incarnation)
@@ -378,6 +441,25 @@ mod tests {
         configure(&mut three, &founders());
         let hello = restarted.hello(NodeId(3), process(2), "unix:p1");
         assert_eq!(three.check(&hello), Err(Rejection::DiskReplaced(NodeId(3))));
+    }
+
+    #[test]
+    fn a_removed_or_replaced_founder_cannot_make_a_node_give_up() {
+        let known = Some(MemberIdentity { added_by: Index(0), incarnation: Incarnation(99) });
+        let hello = Hello { known, ..hello_of_3(OLD_DISK, Some(&founders()), 1) };
+        let mut complete = configured(1, &founders());
+        complete.accept(&hello_of_3(NEW_DISK, Some(&founders()), 1)).unwrap();
+        for (mut one, gives_up) in [
+            (configured(1, &founders()), true),
+            (configured(1, &Membership::of_voters(&[NodeId(1), NodeId(2)])), false),
+            (configured(1, &with_node_3_again()), false),
+            (complete, false),
+        ] {
+            let mut rejected = one.clone();
+            rejected.learn_from_rejection(NodeId(3));
+            one.learn_from_hello(&hello);
+            assert_eq!([one.has_lost_disk(), rejected.has_lost_disk()], [gives_up; 2], "{one:?}");
+        }
     }
 
     /// The fault that made two nodes reject each other forever: a message of the old node 3 was processed

@@ -433,6 +433,7 @@ impl Caller {
                     return Err("it repeats its hello without reading the answers".to_owned());
                 }
                 (Step::Hello, Some(hello)) => {
+                    turn.identities.learn_from_hello(hello);
                     turn.check(hello)?;
                     self.send_challenge(turn.key, turn.latest());
                 }

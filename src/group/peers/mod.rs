@@ -154,6 +154,7 @@ impl Peers {
         let PeerSettings { key, id, identities, process, addresses, election_timeout, .. } = settings;
         let (mut prng, timeouts) = (Prng::new(seed), Timeouts::new(election_timeout));
         let own = addresses.iter().find(|(other, _)| *other == id);
+        let notices = Vec::from_iter(identities.has_lost_disk().then_some(Notice::DiskLost));
         Peers {
             incoming: Incoming::new(key.clone(), timeouts.answer, prng.next_u64()),
             key,
@@ -176,7 +177,7 @@ impl Peers {
             sending_large: Vec::new(),
             prng,
             actions: Vec::new(),
-            notices: Vec::new(),
+            notices,
         }
     }
 
@@ -457,6 +458,24 @@ impl Peers {
             self.record_addresses(now, addresses);
         }
         self.process_responses(now, take);
+        if std::mem::take(&mut self.identities.is_loss_new) {
+            self.leave_after_loss(now);
+        }
+    }
+
+    /// Stores that this node has lost its disk, and leaves the nodes that have accepted it nevertheless.
+    fn leave_after_loss(&mut self, now: Instant) {
+        self.storing.insert(self.id);
+        self.notices.push(Notice::DiskLost);
+        let others: Vec<NodeId> = self.outgoing.keys().collect();
+        for id in others {
+            if self.incoming.is_connected(id) {
+                self.reject_sender(id, &Rejection::DiskReplaced(self.id).to_string());
+            }
+            if self.is_connected(id) {
+                self.close(now, id);
+            }
+        }
     }
 
     /// Applies the changes of incoming connections: records the addresses of the accepted callers, and
@@ -593,7 +612,10 @@ impl Peers {
                     outgoing.fail(now, &self.timeouts, &mut self.prng);
                 }
                 Response::Rejected(reason) => {
-                    self.has_lost_data |= Rejection::is_about_lost_data(&reason, self.id);
+                    if Rejection::is_about_lost_data(&reason, self.id) {
+                        self.has_lost_data = true;
+                        self.identities.learn_from_rejection(id);
+                    }
                     if outgoing.record_rejection(&reason, &self.timeouts) {
                         let address = outgoing.address.clone();
                         self.notices.push(Notice::RejectedBy { by: id, address, reason });

@@ -75,8 +75,30 @@ impl Archive {
         self.path.join(format!("{first:020}.{ENTRIES}"))
     }
 
-    /// Opens a base backup.
+    /// Opens a base backup, unless it belongs to another cluster than the newest one.
     pub(super) fn base(&self, index: u64) -> Result<Backup, Failure> {
+        let backup = self.open_base(index)?;
+        let has_other_id = self.id_of_base(index).is_some_and(|id| Some(id) != self.unique_id());
+        if has_other_id || Some(backup.cluster()) != self.cluster() {
+            return Err(Failure::damaged(format!(
+                "{} belongs to another cluster",
+                self.base_path(index).display()
+            )));
+        }
+        Ok(backup)
+    }
+
+    fn id_of_base(&self, index: u64) -> Option<ClusterId> {
+        Some(self.open_base(index).ok()?.read_header().ok()?.unique_id()?.id)
+    }
+
+    /// The random id in the newest base backup that has one, or else in the newest such file with entries.
+    pub(super) fn unique_id(&self) -> Option<ClusterId> {
+        let of_base = self.bases.iter().rev().find_map(|index| self.id_of_base(*index));
+        of_base.or_else(|| self.logs.iter().rev().find_map(|first| self.log_header(*first)?.unique_id))
+    }
+
+    fn open_base(&self, index: u64) -> Result<Backup, Failure> {
         let path = self.base_path(index);
         let backup = Backup::open(&path)?;
         if backup.last().index.0 != index {
@@ -104,7 +126,7 @@ impl Archive {
 
     /// The cluster that the newest readable base backup belongs to, or else the newest entries.
     pub(super) fn cluster(&self) -> Option<ClusterId> {
-        let of_base = self.bases.iter().rev().find_map(|index| Some(self.base(*index).ok()?.cluster()));
+        let of_base = self.bases.iter().rev().find_map(|index| Some(self.open_base(*index).ok()?.cluster()));
         of_base.or_else(|| self.logs.iter().rev().find_map(|first| Some(self.log_header(*first)?.cluster)))
     }
 }

@@ -16,10 +16,11 @@ use quorate_console::{Failure, start_log};
 use quorate_net::Address;
 use quorate_runtime::Clock;
 
+use super::origin::{Origin, Relation};
 use super::records::Problem;
 use super::source::{self, Entries};
 use super::writer::Writer;
-use crate::backup::{Output, TIMEOUT, latest_index};
+use crate::backup::{Output, RETRY_INTERVAL, Snapshot, TIMEOUT, latest_index};
 
 /// How often new entries are requested and synced.
 const POLL_INTERVAL: Span = Span::milliseconds(200);
@@ -36,6 +37,10 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a base backup has failed. It doubles with each further failure.
 const BASE_RETRY_MIN: Span = Span::milliseconds(1_000);
 const BASE_RETRY_MAX: Span = Span::milliseconds(300_000);
+
+const STALLED: &str = "the node does not get the latest entries";
+const OTHER_CLUSTER: &str =
+    "the archive belongs to another cluster. After a restore or a new bootstrap, use a new directory";
 
 /// Why no more entries are copied from a node.
 enum Stop {
@@ -85,6 +90,8 @@ struct Follower {
     complete_until: u64,
     /// Whether the present node has replied to a request for the next entry.
     has_progress: bool,
+    /// Whether the last node that could be compared belongs to another cluster with the same settings.
+    has_met_other: bool,
 }
 
 /// Runs until the archive cannot be continued. `keep` is the retention time in milliseconds.
@@ -94,8 +101,16 @@ pub(crate) fn follow(path: &Path, keep: u64, addresses: &[Address], access: Acce
         Err(failure) => return failure,
     };
     let (clock, base, base_retry) = (Clock::start(), NextBase::Idle(Instant(0)), BASE_RETRY_MIN);
-    let mut follower =
-        Follower { writer, access, clock, base, base_retry, complete_until: 0, has_progress: false };
+    let mut follower = Follower {
+        writer,
+        access,
+        clock,
+        base,
+        base_retry,
+        complete_until: 0,
+        has_progress: false,
+        has_met_other: false,
+    };
     // Why each node has failed since the last progress, and what was logged about it.
     let (mut stops, mut logged) = (Vec::new(), Vec::new());
     let (mut has_worked, mut accepts_gap) = (false, false);
@@ -150,7 +165,7 @@ impl Follower {
             if record.count > 0 || is_goal_reached {
                 progress_at = now;
             } else if now >= progress_at + STALL_MAX {
-                return Err(Stop::Unavailable("the node does not get the latest entries".to_owned()));
+                return Err(Stop::Unavailable(STALLED.to_owned()));
             }
             let complete_until = if is_goal_reached { goal.1 } else { self.complete_until };
             if record.count > 0 || complete_until.abs_diff(self.complete_until) >= IDLE_RECORD_INTERVAL {
@@ -181,24 +196,55 @@ impl Follower {
     /// Checks that the node can continue the archive. A new archive, or one with a gap, continues after a
     /// snapshot of the node. `latest` is the last entry that the leader has applied.
     fn begin(&mut self, client: &mut Client, latest: u64, accepts_gap: bool) -> Result<(), Stop> {
-        let cluster = source::cluster(client)?;
+        let Entries { cluster, applied, .. } = self.await_applied(client, latest)?;
         let included = match self.writer.next {
-            None => latest,
-            Some(next) if next.cluster != cluster => {
-                let text = "the archive belongs to another cluster. After a restore, use a new directory";
-                return Err(Stop::Refused(text.to_owned()));
-            }
-            Some(next) if accepts_gap && source::entries(client, next.first)?.is_none() => next.first,
-            Some(_) => return Ok(()),
+            None => Some(latest),
+            Some(next) => match self.relation(client, cluster, applied)? {
+                Relation::Other => return Err(Stop::Refused(OTHER_CLUSTER.to_owned())),
+                Relation::Same if !accepts_gap || source::entries(client, next.first)?.is_some() => None,
+                Relation::Unknown if !accepts_gap => return Err(Stop::Deleted),
+                // No restore combines the entries before a gap with those after it.
+                Relation::Same | Relation::Unknown => Some(next.first),
+            },
         };
-        let index = source::await_snapshot(client, included)?.index();
-        if self.writer.next.is_some() {
-            warn!(
-                "{}: the nodes have deleted them. Continuing with a base backup",
-                Problem::gap(included, index + 1)
-            );
+        let snapshot = included.map(|included| source::await_snapshot(client, included)).transpose()?;
+        if let Some(unique) = source::unique_id(client)? {
+            self.writer.origin = Origin::Identified(unique.id);
+        }
+        let Some(index) = snapshot.map(Snapshot::index) else { return Ok(()) };
+        if let Some(next) = self.writer.next {
+            let gap = Problem::gap(next.first, index + 1);
+            warn!("{gap}: the nodes have deleted them. Continuing with a base backup");
         }
         Ok(self.writer.continue_after(cluster, index)?)
+    }
+
+    /// Waits until the node has applied this entry. Before, it may lack what identifies its cluster.
+    fn await_applied(&self, client: &mut Client, index: u64) -> Result<Entries, Stop> {
+        let deadline = self.clock.now() + STALL_MAX;
+        while self.clock.now() < deadline {
+            let state = source::state(client)?;
+            if state.applied >= index {
+                return Ok(state);
+            }
+            thread::sleep(RETRY_INTERVAL);
+        }
+        Err(Stop::Unavailable(STALLED.to_owned()))
+    }
+
+    /// Whether the node belongs to the cluster of the archive.
+    fn relation(&mut self, client: &mut Client, cluster: ClusterId, applied: u64) -> io::Result<Relation> {
+        let Some(next) = self.writer.next.filter(|next| next.cluster == cluster) else {
+            return Ok(Relation::Other);
+        };
+        let relation = match self.writer.origin.compare(client, applied)? {
+            Relation::Unknown if self.has_met_other => Relation::Other,
+            // The archive has no data after its last gap.
+            Relation::Unknown if self.writer.origin.last_index() < next.unbroken_after => Relation::Same,
+            relation => relation,
+        };
+        self.has_met_other = relation == Relation::Other;
+        Ok(relation)
     }
 
     /// Starts or completes a base backup, and deletes old files.
@@ -241,10 +287,13 @@ impl Follower {
         index: u64,
     ) -> JoinHandle<Result<(u64, Output), Failure>> {
         let (address, access, archive) = (address.clone(), self.access.clone(), self.writer.archive.clone());
+        let origin = self.writer.origin;
         thread::spawn(move || {
             let failure = |error| Failure::io(format!("{address}: {error}"));
             let mut client = Client::connect(&address, &access, Some(TIMEOUT)).map_err(failure)?;
-            if source::cluster(&mut client).map_err(failure)? != cluster {
+            let state = source::state(&mut client).map_err(failure)?;
+            let relation = origin.compare(&mut client, state.applied).map_err(failure)?;
+            if state.cluster != cluster || relation == Relation::Other {
                 return Err(Failure::io(format!("{address} belongs to another cluster")));
             }
             let snapshot = source::await_snapshot(&mut client, index).map_err(failure)?;

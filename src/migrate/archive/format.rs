@@ -19,6 +19,8 @@ pub(super) const HEADER_BYTES: usize = 60;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct FileHeader {
     pub(super) cluster: ClusterId,
+    /// The random id of the cluster, if it had one when the file was created.
+    pub(super) unique_id: Option<ClusterId>,
     /// The first entry in the file.
     pub(super) first: u64,
     /// All entries after this one were archived, up to this file.
@@ -56,6 +58,8 @@ pub(super) enum ReadError {
     Damaged(&'static str),
     /// The entries of a record are damaged, and the file continues with the next one. Contains their number.
     DamagedEntries(u64),
+    /// The same, because they do not continue the log before them.
+    ForeignEntries(u64),
 }
 
 fn encode_header(numbers: [u64; 7]) -> Vec<u8> {
@@ -80,13 +84,15 @@ fn read_bytes(input: &mut impl Read, count: u64) -> Result<Option<Vec<u8>>, Read
 
 impl FileHeader {
     pub(super) fn encode(self) -> Vec<u8> {
-        encode_header([MAGIC, FORMAT_VERSION, self.cluster.0, self.first, self.unbroken_after, 0, 0])
+        let unique_id = self.unique_id.map_or(0, |id| id.0);
+        encode_header([MAGIC, FORMAT_VERSION, self.cluster.0, self.first, self.unbroken_after, unique_id, 0])
     }
 
     pub(super) fn read(input: &mut impl Read) -> Result<FileHeader, ReadError> {
         match read_bytes(input, HEADER_BYTES as u64)?.as_deref().and_then(decode_header) {
-            Some([MAGIC, FORMAT_VERSION, cluster, first, unbroken_after, ..]) => {
-                Ok(FileHeader { cluster: ClusterId(cluster), first, unbroken_after })
+            Some([MAGIC, FORMAT_VERSION, cluster, first, unbroken_after, unique_id, _]) => {
+                let unique_id = (unique_id != 0).then_some(ClusterId(unique_id));
+                Ok(FileHeader { cluster: ClusterId(cluster), unique_id, first, unbroken_after })
             }
             Some([MAGIC, ..]) => {
                 Err(ReadError::Failed(io::Error::other("it needs a later release of quorate")))
@@ -114,6 +120,14 @@ impl Record {
     /// The index after the last entry.
     pub(super) fn end(&self) -> u64 {
         self.first + self.count
+    }
+
+    /// Whether one log can have these entries after an entry of this term. Terms never decrease, and each
+    /// begins with an entry without commands.
+    pub(super) fn can_follow(&self, term: u64) -> bool {
+        split(&self.bytes)
+            .next()
+            .is_none_or(|first| self.term == term || self.term > term && first.is_empty())
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {

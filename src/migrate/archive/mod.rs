@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `format`, `directory`, `records` | the bytes of a file; all files; their entries in order |
 //! | `follow`, `source`, `writer` | `quorate backup --follow`; its requests; its changes of files |
+//! | `origin` | whether a node belongs to the cluster of an archive |
 //! | `replay` | the data at a point, for `restore` and `export` |
 //! | `list`, `verify` | the subcommands of `quorate archive` |
 //! | `point` | times and positions in options |
@@ -13,6 +14,7 @@ mod directory;
 mod follow;
 mod format;
 mod list;
+mod origin;
 mod point;
 mod records;
 mod replay;

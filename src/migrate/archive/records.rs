@@ -48,6 +48,9 @@ impl fmt::Display for Problem {
 pub(super) struct Records<'a> {
     archive: &'a Archive,
     cluster: Option<ClusterId>,
+    unique_id: Option<ClusterId>,
+    /// The index after the last entry that was read, and the term of that entry.
+    previous: Option<(u64, u64)>,
     /// The files that were not opened yet.
     later: &'a [u64],
     /// The file that is being read, and the index in its name.
@@ -63,13 +66,24 @@ impl Records<'_> {
     pub(super) fn new(archive: &Archive, from: u64) -> Records<'_> {
         let later = &archive.logs[archive.logs.partition_point(|first| *first <= from).saturating_sub(1)..];
         let next = later.first().map_or(from, |first| from.min(*first));
-        Records { archive, cluster: archive.cluster(), later, file: None, next, from }
+        let previous = archive.base(from.saturating_sub(1)).ok().map(|base| (from, base.last().term.0));
+        Records {
+            archive,
+            cluster: archive.cluster(),
+            unique_id: archive.unique_id(),
+            previous,
+            later,
+            file: None,
+            next,
+            from,
+        }
     }
 
     fn open(&self, first: u64) -> Result<BufReader<File>, ReadError> {
         let mut file = BufReader::new(File::open(self.archive.log_path(first)).map_err(ReadError::Failed)?);
         let header = FileHeader::read(&mut file)?;
-        if Some(header.cluster) != self.cluster || header.first != first {
+        let has_other_id = header.unique_id.is_some_and(|id| Some(id) != self.unique_id);
+        if has_other_id || Some(header.cluster) != self.cluster || header.first != first {
             return Err(ReadError::Damaged("the file belongs to another cluster, or was renamed"));
         }
         Ok(file)
@@ -83,9 +97,12 @@ impl Records<'_> {
             ReadError::Failed(error) => cannot_read(path.display(), error),
             ReadError::Damaged(what) => damaged(*what),
             ReadError::DamagedEntries(_) => damaged("a record does not match its checksum"),
+            ReadError::ForeignEntries(_) => damaged("the entries of another cluster begin here"),
         };
         match error {
-            ReadError::DamagedEntries(count) => end = Some((self.next + count).min(end.unwrap_or(u64::MAX))),
+            ReadError::DamagedEntries(count) | ReadError::ForeignEntries(count) => {
+                end = Some((self.next + count).min(end.unwrap_or(u64::MAX)))
+            }
             _ => self.file = None,
         }
         let problem = Problem { first: self.next, end, cause: Some(cause) };
@@ -102,6 +119,15 @@ impl Records<'_> {
                 let first = *first;
                 match Record::read(file, self.next) {
                     Ok(Some(record)) => {
+                        if self
+                            .previous
+                            .is_some_and(|(end, term)| end == record.first && !record.can_follow(term))
+                        {
+                            return Some(Err(self.skip(first, &ReadError::ForeignEntries(record.count))));
+                        }
+                        if record.count > 0 {
+                            self.previous = Some((record.end(), record.term));
+                        }
                         self.next = record.end();
                         return Some(Ok(record));
                     }

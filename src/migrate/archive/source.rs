@@ -7,11 +7,14 @@ use std::thread;
 use quorate_base::identity::ClusterId;
 use quorate_client::{Client, Reply};
 use quorate_console::{Failure, show_progress};
+use quorate_raft::Position;
+use quorate_store::{ClusterTime, UniqueId};
 
 use super::format::{Record, count_entries};
 use crate::backup::{
     Download, Output, RETRY_INTERVAL, Snapshot, cannot_write, invalid_reply, latest_index, request,
 };
+use crate::snapshot::Backup;
 
 /// A reply with log entries.
 pub(super) struct Entries {
@@ -46,10 +49,35 @@ pub(super) fn entries(client: &mut Client, first: u64) -> io::Result<Option<Entr
     }))
 }
 
-/// The cluster that the node belongs to.
-pub(super) fn cluster(client: &mut Client) -> io::Result<ClusterId> {
+/// A reply without entries, which has the cluster and the progress of the node.
+pub(super) fn state(client: &mut Client) -> io::Result<Entries> {
     // No log has an entry with this index.
-    Ok(entries(client, i64::MAX.cast_unsigned())?.ok_or_else(invalid_reply)?.cluster)
+    entries(client, i64::MAX.cast_unsigned())?.ok_or_else(invalid_reply)
+}
+
+/// The random id of the node's cluster. `None` before cluster version 7.
+pub(super) fn unique_id(client: &mut Client) -> io::Result<Option<UniqueId>> {
+    match request(client, &["ID"]) {
+        Ok(Reply::Nil) => Ok(None),
+        Ok(Reply::Bulk(bytes)) => UniqueId::decode(&bytes).map(Some).ok_or_else(invalid_reply),
+        Ok(_) => Err(invalid_reply()),
+        Err(error) if error.to_string().starts_with("ERR syntax error") => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// The cluster time in the node's snapshot that ends at this position, if it has a readable one.
+pub(super) fn clock_of_snapshot(client: &mut Client, last: Position) -> io::Result<Option<ClusterTime>> {
+    match request(client, &[last.index.0, last.term.0, 0]) {
+        Ok(Reply::Bulk(chunk)) => {
+            let header =
+                Backup::new(io::Cursor::new(chunk), String::new()).and_then(|mut it| it.read_header());
+            Ok(header.ok().and_then(|header| header.clock()))
+        }
+        Ok(_) => Err(invalid_reply()),
+        Err(error) if error.to_string().starts_with("ERR this node no longer has") => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Waits until the node has a snapshot that includes this entry.

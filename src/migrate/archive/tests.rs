@@ -209,3 +209,15 @@ fn files_are_deleted_when_no_time_within_the_retention_time_needs_them() {
         assert_eq!(Archive::read(folder.path()).unwrap().logs, logs);
     }
 }
+
+/// Release 0.4.0 has continued archives with the entries of a cluster that was bootstrapped again.
+#[test]
+fn entries_whose_term_cannot_follow_are_not_restored() {
+    for term in [0, 2] {
+        let (folder, mut writer) = archive();
+        let bytes = [&u32::try_from(entry(41).len()).unwrap().to_le_bytes(), &*entry(41)].concat();
+        writer.append(&Record { first: 41, count: 1, term, bytes, ..Record::default() }).unwrap();
+        assert!(restorable(&folder).into_iter().eq(10..=40));
+        assert!(matches!(findings(&folder), (EXIT_DAMAGED, text) if text.contains("another cluster")));
+    }
+}

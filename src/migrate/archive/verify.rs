@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-use quorate_base::identity::ClusterId;
 use quorate_base::time::WallClock;
 use quorate_commands::Update;
 use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
@@ -33,10 +32,10 @@ pub(super) fn run(archive: &Archive) -> Result<ExitCode, Failure> {
 }
 
 pub(super) fn verify(archive: &Archive) -> Findings {
-    let (mut findings, cluster) = (Findings::default(), archive.cluster());
+    let mut findings = Findings::default();
     for &index in archive.bases.iter().rev() {
         show_progress(&format!("the base backup at position {index}"));
-        match verify_base(archive, index, cluster) {
+        match verify_base(archive, index) {
             Ok(time) => findings.bases.push((index, time)),
             // `backup --follow` has just deleted it, and the files before it.
             Err(_) if !archive.base_path(index).exists() => break,
@@ -87,11 +86,8 @@ fn is_of_shard(entry: &[u8]) -> bool {
 }
 
 /// Reads a whole base backup, and returns its time.
-fn verify_base(archive: &Archive, index: u64, cluster: Option<ClusterId>) -> Result<WallClock, Failure> {
+fn verify_base(archive: &Archive, index: u64) -> Result<WallClock, Failure> {
     let (mut backup, mut block) = (archive.base(index)?, Vec::new());
-    if Some(backup.cluster()) != cluster {
-        return Err(Failure::damaged("it belongs to another cluster"));
-    }
     let time = backup.read_time()?;
     while backup.next_block(&mut block)? {}
     Ok(time)

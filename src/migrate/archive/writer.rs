@@ -12,6 +12,7 @@ use quorate_storage::disk::Directory;
 
 use super::directory::Archive;
 use super::format::{FileHeader, Record};
+use super::origin::Origin;
 use super::records::Records;
 use crate::backup::{Output, cannot_write};
 
@@ -36,6 +37,7 @@ pub(super) struct Writer {
     keep: u64,
     /// The header of the next file, whose field `first` is the next entry. `None` in a new archive.
     pub(super) next: Option<FileHeader>,
+    pub(super) origin: Origin,
     /// The file that is being written, and its size.
     file: Option<(File, u64)>,
     is_synced: bool,
@@ -67,6 +69,7 @@ impl Writer {
         let later = archive.logs.iter().filter(|first| **first > newest);
         Ok(Writer {
             next: archive.cluster().map(|cluster| find_end(&archive, cluster)),
+            origin: Origin::of(&archive),
             growth_bytes: later.map(|first| size(&archive.log_path(*first))).sum(),
             base_bytes: size(&archive.base_path(newest)),
             archive,
@@ -80,14 +83,19 @@ impl Writer {
 
     /// Continues after a base backup with this index, without the entries up to it.
     pub(super) fn continue_after(&mut self, cluster: ClusterId, index: u64) -> Result<(), Failure> {
-        self.next = Some(FileHeader { cluster, first: index + 1, unbroken_after: index });
+        self.next = Some(FileHeader { cluster, unique_id: None, first: index + 1, unbroken_after: index });
         self.end_file()
     }
 
     /// Appends the next record. It is not durable before [`Writer::sync`].
     pub(super) fn append(&mut self, record: &Record) -> Result<(), Failure> {
-        let header = self.next.expect("the archive has begun");
+        let mut header = self.next.expect("the archive has begun");
         assert_eq!(record.first, header.first, "records are in order");
+        self.origin.add_record(record);
+        if header.unique_id != self.origin.unique_id() {
+            header.unique_id = self.origin.unique_id();
+            self.end_file()?;
+        }
         if self.file.is_none() {
             // If this file exists, it has no intact entries.
             let path = self.archive.log_path(header.first);
@@ -144,8 +152,9 @@ impl Writer {
         self.end_file()?;
         let path = self.archive.base_path(index);
         output.complete().map_err(failure(&path))?;
-        self.base_times.push(self.archive.base_time(index)?.0);
         self.archive.bases.push(index);
+        self.base_times.push(self.archive.base_time(index)?.0);
+        self.origin.add_base(&self.archive, index);
         (self.base_bytes, self.growth_bytes) = (size(&path), 0);
         info!("stored a base backup up to position {index}, {} bytes", self.base_bytes);
         Ok(())
@@ -178,11 +187,11 @@ impl Writer {
 fn find_end(archive: &Archive, cluster: ClusterId) -> FileHeader {
     let Some(&last_file) = archive.logs.last() else {
         let base = archive.bases.last().copied().expect("a file names the cluster");
-        return FileHeader { cluster, first: base + 1, unbroken_after: base };
+        return FileHeader { cluster, unique_id: None, first: base + 1, unbroken_after: base };
     };
     let records = Records::new(archive, last_file);
     let intact = records.map_while(|record| record.inspect_err(|problem| warn!("{problem}")).ok());
     let first = intact.last().map_or(last_file, |record| record.end());
     let unbroken_after = archive.log_header(last_file).map_or(last_file - 1, |header| header.unbroken_after);
-    FileHeader { cluster, first, unbroken_after }
+    FileHeader { cluster, unique_id: None, first, unbroken_after }
 }

@@ -18,18 +18,28 @@ const NEWER_COMMANDS: &str = "@array arcount ardel ardelrange arget argetrange a
     cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots \
     cluster|migration cluster|slot-stats cluster|syncslots hotkeys trimslots";
 
-/// The rules that forbid what a command of Redis does here: copying all data, or changing the members.
+/// The rules that forbid what a command of Redis does here: copying all data, changing the members, choosing
+/// among their data, or moving slots.
 fn counterpart_denials(command: &[u8]) -> Vec<Rule> {
-    let rules: &[&str] = match &command.to_ascii_lowercase()[..] {
-        b"sync" | b"psync" => &["-raft.backup"],
-        b"replicaof" | b"slaveof" | b"cluster" => {
-            &["-raft.add", "-raft.promote", "-raft.remove", "-raft.transfer"]
-        }
-        b"failover" => &["-raft.transfer"],
+    let command = String::from_utf8_lossy(command).to_ascii_lowercase();
+    let prefixes: &[&str] = match command.split_once('|').unwrap_or((&command, "")) {
+        ("sync" | "psync", "") => return vec![b"-raft.backup".to_vec()],
+        ("failover", "") | ("cluster", "failover") => &["raft.transfer"],
+        ("replicaof" | "slaveof", "") | ("cluster", "replicate") => &["raft."],
+        ("cluster", "" | "meet" | "forget" | "reset") => &["raft.", "shard."],
+        ("migrate", "") => &["shard.move"],
+        ("cluster", subcommand) if SLOT_CHANGES.split(' ').any(|name| name == subcommand) => &["shard."],
         _ => &[],
     };
-    rules.iter().map(|rule| rule.as_bytes().to_vec()).collect()
+    let names = quorate_commands::COMMANDS.iter().map(|command| command.name);
+    let changes = names.filter(|name| !["raft.backup", "raft.members", "shard.state"].contains(name));
+    let denied = changes.filter(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+    denied.map(|name| format!("-{name}").into_bytes()).collect()
 }
+
+/// The subcommands of CLUSTER that change the owners of slots.
+const SLOT_CHANGES: &str = "addslots addslotsrange cancelslotmigrations delslots delslotsrange flushslot \
+    flushslots migrateslots migration setslot syncslots";
 
 /// Converts the rules of users.
 struct UserConverter<'a> {
@@ -147,7 +157,9 @@ impl UserConverter<'_> {
                         converted.push(rule.clone());
                         converted.extend(rule.strip_prefix(b"-").into_iter().flat_map(counterpart_denials));
                     }
-                    Err(_) if is_newer_command(&rule[1..]) => {}
+                    Err(_) if is_newer_command(&rule[1..]) => {
+                        converted.extend(rule.strip_prefix(b"-").into_iter().flat_map(counterpart_denials));
+                    }
                     Err(reason) => problems.push(format!("{reason}; it is left out")),
                 },
                 // These can only be checked together with the earlier rules.
@@ -251,6 +263,8 @@ fn execute(store: &mut Store, words: &[&[u8]]) -> Result<(), String> {
     let mut batch = Batch::default();
     batch.select(Database::default());
     let command = quorate_commands::find(words).map_err(|error| error.0.into_string())?;
+    quorate_commands::check_rules(store.users(), store.version(), &words[2..])
+        .map_err(|error| error.0.into_string())?;
     batch.push(command, command.arguments(words)).map_err(|error| error.0.into_string())?;
     let entry = Update::encode(ClusterTime(0), None, &batch);
     match quorate_commands::apply(store, &Update::decode(&entry).expect("it was just encoded")).pop() {

@@ -15,6 +15,7 @@ impl Node {
         self.group.pending.begin_turn(now.monotonic);
         self.check_pause(now);
         self.activate_version(now);
+        self.group.replica.identify_cluster(now, &self.shared.process.run_id);
         self.peers
             .open_connections(now.monotonic, &mut || self.shared.connection_ids.next(ConnectionKind::Peer));
         self.receive_from_peers(now);
@@ -107,6 +108,7 @@ impl Node {
         if std::mem::take(&mut self.peers.has_lost_data) {
             self.group.replica.data_lost();
         }
+        self.group.replica.abstain(now, self.peers.identities.has_lost_disk());
         for peer in self.peers.accepted.drain(..) {
             self.group.pending.replies_lost(now.monotonic, peer);
         }

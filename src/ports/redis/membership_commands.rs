@@ -124,11 +124,16 @@ pub(super) fn parse_backup(request: Request<'_>) -> Result<Option<BackupRequest>
     let wants_entries = request.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"entries"));
     let numbers: Option<Vec<u64>> = request.iter().skip(1 + usize::from(wants_entries)).map(number).collect();
     let syntax_error =
-        || Err("ERR syntax error: RAFT.BACKUP [index [term offset] | ENTRIES index]".to_owned());
+        || Err("ERR syntax error: RAFT.BACKUP [index [term offset] | ENTRIES index | ID]".to_owned());
     match numbers.as_deref() {
         Some([index]) if wants_entries => Ok(Some(BackupRequest::Entries(Index(*index)))),
         _ if wants_entries => syntax_error(),
         Some([]) => Ok(None),
+        None if request.get(2).is_none()
+            && request.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"id")) =>
+        {
+            Ok(Some(BackupRequest::Id))
+        }
         Some([index]) => Ok(Some(BackupRequest::Find(Index(*index)))),
         Some([index, term, offset]) => {
             let last = Position { index: Index(*index), term: Term(*term) };

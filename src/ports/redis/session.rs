@@ -268,6 +268,9 @@ impl Session {
                 let reply = self.call(run, words, node);
                 self.write(reply, output);
             }
+            Run::WriteUsers(_) if command.name == "acl|setuser" && self.transaction.is_none() => {
+                self.set_user(command, words, node, batch, output);
+            }
             Run::Publish { is_sharded } if self.transaction.is_none() => {
                 match self.add_to_batch(command, command.arguments(words), batch) {
                     Ok(()) => {
@@ -562,6 +565,25 @@ impl Session {
             self.close();
         } else {
             self.reject(&CommandError::syntax(), output);
+        }
+    }
+
+    /// `ACL SETUSER`. Only this node sees an invalid rule, so it replies, unless the store will deny the
+    /// command.
+    fn set_user(
+        &mut self,
+        command: &Command,
+        words: &[&[u8]],
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) {
+        let user = self.state.user.as_ref().map(commands::AuthenticatedUser::id);
+        let access = commands::Access { users: &node.users, user };
+        let is_allowed = commands::allows_request(access, self.state.database, command, words);
+        match commands::check_rules(&node.users, node.version, command.arguments(words)) {
+            Err(error) if is_allowed => self.reject(&error, output),
+            _ => self.add(command, command.arguments(words), batch, output),
         }
     }
 

@@ -4,7 +4,6 @@
 //! one reject each other, even if they have the same ids and addresses. The stored membership looks as if the
 //! last log entry in the data had added the node to a cluster.
 
-use std::fs;
 use std::path::Path;
 
 use quorate_base::codec;
@@ -38,6 +37,13 @@ pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Resu
         );
     }
     store.raise_revisions(now);
+    if store.has_long_revisions() {
+        eprintln!(
+            "WARNING: revisions must not go back, so they have more than 14 digits, which the cjson of Lua \
+             rounds; see 'Revisions' in docs/backups.md."
+        );
+    }
+    store.set_unique_id(None);
     let identity = wal::Identity {
         cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&arbitrary_seed().to_le_bytes())),
         node: id,
@@ -45,7 +51,7 @@ pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Resu
     };
     let path = data.join(SNAPSHOT_DIRECTORY);
     ownership::create_private_directory(data)
-        .and_then(|()| fs::create_dir_all(&path))
+        .and_then(|()| ownership::create_private_directory(&path))
         .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
     let lock = |path: &Path| Directory::open(path).map_err(|error| lock_failure(&error));
     let (mut files, disk) = (NodeFiles::new(lock(data)?), lock(&path)?);

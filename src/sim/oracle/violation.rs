@@ -48,6 +48,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("D4", "A recovery that was interrupted can be repeated."),
     ("D5", "After a disk error a node sends nothing."),
     ("D6", "A node never uses damaged data from its disk."),
+    ("D7", "A node whose data was lost or damaged does not vote or lead."),
     ("B1", "Every queue is limited."),
     ("B2", "Messages and uncommitted entries are limited in size."),
     ("B3", "A node keeps two snapshots, and those that it is sending."),

@@ -17,6 +17,7 @@ use crate::session::Placement;
 use crate::settings::Settings;
 use crate::shards::{RelayPositions, Shard, Versions};
 use crate::types::{ClientId, ClusterTime, Database, Token, WallOffset};
+use crate::unique_id::UniqueId;
 use crate::users::Users;
 use crate::value::Value;
 use crate::version::ClusterVersion;
@@ -37,6 +38,7 @@ const KIND_SCRIPTS: u8 = 12;
 const KIND_SHARD: u8 = 13;
 const KIND_PIECE: u8 = 14;
 const KIND_SHARING: u8 = 15;
+const KIND_UNIQUE_ID: u8 = 16;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -134,6 +136,11 @@ impl Block {
     pub(crate) fn of_version(version: ClusterVersion) -> Option<Vec<u8>> {
         let [low, high] = version.0.to_le_bytes();
         (version != ClusterVersion::default()).then(|| vec![KIND_VERSION, low, high])
+    }
+
+    /// Encodes the random id of the cluster as one block.
+    pub(crate) fn of_unique_id(id: UniqueId) -> Vec<u8> {
+        [vec![KIND_UNIQUE_ID], id.encode()].concat()
     }
 
     /// Encodes the settings of the cluster as one block. `None` if none was changed.
@@ -356,6 +363,7 @@ pub(super) enum Content<'a> {
     Users(Users),
     Blocked(BlockedClients),
     Version(ClusterVersion),
+    UniqueId(UniqueId),
     Settings(Settings),
     Extension(&'a [u8]),
     Deleted(Database, DeletedKeys),
@@ -409,6 +417,7 @@ impl<'a> Content<'a> {
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),
             KIND_SHARD => codec::decode(rest).map(Content::Shard),
             KIND_SHARING => codec::decode(rest).map(Content::Sharing),
+            KIND_UNIQUE_ID => UniqueId::decode(rest).map(Content::UniqueId).ok_or(DecodeError),
             KIND_PIECE => Ok(Content::Piece(rest)),
             KIND_SETTINGS => Settings::decode(rest).map(Content::Settings),
             KIND_EXTENSION => Ok(Content::Extension(rest)),

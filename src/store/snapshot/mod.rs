@@ -26,6 +26,8 @@
 //! * 4, users; omitted if they have never been changed. The encoding is that of `util::codec`: the number of
 //!   changes (u64), a list of names and users, and a list of names and selectors if there are any.
 //! * 5, the cluster version (u16), the first block; omitted if the version is 3.
+//! * 16, the [`UniqueId`](crate::UniqueId) (two u64), between the version and the header; omitted without
+//!   one.
 //! * 6, collections. For each: type (u8; 1 list, 2 hash, 3 set, 4 sorted set, 5 hash followed by the expiry
 //!   times of its fields as a sorted set, 6 stream; plus 128 if more elements follow in the next record),
 //!   length of the key (u32), revision (u64), expiry time or 0 (u64), key, number of packed parts (u32). Each

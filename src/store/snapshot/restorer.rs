@@ -17,7 +17,8 @@ use crate::session::ClientSessions;
 use crate::settings::Settings;
 use crate::shards::{Arrival, Relay, RelayPositions, Shard, Versions};
 use crate::state_machine::Store;
-use crate::types::Database;
+use crate::types::{ClusterTime, Database};
+use crate::unique_id::UniqueId;
 use crate::users::Users;
 use crate::version::ClusterVersion;
 
@@ -29,6 +30,7 @@ pub struct Restorer {
     sessions: ClientSessions,
     users: Option<Users>,
     version: ClusterVersion,
+    unique_id: Option<UniqueId>,
     blocked: BlockedClients,
     scripts: Option<Scripts>,
     shard: Option<Box<Shard>>,
@@ -53,16 +55,30 @@ impl Restorer {
         self.header.map(|header| header.wall_offset.wall(header.clock))
     }
 
+    /// The cluster time of the last log entry in the snapshot, after its header was added.
+    pub fn clock(&self) -> Option<ClusterTime> {
+        self.header.map(|header| header.clock)
+    }
+
+    /// The random id of the cluster. If there is one, it precedes the header.
+    pub fn unique_id(&self) -> Option<UniqueId> {
+        self.unique_id
+    }
+
     /// Adds the next block.
     ///
     /// # Errors
     ///
     /// [`DecodeError`] if the block is invalid or in the wrong place.
     pub fn add_block(&mut self, block: &[u8]) -> Result<(), DecodeError> {
-        // Only the version may precede the header. The conditions reject a second block of the same type.
+        // Only the version and the id precede the header. The conditions reject a second block of a type.
         match (Content::of(block)?, self.header) {
             (Content::Version(version), None) if self.version == ClusterVersion::default() => {
                 self.version = version;
+                Ok(())
+            }
+            (Content::UniqueId(id), None) if self.unique_id.is_none() => {
+                self.unique_id = Some(id);
                 Ok(())
             }
             (Content::Header(header), None) => {
@@ -166,6 +182,7 @@ impl Restorer {
         if self.shard.iter().flat_map(|shard| &shard.arrival).any(|it| hash(it) != it.pieces_hash) {
             return Err(DecodeError);
         }
+        store.set_unique_id(self.unique_id);
         store.set_shard(self.shard.map(|shard| *shard));
         let (versions, positions) = self.sharing.unwrap_or_default();
         (store.versions, store.relay) = (versions, Relay::of(positions));

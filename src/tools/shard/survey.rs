@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_client::{RequestError, ShardClient, parse_database, parse_info, reported_address};
+use quorate_client::{
+    RequestError, ShardClient, is_same_cluster, parse_database, parse_info, reported_address,
+};
 use quorate_net::Address;
 use quorate_store::Database;
 
@@ -65,7 +67,7 @@ impl Survey {
                 None => survey.without_address.push(id),
                 Some(_) if flags.contains("myself") => {}
                 Some(address) => match info(&mut ShardClient::new(vec![address.clone()], client.access())) {
-                    Ok(info) if info.get("cluster_id") == survey.infos[0].get("cluster_id") => {
+                    Ok(info) if is_same_cluster(&info, &survey.infos[0]) => {
                         survey.infos.push(info);
                     }
                     Ok(_) => survey.silent.push(format!("node {id}: {address} belongs to another cluster")),

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_base::limits::REPLICAS_MAX;
-use quorate_client::{Access, Client, reported_address};
+use quorate_client::{Access, Client, is_same_cluster, reported_address};
 use quorate_net::Address;
 
 use super::query::{Problem, TIMEOUT, probe, query};
@@ -20,7 +20,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The latest list of nodes. With `--watch`, it remains in use while the first node is down.
 #[derive(Debug, Default)]
 pub(super) struct Discovery {
-    cluster_id: String,
+    /// The report of the first node.
+    first: Report,
     /// The ids and client addresses of the other nodes.
     others: Vec<(String, Address)>,
 }
@@ -31,7 +32,7 @@ impl Discovery {
         if let (address, Ok(report)) = &first
             && let Some(nodes) = cluster_nodes(address, access)
         {
-            self.cluster_id = report.text("cluster_id").to_owned();
+            self.first = report.clone();
             self.others = parse_nodes(&nodes, address);
         }
         let mut rows = vec![first];
@@ -53,7 +54,7 @@ impl Discovery {
         let report = address.resolve().map_err(Problem::Unreachable).and_then(|()| {
             probe(&address, &access.tls, PROBE_TIMEOUT)?;
             let report = Report::new(query(&address, access, TIMEOUT)?);
-            match report.text("node") == id && report.text("cluster_id") == self.cluster_id {
+            match report.text("node") == id && is_same_cluster(&report.fields, &self.first.fields) {
                 true => Ok(report),
                 false => Err(Problem::Unreachable(format!("another node than {id} has this address"))),
             }

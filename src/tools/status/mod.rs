@@ -11,7 +11,7 @@ use std::{iter, slice, thread};
 use clap::{ArgAction, ArgMatches, Command};
 use discovery::Discovery;
 use query::{Problem, TIMEOUT, query};
-use quorate_client::{Access, AccessOptions, parse_database};
+use quorate_client::{Access, AccessOptions, is_same_cluster, parse_database};
 use quorate_console::arguments::{self, option, switch, value};
 use quorate_console::{EXIT_FAILED, Failure, show_bytes, stdout_has_colors, stdout_is_terminal};
 use quorate_net::Address;
@@ -253,6 +253,14 @@ struct Health {
     possible: u64,
 }
 
+/// The id of a node's cluster. If the node does not know the random id yet, another one may.
+fn cluster_of<'a>(rows: &'a [Row], node: &'a Report) -> Option<&'a String> {
+    let id = node.fields.get("cluster_id")?;
+    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
+    let related = reports.filter(|other| other.fields.get("bootstrap_id") == Some(id));
+    related.filter_map(|other| other.fields.get("cluster_id")).find(|other| *other != id).or(Some(id))
+}
+
 /// The addresses of the nodes of each cluster. A node that has just started with an empty disk, and has found
 /// no other node, does not count.
 fn clusters(rows: &[Row]) -> Vec<Vec<String>> {
@@ -261,7 +269,7 @@ fn clusters(rows: &[Row]) -> Vec<Vec<String>> {
         let report = report.as_ref().ok();
         let report = report.filter(|it| it.leader().is_some() || it.number("commit") > Some(0));
         // Nodes before release 0.2.0 do not report their cluster.
-        if let Some(cluster) = report.and_then(|report| report.fields.get("cluster_id")) {
+        if let Some(cluster) = report.and_then(|report| cluster_of(rows, report)) {
             clusters.entry(cluster).or_default().push(address.to_string());
         }
     }
@@ -310,7 +318,7 @@ impl Health {
 /// How many log entries the node is behind the leader of its cluster. `None` if this leader was not queried.
 fn lag(rows: &[Row], node: &Report) -> Option<u64> {
     let with_leader = reports_with_leader(rows);
-    let of_cluster = with_leader.filter(|report| report.text("cluster_id") == node.text("cluster_id"));
+    let of_cluster = with_leader.filter(|report| is_same_cluster(&report.fields, &node.fields));
     let is_leader = |report: &Report| report.leader() == Some(report.text("node"));
     let latest = of_cluster.max_by_key(|report| (report.number("term"), is_leader(report)))?;
     let commit = latest.number("commit").filter(|_| is_leader(latest))?;
@@ -353,7 +361,7 @@ fn to_json(rows: &[Row]) -> serde_json::Value {
 
 /// Whether nodes of different clusters have a leader.
 fn has_several_clusters(rows: &[Row]) -> bool {
-    let mut clusters = reports_with_leader(rows).filter_map(|report| report.fields.get("cluster_id"));
+    let mut clusters = reports_with_leader(rows).filter_map(|report| cluster_of(rows, report));
     clusters.next().is_some_and(|first| clusters.any(|other| other != first))
 }
 

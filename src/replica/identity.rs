@@ -1,0 +1,32 @@
+//! Keeps a cluster apart from an earlier one with the same settings.
+
+use quorate_base::identity::ClusterId;
+use quorate_base::time::Now;
+use quorate_raft::ProposalOutcome;
+use quorate_store::{Rule, UniqueId};
+
+use crate::Replica;
+
+impl Replica {
+    /// See [`Raft::abstain`](quorate_raft::Raft::abstain).
+    pub fn abstain(&mut self, now: Now, abstains: bool) {
+        self.raft.abstain(now.monotonic, abstains);
+    }
+
+    /// Proposes a [`UniqueId`] from these random bytes, if this replica leads a cluster that has none.
+    pub fn identify_cluster(&mut self, now: Now, random: &[u8; 20]) {
+        if self.store.unique_id().is_some() || !self.version().has(Rule::UniqueIds) || !self.raft.is_leader()
+        {
+            return;
+        }
+        let status = self.raft.status();
+        if self.identified_in != Some(status.term) && self.has_applied_term() && self.can_propose_writes(now)
+        {
+            let id = ClusterId(u64::from_le_bytes(std::array::from_fn(|at| random[at])).max(1));
+            let command = quorate_commands::identification(UniqueId { id, after: status.last.index.0 });
+            if let ProposalOutcome::Appended(_) = self.propose(now, None, &command) {
+                self.identified_in = Some(status.term);
+            }
+        }
+    }
+}

@@ -322,7 +322,8 @@ fn r18_a_node_that_has_lost_its_data_takes_no_part_in_elections() {
 fn r18_a_campaign_ends_when_the_node_learns_that_it_has_lost_its_data() {
     for has_lost_data in [false, true] {
         let mut node = Node::fresh(3);
-        node.raft.become_candidate(node.now, Index(0), false);
+        node.start_election();
+        node.grant_pre_vote(1);
         node.settle();
         if has_lost_data {
             node.raft.data_lost();

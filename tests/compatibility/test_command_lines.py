@@ -85,6 +85,7 @@ LINES_0F179CD: Lines = [
     (CHECK + "--data", 64, ""),
     ("cli -h", 0, "^quorate cli: "),
     ("cli -h --raw", 0, "^quorate cli: "),
+    ("cli --connect unix:nowhere -h", 0, "^quorate cli: "),
     ("cli --raw --help get a", 0, "^quorate cli: "),
     ("cli --help --nonsense", 64, ""),
     ("cli --connect=NODE set -1 --help", 0, "^OK"),

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
 
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use quorate_client::AccessOptions;
 use quorate_console::arguments::{self, operand, option, parse_number, switch, value, values};
@@ -85,7 +86,7 @@ fn connection_arguments() -> [Arg; 7] {
     let host = "the host of the node (default: 127.0.0.1); without HOST: show this text";
     [
         connect("The first one that can be reached is used")
-            .conflicts_with_all(["host", "port", "socket", "url", "tls"]),
+            .conflicts_with_all(["port", "socket", "url", "tls"]),
         operand("host", "HOST", host).short('h').num_args(0..=1),
         letter('p', option("port", "PORT", "the port of the node (default: 6379)"))
             .value_parser(|text: &str| parse_number("-p", text, &(0..=u16::MAX))),
@@ -145,6 +146,10 @@ pub(super) struct ReplOptions {
 
 impl ReplOptions {
     pub(super) fn of(matches: &ArgMatches) -> Result<ReplOptions, String> {
+        // The parser cannot check this, because `-h` without a host asks for help.
+        if matches.value_source("connect") == Some(ValueSource::CommandLine) && matches.contains_id("host") {
+            return Err("--connect cannot be used with -h HOST".into());
+        }
         let url = value::<RedisUrl>(matches, "url");
         let addresses = match redis_cli_address(matches, url.as_ref()) {
             Some(text) => vec![text.parse()?],

@@ -5,13 +5,12 @@
 //! cargo test --test simulation                                           an ordinary run
 //! QUORATE_SEEDS=20000 cargo test --release --test simulation -- --ignored --nocapture    many seeds
 //! QUORATE_BUG=forget-vote cargo test --test simulation injected_bug      only this bug
-//! QUORATE_SEED=42 cargo test --test simulation replay -- --nocapture     the trace of one seed
 //! ```
 
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use quorate::sim::{Bug, RunFailure, RunOptions, RunStatistics, TraceBuffer, run, shrink};
+use quorate::sim::{Bug, RunFailure, RunOptions, RunStatistics, run, shrink};
 
 /// The number of seeds in an ordinary test run. `./run.py test` simulates more clusters in a separate step.
 const SEEDS: u64 = 10;
@@ -32,7 +31,7 @@ impl Drop for SeedReport {
             let SeedReport(seed, shards) = self;
             let command = match shards {
                 Some((fewest, most)) => format!("quorate-sim --seed {seed} --shards {fewest}-{most}"),
-                None => format!("QUORATE_SEED={seed} cargo test --test simulation replay -- --nocapture"),
+                None => format!("quorate-sim --seed {seed}"),
             };
             eprintln!("seed {seed} fails; {command}");
         }
@@ -248,21 +247,5 @@ fn explicit_options_give_the_same_run() {
             ..RunOptions::default()
         };
         assert_eq!(run(&named).trace, drawn.trace, "seed {seed}");
-    }
-}
-
-/// Prints the trace of the run selected by `QUORATE_SEED`. Does nothing without this variable.
-#[test]
-fn replay() {
-    let Some(seed) = number("QUORATE_SEED") else { return };
-    let lines = TraceBuffer::new(
-        number("QUORATE_LINES").map_or(200, |lines| usize::try_from(lines).expect("a small number")),
-    );
-    let options = RunOptions { seed, trace: Some(lines.clone()), ..RunOptions::default() };
-    let outcome = panic::catch_unwind(AssertUnwindSafe(|| run(&options)));
-    lines.lines().iter().for_each(|line| println!("{line}"));
-    match outcome {
-        Ok(outcome) => println!("{:?}", outcome.violation),
-        Err(reason) => panic::resume_unwind(reason),
     }
 }

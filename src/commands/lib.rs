@@ -45,6 +45,7 @@ mod cross_slot;
 mod error;
 pub mod etcd;
 mod execute;
+pub mod generator;
 mod growth;
 mod hot_keys;
 mod info;

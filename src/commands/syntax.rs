@@ -4,21 +4,21 @@
 use quorate_wire::resp::ReplyWriter;
 
 /// The names of arguments that are keys.
-const KEY_NAMES: [&str; 6] = ["key", "key1", "key2", "newkey", "source", "destination"];
+pub(super) const KEY_NAMES: [&str; 6] = ["key", "key1", "key2", "newkey", "source", "destination"];
 
 /// An argument, or a group of them.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub(super) struct Argument {
-    name: String,
+    pub(super) name: String,
     /// The literal word before the argument.
-    token: Option<&'static str>,
-    form: Form,
-    is_optional: bool,
-    is_repeated: bool,
+    pub(super) token: Option<&'static str>,
+    pub(super) form: Form,
+    pub(super) is_optional: bool,
+    pub(super) is_repeated: bool,
 }
 
 #[derive(Clone, Default, PartialEq, Debug)]
-enum Form {
+pub(super) enum Form {
     /// A word that the client chooses.
     #[default]
     Word,

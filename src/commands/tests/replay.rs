@@ -57,7 +57,12 @@ fn line() -> impl Strategy<Value = String> {
         1 => (key(), 0..4).prop_map(|(key, database)| format!("copy {key} a DB {database}")),
         1 => (key(), 0i64..5).prop_map(|(key, offset)| format!("setrange {key} {offset} xyz")),
         6 => (key(), number(), 0..COLLECTION_LINES.len()).prop_map(|(key, number, line)| {
-            COLLECTION_LINES[line].replace('K', key).replace('N', &number.to_string())
+            let words = COLLECTION_LINES[line].split(' ').map(|word| match word {
+                "K" => key.to_owned(),
+                "N" => number.to_string(),
+                word => word.to_owned(),
+            });
+            words.collect::<Vec<_>>().join(" ")
         }),
     ]
 }
@@ -189,19 +194,5 @@ proptest! {
         let logged = apply_entry(&mut store, &Update::encode(ClusterTime(0), None, &batch));
         prop_assert!(logged.starts_with(&replies), "{replies:?} {logged:?}");
         prop_assert!(replies.len() < batch.len() || store == before);
-    }
-
-    #[test]
-    fn no_arguments_cause_a_panic(
-        row in 0..COMMANDS.len(),
-        words in vec(vec(any::<u8>(), 0..12), 0..6),
-    ) {
-        let command = &COMMANDS[row];
-        if command.uses_store() && command.accepts(command.name_words() + words.len()) {
-            let mut batch = Batch::default();
-            let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            batch.push(command, &words).expect("it is short");
-            Shell::new().execute_batch(&batch);
-        }
     }
 }

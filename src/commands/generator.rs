@@ -1,0 +1,154 @@
+//! Random requests for tests, made from the syntax in the row of each command.
+//!
+//! The name of an argument selects its values, and an unknown name gets a small number. So a new command is
+//! tested without a change here. There are few keys and values, so that most requests find something.
+
+use quorate_base::prng::Prng;
+use quorate_store::{ClusterVersion, Store, Value};
+
+use crate::batch::Batch;
+use crate::spec::{Command, Flags};
+use crate::syntax::{self, Argument, Form, KEY_NAMES};
+use crate::table::COMMANDS;
+
+const GROUPS: [&str; 6] = ["string", "list", "hash", "set", "sorted-set", "stream"];
+
+/// Words at the limits of what commands accept. Any argument can be one of them.
+const EXTREMES: [&str; 10] = [
+    "",
+    "0",
+    "-1",
+    "255",
+    "x",
+    "inf",
+    "1e308",
+    "9223372036854775807",
+    "-9223372036854775808",
+    "18446744073709551615",
+];
+
+/// How many of 1,000 arguments are extreme, and how many keys are those of another type.
+const UNUSUAL: u64 = 30;
+
+const SCRIPTS: [&str; 3] =
+    ["return 1", "return redis.call('type', KEYS[1])", "return redis.call('del', KEYS[1])"];
+
+/// The digest of the first script.
+const SCRIPT_DIGEST: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+
+const LIBRARY: &str = "#!lua name=library\nredis.register_function{function_name = 'f', flags = {'no-writes'}, \
+                       callback = function(keys) return #keys end}";
+
+/// The commands of clients that a store with this version executes.
+pub fn store_commands(version: ClusterVersion) -> Vec<&'static Command> {
+    let is_offered =
+        |it: &&Command| it.uses_store() && !it.flags.has(Flags::INTERNAL) && it.version() <= version;
+    COMMANDS.iter().filter(is_offered).collect()
+}
+
+/// The words of a random request. Times and payloads are taken from `store`.
+pub fn request(command: &Command, store: &Store, prng: &mut Prng) -> Vec<Vec<u8>> {
+    let words = command.name.split('|').map(Into::into).collect();
+    let mut generator = Generator { command, store, repetitions: 1 + prng.below(3), prng, words };
+    syntax::parse(command.syntax).iter().for_each(|argument| generator.add(argument));
+    generator.words
+}
+
+/// A request that is being generated.
+struct Generator<'a> {
+    command: &'a Command,
+    store: &'a Store,
+    prng: &'a mut Prng,
+    /// The length of all lists in the request, so that they match each other and counts such as `numkeys`.
+    repetitions: u64,
+    words: Vec<Vec<u8>>,
+}
+
+impl Generator<'_> {
+    fn add(&mut self, argument: &Argument) {
+        if argument.is_optional && argument.name != "key" && self.prng.chance(650) {
+            return;
+        }
+        for repetition in 0..if argument.is_repeated { self.repetitions } else { 1 } {
+            let token =
+                argument.token.filter(|token| repetition == 0 || !["WEIGHTS", "STREAMS"].contains(token));
+            self.words.extend(token.map(Into::into));
+            match &argument.form {
+                Form::Token => {}
+                Form::Word => {
+                    let word = self.word(&argument.name);
+                    self.words.push(word);
+                }
+                Form::OneOf(choices) => {
+                    let choice = self.prng.place(choices.len());
+                    self.add(&choices[choice]);
+                }
+                Form::Block(parts) => parts.iter().for_each(|part| self.add(part)),
+            }
+        }
+    }
+
+    fn word(&mut self, name: &str) -> Vec<u8> {
+        let wall = self.store.wall_offset().wall(self.store.clock()).0;
+        let text = match name {
+            _ if self.prng.chance(UNUSUAL) => self.prng.pick(&EXTREMES).to_owned(),
+            _ if KEY_NAMES.contains(&name) => self.key(),
+            "payload" => return self.payload(),
+            "numkeys" | "numfields" | "numids" => self.repetitions.to_string(),
+            "unix-seconds" => (wall / 1_000 + self.prng.below(4)).to_string(),
+            "unix-milliseconds" => (wall + self.prng.below(3_000)).to_string(),
+            _ => self.prng.pick(values(self.command, name)).to_owned(),
+        };
+        text.into_bytes()
+    }
+
+    fn key(&mut self) -> String {
+        let has_any_type =
+            ["generic", "scripting"].contains(&self.command.group) || self.prng.chance(UNUSUAL);
+        let group = if has_any_type { self.prng.pick(&GROUPS) } else { self.command.group };
+        format!("{group}{}", self.prng.below(3))
+    }
+
+    /// What DUMP or FUNCTION DUMP returns.
+    fn payload(&mut self) -> Vec<u8> {
+        let batch = if self.command.group == "scripting" {
+            Batch::one(&["function|dump"])
+        } else {
+            Batch::one(&["dump", &self.key()])
+        };
+        let reply = batch.commands().next().map(|dump| crate::execute::read(self.store, &dump));
+        if let Some(Value::Bytes(payload)) = reply { payload.to_vec() } else { Vec::new() }
+    }
+}
+
+/// The usual values of an argument.
+fn values(command: &Command, name: &str) -> &'static [&'static str] {
+    match (command.group, name) {
+        ("stream", "id") if command.name == "xreadgroup" => &[">", ">", "0"],
+        ("stream", "id" | "last-id") => &["0", "1-1", "2-0", "3-5", "7-0"],
+        ("stream", "start") => &["-", "0", "2"],
+        ("stream", "end") => &["+", "+", "5"],
+        (_, "min" | "max") if command.name.contains("lex") => &["-", "+", "[a", "(c"],
+        (_, "min" | "max") => &["-inf", "+inf", "0", "(2", "5"],
+        ("bitmap", "type") => &["u5", "i8", "i64"],
+        (_, "type") => &["string", "zset"],
+        (_, "start" | "stop" | "end" | "index" | "rank") => &["0", "1", "2", "-1", "-2"],
+        (_, "bit" | "database" | "index1" | "index2" | "cursor") => &["0", "0", "1"],
+        (_, "member" | "member1" | "member2" | "field" | "element" | "pivot") => &["a", "b", "c", "1", "20"],
+        (_, "value") => &["0", "1", "7", "text"],
+        (_, "score" | "weight") => &["0", "1", "2.5", "-3"],
+        (_, "group" | "consumer" | "username") => &["a", "b"],
+        (_, "milliseconds" | "min-idle-time") => &["1", "40", "2000"],
+        (_, "pattern") => &["*", "s*", "[ab]"],
+        (_, "unit") => &["m", "km"],
+        (_, "rule") => &["on", "~s*", "+@read", "-get", ">password", "(+set ~a)", "reset"],
+        (_, "command") => &["get", "del"],
+        (_, "digest") => &["0123456789abcdef"],
+        (_, "script") => &SCRIPTS,
+        (_, "sha1") => &[SCRIPT_DIGEST],
+        (_, "code") => &[LIBRARY],
+        (_, "library") => &["library"],
+        (_, "function") => &["f"],
+        _ => &["1", "2", "3", "10"],
+    }
+}

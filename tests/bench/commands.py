@@ -1,4 +1,4 @@
-"""Many commands, compared with the fastest installed Redis or Valkey that has two replicas."""
+"""Many commands, compared with the faster of Redis and Valkey, each with two replicas."""
 
 import argparse
 import contextlib
@@ -38,8 +38,7 @@ def command(name: str, title: str, *words: str) -> Load:
     return Load(name, title, name, words=words)
 
 
-# The geometric mean is that of these commands.
-MAIN = (
+COMMANDS = (
     command("set", "SET", "SET", KEY, VALUE),
     command("get", "GET", "GET", KEY),
     command("incr", "INCR", "INCR", KEY),
@@ -51,13 +50,11 @@ MAIN = (
     command("limiter", "rate limiter script", "EVALSHA",
             hashlib.sha1(LIMITER.encode()).hexdigest(), "1", KEY, "60"),
     replace(command("set-4k", "SET of 4 kB", "SET", KEY, "x" * 4_000), keys=10_000),
-)
-MORE = (
     command("rpop", "RPOP", "RPOP", "list"),
     command("mset", "MSET of 10 keys", "MSET", *[KEY, VALUE] * 10),
     command("lrange", "LRANGE of 100 elements", "LRANGE", "list", "0", "99"),
 )
-BY_NAME = {load.name: load for load in (*MAIN, *MORE)}
+BY_NAME = {load.name: load for load in COMMANDS}
 
 
 def with_pipeline(load: Load, pipeline: int) -> Load:
@@ -65,8 +62,10 @@ def with_pipeline(load: Load, pipeline: int) -> Load:
 
 
 def peers(home: str, results: Results) -> List[System]:
-    """The server of the distribution, and those that `developer.servers` has installed."""
-    programs = [PROGRAM, *(servers.program(*package) for package in servers.VERSIONS.items())]
+    """The servers that `developer.servers` has installed, or else that of the distribution."""
+    programs = [servers.program(*package) for package in servers.VERSIONS.items()]
+    if not any(map(shutil.which, programs)):
+        programs.append(PROGRAM)
     found: List[System] = []
     for number, program in enumerate(programs):
         if shutil.which(program) is None:
@@ -160,10 +159,10 @@ def report(results: Results) -> Tuple[Table, List[str]]:
             if (load.name, QUORATE.name) in results.cells:
                 table.add(*row(results, load))
     found = [speedup(results, with_pipeline(load, pipeline))
-             for load in MAIN for pipeline in PIPELINES]
+             for load in COMMANDS for pipeline in PIPELINES]
     known = [ratio for ratio in found if ratio is not None]
     notes = ["Left out: %s." % reason for reason in results.left_out]
     if len(known) == len(found):
-        notes.append("Geometric mean of the first %d commands of both parts: %.2f." % (
-            len(MAIN), statistics.geometric_mean(known)))
+        notes.append("Geometric mean of all rows: %.2f. Worst row: %.2f." % (
+            statistics.geometric_mean(known), min(known)))
     return table, notes

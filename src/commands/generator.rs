@@ -36,8 +36,8 @@ const SCRIPTS: [&str; 3] =
 /// The digest of the first script.
 const SCRIPT_DIGEST: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
 
-const LIBRARY: &str = "#!lua name=library\nredis.register_function{function_name = 'f', flags = {'no-writes'}, \
-                       callback = function(keys) return #keys end}";
+const LIBRARY: &str = "#!lua name=library\nredis.register_function{function_name = 'f', \
+                       flags = {'no-writes'}, callback = function(keys) return #keys end}";
 
 /// The commands of clients that a store with this version executes.
 pub fn store_commands(version: ClusterVersion) -> Vec<&'static Command> {

@@ -37,9 +37,9 @@ def install_missing() -> None:
     command = ["install", "-y", "--no-install-recommends"] + missing
     words = "apt-get " + " ".join(command)
     if os.geteuid() != 0 or shutil.which("apt-get") is None:
-        print("run.py test: some tests will be skipped; as root, run: %s" % words, flush=True)
+        print("run.py test: some tests cannot run; as root, run: %s" % words, flush=True)
         return
     print("run.py test: %s" % words, flush=True)
     # A new system has no package lists.
     if not _apt_get(command) and not (_apt_get(["update"]) and _apt_get(command)):
-        print("run.py test: that failed; some tests will be skipped", flush=True)
+        print("run.py test: that failed; some tests cannot run", flush=True)

@@ -23,8 +23,8 @@ def main() -> int:
     try:
         python = python_environment("python_checks", os.path.join(HERE, "requirements.txt"))
     except NotAvailable as error:
-        print("skipped: %s" % error)
-        return EXIT_PASSED
+        print("cannot install ruff and mypy: %s" % error)
+        return EXIT_FAILED
 
     def run(words: List[str]) -> bool:
         return subprocess.run([python, *words], cwd=TESTS, check=False).returncode == 0

@@ -1,7 +1,7 @@
 """Installs the servers for the tests in Rust: Redis and Valkey from conda-forge, and etcd.
 
-Run it with `PYTHONPATH=tests python3 -m developer.servers`. Without the servers, their tests are
-skipped, so a failure is only reported.
+Run it with `PYTHONPATH=tests python3 -m developer.servers`. Without the servers, their tests
+cannot run, and say so themselves. So a failure is only reported.
 """
 
 import os
@@ -45,11 +45,11 @@ def main() -> None:
     for package, version in VERSIONS.items():
         reason = install(package, version)
         if reason:
-            print("the tests with %s %s will be skipped: %s" % (package, version, reason))
+            print("the tests with %s %s cannot run: %s" % (package, version, reason))
     try:
         etcdctl()
     except NotAvailable as error:
-        print("the tests with etcd will be skipped: %s" % error)
+        print("the tests with etcd cannot run: %s" % error)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""`run.py test`: runs all checks and tests, and stops at the first failure."""
+"""`run.py test`: runs one level of tests, and stops at the first failure."""
 
 import os
 import shutil
@@ -10,15 +10,19 @@ import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import IO, Dict, List, NamedTuple, Optional, Sequence, Tuple
 
-from . import build, packages, rust_tests
+from . import build, logged_run, packages, rust_tests, totals
 from .command_options import EXIT_FAILED, EXIT_PASSED, Parser
 
 DESCRIPTION = """\
-Runs all checks and tests: formatting, clippy, documentation, cargo test, simulated clusters, the
-tests of the Python tools, and real Redis clients. Stops at the first failure. Programs that some
-tests need are installed with apt-get (as root) and micromamba; without them, these tests are
-skipped.
+Runs the tests in Rust, simulated clusters, and the tests of the Python tools. Installs nothing:
+tests that need root or a missing program count as skipped. Stops at the first step that fails. The
+last line counts the tests.
 """
+
+# The first level lists its skipped tests here, and the second one runs them.
+SKIPPED_FILE = os.path.join(build.REPOSITORY, "target", "skipped-tests")
+# No package has these files, so their tests may be skipped at every level.
+OPTIONAL = "REDIS_FILES is not set"
 
 
 class Step(NamedTuple):
@@ -54,10 +58,19 @@ MEMORY_BYTES_MIN = 8 << 30
 TEST_THREADS = (("RUST_TEST_THREADS", "6"),)
 
 
-def unit_tests(title: str, folder: str) -> Step:
+def unit_tests(title: str, folder: str, *options: str) -> Step:
     """The unit tests of a Python tool."""
     command = [sys.executable, "-B", "-m", "unittest", "discover", "-s", folder, "-t", "tests"]
-    return Step(title, command, BINARIES)
+    return Step(title, command + list(options), BINARIES)
+
+
+def simulations(level: int) -> Tuple[Step, ...]:
+    """Each level has its own seeds."""
+    kinds = (("simulated clusters", 500, []), ("simulated shards", 100, ["--", "--shards", "2-5"]))
+    return tuple(
+        Step(title, [sys.executable, "-B", "run.py", "sim", "--seeds", str(seeds), "--first",
+                     str((level - 1) * seeds), "--jobs", "2", *options], BINARIES, True)
+        for title, seeds, options in kinds)
 
 
 # Most clients of `run.py clients`. To save time, five are omitted: node-redis,
@@ -68,36 +81,18 @@ CLIENTS = [sys.executable, "-B", "run.py", "clients", "--quick",
 
 FORMATTING = Step("formatting", ["cargo", "fmt", "--all", "--check"])
 
+BUILDING = Step("building the tests", TESTS + UNIT_TESTS + ["--no-run"], WRAPPER)
+OTHER_TESTS = Step("other tests in Rust", TESTS + ["--no-fail-fast"], TEST_THREADS,
+                   has_processes=True, needs="installing the servers")
+
 STEPS = (
-    FORMATTING,
-    Step("installing the servers", [sys.executable, "-B", "-m", "developer.servers"],
-         (("PYTHONPATH", "tests"),), is_background=True),
-    Step("clippy",
-         ["cargo", "clippy", "--all-targets", "--all-features", "--locked", "--", "-D", "warnings"],
-         is_background=True),
-    Step("documentation", ["cargo", "doc", "--no-deps", "--lib", "--locked"],
-         (("RUSTDOCFLAGS", "-Dwarnings"),), is_background=True),
-    Step("installing the clients", CLIENTS + ["--install"], is_background=True),
-    Step("installing Chromium",
-         [sys.executable, "-B", "-c", "from monitoring import browser; browser.install()"],
-         (("PYTHONPATH", "tests"),), is_background=True),
-    Step("lint and types of Python files",
-         [sys.executable, "-B", "-m", "developer.python_checks"], (("PYTHONPATH", "tests"),),
-         is_background=True),
-    Step("building the tests", TESTS + UNIT_TESTS + ["--no-run"], WRAPPER),
+    BUILDING,
     Step("unit tests", CARGO_TEST + UNIT_TESTS),
     Step("examples in the documentation",
          CARGO_TEST + ["--doc", "-p", "quorate", "-p", "quorate-raft"]),
-    Step("simulated clusters",
-         [sys.executable, "-B", "run.py", "sim", "--seeds", "1000", "--first", "0", "--jobs", "2"],
-         BINARIES, is_background=True),
-    Step("simulated shards",
-         [sys.executable, "-B", "run.py", "sim", "--seeds", "200", "--first", "0", "--jobs", "2",
-          "--", "--shards", "2-5"], BINARIES, is_background=True),
-    Step("other tests in Rust", TESTS + ["--no-fail-fast"], TEST_THREADS, has_processes=True,
-         needs="installing the servers"),
-    unit_tests("tests of the course simulator", "tests/course/simulator")._replace(
-        needs="installing Chromium"),
+    *simulations(level=1),
+    OTHER_TESTS,
+    unit_tests("tests of the course simulator", "tests/course/simulator"),
     unit_tests("tests of run.py itself", "tests/developer"),
     unit_tests("tests of run.py cluster", "tests/cluster"),
     unit_tests("what earlier builds accepted", "tests/compatibility"),
@@ -105,8 +100,31 @@ STEPS = (
     unit_tests("tests of run.py clients", "tests/clients"),
     unit_tests("tests of run.py queue", "tests/queues"),
     unit_tests("tests of run.py shards", "tests/shards"),
-    unit_tests("tests of run.py bench", "tests/bench"),
     unit_tests("tests of run.py patroni", "tests/patroni"),
+)
+
+PEER_STEPS = (
+    FORMATTING,
+    Step("installing the servers", [sys.executable, "-B", "-m", "developer.servers"],
+         (("PYTHONPATH", "tests"),), is_background=True),
+    Step("installing the clients", CLIENTS + ["--install"], is_background=True),
+    Step("installing Chromium",
+         [sys.executable, "-B", "-c", "from monitoring import browser; browser.install()"],
+         (("PYTHONPATH", "tests"),), is_background=True),
+    Step("lint and types of Python files",
+         [sys.executable, "-B", "-m", "developer.python_checks"], (("PYTHONPATH", "tests"),),
+         is_background=True),
+    Step("clippy",
+         ["cargo", "clippy", "--all-targets", "--all-features", "--locked", "--", "-D", "warnings"],
+         is_background=True),
+    Step("documentation", ["cargo", "doc", "--no-deps", "--lib", "--locked"],
+         (("RUSTDOCFLAGS", "-Dwarnings"),), is_background=True),
+    BUILDING,
+    *simulations(level=2),
+    OTHER_TESTS,
+    unit_tests("tests of run.py bench", "tests/bench"),
+    unit_tests("pictures of runs", "tests/course/simulator", "-p", "browser_test_*.py")._replace(
+        needs="installing Chromium"),
     Step("real Redis clients", CLIENTS, BINARIES, needs="installing the clients"),
 )
 
@@ -132,15 +150,45 @@ def start(step: Step, output: Optional[IO[bytes]] = None) -> "subprocess.Popen[b
         env=environment_of(step))
 
 
-def run_step(step: Step) -> int:
-    """Runs a command and returns its exit status. A missing program counts as a failure."""
-    try:
-        if step.has_processes:
-            return rust_tests.run(step.command, environment_of(step))
-        return start(step).wait()
-    except FileNotFoundError:
-        print("run.py: %s is not installed" % step.command[0], file=sys.stderr)
-        return EXIT_FAILED
+class Level:
+    """Runs the steps in the foreground, and counts their tests."""
+
+    def __init__(self, has_peers: bool) -> None:
+        self.has_peers = has_peers
+        self.totals = totals.Totals()
+
+    def run_step(self, step: Step) -> int:
+        """Runs a command and returns its exit status. A missing program counts as a failure."""
+        try:
+            if step.has_processes:
+                status, counted, optional = self._run_rust_tests(step)
+            else:
+                status, output = logged_run.run(step.command, environment_of(step))
+                counted, optional = totals.count(output), 0
+        except FileNotFoundError:
+            print("run.py: %s is not installed" % step.command[0], file=sys.stderr)
+            return EXIT_FAILED
+        missing = counted.skipped - optional if self.has_peers else 0
+        self.totals += counted + totals.Totals(0, missing, -missing)
+        if missing:
+            print("run.py test: %d tests could not run" % missing)
+        return EXIT_FAILED if missing else status
+
+    def _run_rust_tests(self, step: Step) -> Tuple[int, totals.Totals, int]:
+        """Also returns how many optional tests were skipped."""
+        names = []
+        if self.has_peers and not build.is_outdated([SKIPPED_FILE]):
+            with open(SKIPPED_FILE, encoding="utf-8") as file:
+                names = file.read().split()
+            if not names:
+                return EXIT_PASSED, totals.Totals(), 0
+        status, counted, skipped = rust_tests.run(step.command, environment_of(step), names)
+        for name, reason in sorted(skipped.items()):
+            print("skipped %s: %s" % (name, reason))
+        if not self.has_peers and status == 0:
+            with open(SKIPPED_FILE, "w", encoding="utf-8") as file:
+                file.writelines(name + "\n" for name in skipped)
+        return status, counted, list(skipped.values()).count(OPTIONAL)
 
 
 def describe(step: Step) -> str:
@@ -189,7 +237,7 @@ class Background:
         began = time.monotonic()
         with tempfile.TemporaryFile() as output:
             self.process = start(step, output)
-            status = self.process.wait()
+            status = logged_run.wait(self.process)
             output.seek(0)
             text = output.read().decode("utf-8", "replace")
         if status == -signal.SIGTERM:  # stopped, because another step has failed
@@ -214,7 +262,7 @@ class Background:
             self.process.terminate()
 
 
-def run_steps(steps: Sequence[Step], background: Background) -> Optional[Step]:
+def run_steps(steps: Sequence[Step], level: Level, background: Background) -> Optional[Step]:
     """Runs the steps. Returns the one that has failed."""
     for step in steps:
         if step.is_background:
@@ -225,7 +273,7 @@ def run_steps(steps: Sequence[Step], background: Background) -> Optional[Step]:
             return background.failed
         print("\n== %s" % describe(step), flush=True)
         began = time.monotonic()
-        status = run_step(step)
+        status = level.run_step(step)
         print(describe_result(step, status, began), flush=True)
         if status != 0:
             return step
@@ -235,25 +283,34 @@ def run_steps(steps: Sequence[Step], background: Background) -> Optional[Step]:
 
 def main(arguments: List[str]) -> int:
     parser = Parser(prog="run.py test", description=DESCRIPTION)
-    parser.add_argument("--quick", action="store_true",
+    levels = parser.add_mutually_exclusive_group()
+    levels.add_argument("--peers", action="store_true",
+                        help="the second level: install Redis, Valkey, etcd, Chromium and client "
+                        "libraries (with apt-get as root, and micromamba), and run the skipped "
+                        "tests, more seeds, and lint. A test that cannot run fails")
+    levels.add_argument("--quick", action="store_true",
                         help="after a small change: run only formatting, the unit tests, the tests "
                         "of the consensus code, and the rules for code and documentation")
-    is_quick = parser.parse_args(arguments).quick
-    steps = QUICK_STEPS if is_quick else STEPS
+    options = parser.parse_args(arguments)
+    steps = QUICK_STEPS if options.quick else PEER_STEPS if options.peers else STEPS
+    level = Level(options.peers)
     began = time.monotonic()
-    if not is_quick:
+    if options.peers:
         packages.install_missing()
     background = Background()
     folder = tempfile.mkdtemp(prefix="quorate-", dir=folder_for_data())
     os.environ["TMPDIR"] = folder
     try:
-        failed = run_steps(steps, background)
+        failed = run_steps(steps, level, background)
     finally:
         background.stop()
         shutil.rmtree(folder, ignore_errors=True)
     seconds = time.monotonic() - began
     if failed:
         print("\nrun.py test: FAILED at %s after %.1f s" % (failed.title, seconds))
+        # A step without counted tests, such as clippy, is one failure.
+        print(level.totals + totals.Totals(failed=int(level.totals.failed == 0)))
         return EXIT_FAILED
     print("\nrun.py test: all %d steps passed in %.1f s" % (len(steps), seconds))
+    print(level.totals)
     return EXIT_PASSED

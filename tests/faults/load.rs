@@ -107,7 +107,9 @@ impl Outcome {
     pub(super) fn assert_kept(&self, client: &mut Client) {
         assert!(!self.acknowledged.is_empty(), "something was written: {:?}", self.errors);
         for (key, value) in &self.acknowledged {
-            assert_eq!(client.run(&["GET", key]), Reply::bulk(value), "{key} was acknowledged");
+            let reply = client.run(&["GET", key]);
+            assert!(!reply.is_error(""), "{key} cannot be read: {reply:?}");
+            assert_eq!(reply, Reply::bulk(value), "safety violation: {key} was acknowledged");
         }
     }
 }

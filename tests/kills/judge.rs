@@ -45,7 +45,7 @@ pub(crate) fn judge(shared: &Shared<'_>, cluster: &Cluster, damage: &Damage, not
             println!("UNDECIDED, there was no order in {CHECK_STEPS_MAX} steps: {}", keys.join(", "));
         }
         Verdict::Violated(violation) => {
-            notes.faults.push(violation.to_string());
+            notes.faults.push(format!("safety violation: {violation}"));
             write_history(cluster, &notes.operations, &violation.keys);
         }
     }
@@ -112,7 +112,7 @@ fn check_counters(values: &BTreeMap<Key, Answer>, notes: &mut Notes) {
         };
         if !value.is_some_and(|value| least <= value && value <= most) {
             let key = key.escape_ascii();
-            faults.push(format!("{key} counts {value:?}, and should count {least} to {most}"));
+            faults.push(format!("safety violation: {key} counts {value:?} instead of {least} to {most}"));
         }
     }
     faults.into_iter().for_each(|fault| notes.fault(fault));

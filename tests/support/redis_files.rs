@@ -1,7 +1,7 @@
 //! The content of RDB files in the form of the JSON files that describe it.
 //!
 //! `REDIS_FILES` names a folder with files of Redis and Valkey, each beside a JSON file with its expected
-//! content. Tests that read it pass without it.
+//! content. Tests that read it are skipped without it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,10 @@ use serde_json::{Value as Json, json};
 
 /// The files or folders with this ending, and the description of each.
 pub(crate) fn described(ending: &str) -> Vec<(PathBuf, PathBuf)> {
-    let Some(folder) = std::env::var_os("REDIS_FILES").map(PathBuf::from) else { return Vec::new() };
+    let Some(folder) = std::env::var_os("REDIS_FILES").map(PathBuf::from) else {
+        eprintln!("skipped: REDIS_FILES is not set");
+        return Vec::new();
+    };
     let folders = [folder.join("public"), folder.join("made")];
     let files = folders.iter().flat_map(|folder| fs::read_dir(folder).expect("a folder"));
     let files = files.map(|file| file.expect("a file").path());

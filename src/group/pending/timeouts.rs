@@ -220,7 +220,7 @@ impl Group {
         }
     }
 
-    /// Tells the other nodes what delays their requests here, and restarts the timeouts of those of this node.
+    /// Tells the other nodes what delays their requests here, and restarts the timeouts of its own.
     fn report_delays(&mut self, now: Instant, peers: &mut Peers) {
         if now < self.pending.next_notice || !self.pending.has_waited && !self.replica.has_delayed_requests()
         {

@@ -25,7 +25,7 @@ DESCRIPTION = """\
 Builds, tests, benchmarks and runs quorate.
 
   ./run.py build       build the release binaries
-  ./run.py test        run all checks and tests
+  ./run.py test        run the tests
   ./run.py cluster     start a local cluster with 'quorate demo'
   ./run.py clients     test real Redis clients with a cluster
   ./run.py monitoring  test Prometheus and other monitoring tools with a cluster

@@ -27,7 +27,7 @@ def run(output):
         command = [sys.executable, "-c", STAND_IN, folder]
         saved, sys.stdout = sys.stdout, open(os.devnull, "w", encoding="utf-8")
         try:
-            status = rust_tests.run(command, dict(os.environ))
+            status, _, _ = rust_tests.run(command, dict(os.environ))
         finally:
             sys.stdout.close()
             sys.stdout = saved
@@ -41,11 +41,12 @@ def run(output):
 class RustTests(unittest.TestCase):
     def test_failed_tests_are_repeated_alone(self):
         output = "test a::b ... FAILED\ntest c ... ok\ntest d - should panic ... FAILED\n"
-        self.assertEqual(run(output), (0, "-- --exact --test-threads=1 a::b d"))
+        self.assertEqual(run(output), (0, "-- --show-output --exact --test-threads=1 a::b d"))
 
     def test_other_failures_are_final(self):
         many = "".join("test t%d ... FAILED\n" % number for number in range(6))
-        for output in ("error: could not compile", many, "test a ... FAILED\n(signal: 6, SIGABRT)"):
+        for output in ("error: could not compile", many, "test a ... FAILED\n(signal: 6, SIGABRT)",
+                       "test a ... FAILED\nsafety violation: k was acknowledged"):
             self.assertEqual(run(output), (101, None), output)
 
 

@@ -22,6 +22,9 @@ use super::service_manager::{self, ServiceState};
 /// The environment variable that is set when a node restarts by itself.
 const RESTARTED: &str = "NODE_HAS_RESTARTED_ITSELF";
 
+/// The stack of the threads of an embedded node. Scripts must have the same room as on a main thread.
+const STACK_BYTES: usize = 8 << 20;
+
 /// The program in which a node runs.
 #[derive(Clone)]
 pub(super) enum Host {
@@ -105,13 +108,14 @@ impl EmbeddedNode {
         work: impl FnOnce() -> io::Result<()> + Send + 'static,
     ) -> io::Result<()> {
         let (node, panicked) = (Arc::clone(self), format!("the thread {name:?} has panicked"));
-        let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
-            let result = catch_unwind(AssertUnwindSafe(work));
-            if let Err(error) = result.unwrap_or_else(|_| Err(io::Error::other(panicked))) {
-                node.state.lock().failure.get_or_insert(error);
-                node.send(Report::Halt);
-            }
-        })?;
+        let thread =
+            thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
+                let result = catch_unwind(AssertUnwindSafe(work));
+                if let Err(error) = result.unwrap_or_else(|_| Err(io::Error::other(panicked))) {
+                    node.state.lock().failure.get_or_insert(error);
+                    node.send(Report::Halt);
+                }
+            })?;
         let mut state = self.state.lock();
         // Each job has a thread, so the list would grow without a limit.
         state.threads.retain(|thread| !thread.is_finished());

@@ -3,6 +3,9 @@
 //!
 //! Every local variable has a register. Intermediate results use the registers after the variables, like a
 //! stack. A variable that inner functions use is stored in the heap, and its register refers to it.
+//!
+//! The depth of the recursion is limited by that of the parser plus the number of registers: chains that need
+//! no further register for a link are compiled in loops, and functions one after the other.
 
 mod lexer;
 mod parser;
@@ -12,7 +15,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) use parser::parse;
-use syntax::{Call, Expression, Field, Function, LocalId, OuterSource, Relation, Statement, StatementKind};
+use syntax::{
+    Call, Expression, Field, Function, FunctionIndex, LocalId, OuterSource, Relation, Statement,
+    StatementKind,
+};
 
 use super::code::{
     ALL, Comparison, FIRST_CONSTANT, Instruction, Operand, Origin, Prototype, Register, Upvalue, rounded_size,
@@ -26,11 +32,36 @@ const REGISTERS_MAX: u8 = 250;
 const VALUES_PER_GROUP: usize = 50;
 
 /// The function is too large, or needs too many registers.
-type CompileError = String;
+struct CompileError {
+    line: u32,
+    text: &'static str,
+}
+
 type Compiled<T> = Result<T, CompileError>;
 
-/// Compiles a function, and those in it. `source` is the name of the script. `unknown` is the string `?`.
-pub(super) fn compile(unknown: StringId, source: &Arc<str>, function: &Function) -> Compiled<Arc<Prototype>> {
+/// Compiles the result of [`parse`]. `source` is the name of the script. `unknown` is the string `?`.
+pub(super) fn compile(
+    unknown: StringId,
+    source: &Arc<str>,
+    functions: &[Function],
+) -> Result<Arc<Prototype>, String> {
+    let mut compiled = Vec::with_capacity(functions.len());
+    while compiled.len() < functions.len() {
+        let result = compile_function(unknown, source, functions, &mut compiled);
+        compiled.push(Some(result));
+    }
+    let main = compiled.pop().flatten().expect("there is a main function");
+    main.map_err(|CompileError { line, text }| format!("{source}:{line}: {text}"))
+}
+
+/// Compiles the function after the `earlier` ones.
+fn compile_function(
+    unknown: StringId,
+    source: &Arc<str>,
+    functions: &[Function],
+    earlier: &mut [Option<Compiled<Arc<Prototype>>>],
+) -> Compiled<Arc<Prototype>> {
+    let function = &functions[earlier.len()];
     let prototype = Prototype {
         parameters: function.parameters,
         has_varargs: function.has_varargs,
@@ -39,8 +70,18 @@ pub(super) fn compile(unknown: StringId, source: &Arc<str>, function: &Function)
     };
     let registers = vec![0; function.locals.len()];
     let constants = BTreeMap::new();
-    let mut compiler =
-        Compiler { unknown, function, prototype, constants, registers, free: 0, line: 1, breaks: Vec::new() };
+    let mut compiler = Compiler {
+        unknown,
+        function,
+        functions,
+        earlier,
+        prototype,
+        constants,
+        registers,
+        free: 0,
+        line: 1,
+        breaks: Vec::new(),
+    };
     for parameter in 0..usize::from(function.parameters) {
         let register = compiler.reserve(1)?;
         compiler.declare(parameter, register);
@@ -55,6 +96,10 @@ struct Compiler<'a> {
     /// What errors show instead of the name of a field with a computed name.
     unknown: StringId,
     function: &'a Function,
+    /// All functions of the script.
+    functions: &'a [Function],
+    /// The results for those before this one, until the function around them takes them.
+    earlier: &'a mut [Option<Compiled<Arc<Prototype>>>],
     prototype: Prototype,
     /// The positions of the constants.
     constants: BTreeMap<ConstantKey, u16>,
@@ -84,8 +129,8 @@ enum Pending {
 }
 
 impl Compiler<'_> {
-    fn error(&self, text: &str) -> CompileError {
-        format!("{}:{}: {text}", self.prototype.source, self.line)
+    fn error(&self, text: &'static str) -> CompileError {
+        CompileError { line: self.line, text }
     }
 
     /// Adds an instruction. Returns its position.
@@ -205,7 +250,7 @@ impl Compiler<'_> {
                 let register = self.reserve(1)?;
                 self.emit(Instruction::Nil { from: register, count: 1 });
                 self.declare(*local, register);
-                return self.assign_local(*local, |compiler, to| compiler.function_to(function, to));
+                return self.assign_local(*local, |compiler, to| compiler.function_to(*function, to));
             }
             StatementKind::Assign(targets, values) => self.assign(targets, values)?,
             StatementKind::Call(call) => drop(self.call(call, 0)?),
@@ -552,7 +597,7 @@ impl Compiler<'_> {
                 self.emit(Instruction::GetGlobal { to, name });
             }
             Expression::VarArgs => drop(self.emit(Instruction::VarArgs { to, count: 1 })),
-            Expression::Function(function) => self.function_to(function, to)?,
+            Expression::Function(function) => self.function_to(*function, to)?,
             Expression::Index(parts, line) => {
                 let [object, key] = self.operands(&parts[0], &parts[1])?;
                 self.line = *line;
@@ -591,16 +636,26 @@ impl Compiler<'_> {
                 self.emit(Instruction::Move { to, value });
                 self.patch(end);
             }
-            Expression::And(parts) | Expression::Or(parts) => {
-                self.evaluate(&parts[0], to)?;
-                let wanted = matches!(expression, Expression::Or(_));
-                let end = self.emit(Instruction::JumpIf { value: to, wanted, offset: 0 });
-                self.evaluate(&parts[1], to)?;
-                self.patch(end);
-            }
+            Expression::And(_) | Expression::Or(_) => self.logical_chain(expression, to)?,
             Expression::Table(fields, line) => self.table(fields, *line, to)?,
         }
         self.free = free;
+        Ok(())
+    }
+
+    /// Evaluates a chain of `and` and `or` into a register.
+    fn logical_chain(&mut self, mut first: &Expression, to: Register) -> Compiled<()> {
+        let mut links = Vec::new();
+        while let Expression::And(parts) | Expression::Or(parts) = first {
+            links.push((&parts[1], matches!(first, Expression::Or(_))));
+            first = &parts[0];
+        }
+        self.evaluate(first, to)?;
+        for (second, wanted) in links.into_iter().rev() {
+            let end = self.emit(Instruction::JumpIf { value: to, wanted, offset: 0 });
+            self.evaluate(second, to)?;
+            self.patch(end);
+        }
         Ok(())
     }
 
@@ -641,9 +696,9 @@ impl Compiler<'_> {
     }
 
     /// Creates a function in a register.
-    fn function_to(&mut self, function: &Function, to: Register) -> Compiled<()> {
-        let mut prototype = compile(self.unknown, &self.prototype.source, function)?;
-        let upvalues = function.upvalues.iter().map(|outer| match outer.source {
+    fn function_to(&mut self, function: FunctionIndex, to: Register) -> Compiled<()> {
+        let mut prototype = self.earlier[function].take().expect("a function occurs once")?;
+        let upvalues = self.functions[function].upvalues.iter().map(|outer| match outer.source {
             OuterSource::Local(local) => Upvalue::Register(self.registers[local]),
             OuterSource::Upvalue(index) => Upvalue::Outer(index),
         });
@@ -709,18 +764,35 @@ impl Compiler<'_> {
 
     /// Evaluates a function and its arguments. Returns the register of the function and the number of
     /// arguments.
-    fn prepare_call(&mut self, call: &Call) -> Compiled<(Register, u8)> {
-        let function = self.free;
+    fn prepare_call(&mut self, mut call: &Call) -> Compiled<(Register, u8)> {
+        let (function, mut later) = (self.free, Vec::new());
+        while let Expression::Call(earlier) = &call.function {
+            later.push(call);
+            call = earlier;
+        }
+        let object = match call.method {
+            Some(_) => self.any_register(&call.function)?,
+            None => self.push(&call.function)?,
+        };
+        let mut arguments = self.arguments(call, function, object)?;
+        for next in later.into_iter().rev() {
+            let at = self.emit(Instruction::Call { function, arguments, results: 1 });
+            self.name_function(at, call);
+            let result = self.reserve(1)?;
+            (call, arguments) = (next, self.arguments(next, function, result)?);
+        }
+        Ok((function, arguments))
+    }
+
+    /// Evaluates the arguments of a call, and returns their number. A method is first looked up in `object`.
+    fn arguments(&mut self, call: &Call, function: Register, object: Register) -> Compiled<u8> {
         if let Some(method) = call.method {
-            let object = self.any_register(&call.function)?;
             self.free = function;
             self.reserve(2)?;
             let name = self.constant(Value::String(method))?;
             self.line = call.line;
             let at = self.emit(Instruction::Method { to: function, object, name });
             self.name_operand(at, 0, &call.function);
-        } else {
-            self.push(&call.function)?;
         }
         let count = self.values(&call.arguments, None)?;
         self.free = function;
@@ -728,7 +800,7 @@ impl Compiler<'_> {
         self.reserve(1)?;
         self.free = function;
         self.line = call.line;
-        Ok((function, if count == ALL { ALL } else { count + u8::from(call.method.is_some()) }))
+        Ok(if count == ALL { ALL } else { count + u8::from(call.method.is_some()) })
     }
 
     /// Records the name of the function that the instruction `at` calls, for errors.
@@ -745,19 +817,7 @@ impl Compiler<'_> {
         let jumps = match condition {
             Expression::Single(inner) => self.jumps(inner, wanted)?,
             Expression::Not(inner) => self.jumps(inner, !wanted)?,
-            Expression::And(parts) | Expression::Or(parts) => {
-                // The value for which the second part is not evaluated.
-                let decisive = matches!(condition, Expression::Or(_));
-                let mut first = self.jumps(&parts[0], decisive)?;
-                let second = self.jumps(&parts[1], wanted)?;
-                if decisive == wanted {
-                    first.extend(second);
-                    first
-                } else {
-                    first.into_iter().for_each(|jump| self.patch(jump));
-                    second
-                }
-            }
+            Expression::And(_) | Expression::Or(_) => self.jumps_of_chain(condition, wanted)?,
             Expression::Constant(value) => {
                 if value.is_truthy() == wanted {
                     vec![self.emit(Instruction::Jump { offset: 0 })]
@@ -786,6 +846,26 @@ impl Compiler<'_> {
             }
         };
         self.free = free;
+        Ok(jumps)
+    }
+
+    /// Like [`Compiler::jumps`], for a chain of `and` and `or`.
+    fn jumps_of_chain(&mut self, mut first: &Expression, mut wanted: bool) -> Compiled<Vec<usize>> {
+        let mut links = Vec::new();
+        while let Expression::And(parts) | Expression::Or(parts) = first {
+            // The value for which the second part is not evaluated.
+            let decisive = matches!(first, Expression::Or(_));
+            links.push((&parts[1], decisive, wanted));
+            (first, wanted) = (&parts[0], decisive);
+        }
+        let mut jumps = self.jumps(first, wanted)?;
+        for (second, decisive, wanted) in links.into_iter().rev() {
+            let more = self.jumps(second, wanted)?;
+            if decisive != wanted {
+                jumps.drain(..).for_each(|jump| self.patch(jump));
+            }
+            jumps.extend(more);
+        }
         Ok(jumps)
     }
 }

@@ -7,7 +7,8 @@ use std::ops::Range;
 
 use super::lexer::{Keyword, LexError, Lexer, Token};
 use super::syntax::{
-    Call, Expression, Field, Function, Local, LocalId, Outer, OuterSource, Relation, Statement, StatementKind,
+    Call, Expression, Field, Function, FunctionIndex, Local, LocalId, Outer, OuterSource, Relation,
+    Statement, StatementKind,
 };
 use crate::code::Operator;
 use crate::strings::Strings;
@@ -30,13 +31,13 @@ const UNARY_PRIORITY: u8 = 8;
 type SyntaxError = String;
 
 /// Parses a script. Its names and strings are added to `strings`. With `has_arg`, functions with `...` have
-/// the variable `arg` of Lua 5.0.
+/// the variable `arg` of Lua 5.0. Returns all its functions, the main function last.
 pub(crate) fn parse(
     strings: &mut Strings,
     name: &str,
     source: &[u8],
     has_arg: bool,
-) -> Result<Function, SyntaxError> {
+) -> Result<Vec<Function>, SyntaxError> {
     let mut parser = Parser {
         lexer: Lexer::new(source),
         strings,
@@ -48,6 +49,7 @@ pub(crate) fn parse(
             function: Function { has_varargs: true, ..Function::default() },
             ..Scope::default()
         }],
+        finished: Vec::new(),
         visible: HashMap::new(),
         depth: 0,
         has_arg,
@@ -59,7 +61,8 @@ pub(crate) fn parse(
     }
     let Scope { mut function, .. } = parser.functions.pop().expect("the main function");
     (function.body, function.last_line) = (body, parser.next.line);
-    Ok(function)
+    parser.finished.push(function);
+    Ok(parser.finished)
 }
 
 struct Parser<'a> {
@@ -73,6 +76,8 @@ struct Parser<'a> {
     ahead: Option<Next>,
     /// The functions that have begun, the innermost last.
     functions: Vec<Scope>,
+    /// The functions that have ended.
+    finished: Vec<Function>,
     /// How many visible variables of all these functions have a name. Most names are global, and need no
     /// search.
     visible: HashMap<u32, usize>,
@@ -444,14 +449,14 @@ impl Parser<'_> {
             target = Expression::Index(Box::new([target, field]), line);
         }
         let function = self.function(is_method, line)?;
-        Ok(StatementKind::Assign(vec![target], vec![Expression::Function(Box::new(function))]))
+        Ok(StatementKind::Assign(vec![target], vec![Expression::Function(function)]))
     }
 
     fn local_function(&mut self, line: u32) -> Parsed<StatementKind> {
         let name = self.name()?;
         let local = self.new_local(name);
         self.show(&[local])?;
-        Ok(StatementKind::LocalFunction(local, Box::new(self.function(false, line)?)))
+        Ok(StatementKind::LocalFunction(local, self.function(false, line)?))
     }
 
     fn local(&mut self) -> Parsed<StatementKind> {
@@ -467,10 +472,10 @@ impl Parser<'_> {
 
     /// An assignment or a call.
     fn expression_statement(&mut self) -> Parsed<StatementKind> {
-        let first = self.suffixed()?;
+        let mut first = self.suffixed()?;
         if !self.is_symbol("=") && !self.is_symbol(",") {
-            return match first {
-                Expression::Call(call) => Ok(StatementKind::Call(call)),
+            return match &mut first {
+                Expression::Call(call) => Ok(StatementKind::Call(std::mem::take(call))),
                 _ => Err(self.error("syntax error")),
             };
         }
@@ -564,7 +569,7 @@ impl Parser<'_> {
             Token::Keyword(Keyword::Function) => {
                 let line = self.next.line;
                 self.advance()?;
-                return Ok(Expression::Function(Box::new(self.function(false, line)?)));
+                return Ok(Expression::Function(self.function(false, line)?));
             }
             _ => return self.suffixed(),
         };
@@ -666,7 +671,7 @@ impl Parser<'_> {
     }
 
     /// The parameters and the body of a function.
-    fn function(&mut self, is_method: bool, line: u32) -> Parsed<Function> {
+    fn function(&mut self, is_method: bool, line: u32) -> Parsed<FunctionIndex> {
         self.functions.push(Scope::default());
         let mut parameters = Vec::new();
         if is_method {
@@ -701,7 +706,8 @@ impl Parser<'_> {
         let Scope { mut function, .. } = self.functions.pop().expect("it was added above");
         function.parameters = u8::try_from(parameters.len()).expect("the number of variables is limited");
         (function.body, function.last_line) = (body, last_line);
-        Ok(function)
+        self.finished.push(function);
+        Ok(self.finished.len() - 1)
     }
 
     /// The statement that gives `arg` its value, if the present function needs one. As in Lua 5.1, that is a
@@ -758,14 +764,14 @@ fn operator_of(token: Token) -> Option<(Binary, u8, u8)> {
     })
 }
 
-fn join(operator: Binary, left: Expression, right: Expression, line: u32) -> Expression {
+fn join(operator: Binary, left: Expression, mut right: Expression, line: u32) -> Expression {
     match operator {
         Binary::Concatenate => {
             // `a .. (b .. c)` is one instruction.
             let mut parts = vec![left];
-            match right {
-                Expression::Concatenate(others, _) => parts.extend(others),
-                other => parts.push(other),
+            match &mut right {
+                Expression::Concatenate(others, _) => parts.append(others),
+                _ => parts.push(right),
             }
             Expression::Concatenate(parts, line)
         }

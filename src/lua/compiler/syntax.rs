@@ -1,4 +1,7 @@
 //! The syntax tree of a script.
+//!
+//! The parser limits the depth of a tree, except along first operands: `f()()()` and `a or b or c` are chains
+//! that can have many thousands of links. So no code may follow a chain by recursion without a limit.
 
 use crate::code::Operator;
 use crate::value::{StringId, Value};
@@ -6,16 +9,20 @@ use crate::value::{StringId, Value};
 /// A local variable of a function: its position in [`Function::locals`].
 pub(super) type LocalId = usize;
 
+/// A function: its position in the list of all functions of a script. It comes after the functions in it.
+pub(super) type FunctionIndex = usize;
+
 /// An expression. The numbers are lines of the script, for errors.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) enum Expression {
     Constant(Value),
     Local(LocalId),
     /// A variable of a function around this one: its position in [`Function::upvalues`].
     Upvalue(u8),
     Global(StringId),
+    #[default]
     VarArgs,
-    Function(Box<Function>),
+    Function(FunctionIndex),
     Index(Box<[Expression; 2]>, u32),
     Call(Box<Call>),
     /// In parentheses, so that only the first result counts.
@@ -29,6 +36,30 @@ pub(super) enum Expression {
     And(Box<[Expression; 2]>),
     Or(Box<[Expression; 2]>),
     Table(Vec<Field>, u32),
+}
+
+impl Expression {
+    /// Removes the first operand, if this can be a link of a chain.
+    fn take_first(&mut self) -> Option<Expression> {
+        use Expression::{And, Arithmetic, Compare, Index, Or};
+        let first = match self {
+            Index(parts, _) | Arithmetic(_, parts, _) | Compare(_, parts, _) | And(parts) | Or(parts) => {
+                &mut parts[0]
+            }
+            Expression::Call(call) => &mut call.function,
+            _ => return None,
+        };
+        Some(std::mem::take(first))
+    }
+}
+
+impl Drop for Expression {
+    fn drop(&mut self) {
+        let mut next = self.take_first();
+        while let Some(mut link) = next {
+            next = link.take_first();
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,7 +78,7 @@ pub(super) enum Field {
     Named(Expression, Expression),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Call {
     pub function: Expression,
     pub method: Option<StringId>,
@@ -95,7 +126,7 @@ pub(super) struct Statement {
 #[derive(Debug)]
 pub(super) enum StatementKind {
     Local(Vec<LocalId>, Vec<Expression>),
-    LocalFunction(LocalId, Box<Function>),
+    LocalFunction(LocalId, FunctionIndex),
     Assign(Vec<Expression>, Vec<Expression>),
     Call(Box<Call>),
     Do(Vec<Statement>),

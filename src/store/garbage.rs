@@ -31,6 +31,8 @@ pub(super) struct Garbage {
     expirations: Vec<Expirations>,
     /// The elements of large collections.
     elements: Removed,
+    /// The size of the last collection that was stored as a whole since there was no garbage, in bytes.
+    stored_bytes: usize,
 }
 
 impl Garbage {
@@ -75,6 +77,13 @@ impl Garbage {
         }
     }
 
+    /// Like [`Garbage::free_for`], for a collection that is stored as a whole. The work is delayed until the
+    /// next one is stored, because turns have usually done it by then.
+    pub(super) fn free_for_stored(&mut self, bytes: usize) {
+        self.free_for(self.stored_bytes);
+        self.stored_bytes = bytes;
+    }
+
     /// Takes over the memory of a keyspace that is not used any more.
     pub(super) fn append(&mut self, mut other: Garbage) {
         self.tables.append(&mut other.tables);
@@ -98,6 +107,9 @@ impl Garbage {
         }
         self.expirations.pop_if(|expirations| expirations.len() == 0);
         self.elements.free(count.div_ceil(BUCKETS_PER_NODE));
+        if self.is_empty() {
+            self.stored_bytes = 0;
+        }
     }
 }
 

@@ -498,6 +498,9 @@ impl Keyspace {
         // Even if all keys are deleted again and again, garbage must not accumulate. So a new key, or a new
         // element of a collection, frees at least as much memory as it needs.
         self.garbage.free(1);
+        if value.view().is_collection() {
+            self.garbage.free_for_stored(value.view().sizes().counted);
+        }
         let (revision, clock) = (self.revision, self.clock);
         if let Some(times) = &mut self.access_times {
             times.record(key.hash(), clock, self.revision.0);

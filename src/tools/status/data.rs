@@ -1,5 +1,6 @@
 //! Warnings about the data of a node: it differs from the others, or the memory is nearly full.
 
+use quorate_client::parse_database;
 use quorate_net::Address;
 
 use super::{Report, megabytes};
@@ -21,12 +22,30 @@ pub(super) fn condition_warning(address: &Address, report: &Report) -> Option<St
             "has other data than another node, and no majority agrees. RAFT.TRUST chooses".to_owned()
         }
         "failed" => format!(
-            "cannot execute log entry {entry}, and waits for the others. If one is down for long, \
-             RAFT.SKIP {entry} continues without it"
+            "cannot execute log entry {entry}, and waits for the others. If this lasts, restart it to try \
+             again; RAFT.SKIP {entry} gives up that write"
         ),
         _ => return None,
     };
     Some(format!("WARNING: the node at {address} {problem}; see docs/repair.md."))
+}
+
+/// Whether writes that need more memory get `OOM`: the data exceeds its limit, and no key can be evicted.
+pub(super) fn is_out_of_memory(report: &Report) -> bool {
+    let is_above = |name| {
+        report.number(name).is_some_and(|limit| limit > 0 && report.number("used_memory") > Some(limit))
+    };
+    if report.number("maxmemory") == Some(0) {
+        return is_above("memory_capacity");
+    }
+    let has_expiring = |(name, text): (&String, &String)| {
+        parse_database(name, text).is_some() && !text.split(',').any(|part| part == "expires=0")
+    };
+    let can_evict = match report.text("maxmemory_policy") {
+        "noeviction" => false,
+        policy => !policy.starts_with("volatile") || report.fields.iter().any(has_expiring),
+    };
+    is_above("maxmemory") && !can_evict
 }
 
 /// A warning if writes will soon be refused, although no `maxmemory` is set.

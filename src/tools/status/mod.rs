@@ -39,7 +39,7 @@ any more, and can be stopped.
 
 Exit codes for monitoring, according to the nodes in --connect:
   0   the cluster works and survives as many failures as its number of voters allows
-  1   there is no leader, writes are impossible, or the nodes belong to different clusters
+  1   there is no leader, writes are impossible or get OOM, or the nodes belong to different clusters
   2   the cluster works, but survives fewer failures: a voter is down, far behind, out of space or in repair
   64  invalid arguments";
 
@@ -251,6 +251,8 @@ struct Health {
     tolerated: Option<u64>,
     /// How many voters could fail if all of them worked now.
     possible: u64,
+    /// Whether writes get `OOM`.
+    is_out_of_memory: bool,
 }
 
 /// The id of a node's cluster. If the node does not know the random id yet, another one may.
@@ -279,16 +281,19 @@ fn clusters(rows: &[Row]) -> Vec<Vec<String>> {
 impl Health {
     fn of(rows: &[Row]) -> Health {
         let report = best_report(rows).filter(|_| clusters(rows).len() <= 1);
-        let Some(report) = report else { return Health { has_leader: false, tolerated: None, possible: 0 } };
+        let Some(report) = report else {
+            return Health { has_leader: false, tolerated: None, possible: 0, is_out_of_memory: false };
+        };
         let voters =
             report.members().filter(|(_, _, role)| !["learner", "staging"].contains(role)).count() as u64;
         let (tolerated, possible) = (report.number("tolerated_failures"), voters.saturating_sub(1) / 2);
-        Health { has_leader: true, tolerated, possible }
+        Health { has_leader: true, tolerated, possible, is_out_of_memory: data::is_out_of_memory(report) }
     }
 
     fn exit_code(self) -> u8 {
         match self.tolerated {
             None => EXIT_FAILED,
+            Some(_) if self.is_out_of_memory => EXIT_FAILED,
             Some(count) if count < self.possible => EXIT_DEGRADED,
             Some(_) => 0,
         }
@@ -302,6 +307,9 @@ impl Health {
                     .into()
             }
             None => "the nodes do not form one working cluster".to_owned(),
+            Some(_) if self.is_out_of_memory => {
+                "the memory is full: writes that need more get OOM".to_owned()
+            }
             Some(0) if self.possible > 0 => "the next failure of a voter stops the cluster".to_owned(),
             Some(count) => {
                 let failures = if count == 1 { "failure" } else { "failures" };
@@ -562,7 +570,10 @@ mod tests {
             "cluster version: 3",
         ];
         assert_eq!(lines[5..], summary);
-        assert_eq!(Health::of(&rows), Health { has_leader: true, tolerated: Some(0), possible: 1 });
+        assert_eq!(
+            Health::of(&rows),
+            Health { has_leader: true, tolerated: Some(0), possible: 1, is_out_of_memory: false }
+        );
         assert_eq!(Health::of(&rows).exit_code(), EXIT_DEGRADED);
         let json = to_json(&rows);
         assert_eq!((&json["leader"], &json["is_healthy"]), (&json!(2), &json!(false)));

@@ -30,6 +30,7 @@ mod faults {
     mod blocking;
     mod broken_commands;
     mod caches;
+    mod capacity;
     mod catch_up;
     mod clocks;
     mod connections;
@@ -40,7 +41,9 @@ mod faults {
     mod etcd;
     mod etcd_delays;
     mod etcd_lists;
+    mod expensive_entries;
     mod failover;
+    mod fatal_entries;
     mod follow;
     mod full_disk;
     mod full_memory;

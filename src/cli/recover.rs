@@ -4,12 +4,12 @@ use std::io::{self, BufRead, IsTerminal};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{ArgMatches, Command};
-use quorate_console::arguments::{self, number, option, required, switch};
+use clap::{ArgAction, ArgMatches, Command};
+use quorate_console::arguments::{self, number, option, required, switch, values};
 use quorate_console::{EXIT_FAILED, Failure};
-use quorate_raft::NodeId;
+use quorate_raft::{Index, NodeId};
 use quorate_server::data_directory::new_cluster;
-use quorate_server::data_directory::recover::recover;
+use quorate_server::data_directory::recover::recover_without;
 
 const DESCRIPTION: &str = "\
 The node must be stopped. It becomes a new cluster with one member and all data that it has. Writes that \
@@ -19,21 +19,26 @@ kept in the data directory.
 Do not use this while a majority can still be started: the cluster then continues by itself.";
 
 const NOTES: &str = "\
-Exit codes: 0 success, 1 not confirmed, 64 invalid arguments, or the node is running, 65 damaged data, 74 \
-input/output error";
+Exit codes: 0 success, 1 not confirmed, or a log entry ends the process, 64 invalid arguments, or the node \
+is running, 65 damaged data, 74 input/output error";
 
 pub(crate) fn command() -> Command {
     arguments::command("recover", "continue with one node after a majority was lost for ever")
         .before_help(DESCRIPTION)
         .arg(option("data", "DIR", "the data directory of the node").required(true))
         .arg(number("id", 0..=u16::MAX, "the id of the node").default_value("1"))
+        .arg(
+            number("skip", 1..=u64::MAX, "leave out this log entry; can be repeated")
+                .action(ArgAction::Append),
+        )
         .arg(switch("yes", "do not ask for confirmation"))
         .after_help(NOTES)
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (data, id) = (PathBuf::from(required::<String>(matches, "data")), NodeId(required(matches, "id")));
-    let old = recover(&data, id, |description| {
+    let skipped = values(matches, "skip").into_iter().map(Index).collect();
+    let old = recover_without(&data, id, &skipped, |description| {
         eprint!("{description}");
         Ok(matches.get_flag("yes") || confirm()?)
     })?;

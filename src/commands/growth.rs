@@ -3,16 +3,21 @@
 //! Only the leader uses the estimates, to decide when it appends a write to the log. They do not change the
 //! result of a log entry.
 
+use std::collections::BTreeMap;
 use std::ops::Add;
 
 use quorate_store::Store;
 
+use super::batch::Batch;
 use super::invocation::Invocation;
-use super::keyspace::work;
+use super::keyspace::{bitfields, work};
 use super::spec::Run;
 
 /// The memory for a key or an element in addition to its bytes, for each argument of a command.
 const BYTES_PER_ARGUMENT: usize = 48;
+
+/// [`padding_of`] ignores shorter strings, so that it takes little time for ordinary requests.
+const PADDED_BYTES_MIN: usize = 4 << 10;
 
 /// How much memory commands may need.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -70,6 +75,46 @@ fn of_command(store: &Store, invocation: &Invocation<'_>) -> Growth {
         _ => (0, is_script),
     };
     Growth { bytes: own_bytes + more_bytes, unpredictable: usize::from(is_unpredictable) }
+}
+
+/// By how many bytes these commands lengthen strings, to write at an offset. A short request can need
+/// gigabytes in this way. Unlike [`Growth`], this counts each key once.
+pub fn padding_of(store: &Store, batch: &Batch) -> usize {
+    if !batch.may_pad {
+        return 0;
+    }
+    let mut lengths = BTreeMap::new();
+    let mut add = |invocation: &Invocation<'_>| {
+        let counted = PADDED_BYTES_MIN..=store.version().value_bytes_max();
+        if let Some(length) = padded_length(invocation).filter(|length| counted.contains(length))
+            && let Ok(key) = invocation.arguments().key(0)
+        {
+            let longest = lengths.entry((invocation.database, key)).or_insert(length);
+            *longest = length.max(*longest);
+        }
+    };
+    for invocation in batch.commands() {
+        match invocation.transaction() {
+            Some(commands) => commands.for_each(|inner| add(&inner)),
+            None => add(&invocation),
+        }
+    }
+    let paddings = lengths
+        .iter()
+        .map(|((database, key), length)| length.saturating_sub(store.databases().memory_of(*database, key)));
+    paddings.fold(0, usize::saturating_add)
+}
+
+/// Up to which byte a command fills its string.
+fn padded_length(invocation: &Invocation<'_>) -> Option<usize> {
+    let arguments = invocation.arguments();
+    let offset = || usize::try_from(arguments.integer(1).ok()?).ok();
+    match (invocation.command.name, &arguments[..]) {
+        ("setbit", [_, _, _]) => Some(offset()? / 8),
+        ("setrange", [_, _, value]) if !value.is_empty() => offset(),
+        ("bitfield", [_, operations @ ..]) => bitfields::written_length(operations),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

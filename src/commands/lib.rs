@@ -99,7 +99,7 @@ pub use execute::{
     KeyListing, Slots, apply, apply_some, change_nothing, common_slot, large, may_only_read, must_wait,
     prefetch, read, redirection, replies_without_change, slots_of,
 };
-pub use growth::Growth;
+pub use growth::{Growth, padding_of};
 pub use hot_keys::HotKeys;
 pub use invocation::Invocation;
 pub use item_scope::ItemScope;

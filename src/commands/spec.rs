@@ -53,6 +53,11 @@ impl Command {
         self.flags.has(Flags::LARGE) || matches!(self.run, Run::Transaction)
     }
 
+    /// Whether the command can fill a string with zeros up to an offset. Always true for a transaction.
+    pub(crate) fn may_pad(&self) -> bool {
+        matches!(self.name, "setbit" | "setrange" | "bitfield") || matches!(self.run, Run::Transaction)
+    }
+
     /// Whether the command nearly always changes something, so that the leader need not check that before it
     /// writes a log entry. That is true for most commands that can create a key.
     pub fn usually_changes_data(&self, arguments: &[&[u8]]) -> bool {

@@ -1,10 +1,9 @@
 //! How much data the memory of the voters can hold. Without `maxmemory`, the leader refuses writes above it.
-
-use std::collections::BTreeMap;
+//!
+//! Only voters that report count: one that is down or cut off must not stop the writes of the others.
 
 use quorate_base::time::{Instant, Span};
 use quorate_commands::ProcessInfo;
-use quorate_raft::NodeId;
 
 use crate::{Group, Notice};
 
@@ -29,15 +28,13 @@ const WARNING_PERCENT: (u64, u64) = (80, 70);
 /// How often the memory of the process is measured, if there is much data, and if there is little.
 const INTERVALS: (Span, Span) = (Span::milliseconds(50), Span::milliseconds(10_000));
 
-/// What this node and the others can hold, in bytes of keys and values.
+/// What this node can hold, in bytes of keys and values.
 #[derive(Debug, Default)]
 pub(crate) struct Capacity {
     /// What follows from the size of this node's memory; 0 if that is unknown.
     planned: u64,
     /// The size of the data when the process came close to its limit.
     under_pressure: Option<u64>,
-    /// What the other nodes have reported last. A node that is down will need to hold the data, too.
-    pub(crate) others: BTreeMap<NodeId, u64>,
     measured_at: Option<Instant>,
     has_warned: bool,
 }
@@ -75,18 +72,16 @@ impl Group {
         let (data, id) = (self.replica.store().databases().memory() as u64, self.id());
         let capacity = &mut self.capacity;
         let interval = if data >= capacity.planned / 8 { INTERVALS.0 } else { INTERVALS.1 };
-        if capacity.measured_at.is_some_and(|at| now - at < interval) {
-            return;
+        if capacity.measured_at.is_none_or(|at| now - at >= interval) {
+            capacity.measured_at = Some(now);
+            let before = capacity.own();
+            let process = read();
+            capacity.measure(&process, data);
+            self.snapshots.free_bytes = process.disk.1;
+            self.integrity.must_report |= capacity.own() != before;
         }
-        capacity.measured_at = Some(now);
-        let before = capacity.own();
-        let process = read();
-        capacity.measure(&process, data);
-        self.snapshots.free_bytes = process.disk.1;
-        self.integrity.must_report |= capacity.own() != before;
         let membership = self.replica.membership();
-        capacity.others.retain(|node, _| membership.get(*node).is_some());
-        let all = capacity.others.iter().map(|(node, bytes)| (*bytes, *node)).chain([(capacity.own(), id)]);
+        let all = self.integrity.capacities().chain([(capacity.own(), id)]);
         let smallest = all.filter(|(bytes, node)| *bytes > 0 && membership.will_vote(*node)).min();
         let (bytes, node) = smallest.unwrap_or((0, id));
         self.replica.set_memory_capacity(bytes);
@@ -94,13 +89,6 @@ impl Group {
         let is_low = bytes > 0 && data > bytes / 100 * threshold;
         if !std::mem::replace(&mut capacity.has_warned, is_low) && is_low {
             notices.push(Notice::MemoryLow { data, capacity: bytes, node });
-        }
-    }
-
-    /// Records what another node can hold.
-    pub(crate) fn set_capacity_of(&mut self, node: NodeId, bytes: u64) {
-        if self.capacity.others.insert(node, bytes) != Some(bytes) {
-            self.capacity.measured_at = None;
         }
     }
 }

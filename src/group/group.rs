@@ -282,10 +282,8 @@ impl Group {
             PeerMessage::HasCaches(false) => drop(self.peers_with_caches.remove(&from)),
             PeerMessage::Executed(index) => self.executed_by_leader = Some((from, index)),
             PeerMessage::Unresponsive(nodes) => self.unresponsive = Some((from, nodes)),
-            PeerMessage::State(report) => {
-                self.set_capacity_of(from, report.capacity);
-                self.integrity.receive(now.monotonic, from, report);
-            }
+            PeerMessage::State(report) => self.integrity.receive(now.monotonic, from, report),
+            PeerMessage::StateAfterExecution(it) => self.integrity.receive_doubt(now.monotonic, from, it),
             PeerMessage::Removed(index) => self.replica.report_removal(index),
             // `Node` or `Peers` handles these.
             PeerMessage::Hello(_)

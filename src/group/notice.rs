@@ -45,6 +45,7 @@ pub enum Notice {
     Disputed { index: Index },
     DisputeEnded,
     MemoryLow { data: u64, capacity: u64, node: NodeId },
+    MayBeAcknowledged(Index),
 }
 
 /// Why a node no longer has a leader.
@@ -95,6 +96,7 @@ impl Notice {
                 | Notice::Diverged { .. }
                 | Notice::Disputed { .. }
                 | Notice::MemoryLow { .. }
+                | Notice::MayBeAcknowledged(_)
                 | Notice::ShardProblem(_)
         )
     }
@@ -193,7 +195,7 @@ impl Notice {
         Some(match self {
             Notice::Incident(Incident::EntryFailed { index, request, cause }) => format!(
                 "cannot execute log entry {0} ({request}): {cause}. This node waits for the data of \
-                 a node that can, or until all voters have failed; if one is down for long, see \
+                 a node that can, or until all members have failed; if one is down for long, see \
                  RAFT.SKIP {0}",
                 index.0
             ),
@@ -206,6 +208,10 @@ impl Notice {
             Notice::Incident(Incident::Repaired { index }) => {
                 format!("repaired the data of this node with the leader's snapshot up to entry {}", index.0)
             }
+            Notice::MayBeAcknowledged(Index(index)) => format!(
+                "a client may have got the reply to log entry {index}, so it is not skipped automatically. \
+                 To try again, restart this node, with more memory if it had too little"
+            ),
             Notice::Diverged { index } => format!(
                 "the data of this node differs from the majority at log entry {} or before; it is not used \
                  any more, and a snapshot will replace it",

@@ -19,10 +19,14 @@ use std::error::Error;
 use std::fmt;
 
 use quorate_base::codec;
+use quorate_base::time::Span;
 use quorate_commands as commands;
 use quorate_raft::{
     HardState, Index, LogStart, LogWrite, Membership, Payload, Position, Recovered, SnapshotId, WriteSequence,
 };
+use quorate_replica::Replica;
+pub use quorate_replica::journal;
+use quorate_replica::journal::{FATAL_ENTRY, Journal};
 use quorate_replica::skipped_by;
 use quorate_storage::disk::Disk;
 use quorate_storage::snapshot::{SnapshotError, Snapshots};
@@ -60,6 +64,27 @@ pub struct Findings {
     pub damaged: Vec<SnapshotError>,
     /// The entry after [`Recovered::applied`], if it cannot be executed. The replica must be told.
     pub failure: Option<FailedEntry>,
+    /// What earlier processes and this recovery have executed.
+    pub journal: Journal,
+    /// How long the recovery has taken, if its caller has measured that.
+    pub duration: Span,
+}
+
+impl Findings {
+    /// Passes the journal and the failure to the replica that has got the store.
+    pub fn hand_to(self, replica: &mut Replica) {
+        replica.set_journal(self.journal);
+        self.failure.into_iter().for_each(|failed| replica.fail_at_start(failed.cause));
+    }
+}
+
+/// What keeps a recovery from executing an entry that would end the process.
+#[derive(Debug, Default)]
+pub struct Precautions {
+    /// The journal of the data directory.
+    pub journal: Journal,
+    /// The first entry that is not applied, even if it is committed.
+    pub stop_at: Option<Index>,
 }
 
 /// Why the storage cannot be used.
@@ -98,6 +123,22 @@ impl<D: Disk> Storage<D> {
         options: LogSizes,
         versions: SupportedVersions,
     ) -> Result<Storage<D>, StorageError> {
+        Storage::open_with(log, snapshots, identity, options, versions, Precautions::default())
+    }
+
+    /// Like [`Storage::open`], with precautions.
+    ///
+    /// # Errors
+    ///
+    /// A [`StorageError`]. No data was deleted.
+    pub fn open_with(
+        log: D,
+        snapshots: D,
+        identity: Identity,
+        options: LogSizes,
+        versions: SupportedVersions,
+        Precautions { mut journal, stop_at }: Precautions,
+    ) -> Result<Storage<D>, StorageError> {
         let (mut recovered_log, mut writer) = wal::open(log, identity, options).map_err(StorageError::Log)?;
         let (mut snapshots, found) =
             Snapshots::open(snapshots, identity.cluster).map_err(StorageError::Snapshots)?;
@@ -124,10 +165,12 @@ impl<D: Disk> Storage<D> {
         let last_in_snapshot = snapshot.map_or(Position::default(), |snapshot| snapshot.last);
         begin_log_after_snapshot(last_in_snapshot, &mut recovered_log, &mut writer)?;
         let (applied, last) = (recovered_log.commit, recovered_log.last);
-        let plan = Plan { snapshot: last_in_snapshot, applied, last, left_out: BTreeSet::new() };
-        let (replay, failure) = replay_committed(state.unwrap_or_default(), plan, &mut writer, || {
-            reload(&mut snapshots, snapshot)
-        })?;
+        let plan =
+            Plan { snapshot: last_in_snapshot, applied, last, left_out: stop_at.into_iter().collect() };
+        let (replay, failure) =
+            replay_committed(state.unwrap_or_default(), plan, &mut writer, &mut journal, || {
+                reload(&mut snapshots, snapshot)
+            })?;
         let Replay { state, applied, entries, bytes: replayed_bytes, .. } = replay;
         let ReplicatedState { store, membership } = state;
         let versions_in_log = entries.iter().filter_map(|entry| match &entry.payload {
@@ -146,7 +189,8 @@ impl<D: Disk> Storage<D> {
             applied: applied.index,
             membership,
         };
-        let findings = Findings { torn_tail: recovered_log.torn_tail, damaged, failure };
+        let findings =
+            Findings { torn_tail: recovered_log.torn_tail, damaged, failure, journal, duration: Span(0) };
         let written_at_snapshot = writer.written_bytes().saturating_sub(replayed_bytes);
         Ok(Storage { recovered, store, written_at_snapshot, writer, snapshots, findings })
     }
@@ -159,14 +203,30 @@ impl<D: Disk> Storage<D> {
     ///
     /// If the files cannot be read again.
     pub fn apply_all(&mut self) -> Result<Vec<FailedEntry>, StorageError> {
+        self.apply_all_except(BTreeSet::new())
+    }
+
+    /// Like [`Storage::apply_all`], but also leaves out these entries, which must not be applied yet. If the
+    /// journal refuses an entry, it is the last one that is returned, and the store is useless.
+    ///
+    /// # Errors
+    ///
+    /// If the files cannot be read again.
+    pub fn apply_all_except(
+        &mut self,
+        mut left_out: BTreeSet<Index>,
+    ) -> Result<Vec<FailedEntry>, StorageError> {
         let Recovered { start, entries, applied, membership, snapshot, .. } = &mut self.recovered;
         let (last, mut failures) = (Index(start.index.0 + entries.len() as u64), Vec::new());
-        let left_out = entries.drain(..).filter_map(|entry| skipped_by(&entry)).collect();
+        left_out.extend(entries.drain(..).filter_map(|entry| skipped_by(&entry)));
+        let journal = &mut self.findings.journal;
         let mut plan = Plan { snapshot: *start, applied: last, last, left_out };
         let mut state =
             ReplicatedState { store: std::mem::take(&mut self.store), membership: membership.take() };
         loop {
-            let mut replay = Replay::run(state, &plan, &mut self.writer).map_err(StorageError::Read)?;
+            let mut replay =
+                Replay::run(state, &plan, &mut self.writer, journal).map_err(StorageError::Read)?;
+            journal.cancel_entry();
             let Some(failure) = replay.failure.take() else {
                 (*start, *applied) = (replay.applied, replay.applied.index);
                 (self.store, *membership) = (replay.state.store, replay.state.membership);
@@ -175,7 +235,11 @@ impl<D: Disk> Storage<D> {
             drop(replay);
             plan.left_out.insert(failure.index);
             plan.snapshot = snapshot.map_or(Position::default(), |id| id.last);
+            let is_fatal = failure.cause == FATAL_ENTRY;
             failures.push(failure);
+            if is_fatal {
+                return Ok(failures);
+            }
             state = reload(&mut self.snapshots, *snapshot)?;
         }
     }
@@ -253,20 +317,24 @@ fn position_at<D: Disk>(
     Ok(Some(Position { index, term: found.entries[0].term }))
 }
 
-/// Applies the committed entries to `state`. If one of them fails or is skipped, begins again, and stops
-/// before it: the replica knows what to do then (R33). Returns the entry at which it has stopped, if it
-/// fails.
+/// Applies the committed entries to `state`, but stops before one that is skipped or left out. If one fails,
+/// begins again, stops before it, and returns it. The replica knows what to do then (R33).
 fn replay_committed<D: Disk>(
     mut state: ReplicatedState,
     mut plan: Plan,
     writer: &mut Writer<D>,
+    journal: &mut Journal,
     mut reload: impl FnMut() -> Result<ReplicatedState, StorageError>,
 ) -> Result<(Replay, Option<FailedEntry>), StorageError> {
+    let skipped = plan.skipped(writer).map_err(StorageError::Read)?;
+    plan.applied = skipped.union(&plan.left_out).map(|index| index.previous()).fold(plan.applied, Index::min);
+    journal.begin_replay(plan.last);
     let mut failure = None;
     loop {
-        let mut replay = Replay::run(state, &plan, writer).map_err(StorageError::Read)?;
-        let skipped = replay.skipped.first().copied().filter(|index| *index <= plan.applied);
-        let Some(index) = replay.failure.as_ref().map(|failed| failed.index).or(skipped) else {
+        let mut replay = Replay::run(state, &plan, writer, journal).map_err(StorageError::Read)?;
+        journal.cancel_entry();
+        let Some(index) = replay.failure.as_ref().map(|failed| failed.index) else {
+            journal.end_replay();
             return Ok((replay, failure));
         };
         (plan.applied, failure) = (index.previous(), replay.failure.take());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate_commands as commands;
 use quorate_commands::Update;
 use quorate_raft::{Entry, Index, Membership, Payload, Position};
+use quorate_replica::journal::Journal;
 use quorate_replica::{describe, execute_entry, skipped_by};
 use quorate_storage::disk::Disk;
 use quorate_storage::wal::{ReadError, Writer};
@@ -18,7 +19,7 @@ const REPLAY_BYTES: usize = 256 << 10;
 /// Number of commands whose keys are prefetched together.
 const PREFETCHED_COMMANDS: usize = 16;
 
-/// An entry that has caused a panic.
+/// An entry that has caused a panic, or has ended earlier processes.
 #[derive(Clone, Debug)]
 pub struct FailedEntry {
     /// The entry.
@@ -53,10 +54,23 @@ pub(crate) struct Replay {
     pub(crate) entries: Vec<Entry>,
     /// The size of all entries that were read, in bytes.
     pub(crate) bytes: u64,
-    /// The entries after the snapshot that other entries skip.
-    pub(crate) skipped: BTreeSet<Index>,
     /// The entry that has ended the replay.
     pub(crate) failure: Option<FailedEntry>,
+}
+
+impl Plan {
+    /// The entries after the snapshot that other entries skip. They may end the process, so they must be
+    /// known before anything is executed.
+    pub(crate) fn skipped<D: Disk>(&self, writer: &mut Writer<D>) -> Result<BTreeSet<Index>, ReadError> {
+        let (mut next, mut skipped) = (self.snapshot.index.next(), BTreeSet::new());
+        while next <= self.last {
+            let entries = writer.read(next, REPLAY_BYTES)?.entries;
+            skipped
+                .extend(entries.iter().filter_map(skipped_by).filter(|index| *index > self.snapshot.index));
+            next.0 += entries.len() as u64;
+        }
+        Ok(skipped)
+    }
 }
 
 impl Replay {
@@ -65,35 +79,34 @@ impl Replay {
         state: ReplicatedState,
         plan: &Plan,
         writer: &mut Writer<D>,
+        journal: &mut Journal,
     ) -> Result<Replay, ReadError> {
-        let (commands, entries, skipped) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let mut replay =
-            Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, skipped, failure: None };
+        let (commands, entries) = (Vec::new(), Vec::new());
+        let mut replay = Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, failure: None };
         let mut next = plan.snapshot.index.next();
         while next <= plan.last && replay.failure.is_none() {
             for entry in writer.read(next, REPLAY_BYTES)?.entries {
                 replay.bytes += entry.size() as u64;
-                replay.skipped.extend(skipped_by(&entry).filter(|index| *index > plan.snapshot.index));
                 if next <= plan.applied {
-                    replay.apply(entry, plan.left_out.contains(&next));
+                    replay.apply(entry, plan.left_out.contains(&next), journal);
                 } else {
                     replay.entries.push(entry);
                 }
                 next = next.next();
             }
         }
-        replay.execute();
+        replay.execute(journal);
         Ok(replay)
     }
 
     /// Applies the next entry. Commands are collected, and executed together.
-    fn apply(&mut self, entry: Entry, is_left_out: bool) {
+    fn apply(&mut self, entry: Entry, is_left_out: bool, journal: &mut Journal) {
         self.applied = Position { index: self.applied.index.next(), term: entry.term };
         match entry.payload {
             Payload::Command(bytes) if !is_left_out => {
                 self.commands.push((self.applied.index, Update::upgrade(bytes)));
                 if self.commands.len() >= PREFETCHED_COMMANDS {
-                    self.execute();
+                    self.execute(journal);
                 }
             }
             Payload::Membership(membership) => self.state.membership = Some(Membership::clone(&membership)),
@@ -102,7 +115,7 @@ impl Replay {
     }
 
     /// Executes the collected commands, unless an earlier one has failed.
-    fn execute(&mut self) {
+    fn execute(&mut self, journal: &mut Journal) {
         if self.failure.is_none() {
             // A malformed entry has no effect (R27).
             let updates = self
@@ -113,9 +126,10 @@ impl Replay {
             let store = &mut self.state.store;
             commands::prefetch(store, updates.iter().map(|(_, update)| update.commands));
             self.failure = updates.iter().find_map(|(index, update)| {
-                let cause = execute_entry(store, update).err()?;
+                let cause = journal.begin_entry(*index).and_then(|()| execute_entry(store, update)).err()?;
                 Some(FailedEntry { index: *index, request: describe(update.commands), cause })
             });
+            while self.failure.is_none() && store.databases_mut().free_garbage() {}
         }
         self.commands.clear();
     }

@@ -10,9 +10,10 @@
 //! But only snapshots let the log shrink, and they need space. So they wait only while the disk has plenty.
 //!
 //! A short entry can contain a long script, which a restart executes again. So the steps of scripts count in
-//! the same way as bytes, with a minimum of their own.
+//! the same way as bytes, with a minimum of their own. So does the time that entries of any kind have taken,
+//! beyond what is usual for their size.
 
-use quorate_base::time::Now;
+use quorate_base::time::{Now, Span};
 use quorate_commands::Condition;
 use quorate_raft::{Index, Position, Status};
 use quorate_replica::Replica;
@@ -34,6 +35,15 @@ const FREE_SPACE_FACTOR: u64 = 7;
 /// Steps of scripts in the log that trigger a snapshot of a small store. They take one or two seconds.
 const STEPS_MIN: u64 = 50_000_000;
 
+/// The time of log entries that triggers a snapshot of a small store.
+const TIME_MIN: Span = Span::milliseconds(2_000);
+
+/// Ordinary entries are executed faster than this, even on a slow machine.
+const LOG_BYTES_PER_MICROSECOND: u64 = 5;
+
+/// The speed at which a slow machine writes a snapshot.
+const SNAPSHOT_BYTES_PER_MICROSECOND: u64 = 30;
+
 /// Decides when snapshots are taken, and passes the store to the snapshot worker block by block.
 #[derive(Debug)]
 pub struct SnapshotSchedule {
@@ -54,6 +64,10 @@ pub struct SnapshotSchedule {
     pub steps_min: u64,
     /// The value of `Replica::entry_steps` when the last snapshot was begun or received.
     steps_at_start: u64,
+    /// The total of `Replica::entry_time` at that moment.
+    time_at_start: Span,
+    /// How long the recovery has taken, until the first snapshot is begun or received.
+    recovery_time: Span,
     /// The number of snapshots that were due because of scripts.
     pub begun_for_scripts: u64,
     /// The size of the last snapshot.
@@ -94,6 +108,8 @@ impl SnapshotSchedule {
             free_bytes: 0,
             steps_min: STEPS_MIN,
             steps_at_start: 0,
+            time_at_start: Span(0),
+            recovery_time: Span(0),
             begun_for_scripts: 0,
             last_bytes,
             position: Position::default(),
@@ -103,6 +119,25 @@ impl SnapshotSchedule {
             needs_copy: false,
             is_copy: false,
         }
+    }
+
+    /// Counts the time of the recovery, which the next start would need again. `log_bytes`: how many bytes of
+    /// log have been written.
+    pub fn count_recovery(&mut self, time: Span, log_bytes: u64) {
+        (self.recovery_time, self.log_bytes) = (time, log_bytes);
+    }
+
+    /// Whether the entries since the last snapshot have taken much longer than their size suggests.
+    fn has_slow_entries(&self, replica: &Replica) -> bool {
+        let time = self.recovery_time.0 + replica.entry_time.total.0 - self.time_at_start.0;
+        let usual = (self.log_bytes - self.log_bytes_at_start) / LOG_BYTES_PER_MICROSECOND;
+        time >= usual + TIME_MIN.0.max(GROWTH_FACTOR * self.last_bytes / SNAPSHOT_BYTES_PER_MICROSECOND)
+    }
+
+    /// Called when a snapshot makes it unnecessary to execute the entries until now again.
+    fn reset_work(&mut self, replica: &Replica) {
+        self.steps_at_start = replica.entry_steps;
+        (self.time_at_start, self.recovery_time) = (replica.entry_time.total, Span(0));
     }
 
     /// Requests a snapshot that includes this index, for a backup or BGSAVE. A backup repeats the request
@@ -160,17 +195,19 @@ impl SnapshotSchedule {
         let Status { applied, snapshot, .. } = replica.status();
         let steps = replica.entry_steps - self.steps_at_start;
         let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
+        let is_expensive = has_long_scripts || self.has_slow_entries(replica);
         let memory = replica.store().databases().memory() as u64;
         self.memory_at_start.get_or_insert(memory);
         match self.state {
             SnapshotState::Writing => None,
-            SnapshotState::Idle if !has_long_scripts && !self.is_due(applied, memory) => None,
+            SnapshotState::Idle if !is_expensive && !self.is_due(applied, memory) => None,
             // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
             // this is so until the replica knows which entries are committed. But if the last snapshot is
             // damaged, another one is `requested`.
             SnapshotState::Idle if applied <= snapshot && self.requested != Some(snapshot) => None,
             SnapshotState::Idle => {
-                (self.log_bytes_at_start, self.steps_at_start) = (self.log_bytes, replica.entry_steps);
+                self.log_bytes_at_start = self.log_bytes;
+                self.reset_work(replica);
                 self.begun_for_scripts += u64::from(has_long_scripts);
                 (self.requested, self.cancelled, self.memory_at_start) = (None, None, Some(memory));
                 Some(self.begin(replica, false))
@@ -238,7 +275,8 @@ impl SnapshotSchedule {
                 self.complete(id.last, id.bytes);
                 let ReplicatedState { store, membership } = *state;
                 replica.install(id, store, membership);
-                (self.steps_at_start, self.memory_at_start) = (replica.entry_steps, None);
+                self.memory_at_start = None;
+                self.reset_work(replica);
                 return was_in_progress.then_some(SnapshotRequest::Cancel);
             }
         }

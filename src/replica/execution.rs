@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_base::contain::contain;
 use quorate_base::limits::{SCRIPT_STEPS_PER_ENTRY, STEPS_PER_TURN};
+use quorate_base::time::{Instant, Span};
 use quorate_commands::{Attempt, Batch, Update};
 use quorate_raft::{Committed, Index, Payload, Position, Term};
 use quorate_store::{BlockingEvent, Value};
@@ -16,6 +17,25 @@ use crate::{PendingWrite, Replica};
 /// Size of the log entries whose keys are prefetched together. Short commands have about 50 bytes, and each
 /// key needs about 200 bytes of cache. So the keys are still in the L1 cache when the commands are executed.
 const PREFETCHED_BYTES: usize = 4 << 10;
+
+/// The time that the execution of log entries takes. It only decides when snapshots are taken.
+#[derive(Debug, Default)]
+pub struct EntryTime {
+    /// The owner's clock. Without one, only the estimates for large commands count.
+    pub clock: Option<fn() -> Instant>,
+    /// The sum for all entries.
+    pub total: Span,
+}
+
+impl EntryTime {
+    pub(super) fn now(&self) -> Instant {
+        self.clock.map_or(Instant(0), |read| read())
+    }
+
+    pub(super) fn add(&mut self, time: Span) {
+        self.total = self.total + time;
+    }
+}
 
 impl Replica {
     /// Applies committed entries. Their keys are first loaded into the processor cache, for several entries
@@ -88,7 +108,15 @@ impl Replica {
     /// Executes or skips one entry, and replies to its request. Returns `false` if it has to wait or has
     /// failed. Then the consensus core gets it back.
     fn apply_entry(&mut self, at: Position, bytes: &[u8], update: &Update<'_>, may_be_large: bool) -> bool {
-        let is_ready = match self.decision(at.index) {
+        let decision = self.decision(at.index);
+        if decision == Decision::Execute
+            && let Err(cause) = self.health.journal.begin_entry(at.index)
+        {
+            self.raft.return_unapplied(at.index.previous());
+            self.fail(cause);
+            return false;
+        }
+        let is_ready = match decision {
             Decision::Skip => {
                 self.skip_entry(at.index);
                 return true;

@@ -6,7 +6,7 @@
 //! decides which it is, because that depends on the other nodes.
 //!
 //! A panic leaves the store half changed. So before the entry can be skipped, the node must restart, and
-//! build its store from the disk again.
+//! build its store from the disk again. An entry that ends the process is found by the [`Journal`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use quorate_store::{ClusterTime, Rule, Store, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::events::{ReplyTo, RequestNumber, Response};
+use crate::journal::Journal;
 use crate::{OwnEntry, Replica, test_faults};
 
 /// For how long a leader refuses a request that is equal to a skipped one, in milliseconds. Otherwise a
@@ -34,7 +35,7 @@ const NAMED_COMMANDS_MAX: usize = 5;
 /// What the operator must know about.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Incident {
-    /// A log entry has caused a panic.
+    /// A log entry has caused a panic, or has ended earlier processes.
     EntryFailed {
         /// The entry.
         index: Index,
@@ -87,6 +88,8 @@ pub struct Health {
     pub needs_restart: bool,
     /// The owner of the replica takes these.
     pub incidents: Vec<Incident>,
+    /// What the next process learns about the execution of entries.
+    pub journal: Journal,
 }
 
 impl Health {
@@ -163,6 +166,18 @@ impl Replica {
         }
     }
 
+    /// Takes over the journal after the recovery.
+    pub fn set_journal(&mut self, journal: Journal) {
+        self.health.journal = journal;
+        self.health.journal.record_executed(self.raft.status().applied, self.store.version());
+    }
+
+    /// Whether this replica has failed at an entry whose result an earlier process may have sent to a client.
+    pub fn has_failed_after_execution(&self) -> bool {
+        self.health.condition == Condition::Failed
+            && self.health.journal.may_have_executed(self.raft.status().applied.next())
+    }
+
     /// Reports that the entry after the last applied one has caused a panic during recovery. If it is to be
     /// skipped, this replica must not claim a failure: it may have executed later entries before its restart.
     pub fn fail_at_start(&mut self, cause: String) {
@@ -177,6 +192,7 @@ impl Replica {
         let request =
             self.command_at(index).map(|bytes| describe(decode(&bytes).commands)).unwrap_or_default();
         self.health.condition = Condition::Failed;
+        self.health.journal.cancel_entry();
         self.health.incidents.push(Incident::EntryFailed { index, request, cause });
     }
 

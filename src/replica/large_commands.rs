@@ -22,13 +22,16 @@ use std::mem;
 
 use quorate_base::contain::contain;
 use quorate_base::limits::{CATCH_UP_BYTES_PER_TURN, UNAPPLIED_BYTES_MAX};
-use quorate_base::time::Now;
+use quorate_base::time::{Now, Span};
 use quorate_commands::{Batch, Commands, KeyListing, large};
 use quorate_raft::Index;
 use quorate_store::{Database, Key, Precomputed, Store, Value};
 
 use super::Replica;
 use super::events::{Job, Output, Purpose, Reply, ReplyTo, Request, Response};
+
+/// The speed that the estimates of [`large::steps`] assume.
+const STEPS_PER_MICROSECOND: u64 = 100;
 
 /// The results of a job, until their log entry is applied.
 #[derive(Debug)]
@@ -270,6 +273,10 @@ impl Replica {
         if let Some(position) = self.large.results.iter().rposition(|found| found.index == index) {
             let EntryResults { results, is_final, .. } = self.large.results.swap_remove(position);
             if is_final || large::are_current(&self.store, &results, commands) {
+                for invocation in commands {
+                    let steps = u32::try_from(large::steps(&self.store, &invocation)).unwrap_or(u32::MAX);
+                    self.entry_time.add(Span(u64::from(steps) / STEPS_PER_MICROSECOND));
+                }
                 *self.store.precomputed_mut() = results;
                 return true;
             }

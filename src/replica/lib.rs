@@ -30,6 +30,7 @@ mod failover;
 mod follower_reads;
 mod health;
 mod identity;
+pub mod journal;
 mod large_commands;
 #[cfg(test)]
 mod large_tests;
@@ -49,6 +50,7 @@ pub use clock::{AGREEMENT_MS, ClockReading};
 pub use events::{
     AdminRequest, Event, Job, Output, Purpose, Repair, Reply, ReplyTo, Request, RequestNumber, Response,
 };
+pub use execution::EntryTime;
 pub use health::{Health, Incident, describe, execute_entry, skipped_by};
 use quorate_base::contain::contain;
 use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
@@ -119,6 +121,8 @@ pub struct Replica {
     last_read: ReadId,
     /// The steps of the scripts in log entries since this process began, its recovery included.
     pub entry_steps: u64,
+    /// How long log entries have taken since this process began, without its recovery.
+    pub entry_time: EntryTime,
     /// The commands that other threads execute.
     pub large: LargeCommands,
     /// The writes that nodes have forwarded.
@@ -193,6 +197,7 @@ impl Replica {
         Replica {
             last_at_start: raft.status().last,
             entry_steps: store.interpreter().steps(),
+            entry_time: EntryTime::default(),
             has_subscribers: false,
             has_caches: false,
             announces_commits: false,
@@ -428,9 +433,12 @@ impl Replica {
             self.effects.committed.first().is_some_and(|first| first.index <= self.attempts.awaited);
         self.reads_after_entries.extend(self.effects.reads_ready.drain(..).map(|read| (needed, read)));
         if has_committed {
+            let began = self.entry_time.now();
             self.apply_all(steps_before);
+            self.entry_time.add(self.entry_time.now() - began);
             self.entry_steps += self.store.interpreter().steps() - steps_before;
         }
+        self.health.journal.record_executed(self.raft.status().applied, self.store.version());
         self.prepare_restart(now);
         self.update_window();
         self.take_ready_reads();

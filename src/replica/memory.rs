@@ -100,10 +100,23 @@ impl Replica {
         self.excess_memory() > 0 && !self.store.databases().can_evict(self.enforced_limit().policy)
     }
 
-    /// If the memory is full and no key can be evicted, replaces commands that could need more memory by an
-    /// error. Otherwise returns the batch unchanged.
+    /// Whether one log entry with these commands would need more memory than the smallest voter has.
+    fn is_too_large(&self, batch: &Batch) -> bool {
+        let padding = quorate_commands::padding_of(&self.store, batch) as u64;
+        if padding == 0 || self.memory_capacity == 0 || !self.version().has(Rule::Eviction) {
+            return false;
+        }
+        // The process has room beyond the capacity, and the window divides a pipeline.
+        let limit = self.memory_capacity.max(self.memory_limit().bytes);
+        let room = limit.saturating_sub(self.store.databases().memory() as u64) + limit / 8;
+        let has_transaction = || batch.commands().any(|invocation| invocation.transaction().is_some());
+        padding > room && (self.window.limit() == 0 || batch.len() == 1 || has_transaction())
+    }
+
+    /// If the memory is full and no key can be evicted, or is too small for this batch, replaces commands
+    /// that could need more memory by an error. Otherwise returns the batch unchanged.
     pub(super) fn within_memory_limit(&self, batch: Batch) -> Batch {
-        if !batch.is_read_only() && self.is_out_of_memory() {
+        if !batch.is_read_only() && (self.is_out_of_memory() || self.is_too_large(&batch)) {
             // A client must learn that a slot has moved, even if this shard is still full.
             let is_served = |invocation: &Invocation<'_>| match (self.store.shard(), slots_of(invocation)) {
                 (Some(shard), Slots::One(slot)) => shard.state_of(slot) == SlotState::Owned,

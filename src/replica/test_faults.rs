@@ -17,6 +17,8 @@ pub const CAUSE: &str = "an injected bug";
 
 thread_local! {
     static NODE: Cell<Option<NodeId>> = const { Cell::new(None) };
+    /// Set when a log entry panics. The simulator can end the process there, and resets it.
+    pub static HAS_ENTRY_FAILED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Enables the bugs for the node that runs on this thread from now on.
@@ -53,6 +55,9 @@ pub(crate) fn after_entry(store: &mut Store, commands: Commands<'_>) {
         return;
     }
     for invocation in commands {
+        if affected(&invocation, "test:panic:").is_some() {
+            HAS_ENTRY_FAILED.set(true);
+        }
         after_command(&invocation);
         if let Some(node) = affected(&invocation, "test:differ:") {
             corrupt(store, node.0.into());

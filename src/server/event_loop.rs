@@ -178,6 +178,13 @@ impl EventLoop {
     ///
     /// An error of the event loop or of the log.
     pub(super) fn run(mut self) -> io::Result<()> {
+        let outcome = self.serve();
+        // A job may be in the middle of an entry, but is not the reason for this end.
+        self.node.group.replica.health.journal.cancel_entry();
+        outcome
+    }
+
+    fn serve(&mut self) -> io::Result<()> {
         self.host.notify(ServiceState::Started);
         self.listeners.register(self.poll.registry(), FIRST_LISTENER)?;
         let mut events = Events::with_capacity(256);
@@ -507,6 +514,9 @@ impl Surroundings for EventLoop {
     // If the mailbox of the log thread is full, the node keeps the requests for the log, and the next turn
     // sends them again.
     fn request_storage(&mut self, _: Step) -> io::Result<()> {
+        if let Some(error) = self.node.group.replica.health.journal.error() {
+            return Err(io::Error::other(error));
+        }
         self.state.test_steps.iter_mut().for_each(|steps| steps.check(&self.node.group));
         let storage = &mut self.node.storage;
         // Reads are sent first. Otherwise they would never find space while the node writes in every turn.

@@ -11,6 +11,7 @@ use quorate_console::password::PASSWORD_VARIABLE;
 use quorate_console::{Failure, announce, password, start_log};
 use quorate_net::{Address, Listener, Tls, TlsFiles};
 use quorate_node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process};
+use quorate_node::recovery::journal::Executor;
 use quorate_raft::{Config, NodeId, Payload, ReadMode, Recovered, Replication, Transport};
 use quorate_runtime::arbitrary_seed;
 use quorate_storage::node_files::NodeIdentity;
@@ -84,7 +85,7 @@ fn serve_in(
     let NodeIdentity { identity, founders } = node;
     let recorded_peers = files.read_peers().map_err(|error| data_directory::file_failure(data, &error))?;
     let versions = supported_versions();
-    let storage = open_storage(data, identity, versions).and_then(reserve_space)?;
+    let storage = open_storage(data, identity, versions, Executor::Node, None).and_then(reserve_space)?;
     if !is_new {
         data_directory::check_peers(settings, &founders, &members(&storage.recovered, &founders))?;
         // Listen only now: clients that connected earlier would wait until the log is read.

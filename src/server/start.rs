@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use log::info;
 use mio::{Poll, Waker};
@@ -13,7 +13,7 @@ use quorate_base::limits::{
 use quorate_base::time::Span;
 use quorate_net::Listener;
 use quorate_node::peers::PeerSettings;
-use quorate_node::recovery::Storage;
+use quorate_node::recovery::{Findings, Storage};
 use quorate_node::workers::{LogWorker, SnapshotWorker};
 use quorate_node::{Node, SnapshotSchedule};
 use quorate_raft::Config;
@@ -120,7 +120,8 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
     let (clock, seed) = (Clock::start(), arbitrary_seed());
     let Storage { recovered, store, written_at_snapshot, writer, snapshots, findings } = storage;
     let (last_bytes, log_bytes) = (recovered.snapshot.map_or(0, |id| id.bytes), writer.stored_bytes());
-    let schedule = SnapshotSchedule::new(setup.snapshot_bytes, last_bytes, written_at_snapshot);
+    let mut schedule = SnapshotSchedule::new(setup.snapshot_bytes, last_bytes, written_at_snapshot);
+    schedule.count_recovery(findings.duration, writer.written_bytes());
     let (clients_max, sockets_max) = limit_clients(&listeners, &peers, io_threads, setup.clients_max);
     let poll = Poll::new()?;
     let waker = Waker::new(poll.registry(), WAKE)?;
@@ -162,8 +163,7 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
         versions: setup.versions,
         seed,
     };
-    let mut node = Node::new(node, clock.present());
-    findings.failure.into_iter().for_each(|failed| node.group.replica.fail_at_start(failed.cause));
+    let node = create_node(node, findings, clock);
     let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
     EventLoop {
         host,
@@ -184,6 +184,15 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
         state,
     }
     .run()
+}
+
+/// Creates the node, with the results of its recovery and a clock for the time of its log entries.
+fn create_node(setup: quorate_node::Setup, findings: Findings, clock: Clock) -> Node {
+    static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
+    let mut node = Node::new(setup, clock.present());
+    findings.hand_to(&mut node.group.replica);
+    node.group.replica.entry_time.clock = Some(|| CLOCK.now());
+    node
 }
 
 /// Logs and returns the limit for the clients of each port. Also returns the number of file descriptors for

@@ -10,8 +10,10 @@ use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{Batch, Condition};
 use quorate_group::peers::PeerMessage;
+use quorate_group::recovery::journal::FATAL_ENTRY;
 use quorate_group::{ClientBatch, Incident, Notice, Repair, Requester, test_faults};
 use quorate_raft::Index;
+use quorate_replica::Replica;
 use quorate_store::{Rule, Store};
 
 use crate::bug::Bug;
@@ -35,7 +37,7 @@ const ADMINISTRATOR_INTERVAL: Span = ELECTION_TIMEOUT.times(30);
 /// What was injected in a run.
 #[derive(Debug, Default)]
 pub(crate) struct BrokenCommands {
-    injections: u64,
+    pub(crate) injections: u64,
     /// The nodes whose stores or snapshots may be wrong.
     changed: BTreeSet<usize>,
     /// Whether a wrong state may win: a snapshot has copied it, or an administrator has found no right one.
@@ -154,7 +156,7 @@ impl World {
                 (!self.has_right_state(at) || !self.must_end_right(), &mut self.sometimes.states_diverged)
             }
             Notice::Incident(Incident::EntryFailed { cause, .. } | Incident::RequestFailed { cause, .. }) => {
-                (cause == test_faults::CAUSE, &mut self.sometimes.commands_panicked)
+                (cause == test_faults::CAUSE || cause == FATAL_ENTRY, &mut self.sometimes.commands_panicked)
             }
             Notice::Incident(Incident::EntrySkipped { .. }) => (true, &mut self.sometimes.entries_skipped),
             Notice::Incident(Incident::Repaired { .. }) => (true, &mut self.sometimes.states_repaired),
@@ -199,11 +201,16 @@ impl World {
     }
 
     /// Does what the manual tells an administrator, but only where the cluster cannot help itself: if nodes
-    /// stay unreachable, after several bugs, or if one of two nodes is wrong.
+    /// stay unreachable, after several bugs, or if one of two nodes is wrong. Also if a node may have
+    /// executed the entry: one that was removed, or whose journal does not say.
     pub(crate) fn help_if_stuck(&mut self, majority: &[usize]) -> Checked {
         let changed_max = usize::from(self.machines.len() != 2);
+        let mut replicas = self.machines.iter().filter_map(|it| it.process.as_ref().map(Process::replica));
         let needs_help = majority.len() < self.machines.len()
             || self.broken.changed.len() > changed_max
+            || self.settings.changes_members()
+            || replicas.any(Replica::has_failed_after_execution)
+            || self.deaths.has_less_memory
             || !self.must_end_right();
         let visit = *self.broken.next_visit.get_or_insert(self.now + ADMINISTRATOR_INTERVAL);
         if !self.has_broken_commands()
@@ -214,6 +221,9 @@ impl World {
             return Ok(());
         }
         self.broken.next_visit = None;
+        if self.deaths.has_less_memory {
+            return self.restart_failed_nodes();
+        }
         for at in (0..self.machines.len()).filter(|at| !majority.contains(at)) {
             self.kill(at, None)?;
             self.machines[at].is_lost = true;

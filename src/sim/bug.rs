@@ -344,6 +344,12 @@ named! {
     KeepLeadAfterPanic = "keep-lead-after-panic",
     /// Nodes do not tell the others that an entry has failed.
     HidePanic = "hide-panic",
+    /// The journal of a node lacks the last entries that it has executed.
+    ForgetExecution = "forget-execution",
+    /// A node relies on its journal after a power failure.
+    TrustJournalAfterPowerCut = "trust-journal-after-power-cut",
+    /// The memory of a node that is down still limits the writes of the others.
+    KeepCapacityOfDeadNode = "keep-capacity-of-dead-node",
     /// The leader does not learn which keys change while it copies slots.
     ForgetChangedKeys = "forget-changed-keys",
     /// The receiver of slots does not learn that keys were deleted after they were sent.

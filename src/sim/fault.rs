@@ -55,6 +55,10 @@ named! {
     PanicOnSome = "panic-on-some",
     /// A command panics on all nodes.
     PanicOnAll = "panic-on-all",
+    /// A command ends the process on all nodes. So do the commands that would panic in this run.
+    DieAtEntry = "die-at-entry",
+    /// All nodes restart with too little memory for an entry that was executed before.
+    DieAtRestart = "die-at-restart",
     /// Messages are lost.
     Lose = "lose",
     /// Messages are duplicated.
@@ -81,6 +85,6 @@ impl Fault {
 
     /// Whether runs with shards have this fault. Older releases cannot be shards.
     pub(crate) fn can_affect_shards(self) -> bool {
-        self != Fault::ChangeRelease
+        !matches!(self, Fault::ChangeRelease | Fault::DieAtEntry | Fault::DieAtRestart)
     }
 }

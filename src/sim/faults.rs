@@ -83,6 +83,8 @@ impl World {
             Some(fault @ (Fault::ChangeState | Fault::PanicOnSome | Fault::PanicOnAll)) => {
                 self.break_command(fault, at);
             }
+            Some(Fault::DieAtEntry) => self.break_command(Fault::PanicOnAll, at),
+            Some(Fault::DieAtRestart) => self.die_at_restart(at)?,
             // `CrashAll` is skipped in most cases, because it affects all nodes.
             Some(_) => {}
         }

@@ -48,6 +48,7 @@ mod collections;
 mod command_bugs;
 pub mod command_line;
 mod data_directory;
+mod deaths;
 mod disk_work;
 mod etcd_clients;
 mod events;

@@ -120,6 +120,7 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
     run_for(world, idle_phase)?;
     world.check_idle_traffic(idle_phase)?;
     world.check_connections(&majority)?;
+    world.check_capacities(&majority)?;
     world.oracle.check_expiry(world.now)?;
     world.sometimes.keys_evicted += u64::from(world.oracle.check_memory()? > 0);
     world.check_subscriber(&majority)?;

@@ -125,6 +125,10 @@ pub(super) struct Settings {
     pub(super) is_fast: bool,
     /// The nodes that [`Fault::PanicOnSome`] affects.
     pub(super) panicking_nodes: Vec<u16>,
+    /// Whether processes die at the entries that would panic.
+    pub(super) has_deaths: bool,
+    /// The only machine whose memory has a limit.
+    pub(super) small_machine: Option<usize>,
     /// The maximum time between two faults.
     pub(super) fault_gap: Span,
     /// How long the cluster is idle at the end of the run.
@@ -221,19 +225,23 @@ pub(super) enum AfterPipeline {
     SendInvalidInput,
 }
 
+/// The number of nodes, unless the options set it.
+fn default_size(bug: Option<Bug>, random_size: u16) -> u16 {
+    // Many bugs have no effect in a cluster of one or two nodes.
+    match bug {
+        None => random_size,
+        Some(Bug::ConfirmWithAnyReply) => 3,
+        // The old leader and one of its followers must be a minority.
+        Some(Bug::UnconfirmedReadIndex) => 5,
+        Some(_) => random_size.clamp(3, 5),
+    }
+}
+
 impl Settings {
     /// Chooses the parameters that `options` leaves open.
     pub(super) fn random(prng: &mut Prng, options: &RunOptions) -> Settings {
         let (bug, random_size) = (options.bug, prng.pick(&SIZES));
-        // Many bugs have no effect in a cluster of one or two nodes.
-        let default_size = match bug {
-            None => random_size,
-            Some(Bug::ConfirmWithAnyReply) => 3,
-            // The old leader and one of its followers must be a minority.
-            Some(Bug::UnconfirmedReadIndex) => 5,
-            Some(_) => random_size.clamp(3, 5),
-        };
-        let nodes = options.nodes.unwrap_or(default_size);
+        let nodes = options.nodes.unwrap_or(default_size(bug, random_size));
         let config = random_config(prng, nodes, bug);
         let rates = random_rates(prng, nodes, config.reads);
         let mut settings = Settings {
@@ -268,6 +276,8 @@ impl Settings {
             hides_failures: false,
             has_long_commands: false,
             panicking_nodes: Vec::new(),
+            has_deaths: false,
+            small_machine: None,
             config,
         };
         settings.tune(options);
@@ -284,6 +294,7 @@ impl Settings {
         settings.choose_hidden_failures(options);
         settings.choose_long_commands(options);
         settings.choose_broken_commands(options);
+        settings.choose_deaths(options);
         settings.prefer_snapshots();
         if settings.clients.has_large_values {
             // With small chunks, a snapshot would have thousands of them.

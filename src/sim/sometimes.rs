@@ -130,6 +130,7 @@ counters! {
     states_diverged = "nodes that differed from the majority",
     states_repaired = "halted nodes that a snapshot has repaired",
     commands_panicked = "commands that have panicked",
+    deaths_at_entries = "processes that have died at an entry",
     entries_skipped = "entries skipped",
     administrators_decided = "decisions of an administrator about halted nodes",
     retried = "requests retried",

@@ -2,7 +2,7 @@
 
 use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::time::Span;
-use quorate_commands::{ProcessInfo, hash_password};
+use quorate_commands::hash_password;
 use quorate_group::SnapshotSchedule;
 use quorate_group::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process as ProcessId};
 use quorate_group::recovery::{Storage, StorageError};
@@ -43,9 +43,13 @@ impl World {
         let skips_sync = self.bug == Some(Bug::SkipSyncInRecovery);
         let data = &self.machines[at].data;
         data.log_disk.inject_bug(if skips_sync { Some(DurabilityBug::NoSync) } else { durability_bug });
-        let opened = data.open().and_then(|mut storage| Ok((with_whole_log(&mut storage)?, storage)));
+        let opened =
+            self.open_storage(at).and_then(|mut storage| Ok((with_whole_log(&mut storage)?, storage)));
         // `SkipSyncInRecovery` only affects the recovery.
-        data.log_disk.inject_bug(durability_bug);
+        self.machines[at].data.log_disk.inject_bug(durability_bug);
+        if self.has_died() {
+            return self.die(at);
+        }
         let identities = self.machines[at].read_identities(&self.machines[at].data.file_disk);
         let (recovered, storage) = match opened {
             Ok(opened) => opened,
@@ -180,7 +184,7 @@ impl World {
             memory_limit: self.memory_limit(),
             subscriber_bytes_max: VALUE_BYTES_MAX,
             request_timeout: self.settings.request_timeout,
-            process: ProcessInfo::default,
+            process: self.settings.process_info(at),
             random: |bytes| bytes.fill(0),
             is_protected: true,
             first_password: self.settings.clients.has_users.then(|| hash_password(ADMINISTRATOR_PASSWORD)),
@@ -189,7 +193,7 @@ impl World {
             seed: if self.bug == Some(Bug::ReuseRequestNumbers) { 0 } else { seed },
         };
         let mut node = Node::new(setup, self.local_time(at));
-        findings.failure.into_iter().for_each(|failed| node.group.replica.fail_at_start(failed.cause));
+        findings.hand_to(&mut node.group.replica);
         Process { node, workers }
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use quorate_base::time::{Now, Span};
 use quorate_base::work;
 use quorate_commands::Condition;
-use quorate_group::{Action, ConnectionId, Job, Notice, Port, test_faults};
+use quorate_group::{Action, ConnectionId, Job, Notice, Port};
 use quorate_node::Node;
 use quorate_node::turn::{
     Step, Surroundings, {self},
@@ -66,6 +66,8 @@ enum Interruption {
     Violation(Violation),
     /// The release of the node does not support the version of the cluster.
     Refused,
+    /// The process has died at a log entry.
+    Died,
 }
 
 impl From<Violation> for Interruption {
@@ -160,6 +162,7 @@ impl Surroundings for SimulatedMachine<'_> {
     fn request_storage(&mut self, step: Step) -> Result<(), Interruption> {
         match step {
             Step::Processed => self.check_processed()?,
+            Step::Applied if self.world.has_died() => return Err(Interruption::Died),
             Step::Applied => self.check_applied()?,
         }
         self.step = step;
@@ -240,8 +243,9 @@ impl World {
         self.take_reports(at, now);
         self.inject_bugs_before_turn(at);
         self.inject_script_bugs_before_turn(at);
-        test_faults::enable(NodeId(self.machines[at].id()));
+        self.enable_test_faults(at);
         self.run_turn(at, now)?;
+        self.inject_bugs_into_capacity(at);
         self.restart_if_due(at)?;
         self.start_worker_steps(at);
         self.schedule_deadline(at)
@@ -287,6 +291,7 @@ impl World {
         {
             Err(Interruption::Violation(violation)) => return Err(violation),
             Err(Interruption::Refused) => return self.upgrade_refused(at),
+            Err(Interruption::Died) => return self.die(at),
             Ok(()) => {}
         }
         // While a write is blocked, the node skips the turns of its replica, so requests may exceed their

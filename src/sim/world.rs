@@ -19,6 +19,7 @@ use crate::caching_client::CachingClient;
 use crate::catch_up::Transfers;
 use crate::clients::Client;
 use crate::data_directory::with_whole_log;
+use crate::deaths::Deaths;
 use crate::etcd_clients::{ETCD_CLIENTS, EtcdClient};
 use crate::events::{Event, OutsideEvent, Report};
 use crate::fault::Fault;
@@ -78,6 +79,7 @@ pub(super) struct World {
     /// From when on no client may get an error about the cluster (C20).
     pub(super) hides_failures_from: Option<Instant>,
     pub(super) broken: BrokenCommands,
+    pub(super) deaths: Deaths,
     /// The number of events so far.
     pub(super) events: u64,
     pub(super) sometimes: Sometimes,
@@ -162,6 +164,7 @@ impl World {
             must_keep_leader: false,
             hides_failures_from: None,
             broken: BrokenCommands::default(),
+            deaths: Deaths::default(),
             events: 0,
             sometimes: Sometimes::default(),
             transfers: Transfers::default(),
@@ -379,6 +382,7 @@ impl World {
     /// Ends a process. Its state in memory is lost. Its connections are only closed if the machine still has
     /// power.
     pub(super) fn end_process(&mut self, at: usize, has_power: bool) -> Checked {
+        self.close_journal(at, has_power);
         let machine = &mut self.machines[at];
         (machine.process, machine.busy) = (None, None);
         machine.reports.clear();

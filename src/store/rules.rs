@@ -166,5 +166,7 @@ rules! {
         MessagesNeedSharedUsers,
         /// A shard that has never got the items of its set can join another set.
         SecondJoin,
+        /// Every node records how far it has executed the log, and reports a failure at such an entry.
+        ExecutionJournal,
     }
 }

@@ -8,7 +8,7 @@ use super::client::Reply;
 use super::nodes::{Nodes, wait_until};
 
 /// Unpacks the data directories of a cluster: `n1` becomes `d1`, and so on.
-fn unpack(archive: &str, nodes: &Nodes) {
+pub(super) fn unpack(archive: &str, nodes: &Nodes) {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/data").join(archive);
     let status = Command::new("tar").arg("xzf").arg(archive).arg("-C").arg(&nodes.folder).status();
     assert!(status.expect("tar is installed").success(), "the archive can be unpacked");

@@ -126,6 +126,11 @@ impl Nodes {
         self
     }
 
+    /// Sets the shell command that runs before each later start. `$5` is the id of the node.
+    pub(super) fn set_prelude(&mut self, command: &str) {
+        self.prelude = Some(command.to_owned());
+    }
+
     /// Lets certain keys cause bugs; see `src/replica/test_faults.rs`.
     pub(super) fn with_test_faults(mut self) -> Nodes {
         self.prelude = Some("export TEST_FAULTS=1".to_owned());

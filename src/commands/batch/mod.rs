@@ -92,6 +92,8 @@ pub struct Batch {
     may_be_large: bool,
     /// See [`Batch::may_change_items`].
     may_change_items: bool,
+    /// Whether one of the commands can fill a string with zeros.
+    pub(crate) may_pad: bool,
     /// The cluster version that the commands need.
     version: ClusterVersion,
 }
@@ -221,6 +223,7 @@ impl Batch {
         self.usually_changes_data = self.usually_changes_data || command.usually_changes_data(arguments);
         self.may_be_large |= command.may_be_large();
         self.may_change_items |= may_have_scope(command);
+        self.may_pad |= command.may_pad();
         self.version = self.version.max(needed_version(command, self.database, arguments));
         Ok(())
     }
@@ -242,6 +245,7 @@ impl Batch {
         self.usually_changes_data |= other.usually_changes_data;
         self.may_be_large |= other.may_be_large;
         self.may_change_items |= other.may_change_items;
+        self.may_pad |= other.may_pad;
         self.version = self.version.max(other.version);
     }
 
@@ -333,9 +337,11 @@ impl TryFrom<Vec<u8>> for Batch {
         let mut commands = Commands::read(&bytes)?;
         let (mut count, mut has_writes, mut version) = (0, false, ClusterVersion::default());
         let (mut may_be_large, mut usually_changes_data, mut may_change_items) = (false, false, false);
+        let mut may_pad = false;
         for invocation in commands.by_ref() {
             may_be_large |= invocation.command.may_be_large();
             may_change_items |= may_have_scope(invocation.command);
+            may_pad |= invocation.command.may_pad();
             count += 1;
             has_writes |= invocation.command.is_write();
             let Invocation { command, database, words, .. } = &invocation;
@@ -355,6 +361,7 @@ impl TryFrom<Vec<u8>> for Batch {
             usually_changes_data,
             may_be_large,
             may_change_items,
+            may_pad,
             version,
         })
     }

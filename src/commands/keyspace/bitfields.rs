@@ -163,6 +163,11 @@ pub(crate) fn writes_value(args: &[&[u8]]) -> bool {
     parse(&args[1..]).map_or(true, |steps| steps.iter().any(is_write))
 }
 
+/// The length that a string has at least after these operations, in bytes.
+pub(crate) fn written_length(operations: &[&[u8]]) -> Option<usize> {
+    parse(operations).ok()?.into_iter().filter(is_write).map(|(field, ..)| field.end()).max()
+}
+
 fn is_write((_, operation, _): &Step) -> bool {
     !matches!(operation, Operation::Get)
 }

@@ -80,6 +80,11 @@ impl Integrity {
         self.received_at.insert(from, now);
     }
 
+    /// Like `receive`, if the node may have executed the entry at which it has failed.
+    pub(crate) fn receive_doubt(&mut self, now: Instant, from: NodeId, report: StateReport) {
+        self.receive(now, from, StateReport { may_have_executed: true, ..report });
+    }
+
     /// A connection to another node was opened or lost. That node may have restarted.
     pub(crate) fn connection_changed(&mut self, peer: NodeId, is_open: bool) {
         if is_open {
@@ -97,6 +102,11 @@ impl Integrity {
     /// Why this node must read its data from the disk again now, if it must.
     pub fn due_restart(&self, now: Instant) -> Option<&'static str> {
         self.restart.filter(|(at, _)| *at <= now).map(|(_, purpose)| purpose)
+    }
+
+    /// How much data the other nodes can hold, as long as they report.
+    pub(crate) fn capacities(&self) -> impl Iterator<Item = (u64, NodeId)> {
+        self.reports.iter().map(|(node, report)| (report.capacity, *node))
     }
 
     /// The conditions of the other nodes, as far as they are known.
@@ -141,7 +151,11 @@ impl Group {
                 Incident::Repaired { .. } => self.integrity.repairs += 1,
                 Incident::EntryFailed { .. } | Incident::RequestFailed { .. } => self.integrity.panics += 1,
             }
+            let is_in_doubt =
+                matches!(incident, Incident::EntryFailed { .. }) && self.replica.has_failed_after_execution();
             notices.push(Notice::Incident(incident));
+            notices
+                .extend(is_in_doubt.then(|| Notice::MayBeAcknowledged(self.replica.status().applied.next())));
         }
         if self.replica.health.needs_restart {
             self.integrity.restart_soon(now, "to undo the log entry that is skipped");
@@ -160,11 +174,18 @@ impl Group {
             may_skip: self.integrity.may_skip == Some(applied.next()),
             wants_snapshot: condition.is_halted() && !self.snapshots.is_copying(),
             capacity: self.capacity.own(),
+            may_have_executed: self.replica.has_failed_after_execution(),
         }
     }
 
     fn reports<'a>(&'a self, own: &'a StateReport) -> Reports<'a> {
-        Reports { me: self.id(), own, others: &self.integrity.reports, membership: self.replica.membership() }
+        Reports {
+            me: self.id(),
+            own,
+            others: &self.integrity.reports,
+            membership: self.replica.membership(),
+            applied_membership: self.replica.applied_membership(),
+        }
     }
 
     /// Compares this node's store with the others, unless it is halted. Returns its report.
@@ -217,8 +238,8 @@ impl Group {
         let (last, sent_at) = &integrity.sent;
         let is_old = now - *sent_at >= integrity.election_timeout;
         if std::mem::take(&mut integrity.must_report) || is_old || *last != report {
-            let message = PeerMessage::State(report.clone());
             for peer in self.replica.peers() {
+                let message = message_for(peer, report.clone(), peers);
                 crate::group::send_if_supported(peer, Rule::ComparableDigests, &message, peers);
             }
             integrity.sent = (report, now);
@@ -309,4 +330,16 @@ impl Group {
         let compared = sent.0.confirmed.map_or(Index(0), |checkpoint| checkpoint.index);
         NodeHealth { condition: self.replica.condition(), compared, repairs, skips, panics }
     }
+}
+
+/// The message with a report for another node.
+fn message_for(peer: NodeId, mut report: StateReport, peers: &Peers) -> PeerMessage {
+    if report.may_have_executed && !report.may_skip {
+        if peers.supports(peer, Rule::ExecutionJournal) {
+            return PeerMessage::StateAfterExecution(report);
+        }
+        // An earlier release repairs such a node, too, but does not count it for skipping an entry.
+        report.condition = Condition::Diverged;
+    }
+    PeerMessage::State(report)
 }

@@ -25,6 +25,10 @@ pub struct StateReport {
     pub wants_snapshot: bool,
     /// How many bytes of keys and values its memory can hold; 0 if that is unknown.
     pub capacity: u64,
+    /// Whether an earlier process of the node may have executed the entry at which it has failed. The kind of
+    /// the message says this.
+    #[serde(skip)]
+    pub may_have_executed: bool,
 }
 
 impl StateReport {

@@ -15,6 +15,8 @@ pub(super) struct Reports<'a> {
     pub(super) own: &'a StateReport,
     pub(super) others: &'a BTreeMap<NodeId, StateReport>,
     pub(super) membership: &'a Membership,
+    /// The membership at the last entry that this node has applied.
+    pub(super) applied_membership: &'a Membership,
 }
 
 /// Why an entry is not skipped.
@@ -26,7 +28,7 @@ pub(super) enum NoSkip {
     MayExecute(NodeId),
     /// The halted voters are no majority.
     NoMajority,
-    /// This voter does not report, and may have executed the entry. An administrator can overrule this.
+    /// This node may have executed the entry, and may have told a client. An administrator can overrule this.
     Unknown(NodeId),
 }
 
@@ -99,10 +101,24 @@ impl Reports<'_> {
         if !self.membership.has_quorum(|node| self.of(node).is_some()) {
             return Err(NoSkip::NoMajority);
         }
-        match self.voters().find(|(_, report)| report.is_none()) {
-            Some((node, _)) if !is_forced => Err(NoSkip::Unknown(node)),
+        match self.possible_witness(applied) {
+            Some(node) if !is_forced => Err(NoSkip::Unknown(node)),
             _ => Ok(applied.next()),
         }
+    }
+
+    /// A node that may have executed the entry after `applied`. Learners answer clients, too, and so did the
+    /// members that were removed or replaced after that entry.
+    fn possible_witness(&self, applied: Index) -> Option<NodeId> {
+        let has_never_executed = |report: &StateReport| {
+            (report.condition, report.applied) == (Condition::Failed, applied) && !report.may_have_executed
+        };
+        let mut members = self.membership.members().iter().chain(self.applied_membership.members());
+        let witness = members.find(|member| {
+            let is_gone = self.membership.get(member.id).is_none_or(|present| present.since != member.since);
+            is_gone || !self.of(member.id).is_some_and(has_never_executed)
+        });
+        witness.map(|member| member.id)
     }
 
     /// The voters that can lead instead of this halted node, and repair it.
@@ -137,9 +153,9 @@ mod tests {
         let others = ids.iter().zip(nodes).skip(1).filter_map(|(id, report)| Some((*id, report.clone()?)));
         let (mut own, others, membership) =
             (nodes[0].clone().unwrap(), others.collect(), Membership::of_voters(&ids));
-        own.confirmed =
-            Reports { me: ids[0], own: &own, others: &others, membership: &membership }.majority();
-        let reports = Reports { me: ids[0], own: &own, others: &others, membership: &membership };
+        let (me, others, membership, applied_membership) = (ids[0], &others, &membership, &membership);
+        own.confirmed = Reports { me, own: &own, others, membership, applied_membership }.majority();
+        let reports = Reports { me, own: &own, others, membership, applied_membership };
         (reports.compare(), reports.entry_to_skip())
     }
 
@@ -173,6 +189,15 @@ mod tests {
     }
 
     #[test]
+    fn a_member_that_was_removed_after_the_entry_may_have_executed_it() {
+        let (me, own, others) = (NodeId(1), &halted(Condition::Failed, 4).unwrap(), &BTreeMap::new());
+        let (membership, applied_membership) =
+            (&Membership::of_voters(&[me]), &Membership::of_voters(&[me, NodeId(2)]));
+        let reports = Reports { me, own, others, membership, applied_membership };
+        assert_eq!(reports.entry_to_skip(), Err(NoSkip::Unknown(NodeId(2))));
+    }
+
+    #[test]
     fn an_entry_is_skipped_only_if_no_voter_can_have_executed_it() {
         let skip = |nodes: &[Option<StateReport>]| ask(nodes).1;
         let (failed, diverged) = (|at| halted(Condition::Failed, at), |at| halted(Condition::Diverged, at));
@@ -184,6 +209,9 @@ mod tests {
         let forced = failed(4).map(|report| StateReport { may_skip: true, ..report });
         assert_eq!(skip(&[failed(4), forced.clone(), None]), Ok(Index(5)));
         assert_eq!(skip(&[failed(2), forced.clone(), diverged(3)]), Ok(Index(5)));
+        let executed = failed(4).map(|report| StateReport { may_have_executed: true, ..report });
+        assert_eq!(skip(&[failed(4), failed(4), executed.clone()]), Err(NoSkip::Unknown(NodeId(3))));
+        assert_eq!(skip(&[failed(4), forced.clone(), executed]), Ok(Index(5)));
         assert_eq!(skip(&[forced.clone(), None, None]), Err(NoSkip::NoMajority));
         assert_eq!(skip(&[forced, failed(4), serving(&[1; 5])]), Err(NoSkip::MayExecute(NodeId(3))));
     }

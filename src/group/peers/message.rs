@@ -89,4 +89,7 @@ pub enum PeerMessage {
     /// The sender executes long commands, or leads and waits for a voter that does. So requests must not time
     /// out (R30). Repeated during that time. Needs cluster version 6.
     Executing,
+    /// Like `State`, if the sender has failed at an entry that it may have executed before its restart (R33).
+    /// Needs cluster version 7.
+    StateAfterExecution(StateReport),
 }

@@ -28,11 +28,11 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{Arg, ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 use directory::Archive;
 pub(crate) use follow::follow;
 use point::Point;
-use quorate_console::arguments::{self, operand, required, value};
+use quorate_console::arguments::{self, number, operand, required, value, values};
 use quorate_console::{Failure, show, show_progress};
 pub use replay::State;
 
@@ -73,17 +73,22 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
 }
 
 /// The options that select a point in an archive.
-pub fn point_options() -> [Arg; 2] {
+pub fn point_options() -> [Arg; 3] {
     let until = "for an archive: the last write to include, such as '2026-03-01 14:30:05', '10 minutes ago' \
                  or a position from 'quorate archive list' (default: the end of the archive)";
     let before = "for an archive: the first write to leave out";
-    [Point::option("until", until), Point::option("before", before).conflicts_with("until")]
+    let skip = "for an archive: leave out only the write at this position; can be repeated";
+    let skip = number("skip", 1..=u64::MAX, skip).action(ArgAction::Append);
+    [Point::option("until", until), Point::option("before", before).conflicts_with("until"), skip]
 }
 
 /// The data in an archive at the point in [`point_options`]. `None` if `path` is no archive, and there is no
 /// such option. `command` is the subcommand of the program, for errors.
 pub fn load(path: &Path, matches: &ArgMatches, command: &str) -> Result<Option<State>, Failure> {
     let until = value(matches, "until").or_else(|| value(matches, "before").map(Point::previous));
-    let is_archive = until.is_some() || Archive::read(path).is_ok_and(|archive| !archive.is_empty());
-    is_archive.then(|| replay::load(path, until, command)).transpose()
+    let left_out: Vec<u64> = values(matches, "skip");
+    let is_archive = until.is_some()
+        || !left_out.is_empty()
+        || Archive::read(path).is_ok_and(|archive| !archive.is_empty());
+    is_archive.then(|| replay::load(path, until, &left_out, command)).transpose()
 }

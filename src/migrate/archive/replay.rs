@@ -24,12 +24,21 @@ pub struct State {
     pub last: Position,
     /// The time of the last entry with commands.
     time: WallClock,
+    /// The writes that the user has left out.
+    left_out: Vec<u64>,
 }
 
 impl State {
     /// Tells the user which writes the data contains.
     pub fn describe(&self) -> String {
-        format!("the data has all writes up to position {} ({})", self.last.index.0, show_time(self.time))
+        let exceptions = self.left_out.iter().map(|position| format!(", without position {position}"));
+        let mut text = format!(
+            "the data has all writes up to position {} ({})",
+            self.last.index.0,
+            show_time(self.time)
+        );
+        text.extend(exceptions);
+        text
     }
 
     /// Executes the next entry, as every node has done, unless it is one of the `skipped` ones.
@@ -38,12 +47,11 @@ impl State {
             // A malformed entry has no effect (R27).
             let update = Update::decode(entry.bytes).unwrap_or_default();
             contain(|| quorate_commands::apply(&mut self.store, &update)).map_err(|cause| {
-                let (index, last) = (entry.position.index.0, self.last.index.0);
-                let message = format!("position {index} cannot be executed: {cause}. Use --until {last}");
+                let index = entry.position.index.0;
+                let message = format!("position {index} cannot be executed: {cause}. Use --skip {index}");
                 Failure { code: EXIT_FAILED, message }
             })?;
-            // A node does this in each turn of its event loop.
-            self.store.databases_mut().free_garbage();
+            while self.store.databases_mut().free_garbage() {}
         }
         (self.last, self.time) = (entry.position, entry.time.unwrap_or(self.time));
         Ok(())
@@ -61,25 +69,41 @@ fn skipped_entries(archive: &Archive, first: u64) -> BTreeSet<Index> {
     skipped
 }
 
-/// The data of an archive at a point, or at its end. `command` is the subcommand of the program, for errors.
-pub(super) fn load(path: &Path, until: Option<Point>, command: &str) -> Result<State, Failure> {
+/// The data of an archive at a point, or at its end, without the writes at the positions `left_out`.
+/// `command` is the subcommand of the program, for errors.
+pub(super) fn load(
+    path: &Path,
+    until: Option<Point>,
+    left_out: &[u64],
+    command: &str,
+) -> Result<State, Failure> {
     let archive = Archive::open(path, command)?;
-    let state = load_base(&archive, until).and_then(|state| replay(&archive, state, until));
+    let first_left_out = left_out.iter().min().copied();
+    let state =
+        load_base(&archive, until, first_left_out).and_then(|state| replay(&archive, state, until, left_out));
     show_progress("");
-    state
+    let state = state?;
+    if let Some(position) = left_out.iter().find(|position| !state.left_out.contains(position)) {
+        let message = format!("--skip {position}: no such write between the first base backup and the end");
+        return Err(Failure { code: EXIT_FAILED, message });
+    }
+    Ok(state)
 }
 
-/// Loads the newest base backup up to the point that is not damaged.
-fn load_base(archive: &Archive, until: Option<Point>) -> Result<State, Failure> {
+/// Loads the newest base backup up to the point that is not damaged, if possible without the position
+/// `left_out`.
+fn load_base(archive: &Archive, until: Option<Point>, left_out: Option<u64>) -> Result<State, Failure> {
     let (mut damage, mut begin) = (None, None);
-    for &index in archive.bases.iter().rev() {
+    let (earlier, later): (Vec<u64>, Vec<u64>) =
+        archive.bases.iter().rev().partition(|index| left_out.is_none_or(|left_out| **index < left_out));
+    for index in earlier.into_iter().chain(later) {
         let loaded = archive.base_time(index).and_then(|time| {
             if until.is_some_and(|until| until.is_before(index, Some(time))) {
                 begin = Some(format!("begins at position {index} ({})", show_time(time)));
                 return Ok(None);
             }
             let backup = archive.base(index)?;
-            Ok(Some(State { last: backup.last(), store: backup.load()?, time }))
+            Ok(Some(State { last: backup.last(), store: backup.load()?, time, left_out: Vec::new() }))
         });
         show_progress("");
         match loaded {
@@ -102,9 +126,15 @@ fn load_base(archive: &Archive, until: Option<Point>) -> Result<State, Failure> 
 }
 
 /// Executes the entries after `state`, up to the point.
-fn replay(archive: &Archive, mut state: State, until: Option<Point>) -> Result<State, Failure> {
+fn replay(
+    archive: &Archive,
+    mut state: State,
+    until: Option<Point>,
+    left_out: &[u64],
+) -> Result<State, Failure> {
     let (mut complete_until, mut problem) = (state.time.0, None);
-    let skipped = skipped_entries(archive, state.last.index.0 + 1);
+    let mut skipped = skipped_entries(archive, state.last.index.0 + 1);
+    skipped.extend(left_out.iter().copied().map(Index));
     let is_reached = |state: &State| until == Some(Point::Position(state.last.index.0));
     for record in Records::new(archive, state.last.index.0 + 1) {
         let Ok(record) = record.map_err(|found| problem = Some(found)) else { break };
@@ -113,6 +143,9 @@ fn replay(archive: &Archive, mut state: State, until: Option<Point>) -> Result<S
                 return Ok(state);
             }
             if entry.position.index > state.last.index {
+                if left_out.contains(&entry.position.index.0) && !entry.bytes.is_empty() {
+                    state.left_out.push(entry.position.index.0);
+                }
                 state.execute(&entry, &skipped)?;
                 check_version("the archive", state.store.version())?;
             }

@@ -70,7 +70,7 @@ fn archive() -> (TempDir, Writer) {
 
 /// The value of `count` after a restore.
 fn count(folder: &TempDir, until: Option<Point>) -> Result<u64, Failure> {
-    let state = replay::load(folder.path(), until, "restore")?;
+    let state = replay::load(folder.path(), until, &[], "restore")?;
     let count =
         state.store.databases().get(Database::default()).string(&Key::from("count")).unwrap().unwrap();
     let count = std::str::from_utf8(count).unwrap().parse().unwrap();
@@ -121,7 +121,7 @@ fn an_entry_that_the_cluster_has_skipped_is_not_restored() {
     let bytes = [&u32::try_from(skip.len()).unwrap().to_le_bytes(), &*skip].concat();
     writer.append(&Record { first: 41, count: 1, term: 1, bytes, ..Record::default() }).unwrap();
     for (index, count) in [(34, "34"), (35, "34"), (41, "39")] {
-        let store = replay::load(folder.path(), Some(Point::Position(index)), "restore").unwrap().store;
+        let store = replay::load(folder.path(), Some(Point::Position(index)), &[], "restore").unwrap().store;
         let found = store.databases().get(Database::default()).string(&Key::from("count")).unwrap();
         assert_eq!(found, Some(count.as_bytes()), "{index}");
     }

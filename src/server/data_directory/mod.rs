@@ -9,6 +9,7 @@
 //! not start again with its old id and an empty disk (R18). The first start formats the directory last, after
 //! all steps that may fail, such as listening. So after an error, the same command can be repeated.
 
+mod journal;
 pub mod new_cluster;
 pub mod recover;
 
@@ -20,9 +21,10 @@ use log::{info, warn};
 use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_console::{Failure, lock_failure, ownership};
 use quorate_net::Address;
-use quorate_node::recovery::{Storage, StorageError};
-use quorate_raft::NodeId;
-use quorate_runtime::arbitrary_seed;
+use quorate_node::recovery::journal::Executor;
+use quorate_node::recovery::{Precautions, Storage, StorageError};
+use quorate_raft::{Index, NodeId};
+use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::disk::{Directory, sync_directories_above};
 use quorate_storage::node_files::{FileError, IDENTITY, NodeFiles, NodeIdentity, PEERS};
 use quorate_storage::snapshot::SnapshotError;
@@ -254,11 +256,14 @@ fn protect(data: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Opens the Raft log and the snapshots, and logs which damage was repaired.
+/// Opens the Raft log and the snapshots, and logs which damage was repaired. Applies no entry from `stop_at`
+/// on.
 pub(super) fn open_storage(
     data: &Path,
     identity: wal::Identity,
     versions: SupportedVersions,
+    executor: Executor,
+    stop_at: Option<Index>,
 ) -> Result<Storage<Directory>, Failure> {
     if let Err(error) = protect(data) {
         warn!("other users may be able to read {}: cannot change permissions: {error}", data.display());
@@ -278,7 +283,12 @@ pub(super) fn open_storage(
     if cfg!(debug_assertions) && std::env::var_os("TEST_FAULTS").is_some() {
         quorate_node::test_faults::enable(identity.node);
     }
-    let storage = Storage::open(log, snapshots, identity, options, versions).map_err(storage_failure)?;
+    let (clock, precautions) =
+        (Clock::start(), Precautions { journal: journal::open(data, executor), stop_at });
+    let began = clock.now();
+    let mut storage = Storage::open_with(log, snapshots, identity, options, versions, precautions)
+        .map_err(storage_failure)?;
+    storage.findings.duration = clock.now() - began;
     if let Some(cut) = &storage.findings.torn_tail {
         info!("removed an incomplete record from the end of the log: {}, byte {}", cut.file, cut.offset);
     }

@@ -10,15 +10,17 @@
 //! interrupted recovery is completed by the next one, and until then no node starts with the directory. The
 //! old files are never deleted.
 
+use std::collections::BTreeSet;
 use std::fs::{
     File, {self},
 };
 use std::io::{self};
 use std::path::{Path, PathBuf};
 
-use quorate_console::{Failure, lock_failure, ownership};
+use quorate_console::{EXIT_FAILED, Failure, lock_failure, ownership};
+use quorate_node::recovery::journal::{Executor, FATAL_ENTRY};
 use quorate_node::recovery::{FailedEntry, Storage};
-use quorate_raft::{Membership, NodeId};
+use quorate_raft::{Index, Membership, NodeId, Payload};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{IDENTITY, NodeFiles, NodeIdentity, PEERS};
 use quorate_store::SupportedVersions;
@@ -42,6 +44,16 @@ pub fn recover(
     id: NodeId,
     confirm: impl FnOnce(&str) -> Result<bool, Failure>,
 ) -> Result<Option<PathBuf>, Failure> {
+    recover_without(data, id, &BTreeSet::new(), confirm)
+}
+
+/// Like [`recover`], but leaves out the `skipped` log entries.
+pub fn recover_without(
+    data: &Path,
+    id: NodeId,
+    skipped: &BTreeSet<Index>,
+    confirm: impl FnOnce(&str) -> Result<bool, Failure>,
+) -> Result<Option<PathBuf>, Failure> {
     if !data.join(IDENTITY).exists() {
         let message = format!("{} is not the data directory of a node", data.display());
         return Err(Failure::usage_of("recover", message));
@@ -51,10 +63,11 @@ pub fn recover(
     if !is_interrupted(data) {
         let node = files.read_identity(id).map_err(|error| super::file_failure(data, &error))?;
         let node = node.expect("the file exists");
-        if !prepare(data, &node, confirm)? {
+        let prepared = prepare(data, &node, skipped, confirm);
+        if !matches!(prepared, Ok(true)) {
             // Opening the log may have repaired it, which creates files.
             ownership::give_to_owner(data)?;
-            return Ok(None);
+            return prepared.map(|_| None);
         }
     }
     replace(data).map_err(|error| {
@@ -75,15 +88,19 @@ pub(super) fn is_interrupted(data: &Path) -> bool {
 fn prepare(
     data: &Path,
     node: &NodeIdentity,
+    skipped: &BTreeSet<Index>,
     confirm: impl FnOnce(&str) -> Result<bool, Failure>,
 ) -> Result<bool, Failure> {
-    let mut storage = open_storage(data, node.identity, SupportedVersions::default())?;
+    let mut storage = open_storage(
+        data,
+        node.identity,
+        SupportedVersions::default(),
+        Executor::Recovery,
+        skipped.first().copied(),
+    )?;
     let uncommitted = storage.recovered.entries.len();
-    let left_out = storage.apply_all().map_err(super::storage_failure)?.into_iter().map(|failed| {
-        let FailedEntry { index, request, cause } = failed;
-        format!("Log entry {} ({request}) cannot be executed, and is left out: {cause}.\n", index.0)
-    });
-    if !confirm(&(left_out.collect::<String>() + &describe(data, node, &storage, uncommitted)))? {
+    let left_out = apply_rest(&mut storage, skipped)?;
+    if !confirm(&(left_out + &describe(data, node, &storage, uncommitted)))? {
         return Ok(false);
     }
     let recovery = data.join(RECOVERY);
@@ -96,6 +113,31 @@ fn prepare(
         return Err(Failure { code, message: format!("{message}; the old data is unchanged") });
     }
     Ok(true)
+}
+
+/// Applies the remaining entries of the log. Returns a line for each that was left out.
+fn apply_rest(storage: &mut Storage<Directory>, skipped: &BTreeSet<Index>) -> Result<String, Failure> {
+    let mut text = String::new();
+    for Index(index) in skipped {
+        let mut entries = (storage.recovered.start.index.0 + 1..).zip(&storage.recovered.entries);
+        if !entries.any(|(at, entry)| at == *index && matches!(entry.payload, Payload::Command(_))) {
+            let message = format!("--skip {index}: the log has no such write after the last snapshot");
+            return Err(Failure::usage_of("recover", message));
+        }
+        text += &format!("Log entry {index} is left out, as requested.\n");
+    }
+    for failed in storage.apply_all_except(skipped.clone()).map_err(super::storage_failure)? {
+        let FailedEntry { index: Index(index), request, cause } = failed;
+        if cause == FATAL_ENTRY {
+            let message = format!(
+                "log entry {index} ({request}) was not executed: {cause}. A client may have got its reply. \
+                 Repeat this command with more memory, or give up that write with --skip {index}"
+            );
+            return Err(Failure { code: EXIT_FAILED, message });
+        }
+        text += &format!("Log entry {index} ({request}) cannot be executed, and is left out: {cause}.\n");
+    }
+    Ok(text)
 }
 
 /// Removes the directory of a recovery. If it contains the old files of the node, they are first moved to the

@@ -85,7 +85,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("C19", "After a long pause, a node begins no request of a client that has closed its connection."),
     ("C20", "While a majority is connected, no client of a running node gets an error about the cluster."),
     ("C21", "No node halts unless its state is wrong, or an injected bug has caused a panic."),
-    ("C22", "An entry is skipped only if no voter can execute it."),
+    ("C22", "An entry is skipped only if no voter can execute it, and none has."),
     (
         "E1",
         "A lock whose key has a lease has one holder at a time, who does not lose it before the lease ends.",
@@ -117,6 +117,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("L8", "A client that stops waiting is removed from the queue of blocked clients."),
     ("L10", "Neither one broken link nor a long script causes an election."),
     ("L11", "After a bug in a command, all connected nodes have the right state and answer requests again."),
+    ("L12", "The memory of a node that is down or cut off does not limit writes."),
 ];
 
 /// Reports that the invariant with this id is violated.

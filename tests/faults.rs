@@ -16,6 +16,7 @@ mod faults {
     mod figures;
     mod follower;
     mod grpc_client;
+    mod lines;
     mod load;
     mod network;
     mod random_commands;
@@ -32,6 +33,7 @@ mod faults {
     mod caches;
     mod capacity;
     mod catch_up;
+    mod claims;
     mod clocks;
     mod connections;
     mod damage;
@@ -42,6 +44,7 @@ mod faults {
     mod etcd_delays;
     mod etcd_lists;
     mod expensive_entries;
+    mod expiry;
     mod failover;
     mod fatal_entries;
     mod follow;
@@ -71,6 +74,7 @@ mod faults {
     mod memory_limit;
     mod migrate;
     mod millions_of_keys;
+    mod once;
     mod packet_loss;
     mod pauses;
     mod peer_port;

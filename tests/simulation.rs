@@ -181,10 +181,11 @@ fn every_injected_bug_is_found() {
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
-/// Both invariants about expiry can be violated, and detect wrong clocks.
+/// The invariants about expiry can be violated, and detect wrong clocks.
 #[test]
 fn wrong_cluster_time_violates_the_expiry_invariants() {
-    for (bug, id) in [(Bug::OmitClusterTime, "C10"), (Bug::SlowClocks, "C11")] {
+    for (bug, id) in [(Bug::OmitClusterTime, "C10"), (Bug::SlowClocks, "C11"), (Bug::ReadExpiredKeys, "C30")]
+    {
         let (_, violation) = find(bug, 200).expect("the bug is found");
         assert!(violation.starts_with(id), "{} is found by {violation}", bug.name());
     }
@@ -199,6 +200,7 @@ fn the_model_finds_bugs_that_all_nodes_have() {
         (Bug::ForgetFullMemory, "C2"),
         (Bug::LoseTakenElement, "C2"),
         (Bug::SearchLengthForever, "C2"),
+        (Bug::ShowExpiredFields, "C30"),
     ] {
         let (_, violation) = find(bug, 200).expect("the bug is found");
         assert!(violation.starts_with(id), "{} is found by {violation}", bug.name());

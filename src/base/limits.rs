@@ -97,6 +97,19 @@ pub const COURSE_VALUE_BYTES_MAX: usize = 4 << 10;
 /// Maximum length of the id that a client gives to a request (the token of `ONCE`), in bytes.
 pub const TOKEN_BYTES_MAX: usize = 64;
 
+/// For how many seconds a token of `ONCE` is remembered at least, from cluster version 7 on.
+pub const TOKEN_SECONDS_MIN: usize = 60;
+
+/// When these tokens and their replies have reached this size, in bytes, new tokens are refused. The setting
+/// `once-bytes-max` of the cluster changes it.
+pub const ONCE_BYTES_MAX: usize = 64 << 20;
+
+/// The valid values of `once-bytes-max`. Twice the highest one fits into 32 bits.
+pub const ONCE_BYTES_SETTING: std::ops::RangeInclusive<usize> = (1 << 20)..=(1 << 30);
+
+/// Older tokens are remembered as long as all tokens and replies have at most this size, in bytes.
+pub const OLD_TOKENS_BYTES_MAX: usize = 4 << 20;
+
 /// Maximum number of stored replies per client. A retried request gets the stored reply, and does not take
 /// effect again. Beyond the limit, the oldest reply is removed.
 pub const REPLIES_PER_CLIENT_MAX: usize = 16 << 10;
@@ -410,6 +423,10 @@ pub const SUBSCRIPTIONS_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of the keys for which a node remembers which clients have cached them, in bytes. Beyond that,
 /// the node tells clients to remove some keys from their caches.
 pub const TRACKED_BYTES_MAX: usize = 128 << 20;
+
+/// Maximum size of the keys that are tracked for one call of a script, in bytes. If it reads more, the node
+/// tells its clients to empty their caches.
+pub const SCRIPT_READS_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of requests that a node queues while no leader is known. Further ones are rejected. There
 /// is room for every connection of both ports for clients, and for more calls on those of etcd.

@@ -5,6 +5,7 @@ use std::cell::Cell;
 
 thread_local! {
     static REPLY_BYTES_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
+    static EXPIRED_FIELDS_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
     static WORK_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
     static SCRIPT_STEPS_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
 }
@@ -46,4 +47,14 @@ pub fn set_script_steps(steps_max: Option<usize>) {
 /// The limit for the steps of a script: `usual`, or the lower limit of a simulation.
 pub fn for_script_steps(usual: usize) -> usize {
     usual.min(SCRIPT_STEPS_MAX.get())
+}
+
+/// Sets how many expired fields a log entry deletes on this thread. `None` stands for the usual number.
+pub fn set_expired_fields(count_max: Option<usize>) {
+    EXPIRED_FIELDS_MAX.set(count_max.unwrap_or(usize::MAX));
+}
+
+/// How many expired fields a log entry deletes: `usual`, or the lower limit of a simulation.
+pub fn for_expired_fields(usual: usize) -> usize {
+    usual.min(EXPIRED_FIELDS_MAX.get())
 }

@@ -4,6 +4,7 @@ use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_store::{Database, Origin, UserId};
 
 use super::arguments::{Arguments, Words};
+use super::mark::Mark;
 use super::spec::Command;
 use crate::spec::{Flags, Run};
 
@@ -27,6 +28,8 @@ pub struct Invocation<'a> {
     pub is_memory_full: bool,
     /// Whether a script executes the command.
     pub(super) is_in_script: bool,
+    /// The encoded mark; empty without one. The commands of a script have that of the script.
+    pub(super) mark: &'a [u8],
     pub(super) words: Words<'a>,
 }
 
@@ -39,9 +42,25 @@ impl<'a> Invocation<'a> {
         arguments: &[&'a [u8]],
     ) -> Invocation<'a> {
         let (reply_bytes_max, is_in_script) = (REPLY_BYTES_MAX, true);
-        let Invocation { user, origin, is_memory_full, .. } = *script;
+        let Invocation { user, origin, is_memory_full, mark, .. } = *script;
         let words = Words::new(arguments.iter().copied());
-        Invocation { command, user, database, origin, reply_bytes_max, is_memory_full, is_in_script, words }
+        Invocation {
+            command,
+            user,
+            database,
+            origin,
+            reply_bytes_max,
+            is_memory_full,
+            is_in_script,
+            mark,
+            words,
+        }
+    }
+
+    /// The mark of the command.
+    #[inline]
+    pub fn mark(&self) -> Option<Mark<'a>> {
+        if self.mark.is_empty() { None } else { Mark::decode(self.mark) }
     }
 }
 

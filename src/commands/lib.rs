@@ -54,6 +54,7 @@ mod invocation;
 mod item_scope;
 mod keyspace;
 mod leader_state;
+mod mark;
 mod memory_limit;
 mod migrate;
 mod monitoring;
@@ -96,18 +97,20 @@ pub use context::{
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;
 pub use execute::{
-    KeyListing, Slots, apply, apply_some, change_nothing, common_slot, large, may_only_read, must_wait,
-    prefetch, read, redirection, replies_without_change, slots_of,
+    KeyListing, Slots, apply, apply_some, change_nothing, common_slot, fingerprint, is_remembered, large,
+    may_only_read, must_wait, next_claim, prefetch, read, redirection, replies_without_change, slots_of,
+    stored_replies, with_logged_scripts,
 };
 pub use growth::{Growth, padding_of};
 pub use hot_keys::HotKeys;
 pub use invocation::Invocation;
 pub use item_scope::ItemScope;
-pub use keyspace::blocking::{may_wait, timeout};
+pub use keyspace::blocking::{may_wait, timeout, timeout_in_version};
 pub use keyspace::payloads::{ObjectBuilder, visit};
 pub use keyspace::streams::message_of_fields;
 pub use keyspace::transactions::{WatchedKey, revision_of};
 pub use leader_state::{LeaderState, leader_states};
+pub use mark::Mark;
 pub use migrate::{MigrateRequest, first_migrate_secret};
 pub use pubsub::{end_moved_subscriptions, write_message};
 pub use sentinel::switch_master;

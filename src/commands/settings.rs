@@ -255,6 +255,7 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
     settings.push(("proto-max-bulk-len", node.clients.value_bytes_max.to_string()));
     settings.push(("notify-keyspace-events", node.events.to_string()));
     settings.push((quorate_store::Setting::SCRIPT_STEPS_MAX, node.script_steps_max.to_string()));
+    settings.push((quorate_store::Setting::ONCE_BYTES_MAX, node.once_bytes_max.to_string()));
     settings.push(("port", node.port().to_string()));
     // A write needs a majority, which includes the leader.
     let replicas = (node.quorum() - 1).to_string();

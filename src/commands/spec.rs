@@ -47,6 +47,11 @@ pub struct Command {
 }
 
 impl Command {
+    /// Whether its reply is stored if it has a token: it writes, or has replaced a write.
+    pub(crate) fn is_remembered(&self) -> bool {
+        self.is_write() || self.name == "_oom"
+    }
+
     /// Whether the command may be slow enough to run on a background thread; see `Flags::LARGE`.
     /// Always true for a transaction, which may contain such a command.
     pub fn may_be_large(&self) -> bool {

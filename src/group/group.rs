@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Access, AuthenticatedUser};
-use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, StorageRead, StoredData};
+use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, StorageRead, StoredData, Term};
 use quorate_replica::{
     AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
@@ -149,13 +149,27 @@ impl Group {
     /// majority of the nodes have space. A retried write that was executed before is not rejected: its client
     /// gets the stored reply.
     pub(crate) fn rejects_write(&self, request: &Request) -> bool {
-        let was_executed =
-            request.once.as_ref().is_some_and(|id| self.replica.store().recorded_replies(id).is_some());
-        if request.batch.is_read_only() || was_executed {
-            return false;
-        }
+        let store = self.replica.store();
+        self.lacks_disk_space()
+            && !request.batch.is_read_only()
+            && quorate_commands::stored_replies(store, request.once.as_ref(), &request.batch).is_none()
+    }
+
+    fn lacks_disk_space(&self) -> bool {
         let has_space = |node| !self.has_full_disk(node);
         self.is_disk_full || !self.full_peers.is_empty() && !self.replica.membership().has_quorum(has_space)
+    }
+
+    /// Handles a follower's request for the read index, and tells it up to which time keys have expired.
+    fn receive_question(&mut self, now: Now, question: (NodeId, RequestNumber, Term), peers: &mut Peers) {
+        let (follower, number, term) = question;
+        self.questions += 1;
+        self.replica.on(now, Event::ReadIndex(follower, number, term));
+        if let Some(time) = self.replica.overdue_time(now.monotonic)
+            && peers.supports(follower, Rule::TimeWithReadIndex)
+        {
+            peers.send(follower, &PeerMessage::Time(time));
+        }
     }
 
     /// Whether a request has no outcome yet.
@@ -246,10 +260,8 @@ impl Group {
             PeerMessage::Withdrawn(last, term, index) => {
                 self.pending.forwarded.confirm_withdrawal(last, term, index);
             }
-            PeerMessage::ReadIndex(number, term) => {
-                self.questions += 1;
-                self.replica.on(now, Event::ReadIndex(from, number, term));
-            }
+            PeerMessage::Time(time) => self.replica.expiry.leader_time = time,
+            PeerMessage::ReadIndex(number, term) => self.receive_question(now, (from, number, term), peers),
             PeerMessage::Admin(number, admin, user) => {
                 self.administrate(now, ReplyTo::Peer(from, number), admin, user.as_ref());
             }
@@ -403,6 +415,10 @@ impl Group {
         let Some(leader) = self.leader(now.monotonic, peers) else {
             return self.pending.enqueue(number, batch);
         };
+        if leader != self.id && batch.is_write() {
+            // This includes EVAL_RO, if its mark asks for a log entry.
+            return self.forward(now.monotonic, number, batch, leader, peers);
+        }
         if leader != self.id {
             if let Some(batch) = self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
                 self.forward(now.monotonic, number, batch, leader, peers);
@@ -412,9 +428,7 @@ impl Group {
         if self.rejects_write(&batch.request) {
             // If the request has an id, an earlier attempt may still be in the log. So the outcome is
             // unknown.
-            return self
-                .pending
-                .fail(number, if batch.request.once.is_some() { UNCERTAIN } else { DISK_FULL });
+            return self.pending.fail(number, if batch.request.has_token() { UNCERTAIN } else { DISK_FULL });
         }
         self.pending.record_local(now.monotonic, number);
         let reply_to = ReplyTo::Local(number);
@@ -542,6 +556,7 @@ impl Group {
     /// the snapshot worker.
     pub fn apply(&mut self, now: Now, storage: &mut StorageRequests) {
         if self.has_flushed {
+            self.replica.expiry.is_log_full = self.lacks_disk_space();
             self.replica.apply(now, &mut self.output);
         }
         for chunk in self.output.snapshot_chunks.drain(..) {

@@ -87,6 +87,11 @@ pub struct Request {
 }
 
 impl Request {
+    /// Whether it has a token of `ONCE`. Then an earlier attempt may have been executed.
+    pub fn has_token(&self) -> bool {
+        self.once.is_some() || self.batch.has_tokens()
+    }
+
     /// A request without an id, whose reply can have any size.
     pub fn new(batch: Batch) -> Request {
         Request { once: None, batch, reply_bytes_max: READ_REPLY_BYTES }

@@ -168,6 +168,9 @@ impl Replica {
         if let Some(before) = memory_before {
             self.window.record_applied(index, before, self.store.databases().memory());
         }
+        if needs_keys {
+            self.store.interpreter().reads.end_entry(index.0);
+        }
         let outdated = self.store.take_outdated();
         outdated.iter().for_each(|outdated| self.large.note_change(&self.store, outdated.key.as_ref()));
         self.outdated.extend((self.has_caches && !outdated.is_empty()).then_some((index, outdated)));

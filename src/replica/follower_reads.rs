@@ -3,7 +3,7 @@
 use quorate_base::time::Instant;
 use quorate_raft::{Index, ReadId};
 
-use super::{PendingRead, Replica, ReplyTo, Request, RequestNumber};
+use super::{PendingRead, Replica, ReplyTo, Request, RequestNumber, Response};
 
 /// A read that waits until this replica has applied the entry at its read index.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +32,17 @@ impl Replica {
             }
         }
         late
+    }
+
+    /// Gives up a pending read, so that the leader executes it.
+    pub(super) fn pass_to_leader(&mut self, now: Instant, id: ReadId) {
+        let read = self.take_read(id);
+        if let ReplyTo::Local(_) = read.reply_to {
+            self.pending_reads.push_front(read);
+            self.awaited_reads.push_front(AwaitedRead { index: Index(u64::MAX), until: now, id });
+        } else {
+            self.reply(read.reply_to, Response::NotLeader(read.request));
+        }
     }
 
     /// Moves reads whose read index was applied to `postponed_reads`, the queue of reads to execute. This

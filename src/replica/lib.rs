@@ -18,7 +18,7 @@
 //! A panic in a command does not end the process; see `health`.
 //!
 //! Keys expire by cluster time: the leader adds a timestamp to each log entry (see `clock`). When a key has
-//! expired, the leader proposes an entry that deletes it.
+//! expired, the leader proposes an entry that deletes it (see `expiry`).
 
 mod administration;
 mod attempts;
@@ -26,6 +26,7 @@ mod checkpoints;
 mod clock;
 mod events;
 mod execution;
+mod expiry;
 mod failover;
 mod follower_reads;
 mod health;
@@ -54,7 +55,7 @@ pub use execution::EntryTime;
 pub use health::{Health, Incident, describe, execute_entry, skipped_by};
 use quorate_base::contain::contain;
 use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
-use quorate_base::time::{Instant, Now, Span, WallClock};
+use quorate_base::time::{Instant, Now, WallClock};
 use quorate_commands as commands;
 use quorate_commands::{Attempt, Batch, Invocation, LeaderState, Update, large, leader_states};
 use quorate_raft::{
@@ -68,6 +69,7 @@ use quorate_wire::resp::number::parse_i64;
 
 use crate::checkpoints::Checkpoints;
 use crate::clock::ClusterClock;
+use crate::expiry::ExpiryState;
 use crate::follower_reads::AwaitedRead;
 use crate::large_commands::LargeCommands;
 use crate::memory::HeldWrites;
@@ -131,6 +133,8 @@ pub struct Replica {
     pub health: Health,
     checkpoints: Checkpoints,
     clock: ClusterClock,
+    /// The reads and clients that wait for the clock of the store.
+    pub expiry: ExpiryState,
     /// What this replica knows beside the store while it leads.
     pub leader_states: Vec<Box<dyn LeaderState>>,
     /// The last entry that this replica has proposed to delete expired keys or to correct the wall offset.
@@ -182,9 +186,6 @@ pub struct Replica {
     has_blocking_news: bool,
 }
 
-/// Keys that expire within this many milliseconds of each other share a log entry.
-const EXPIRY_INTERVAL_MS: u64 = 10;
-
 impl Replica {
     /// A replica that starts with the recovered log and store.
     pub fn new(config: Config, recovered: Recovered, store: Store, now: Instant, seed: u64) -> Replica {
@@ -225,6 +226,7 @@ impl Replica {
             checkpoints: Checkpoints::default(),
             memory_capacity: 0,
             clock,
+            expiry: ExpiryState::default(),
             leader_states: leader_states(),
             last_internal: None,
             last_unblocking: None,
@@ -429,18 +431,21 @@ impl Replica {
         self.large.turn_steps = 0;
         // The reads that are ready need all entries that the consensus core has returned.
         let needed = self.raft.status().applied;
-        let is_awaited =
+        let mut is_awaited =
             self.effects.committed.first().is_some_and(|first| first.index <= self.attempts.awaited);
         self.reads_after_entries.extend(self.effects.reads_ready.drain(..).map(|read| (needed, read)));
         if has_committed {
+            let expiry = self.store.next_expiry();
             let began = self.entry_time.now();
             self.apply_all(steps_before);
             self.entry_time.add(self.entry_time.now() - began);
+            is_awaited |= expiry.is_some_and(|expiry| self.may_follower_await(expiry));
             self.entry_steps += self.store.interpreter().steps() - steps_before;
         }
         self.health.journal.record_executed(self.raft.status().applied, self.store.version());
         self.prepare_restart(now);
         self.update_window();
+        self.release_overdue_reads(now.monotonic);
         self.take_ready_reads();
         if !self.postponed_reads.is_empty() {
             self.execute_reads(now, steps_before);
@@ -455,7 +460,8 @@ impl Replica {
         let has_garbage = !self.health.is_store_broken && self.store.databases_mut().free_garbage();
         let garbage_deadline = (has_garbage || has_more).then_some(now.monotonic);
         let (eviction, held_writes) = (self.eviction_deadline(now), self.held_writes_deadline(now));
-        let deadlines = [self.expiry_deadline(now), eviction, held_writes, garbage_deadline];
+        let deadlines =
+            [self.expiry_deadline(now.monotonic, has_committed), eviction, held_writes, garbage_deadline];
         self.next_work_at = deadlines.into_iter().flatten().min();
         output.replies.append(&mut self.replies);
         output.snapshot_chunks.append(&mut self.effects.snapshot_chunks);
@@ -561,9 +567,8 @@ impl Replica {
             return self.reply(reply_to, Response::NotLeader(request));
         }
         // If an earlier attempt of the same request has taken effect, its reply is sent again.
-        if let Some(values) = request.once.as_ref().and_then(|id| self.store.recorded_replies(id)) {
-            let response = Response::Done(values.to_vec());
-            return self.reply(reply_to, response);
+        if let Some(values) = commands::stored_replies(&self.store, request.once.as_ref(), &request.batch) {
+            return self.reply(reply_to, Response::Done(values));
         }
         if let Some(errors) = self.refusal(now, &request.batch) {
             return self.reply(reply_to, Response::Done(errors));
@@ -754,20 +759,6 @@ impl Replica {
         }
     }
 
-    /// If a key has expired, proposes an entry that deletes it on all replicas. Also if a
-    /// [`LeaderState`] needs an entry, because `propose` writes that first.
-    fn propose_expiry(&mut self, now: Now) {
-        if !self.raft.is_leader() || !self.clock.allows_writes() || !self.is_serving() {
-            return;
-        }
-        let time = self.clock.time(now.monotonic);
-        let needs_entry = self.leader_states.iter().any(|state| state.needs_entry(&self.store));
-        let has_expired = self.store.next_expiry().is_some_and(|expiry| expiry <= time);
-        if needs_entry || has_expired {
-            self.propose_internal(now, &Batch::one(&["_expire"]));
-        }
-    }
-
     /// Proposes an entry that removes the clients of a disconnected or removed node from the queue of blocked
     /// clients (as for BLPOP). Does nothing unless this replica leads and the last such entry is applied.
     pub fn unblock_node(&mut self, now: Now, node: NodeId) {
@@ -783,8 +774,7 @@ impl Replica {
 
     /// Proposes a command that no client has sent, unless the previous such command was not executed yet.
     fn propose_internal(&mut self, now: Now, batch: &Batch) {
-        let is_pending = self.last_internal.is_some_and(|index| index > self.raft.status().applied);
-        if !self.raft.is_leader() || is_pending {
+        if !self.raft.is_leader() || self.has_pending_internal() {
             return;
         }
         if let ProposalOutcome::Appended(position) = self.propose(now, None, batch) {
@@ -792,19 +782,8 @@ impl Replica {
         }
     }
 
-    /// The time of the next turn that has to expire keys; `None` if there is nothing to expire, or if this
-    /// replica does not lead.
-    fn expiry_deadline(&self, now: Now) -> Option<Instant> {
-        if !self.raft.is_leader() || !self.is_serving() {
-            return None;
-        }
-        let wait_ms = if self.clock.allows_writes() {
-            self.store.next_expiry()?.0.saturating_sub(self.clock.time(now.monotonic).0)
-        } else {
-            // Check again soon whether writes are allowed.
-            0
-        };
-        Some(now.monotonic + Span::milliseconds(wait_ms.max(EXPIRY_INTERVAL_MS)))
+    fn has_pending_internal(&self) -> bool {
+        self.last_internal.is_some_and(|index| index > self.raft.status().applied)
     }
 
     fn reply(&mut self, reply_to: ReplyTo, response: Response) {

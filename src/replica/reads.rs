@@ -2,11 +2,11 @@
 
 use quorate_base::contain::contain;
 use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN, STEPS_PER_TURN};
-use quorate_base::time::Now;
+use quorate_base::time::{Instant, Now};
 use quorate_commands as commands;
 use quorate_commands::{Batch, Run, large};
 use quorate_raft::ReadId;
-use quorate_store::Value;
+use quorate_store::{ClusterTime, Value};
 
 use crate::events::{ReplyTo, Request, Response};
 use crate::{Replica, test_faults};
@@ -17,6 +17,8 @@ pub struct PendingRead {
     pub(super) id: ReadId,
     pub(super) reply_to: ReplyTo,
     pub(super) request: Request,
+    /// Cluster time at its first execution. It must not see what has expired until then; see `expiry`.
+    pub time: Option<ClusterTime>,
 }
 
 impl Replica {
@@ -24,7 +26,7 @@ impl Replica {
     /// waiting reads refer to it.
     pub(super) fn add_read(&mut self, reply_to: ReplyTo, request: Request) -> ReadId {
         self.last_read.0 += 1;
-        self.pending_reads.push_back(PendingRead { id: self.last_read, reply_to, request });
+        self.pending_reads.push_back(PendingRead { id: self.last_read, reply_to, request, time: None });
         self.last_read
     }
 
@@ -43,7 +45,7 @@ impl Replica {
             && reply_bytes < REPLY_BYTES_PER_TURN
             && let Some(read) = self.postponed_reads.pop_front()
         {
-            reply_bytes += self.execute_read(read);
+            reply_bytes += self.execute_read(now.monotonic, read);
         }
     }
 
@@ -56,10 +58,11 @@ impl Replica {
     }
 
     /// Answers a request for the read index, after it was confirmed that this replica still leads.
-    fn reply_with_read_index(&mut self, reply_to: ReplyTo) {
+    fn reply_with_read_index(&mut self, now: Instant, reply_to: ReplyTo) {
         let applied = self.raft.status().applied;
         if let ReplyTo::Peer(follower, _) = reply_to {
             self.raft.record_read_index(follower, applied);
+            self.expiry.follower_read_at = self.clock.time(now);
         }
         let index = i64::try_from(applied.0).unwrap_or(i64::MAX);
         self.reply(reply_to, Response::Done(vec![Value::Integer(index)]));
@@ -68,32 +71,60 @@ impl Replica {
     /// Executes a read whose read index was applied, on a leader or a follower. Commands whose replies do not
     /// fit are returned to be sent again; a large first command is executed later (see `large_commands`).
     /// Returns the size of the values that were read, in bytes, which limits the work of a turn.
-    pub(super) fn execute_read(&mut self, read: ReadId) -> usize {
-        let PendingRead { reply_to, request, .. } = self.take_read(read);
-        if !self.is_serving() || commands::must_wait(&self.store, request.batch.commands()) {
-            self.reply(reply_to, Response::NotLeader(request));
+    pub(super) fn execute_read(&mut self, now: Instant, read: ReadId) -> usize {
+        let mut read = self.take_read(read);
+        if !self.is_serving() || commands::must_wait(&self.store, read.request.batch.commands()) {
+            self.reply(read.reply_to, Response::NotLeader(read.request));
             return 0;
         }
-        let Request { batch, reply_bytes_max, .. } = request;
-        if batch.is_empty() {
-            self.reply_with_read_index(reply_to);
+        if read.request.batch.is_empty() {
+            self.reply_with_read_index(now, read.reply_to);
             return 0;
+        }
+        read.time = read.time.or_else(|| self.time_for_reads(now));
+        let (clock, cannot_wait) = (self.store.clock(), self.expiry.is_log_full && self.raft.is_leader());
+        if cannot_wait {
+            let time = *read.time.get_or_insert(clock);
+            self.store.databases_mut().set_clock_for_reads(time.max(clock));
         }
         // Reads do not change the store, so it can be used after a panic.
-        contain(|| self.read_batch(reply_to.clone(), &batch, reply_bytes_max)).unwrap_or_else(|cause| {
-            self.reply_with_failure(reply_to, &batch, cause);
-            0
-        })
+        let outcome = contain(|| self.try_read(&read));
+        if cannot_wait {
+            self.store.databases_mut().set_clock_for_reads(clock);
+        }
+        match outcome {
+            Ok(Some(bytes)) => return bytes,
+            Ok(None) => self.wait_for_expiry(now, read),
+            Err(cause) => self.reply_with_failure(read.reply_to, &read.request.batch, cause),
+        }
+        0
     }
 
-    /// The part of [`Replica::execute_read`] that executes commands.
-    fn read_batch(&mut self, reply_to: ReplyTo, batch: &Batch, reply_bytes_max: usize) -> usize {
+    /// Executes and answers a read. Returns the size of its values, or `None` if it has found an overdue key.
+    fn try_read(&mut self, PendingRead { reply_to, request, time, .. }: &PendingRead) -> Option<usize> {
+        self.store.databases_mut().take_seen_expiry();
+        let (mut response, bytes) = self.read_batch(&request.batch, request.reply_bytes_max);
+        let expiry = self.store.databases_mut().take_seen_expiry();
+        if self.store.take_entry_request() {
+            let logged = Request::new(commands::with_logged_scripts(&request.batch));
+            response = Some(Response::Partial(Vec::new(), logged));
+        } else if expiry.is_some_and(|expiry| time.is_none_or(|time| expiry <= time)) {
+            return None;
+        }
+        match response {
+            Some(response) => self.reply(reply_to.clone(), response),
+            None => self.add_large_read(reply_to.clone(), request.batch.clone()),
+        }
+        Some(bytes)
+    }
+
+    /// Executes commands. Returns the response, unless the first one is large, and the size of the values.
+    fn read_batch(&mut self, batch: &Batch, reply_bytes_max: usize) -> (Option<Response>, usize) {
         if !batch.is_read_only() {
             // When these writes arrived, they would have changed nothing. The first one that would change
             // something now is sent again, with those after it.
             let values = commands::replies_without_change(&self.store, batch);
-            self.reply(reply_to, Response::to_first(values, batch));
-            return 0;
+            return (Some(Response::to_first(values, batch)), 0);
         }
         let bytes_max = reply_bytes_max.min(READ_REPLY_BYTES);
         if batch.len() > 1 {
@@ -105,8 +136,7 @@ impl Replica {
             if large::is_large(steps) {
                 // The client needs room for a reply of any size. If it has none, it waits for a permit.
                 if values.is_empty() && bytes_max == READ_REPLY_BYTES {
-                    self.add_large_read(reply_to, batch.clone());
-                    return 0;
+                    return (None, 0);
                 }
                 break;
             }
@@ -127,8 +157,7 @@ impl Replica {
                         } else {
                             Response::Busy
                         };
-                        self.reply(reply_to, response);
-                        return bytes;
+                        return (Some(response), bytes);
                     };
                     value
                 }
@@ -145,7 +174,6 @@ impl Replica {
                 break;
             }
         }
-        self.reply(reply_to, Response::to_first(values, batch));
-        bytes
+        (Some(Response::to_first(values, batch)), bytes)
     }
 }

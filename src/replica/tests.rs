@@ -206,9 +206,9 @@ fn a_write_that_needs_a_log_entry_after_all_is_sent_again() {
     batch.append(&Batch::one(&["set", "free", "b", "nx"]));
     batch.append(&Batch::one(&["set", "held", "b", "nx"]));
     let reply_to = ReplyTo::Local(RequestNumber(1));
-    let request = PendingRead { id: ReadId(1), reply_to, request: Request::new(batch) };
+    let request = PendingRead { id: ReadId(1), reply_to, request: Request::new(batch), time: None };
     replica.pending_reads.push_back(request);
-    replica.execute_read(ReadId(1));
+    replica.execute_read(Instant(0), ReadId(1));
     let response = replica.replies.pop().expect("a reply").response;
     let Response::Partial(values, rest) = response else { panic!("{response:?}") };
     assert_eq!((&values[..], rest.batch.len()), (&[Value::Nil][..], 2));
@@ -228,9 +228,10 @@ fn reads_that_exceed_the_limit_of_the_reply_are_returned() {
             id: ReadId(1),
             reply_to,
             request: Request { reply_bytes_max, ..Request::new(batch.clone()) },
+            time: None,
         };
         replica.pending_reads.push_back(read);
-        replica.execute_read(ReadId(1));
+        replica.execute_read(Instant(0), ReadId(1));
         let (values, rest) = match replica.replies.pop().expect("a reply").response {
             Response::Done(values) => (values, Batch::default()),
             Response::Partial(values, rest) => (values, rest.batch),
@@ -248,7 +249,7 @@ fn reads_with_large_replies_are_spread_over_several_turns() {
     commands::apply(&mut replica.store, &Update::decode(&entry).expect("it was just encoded"));
     for id in (1..6).map(ReadId) {
         let (reply_to, batch) = (ReplyTo::Local(RequestNumber(id.0)), Batch::one(&["get", "a"]));
-        let read = PendingRead { id, reply_to, request: Request::new(batch) };
+        let read = PendingRead { id, reply_to, request: Request::new(batch), time: None };
         replica.pending_reads.push_back(read);
         replica.postponed_reads.push_back(id);
     }

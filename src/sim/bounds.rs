@@ -55,6 +55,7 @@ impl World {
             || !replica.awaited_reads.is_empty()
             || !replica.reads_after_entries.is_empty()
             || !replica.postponed_reads.is_empty()
+            || replica.expiry.awaited.is_some()
             || replica.has_delayed_requests();
         if !node.group.leads()
             && !self.settings.clients.use_etcd

@@ -272,6 +272,10 @@ named! {
     UnconfirmedReadIndex = "unconfirmed-read-index",
     /// Many elements are removed from a value one by one, and not at once.
     RemoveOneByOne = "remove-one-by-one",
+    /// A read returns an expired key until the next log entry is applied.
+    ReadExpiredKeys = "read-expired-keys",
+    /// An expired field exists until it is deleted, which can take many log entries.
+    ShowExpiredFields = "show-expired-fields",
     /// While an entry waits for the job of its large command, reads do not wait for the entry.
     ReadDuringJob = "read-during-job",
     /// The result of a job does not reach the node.
@@ -418,7 +422,7 @@ impl Bug {
 
     /// Whether the bug only has an effect on large collections.
     pub(super) fn is_about_collections(self) -> bool {
-        self == Bug::RemoveOneByOne || self.is_about_jobs()
+        matches!(self, Bug::RemoveOneByOne | Bug::ShowExpiredFields) || self.is_about_jobs()
     }
 
     /// Whether the bug only has an effect on large commands.

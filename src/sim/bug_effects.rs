@@ -30,7 +30,7 @@ use super::bug_state::BugState;
 use super::clients::parse;
 use super::machine::{Machine, Process};
 use super::read_bugs::{alter_read_index, answer_unconfirmed, inject_into_reads};
-use super::requests::{as_default_user, words};
+use super::requests::{add_copy, as_default_user, drop_tokens};
 use super::script_bugs::without_inner_checks;
 use super::stream_bugs::hide_delivered_entries;
 use super::wires::{End, WireId, frames};
@@ -104,7 +104,7 @@ impl World {
             Bug::SubmitTwice => copy_queued(node, |_| true),
             Bug::QueueForgetsToken => change_requests(node, |request| {
                 if let RequestState::Queued(batch) = &mut request.state {
-                    batch.request.once = None;
+                    drop_tokens(&mut batch.request);
                 }
             }),
             Bug::IgnoreTimeouts => {
@@ -551,7 +551,7 @@ fn alter_request(bug: Bug, replica: &Replica, forwarded: &mut Request) -> usize 
         Bug::IgnoreComparisons | Bug::SwapBranches | Bug::IgnoreLeaseOfKey | Bug::RenewAnotherLease => {
             forwarded.batch = with_altered_etcd_requests(bug, &forwarded.batch);
         }
-        Bug::DropToken => forwarded.once = None,
+        Bug::DropToken => drop_tokens(forwarded),
         Bug::DropWatch => forwarded.batch = without_watch(&forwarded.batch),
         Bug::ForwardAsDefaultUser => forwarded.batch = as_default_user(&forwarded.batch),
         Bug::CheckOuterCommandOnly if has_transaction(&forwarded.batch) => {
@@ -643,7 +643,7 @@ fn with_altered_etcd_requests(bug: Bug, batch: &Batch) -> Batch {
             }
             None => {
                 altered.select(invocation.database);
-                altered.add(&words(&invocation));
+                add_copy(&mut altered, &invocation);
             }
         }
     }
@@ -680,7 +680,7 @@ fn without_watch(batch: &Batch) -> Batch {
             Some(inner) => {
                 altered.append(&quorate_commands::transaction(&[], &inner.into()).expect("few commands"));
             }
-            None => altered.add(&words(&invocation)),
+            None => add_copy(&mut altered, &invocation),
         }
     }
     altered

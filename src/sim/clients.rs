@@ -20,6 +20,7 @@ use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::events::Event;
+use super::expiry::ExpiredValue;
 use super::history::RequestOutcome;
 use super::oracle::{Checked, fail, is_denial_text};
 use super::requests::{EXPIRING, is_cut};
@@ -85,6 +86,8 @@ struct ClientRequest {
     invoked: u64,
     /// The leader that has to learn that this read uses a key.
     learning: Option<LearningLeader>,
+    /// For a read of an expired key: the value that it must not return.
+    expired: Option<ExpiredValue>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -199,8 +202,13 @@ impl World {
         let number = self.last_request;
         let may_watch = self.clients[at].is_idle();
         let is_administrator = self.is_administrator(at);
+        let (read, expired) = self.read_of_expired_key().filter(|_| !is_administrator).unzip();
         let (batch, kind) = if is_administrator {
             self.random_permissions()
+        } else if let Some(read) = read {
+            (read, RequestKind::Read)
+        } else if let Some(write) = self.random_field_request() {
+            (write, RequestKind::Once)
         } else {
             self.random_commands(number, may_watch)
         };
@@ -224,6 +232,7 @@ impl World {
             attempts: 0,
             invoked: self.events,
             learning,
+            expired,
         });
     }
 
@@ -550,6 +559,7 @@ impl World {
             // The request was executed, or denied. The oracle knows whether the user had the permission.
             (_, _) => {
                 self.oracle.check_reply(at, request.number, &reply)?;
+                request.expired.iter().try_for_each(|expired| self.check_expired_value(expired, &reply))?;
                 if let Some(leader) = &request.learning {
                     self.check_used_keys(leader, &request.batch, &reply)?;
                 }
@@ -773,6 +783,7 @@ mod tests {
             attempts: ATTEMPTS_MAX,
             invoked: 0,
             learning: None,
+            expired: None,
         };
         assert!(world.retry_or_give_up(0, request).is_ok());
         assert!(world.clients[0].is_idle() && world.clients[0].wire.is_none());

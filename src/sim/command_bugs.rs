@@ -6,10 +6,10 @@
 use quorate_commands as commands;
 use quorate_commands::{Batch, Commands, Update};
 use quorate_store::scripts::KnownScript;
-use quorate_store::{Store, Value};
+use quorate_store::{ClusterTime, Hash, Key, Rule, Store, Value};
 
 use super::bug::Bug;
-use super::requests::{OUT_OF_MEMORY, words};
+use super::requests::{OUT_OF_MEMORY, add_copy};
 use super::scripts::{SCRIPTS, ScriptCall, TAKING};
 use super::stream_bugs::apply_with_stream_bug;
 
@@ -48,6 +48,7 @@ pub(super) fn apply_with_bug(bug: Option<Bug>, store: &mut Store, update: &Updat
             alter_scripts(store, |text| format!("{SEARCH_LENGTH}{}", text.replace("#t ", "length(t) ")));
             commands::apply(store, update)
         }
+        Some(Bug::ShowExpiredFields) => apply_with_expired_fields(store, update),
         Some(Bug::LoseTakenElement) => apply_until_memory_is_needed(store, update),
         Some(Bug::ForgetFullMemory) if has_script(update.commands) => {
             // The copy lacks the mark that the memory is full.
@@ -66,7 +67,7 @@ fn copy_commands(commands: Commands<'_>) -> Batch {
     let mut copy = Batch::default();
     for invocation in commands {
         copy.select(invocation.database);
-        copy.add(&words(&invocation));
+        add_copy(&mut copy, &invocation);
     }
     copy
 }
@@ -100,4 +101,27 @@ pub(super) fn alter_scripts(store: &Store, alter: impl Fn(&str) -> String) -> bo
     }
     interpreter.put(interpreted);
     true
+}
+
+/// Applies an entry with the injected bug `ShowExpiredFields`: HSETNX finds a field until it is deleted.
+fn apply_with_expired_fields(store: &mut Store, update: &Update<'_>) -> Vec<Value> {
+    let first = { update.commands }.next().filter(|first| first.command.name == "hsetnx");
+    let is_stored = first.is_some_and(|first| {
+        let (mut before, args) = (store.clone(), first.arguments());
+        before.advance(update.stamp);
+        before.databases_mut().set_clock_for_reads(ClusterTime(0));
+        let hash = before.databases().get(first.database).collection::<Hash>(&Key::new(args[0]));
+        hash.ok().flatten().is_some_and(|hash| hash.contains(args[1]))
+    });
+    let stored =
+        commands::stored_replies(store, update.once.as_ref(), &Batch::from(update.commands).first(1));
+    let mut replies = commands::apply(store, update);
+    if is_stored
+        && stored.is_none()
+        && replies[0] == Value::Integer(1)
+        && store.version().has(Rule::HiddenExpiredFields)
+    {
+        replies[0] = Value::Integer(0);
+    }
+    replies
 }

@@ -52,6 +52,7 @@ mod deaths;
 mod disk_work;
 mod etcd_clients;
 mod events;
+mod expiry;
 mod failover;
 mod fault;
 mod faults;

@@ -5,7 +5,7 @@ use quorate_group::peers::PeerMessage;
 use quorate_node::Node;
 use quorate_raft::{Index, NodeId};
 use quorate_replica::{Reply, ReplyTo, Response};
-use quorate_store::Value;
+use quorate_store::{ClusterTime, Value};
 
 use super::bug::Bug;
 
@@ -22,6 +22,7 @@ pub(super) fn inject_into_reads(bug: Bug, node: &mut Node, read_index: Option<i6
             replica.awaited_reads.iter_mut().for_each(|read| read.index = Index(0));
             replica.reads_after_entries.iter_mut().for_each(|(index, _)| *index = Index(0));
         }
+        Bug::ReadExpiredKeys => ignore_time_of_reads(node),
         Bug::JoinReadQuestion => {
             if let Some(question) = &mut reads.question {
                 question.reads.append(&mut reads.waiting);
@@ -68,4 +69,11 @@ pub(super) fn alter_read_index(
             *index = 1;
         }
     }
+}
+
+/// The injected bug `ReadExpiredKeys`: reads only use the clock of the store, and do not wait for an entry.
+fn ignore_time_of_reads(node: &mut Node) {
+    let replica = &mut node.group.replica;
+    replica.pending_reads.iter_mut().for_each(|read| read.time = Some(ClusterTime(0)));
+    replica.expiry.awaited.iter_mut().for_each(|(index, _)| *index = Index(0));
 }

@@ -1,8 +1,9 @@
 //! Conventions for the requests of clients, by which the oracle recognizes them.
 
 use quorate_base::lower_limits;
-use quorate_commands::{Batch, Invocation};
-use quorate_store::{DEFAULT_USER, UserId, Value};
+use quorate_commands::{Batch, Invocation, Mark, Update};
+use quorate_replica::Request;
+use quorate_store::{ClientId, DEFAULT_USER, RequestId, Token, UserId, Value};
 
 /// The first letter of keys with an expiry time. Their values are only checked with digests.
 pub(super) const EXPIRING: u8 = b'f';
@@ -41,7 +42,29 @@ pub(super) fn as_default_user(batch: &Batch) -> Batch {
         altered.set_user(Some(UserId { name: DEFAULT_USER, created: 0 }));
     }
     for invocation in batch.commands() {
-        altered.add(&words(&invocation));
+        add_copy(&mut altered, &invocation);
     }
     altered
+}
+
+/// Adds a command to a batch, with its mark.
+pub(super) fn add_copy(batch: &mut Batch, invocation: &Invocation<'_>) {
+    batch.push_marked(invocation.mark(), invocation.command, &invocation.arguments()).expect("it is a copy");
+}
+
+/// The token of a command in a log entry, in the form of any cluster version.
+pub(super) fn token_of(update: &Update<'_>, invocation: &Invocation<'_>) -> Option<RequestId> {
+    let Some(Mark::Token(token, _)) = invocation.mark() else { return update.once.clone() };
+    let token = Token(String::from_utf8_lossy(token).into());
+    Some(RequestId { client: ClientId::of_user(invocation.user), token })
+}
+
+/// For injected bugs: removes the tokens of a request.
+pub(super) fn drop_tokens(request: &mut Request) {
+    request.once = None;
+    if request.batch.has_tokens() {
+        let mut altered = request.batch.for_same_client();
+        request.batch.commands().for_each(|invocation| altered.add(&words(&invocation)));
+        request.batch = altered;
+    }
 }

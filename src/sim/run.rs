@@ -52,12 +52,14 @@ pub fn run(options: &RunOptions) -> RunResult {
     lower_limits::set(world.settings.reply_bytes_max, world.settings.work_max);
     // The same limit in all cluster versions, so that one script comes close to it in each.
     lower_limits::set_script_steps(Some(quorate_base::limits::SCRIPT_STEPS_MAX_V5));
+    lower_limits::set_expired_fields(Some(1));
     let violation = match has_lost_disks {
         true => world.run_with_lost_disks().err(),
         false => run_phases(&mut world, options, &mut recovery_time).err(),
     };
     lower_limits::set(None, None);
     lower_limits::set_script_steps(None);
+    lower_limits::set_expired_fields(None);
     let summary = RunStatistics {
         runs: 1,
         events: world.events,

@@ -68,7 +68,7 @@ impl World {
     /// Injects a bug: copies the scripts that wait for a new leader.
     fn submit_scripts_twice(&mut self, at: usize) {
         let is_copied = |batch: &quorate_group::ClientBatch| {
-            batch.request.once.is_none() && has_script(batch.request.batch.commands())
+            !batch.request.has_token() && has_script(batch.request.batch.commands())
         };
         crate::bug_effects::copy_queued(&mut self.running(at).node, is_copied);
     }

@@ -9,7 +9,7 @@ use quorate_store::stream::{Stream, StreamId};
 use quorate_store::{BlockedId, Database, Key, Store, Value};
 
 use super::bug::Bug;
-use super::requests::{TOO_LONG, words};
+use super::requests::{TOO_LONG, add_copy, words};
 
 /// Applies a log entry to the store of the oracle, with a bug in the commands for streams.
 pub(super) fn apply_with_stream_bug(bug: Bug, store: &mut Store, update: &Update<'_>) -> Vec<Value> {
@@ -47,7 +47,7 @@ pub(super) fn apply_with_stream_bug(bug: Bug, store: &mut Store, update: &Update
         altered.select(invocation.database);
         match alter(bug, &invocation) {
             Some(batch) => altered.append(&batch),
-            None => altered.add(&words(&invocation)),
+            None => add_copy(&mut altered, &invocation),
         }
     }
     let (stamp, once, commands) = (update.stamp, update.once.clone(), altered.commands());

@@ -35,7 +35,7 @@ impl World {
     }
 
     /// The leader of the latest term, if it has one.
-    fn latest_leader(&self) -> Option<(usize, Term)> {
+    pub(super) fn latest_leader(&self) -> Option<(usize, Term)> {
         let term = |at: &usize| Some(self.machines[*at].process.as_ref()?.replica().status().term);
         let latest = (0..self.machines.len()).max_by_key(|at| term(at))?;
         let latest = term(&latest)?;

@@ -130,6 +130,19 @@ impl BlockedClients {
         self.keys.keys().map(move |(number, key)| (database(*number), key.clone()))
     }
 
+    /// `false` if no client waits as a consumer of a group.
+    pub fn may_have_groups(&self) -> bool {
+        !self.groups.is_empty() || !self.unsorted.is_empty()
+    }
+
+    /// All keys that clients wait for, once with each of their groups.
+    pub fn awaited_by_groups(&self) -> impl Iterator<Item = (Database, &Key, Option<&[u8]>)> {
+        self.keys.iter().flat_map(|((number, key), groups)| {
+            let database = Database::new(*number).expect("it was checked when the client was added");
+            groups.keys().map(move |group| (database, key, group.as_deref()))
+        })
+    }
+
     /// The places of all clients in the queue, with their keys.
     pub fn waiting(&self) -> impl Iterator<Item = (u64, &[Key])> {
         self.clients.iter().map(|(place, client)| (*place, &client.keys[..]))

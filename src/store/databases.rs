@@ -13,6 +13,7 @@
 //!   keys of ended leases. If there are many, other commands wait.
 
 use quorate_base::limits::EXPIRED_FIELDS_PER_COMMAND_MAX;
+use quorate_base::lower_limits;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access_times::Usage;
@@ -235,12 +236,22 @@ impl Databases {
         self.spaces.iter_mut().for_each(|space| space.set_now(now));
     }
 
-    /// Advances the clock, which never goes back. Also deletes what would be visible although it has expired:
-    /// fields of hashes, leases, and keys of the etcd API. If too many fields have expired, the next log
-    /// entries delete the rest.
+    /// The earliest time at which the commands since the last call could have other results, because a key or
+    /// a field expires.
+    pub fn take_seen_expiry(&mut self) -> Option<ClusterTime> {
+        self.spaces.iter_mut().filter_map(Keyspace::take_seen_expiry).min()
+    }
+
+    /// Sets the clock without a log entry. After its reads, the caller must set the earlier value again.
+    pub fn set_clock_for_reads(&mut self, clock: ClusterTime) {
+        self.spaces.iter_mut().for_each(|space| space.set_clock(clock));
+    }
+
+    /// Advances the clock, which never goes back. Also deletes expired fields of hashes, leases, and keys of
+    /// the etcd API. If too many fields have expired, the next log entries delete the rest.
     pub(super) fn advance(&mut self, stamp: ClusterTime) {
         self.spaces.iter_mut().for_each(|space| space.advance(stamp));
-        let mut count_max = EXPIRED_FIELDS_PER_COMMAND_MAX;
+        let mut count_max = lower_limits::for_expired_fields(EXPIRED_FIELDS_PER_COMMAND_MAX);
         for database in Database::all().take(self.spaces.len()) {
             if self.get(database).has_expired_fields() {
                 count_max -= self.change(database, |space| space.remove_expired_fields(count_max));

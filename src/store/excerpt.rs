@@ -93,6 +93,12 @@ impl Precomputed {
             && revisions.iter().all(|(key, revision)| space.get(key).map(EntryRef::revision) == *revision)
     }
 
+    /// Whether a key of the command has hidden fields. Then its result depends on the time.
+    pub fn has_hidden_fields(&self, space: &Keyspace) -> bool {
+        let mut entries = self.inputs.revisions.iter().filter_map(|(key, _)| space.peek(key));
+        space.has_hidden_fields() && entries.any(|entry| space.with_hidden_fields(entry).is_some())
+    }
+
     /// How many keys of the command existed, and how many did not.
     pub fn lookups(&self) -> (u64, u64) {
         let revisions = &self.inputs.revisions;

@@ -5,7 +5,10 @@
 //! to a snapshot in progress (see `snapshot`). The digest is the sum of a hash of each entry, so it can be
 //! updated when an entry is added or removed, and does not depend on the order.
 //!
-//! Expired keys are invisible to callers, even before they are deleted.
+//! Expired keys are invisible to callers, even before they are deleted. From cluster version 7 on, so is a
+//! hash whose fields have all expired. If only some have, reads leave them out
+//! ([`Keyspace::with_hidden_fields`]), and writes first delete those that they name
+//! ([`Keyspace::expire_fields`]).
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -70,6 +73,8 @@ pub struct Keyspace {
     choices: Choices,
     /// How often [`Keyspace::get`] has not found a key, and how often it has.
     lookups: [Count; 2],
+    /// See [`Keyspace::take_seen_expiry`]; 0 stands for `None`.
+    seen_expiry: Count,
     /// The number of keys that were deleted because they had expired.
     expired: u64,
     /// The same for fields of hashes.
@@ -322,7 +327,75 @@ impl Keyspace {
 
     /// Like [`Keyspace::get`], but does not count as an access.
     pub fn peek(&self, key: &Key) -> Option<EntryRef<'_>> {
-        self.entries.get(key).filter(|entry| !entry.is_expired(self.clock))
+        self.entries.get(key).filter(|entry| self.is_live(*entry))
+    }
+
+    /// Whether a stored entry exists for commands.
+    #[inline]
+    pub fn is_live(&self, entry: EntryRef<'_>) -> bool {
+        if let Some(time) = entry.expires_at() {
+            if time <= self.clock {
+                return false;
+            }
+            self.see_expiry(time);
+        }
+        self.field_expirations.is_empty() || self.has_live_fields(entry)
+    }
+
+    #[inline(never)]
+    fn has_live_fields(&self, entry: EntryRef<'_>) -> bool {
+        let Some(next) = entry.next_field_expiry() else { return true };
+        let is_live = next > self.clock || self.end_of(entry).is_none_or(|end| end > self.clock);
+        if is_live {
+            self.see_expiry(next);
+        }
+        is_live
+    }
+
+    /// When a key ends: at its expiry time, or with its last field.
+    pub fn end_of(&self, entry: EntryRef<'_>) -> Option<ClusterTime> {
+        let hash = ExpiringHash::of(entry.value()).filter(|_| self.version.has(Rule::HiddenExpiredFields));
+        hash.and_then(ExpiringHash::last_expiry).into_iter().chain(entry.expires_at()).min()
+    }
+
+    /// Whether a hash has expired fields that commands must not see.
+    #[inline]
+    pub fn has_hidden_fields(&self) -> bool {
+        self.has_expired_fields() && self.version.has(Rule::HiddenExpiredFields)
+    }
+
+    /// The value of an entry, if it is such a hash.
+    #[inline]
+    pub fn with_hidden_fields<'a>(&self, entry: EntryRef<'a>) -> Option<&'a ExpiringHash> {
+        let hides = entry.next_field_expiry()? <= self.clock && self.version.has(Rule::HiddenExpiredFields);
+        ExpiringHash::of(entry.value()).filter(|_| hides)
+    }
+
+    /// Records that a command has seen something that expires at this time. If the time has passed, it stands
+    /// for the next one, which is unknown.
+    #[inline]
+    fn see_expiry(&self, time: ClusterTime) {
+        let (time, seen) = (time.0.max(self.clock.0.saturating_add(1)), self.seen_expiry.get());
+        if seen == 0 || time < seen {
+            self.seen_expiry.0.store(time, Ordering::Relaxed);
+        }
+    }
+
+    /// Records that the result of a command depends on all keys.
+    pub fn see_all_keys(&self) {
+        let field = self.field_expirations.first().map(|(expires_at, _)| *expires_at);
+        self.expirations.first_time().into_iter().chain(field).for_each(|time| self.see_expiry(time));
+    }
+
+    /// The earliest time at which the commands since the last call could have other results, because a key or
+    /// a field expires. It is later than the clock.
+    pub(super) fn take_seen_expiry(&mut self) -> Option<ClusterTime> {
+        Some(ClusterTime(mem::take(self.seen_expiry.0.get_mut()))).filter(|time| time.0 > 0)
+    }
+
+    /// See [`Databases::set_clock_for_reads`](super::Databases::set_clock_for_reads).
+    pub(super) fn set_clock(&mut self, clock: ClusterTime) {
+        self.clock = clock;
     }
 
     /// The entry of a key; `None` if the key has expired. Counts as an access for the eviction policies.
@@ -334,7 +407,7 @@ impl Keyspace {
     /// Like [`Keyspace::get`], with the slot of the entry.
     fn access(&self, key: &Key) -> Option<(Slot, EntryRef<'_>)> {
         let found = self.entries.find(key).map(|slot| (slot, self.entries.at(slot)));
-        let found = found.filter(|(_, entry)| !entry.is_expired(self.clock));
+        let found = found.filter(|(_, entry)| self.is_live(*entry));
         if let Some(times) = &self.access_times
             && found.is_some()
         {
@@ -396,14 +469,19 @@ impl Keyspace {
     pub fn is_missing_since(&self, key: &Key, revision: Revision) -> bool {
         // An expired key may still be stored. If its entry is older than the WATCH, the key was not created
         // again since.
-        let was_expired = |entry: EntryRef<'_>| entry.is_expired(self.clock) && entry.revision() <= revision;
+        let was_expired = |entry: EntryRef<'_>| !self.is_live(entry) && entry.revision() <= revision;
         self.entries.get(key).is_none_or(was_expired) && self.deleted.latest(key.hash()) <= revision
     }
 
     /// The number of keys. Takes time proportional to the number of expired keys that were not deleted yet.
     #[expect(clippy::len_without_is_empty, reason = "not needed")]
     pub fn len(&self) -> usize {
-        self.entries.len() - self.expirations.count_expired(self.clock)
+        self.see_all_keys();
+        let hides = self.has_hidden_fields();
+        let hashes = self.field_expirations.iter().take_while(|(time, _)| hides && *time <= self.clock);
+        let hashes = hashes.filter_map(|(_, key)| self.entries.get(key));
+        let emptied = hashes.filter(|entry| !entry.is_expired(self.clock) && !self.is_live(*entry));
+        self.entries.len() - self.expirations.count_expired(self.clock) - emptied.count()
     }
 
     /// The number of keys, and how many of them expire. Both include expired keys that were not deleted yet.
@@ -463,25 +541,41 @@ impl Keyspace {
         self.field_expirations.first().is_some_and(|(expires_at, _)| *expires_at <= self.clock)
     }
 
-    /// Deletes up to `count_max` fields of hashes that have expired. Returns their number. Unlike an expired
-    /// key, an expired field is visible until it is deleted here.
+    /// Deletes up to `count_max` fields of hashes that have expired. Returns their number.
     pub(super) fn remove_expired_fields(&mut self, count_max: usize) -> usize {
         let mut removed = 0;
         while removed < count_max && self.has_expired_fields() {
             let (_, key) = self.field_expirations.first().expect("it was found above").clone();
-            if self.contains(&key) {
-                let (clock, fields_max) = (self.clock, count_max - removed);
-                let remove = |hash: &mut ExpiringHash| hash.remove_expired(clock, fields_max);
-                let count = self.change(&key, remove).expect("only hashes have fields that expire");
-                self.expired_fields += count as u64;
-                removed += count;
-            } else {
-                // The whole hash has expired. It counts like one field.
-                self.take(&key);
-                removed += 1;
-            }
+            removed += self.expire_fields(&key, &[], count_max - removed);
         }
         removed
+    }
+
+    /// Deletes expired fields of a key: those among `names`, and up to `count_max` others. Returns the number
+    /// of the others. If the whole hash has ended, it is deleted, and counts like one field.
+    pub fn expire_fields(&mut self, key: &Key, names: &[&[u8]], count_max: usize) -> usize {
+        let clock = self.clock;
+        let has_expired = |entry: &EntryRef<'_>| entry.next_field_expiry().is_some_and(|time| time <= clock);
+        let Some(entry) = self.entries.get(key).filter(has_expired) else { return 0 };
+        let hash = ExpiringHash::of(entry.value()).expect("only hashes have fields that expire");
+        if !self.is_live(entry) {
+            if !entry.is_expired(clock) {
+                self.expired_fields += hash.fields().len() as u64;
+                self.changes.add(key, Effect::Written { is_new: false, expires: false });
+            }
+            self.take(key);
+            return 1;
+        }
+        let names: Vec<&[u8]> = names.iter().copied().filter(|name| hash.has_expired(name, clock)).collect();
+        if names.is_empty() && count_max == 0 {
+            return 0;
+        }
+        let remove = |hash: &mut ExpiringHash| {
+            (names.iter().filter(|name| hash.remove(name)).count(), hash.remove_expired(clock, count_max))
+        };
+        let (named, others) = self.change(key, remove).expect("it is a hash");
+        self.expired_fields += (named + others) as u64;
+        others
     }
 
     /// Sets the value of a key. If the expiry time has already passed, the key is deleted instead.

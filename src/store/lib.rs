@@ -17,7 +17,8 @@
 //! * A [`Change`] says how a log entry has changed a key. [`EventClasses`] select the changes that are
 //!   published as keyspace notifications.
 //! * An [`Excerpt`] has copies of a few keys, with which another thread executes a large command.
-//! * `session` remembers replies, so that a retried request takes effect only once ([`RequestId`]).
+//! * [`Tokens`] remembers replies, so that a retried command takes effect only once. `session` does that for
+//!   the course simulators and before cluster version 7 ([`RequestId`]).
 //! * [`shards`] says which hash slots this cluster owns, if it is one of several shards.
 //! * [`version`] says which features the nodes of a cluster may use, and how to gate a new one.
 //! * `snapshot` saves a [`Store`] in blocks while it continues to change. A [`Restorer`] loads it.
@@ -47,6 +48,7 @@ mod record;
 mod restored;
 mod rules;
 mod script_calls;
+mod script_reads;
 pub mod scripts;
 mod session;
 mod settings;
@@ -56,6 +58,7 @@ mod slots;
 mod snapshot;
 mod state_machine;
 mod table;
+mod tokens;
 mod types;
 mod undo;
 mod unique_id;
@@ -80,9 +83,11 @@ pub use object::{
     ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
 };
 pub use rules::Rule;
+pub use script_reads::{ScriptReads, UndeclaredKeys};
 pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
 pub use snapshot::{KeyReader, Restorer, find_shard};
 pub use state_machine::Store;
+pub use tokens::{Fingerprint, TokenId, TokenRecord, Tokens};
 pub use types::{ClientId, ClusterTime, Database, Origin, RequestId, Token, WallOffset};
 pub use unique_id::UniqueId;
 pub use users::{

@@ -158,6 +158,18 @@ rules! {
         UniqueIds,
         /// Renewing and listing leases needs permissions for their keys.
         LeasePermissions,
+        /// Expired fields of a hash are missing for all commands, even before they are deleted.
+        HiddenExpiredFields,
+        /// The leader sends its time with a read index, if a key has just expired.
+        TimeWithReadIndex,
+        /// A token of ONCE belongs to one command, and is remembered for a minimum time.
+        TimedTokens,
+        /// A batch names the connection that caches the result of a script.
+        TrackedScriptReads,
+        /// Pending entries with the same time are claimed in the order of their releases or deliveries.
+        ClaimsInOrder,
+        /// The leader serves a client that waits with CLAIM when an entry has become idle.
+        TimedClaims,
         /// Nodes report how far they have executed the log while they are busy.
         BusyReports,
         /// A shard accepts an ACL SETUSER again whose change has arrived from another shard.

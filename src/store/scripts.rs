@@ -300,6 +300,8 @@ pub struct Interpreter {
     transaction: AtomicU64,
     /// The commands of scripts, for MONITOR.
     pub calls: ScriptCalls,
+    /// The keys that scripts have read, for CLIENT TRACKING.
+    pub reads: super::script_reads::ScriptReads,
 }
 
 /// An interpreter with compiled scripts.

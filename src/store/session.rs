@@ -5,6 +5,8 @@
 //! gets the stored replies of the first. The sessions are part of the state machine, so all nodes treat the
 //! same entry as the duplicate.
 //!
+//! From cluster version 7 on, `tokens` remembers the commands with `ONCE` instead.
+//!
 //! Memory is limited. First the oldest replies of each client are removed, then those of the client that was
 //! inactive for longest. The latest reply is always kept, regardless of its size. All of this only depends on
 //! the log, so it is the same on all nodes.

@@ -7,7 +7,7 @@
 use std::fmt::Write;
 
 use quorate_base::codec::DecodeError;
-use quorate_base::limits::{SCRIPT_STEPS_MAX, SCRIPT_STEPS_SETTING};
+use quorate_base::limits::{ONCE_BYTES_MAX, ONCE_BYTES_SETTING, SCRIPT_STEPS_MAX, SCRIPT_STEPS_SETTING};
 use quorate_base::units::{ShortSuffix, parse_size};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -23,6 +23,7 @@ pub struct Settings {
     maxmemory_policy: Option<EvictionPolicy>,
     notify_keyspace_events: Option<EventClasses>,
     script_steps_max: Option<usize>,
+    once_bytes_max: Option<usize>,
 }
 
 /// How much memory the keys may use, and what happens when they need more.
@@ -70,7 +71,7 @@ pub struct Setting {
     set: fn(&mut Settings, &str) -> Result<(), String>,
 }
 
-static SETTINGS: [Setting; 4] = [
+static SETTINGS: [Setting; 5] = [
     Setting {
         name: "maxmemory",
         get: |settings| settings.maxmemory.map(|bytes| bytes.to_string()),
@@ -116,9 +117,24 @@ static SETTINGS: [Setting; 4] = [
             Ok(())
         },
     },
+    Setting {
+        name: Setting::ONCE_BYTES_MAX,
+        get: |settings| settings.once_bytes_max.map(|bytes| bytes.to_string()),
+        set: |settings, value| {
+            let bytes = parse_size(value, ShortSuffix::Decimal).and_then(|bytes| usize::try_from(bytes).ok());
+            let bytes = bytes.filter(|bytes| ONCE_BYTES_SETTING.contains(bytes));
+            let (min, max) = ONCE_BYTES_SETTING.into_inner();
+            let bytes = bytes.ok_or_else(|| format!("argument must be between {min} and {max} inclusive"))?;
+            settings.once_bytes_max = Some(bytes);
+            Ok(())
+        },
+    },
 ];
 
 impl Setting {
+    /// The name of the limit for the tokens and replies of `ONCE`. It needs cluster version 7.
+    pub const ONCE_BYTES_MAX: &str = "once-bytes-max";
+
     /// The name of the limit for the steps of a script. It needs cluster version 6.
     pub const SCRIPT_STEPS_MAX: &str = "script-steps-max";
 
@@ -235,6 +251,11 @@ impl Settings {
     /// The limit for the steps of a script, from cluster version 6 on.
     pub(super) fn script_steps_max(&self) -> usize {
         self.script_steps_max.unwrap_or(SCRIPT_STEPS_MAX)
+    }
+
+    /// The limit for the tokens and replies of `ONCE`, in bytes.
+    pub fn once_bytes_max(&self) -> usize {
+        self.once_bytes_max.unwrap_or(ONCE_BYTES_MAX)
     }
 
     /// The settings for a snapshot; empty if none was changed.

@@ -1,5 +1,6 @@
 //! The state machine: the keys, the users, and the replies of completed requests.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_base::limits::SCRIPT_STEPS_MAX_V5;
@@ -18,6 +19,7 @@ use super::session::ClientSessions;
 use super::settings::Settings;
 use super::shards::{Relay, Shard, ShardError, Versions};
 use super::snapshot::{Block, Header};
+use super::tokens::{Chunk, Tokens};
 use super::types::{ClusterTime, Database, Origin, RequestId, WallOffset};
 use super::users::Users;
 use super::value::Value;
@@ -29,6 +31,7 @@ use crate::{Rule, UniqueId};
 pub struct Store {
     databases: Databases,
     sessions: ClientSessions,
+    tokens: Tokens,
     /// Shared with the node and with a snapshot in progress. They change rarely.
     users: Arc<Users>,
     version: ClusterVersion,
@@ -67,6 +70,7 @@ struct SnapshotInProgress {
     shard: Option<Arc<Shard>>,
     /// What the shard has exchanged with others, encoded.
     sharing: Option<Vec<u8>>,
+    tokens: VecDeque<Chunk>,
     /// The size of a block, in bytes.
     bytes: usize,
 }
@@ -86,6 +90,7 @@ enum NextPart {
     Sharing,
     Keys,
     Replies,
+    Tokens,
 }
 
 impl Store {
@@ -164,6 +169,26 @@ impl Store {
         let result = change(&mut shard);
         self.set_shard(Some(shard));
         Ok(result)
+    }
+
+    /// The tokens of `ONCE` and their replies.
+    pub fn tokens(&self) -> &Tokens {
+        &self.tokens
+    }
+
+    /// The same, to add one.
+    pub fn tokens_mut(&mut self) -> &mut Tokens {
+        &mut self.tokens
+    }
+
+    /// Whether changed keys are recorded for [`Store::take_outdated`].
+    pub fn keeps_outdated(&self) -> bool {
+        self.keeps_outdated
+    }
+
+    /// See [`ScriptReads::take_entry_request`](crate::ScriptReads::take_entry_request).
+    pub fn take_entry_request(&mut self) -> bool {
+        self.interpreter.reads.take_entry_request()
     }
 
     pub(super) fn sessions(&self) -> &ClientSessions {
@@ -324,6 +349,7 @@ impl Store {
     /// Advances the clock to the timestamp of a log entry. It never goes back.
     pub fn advance(&mut self, stamp: ClusterTime) {
         self.databases.advance(stamp);
+        self.tokens.advance(self.databases.clock());
     }
 
     /// Sets the time for the next reads; see [`Keyspace::now`](super::Keyspace::now).
@@ -362,7 +388,7 @@ impl Store {
     pub fn digest(&self) -> u64 {
         let parts = [self.databases.digest(), self.sessions.digest()].map(u64::to_le_bytes);
         let unique_id = self.unique_id.map_or(0, |it| it.id.0.wrapping_add(it.after));
-        let digest = xxh3_64(parts.as_flattened()).wrapping_add(unique_id);
+        let digest = xxh3_64(parts.as_flattened()).wrapping_add(unique_id).wrapping_add(self.tokens.digest());
         // Earlier builds lack the users, the blocked clients and the version. Each of these parts is 0 until
         // it is used. So until then, the digest is equal to that of an earlier build.
         let version = self.version.0 - ClusterVersion::default().0;
@@ -392,8 +418,18 @@ impl Store {
         let scripts = Block::of_scripts(&self.scripts);
         let (settings, shard) = (*self.databases.settings(), self.shard.clone());
         let sharing = shard.is_some().then(|| Block::of_sharing(&self.versions, &self.relay.positions));
-        self.snapshot =
-            Some(SnapshotInProgress { next, settings, users, blocked, scripts, shard, sharing, bytes });
+        let tokens = self.tokens.chunks();
+        self.snapshot = Some(SnapshotInProgress {
+            next,
+            settings,
+            users,
+            blocked,
+            scripts,
+            shard,
+            sharing,
+            tokens,
+            bytes,
+        });
         self.databases.begin_snapshot(bytes);
         self.sessions.begin_snapshot();
     }
@@ -414,6 +450,9 @@ impl Store {
                 NextPart::Sharing => snapshot.sharing.take(),
                 NextPart::Keys => self.databases.next_snapshot_block(),
                 NextPart::Replies => self.sessions.next_snapshot_block(snapshot.bytes),
+                NextPart::Tokens => {
+                    snapshot.tokens.pop_front().map(|it| Block::of_tokens(it.time, &it.records))
+                }
             };
             match (snapshot.next, &block) {
                 (NextPart::Version(_, id, header), _) => snapshot.next = NextPart::UniqueId(id, header),
@@ -427,9 +466,10 @@ impl Store {
                 (NextPart::Shard(_), None) => snapshot.next = NextPart::Sharing,
                 (NextPart::Sharing, _) => snapshot.next = NextPart::Keys,
                 (NextPart::Keys, None) => snapshot.next = NextPart::Replies,
-                (NextPart::Replies, None) => self.snapshot = None,
+                (NextPart::Replies, None) => snapshot.next = NextPart::Tokens,
+                (NextPart::Tokens, None) => self.snapshot = None,
                 // More blocks of keys or replies may follow.
-                (NextPart::Keys | NextPart::Replies, Some(_)) => {}
+                (NextPart::Keys | NextPart::Replies | NextPart::Tokens, Some(_)) => {}
             }
             if block.is_some() {
                 return block;
@@ -496,6 +536,7 @@ impl PartialEq for Store {
             == (&other.databases, &other.sessions, &other.users, &other.version)
             && self.unique_id == other.unique_id
             && (blocked, scripts, shard) == (&other.blocked, &other.scripts, &other.shard)
+            && self.tokens == other.tokens
             && (&self.versions, &self.relay.positions) == (&other.versions, &other.relay.positions)
     }
 }

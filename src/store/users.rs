@@ -371,6 +371,15 @@ impl User {
     }
 }
 
+impl crate::types::ClientId {
+    /// The id under which the tokens of a user are stored, so that no user gets the reply to another one.
+    pub fn of_user(user: Option<UserId<'_>>) -> Self {
+        // Clients that have not authenticated are the user `default`, too.
+        let user = user.filter(|user| user.name != DEFAULT_USER);
+        Self(user.map_or(0, |user| xxhash_rust::xxh3::xxh3_64_with_seed(user.name.as_bytes(), user.created)))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::client::{Client, Reply};
+use super::lines::{both_roles, cluster, run};
 use super::nodes::{Nodes, wait_until};
 
 #[test]
@@ -78,6 +79,39 @@ fn the_caller_of_a_script_is_told_when_its_key_changes() {
         assert_eq!(writer.run(&["SET", &key, "new"]), Reply::ok());
         let keys = Reply::Array(vec![Reply::bulk(&key)]);
         assert_eq!(client.read_reply().expect("a message"), invalidation(keys));
+    }
+}
+
+#[test]
+fn the_caller_of_a_script_is_told_when_an_undeclared_key_changes() {
+    let nodes = cluster("caches-undeclared", &[]);
+    let mut writer = nodes.client(nodes.leader());
+    let library = "#!lua name=l\nredis.register_function{function_name='f', flags={'no-writes'}, \
+                   callback=function() return redis.call('get', 'k') end}";
+    assert_eq!(writer.run(&["FUNCTION", "LOAD", library]), Reply::bulk("l"));
+    let outdated = invalidation(Reply::Array(vec![Reply::bulk("k")]));
+    for id in both_roles(&nodes) {
+        let mut client = caching_client(&nodes, id);
+        for call in [
+            // The leader tries to execute the second call without a log entry.
+            "EVAL return(redis.call('get','k')) 0",
+            "EVAL return(redis.call('get','k')) 0",
+            "GET other|EVAL_RO return(redis.call('mget','other','k')) 1 other",
+            "EVAL return{redis.call('incr','n'),redis.call('get','k')} 0",
+            "MULTI|EVAL return(redis.call('get','k')) 0|EXEC",
+            "FCALL f 0",
+            "FCALL_RO f 0",
+        ] {
+            let reply = run(&mut client, call);
+            assert!(!reply.is_error("") && reply != outdated, "{call}: {reply:?}");
+            assert_eq!(writer.run(&["SET", "k", call]), Reply::ok());
+            assert_eq!(client.read_reply().expect(call), outdated, "{call}");
+        }
+        assert_eq!(
+            run(&mut client, "EVAL redis.call('get','k')return(redis.call('del','k')) 0"),
+            Reply::Integer(1)
+        );
+        assert_eq!(client.read_reply().expect("a message after the reply"), outdated);
     }
 }
 

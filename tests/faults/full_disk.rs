@@ -163,6 +163,7 @@ fn if_no_majority_has_space_writes_are_rejected_at_once() {
     let (leader, full) = (nodes.leader(), nodes.followers());
     let once = ["ONCE", "id", "APPEND", "once", "v"];
     assert_eq!(nodes.client(leader).run(&once), Reply::Integer(1));
+    assert_eq!(nodes.client(leader).run(&["SET", "expires", "v", "PX", "3000"]), Reply::ok());
     let is_spare_ready = |id: &u16| nodes.data(*id).join("log/spare").exists();
     wait_until("the next segments are prepared", || full.iter().all(is_spare_ready));
     full.iter().for_each(|id| mounts[usize::from(*id) - 1].fill());
@@ -175,6 +176,9 @@ fn if_no_majority_has_space_writes_are_rejected_at_once() {
         assert_eq!(nodes.client(id).run(&["GET", "refused"]), Reply::Nil, "reads continue");
     }
     assert_eq!(nodes.client(leader).run(&once), Reply::Integer(1), "the reply to the first attempt");
+    wait_until("keys still expire", || {
+        (1..=3).all(|id| nodes.client(id).run(&["GET", "expires"]) == Reply::Nil)
+    });
     // A write with an id may be a repetition, so its client must not be told that nothing was done.
     let new = ["ONCE", "new", "APPEND", "new", "v"];
     assert!(nodes.client(leader).run(&new).is_error("UNCERTAIN"));

@@ -36,7 +36,7 @@ fn every_type_moves_with_its_expiry_times_groups_and_stored_replies() {
     let writes = "SET string 1 PX 900000|RPUSH list b a|HSET hash z 1 a 2|HPEXPIRE hash 900000 FIELDS 1 a|\
                   SADD set 3 1|ZADD sorted 2 b 1 c|XADD stream 1-1 f v|XADD stream 2-1 f w|\
                   XGROUP CREATE stream g 0|XREADGROUP GROUP g c COUNT 1 STREAMS stream >|\
-                  ONCE token INCR once";
+                  XCLAIM stream g d 0 1-1|ONCE token INCR once";
     writes.split('|').for_each(|line| assert!(!run(&mut one, line).is_error(""), "{line}"));
     let elements: Vec<String> = (0..60_000).map(|number| format!("element {number}")).collect();
     one.run(&[vec!["RPUSH".to_owned(), "long".to_owned()], elements].concat());

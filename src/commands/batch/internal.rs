@@ -98,9 +98,9 @@ pub fn without_growth_of(batch: &Batch, is_selected: impl Fn(&Invocation<'_>) ->
         let pushed = if is_rejected && is_selected(&invocation) {
             // With the argument `exec`, `_oom` returns the error of a transaction.
             let arguments: &[&[u8]] = if invocation.transaction().is_some() { &[b"exec"] } else { &[] };
-            altered.push(oom, arguments)
+            altered.push_marked(invocation.mark(), oom, arguments)
         } else {
-            altered.push(invocation.command, &invocation.arguments())
+            altered.push_marked(invocation.mark(), invocation.command, &invocation.arguments())
         };
         pushed.expect("the command was in a batch already, so it is not too large");
     }

@@ -12,7 +12,7 @@
 //! with the commands when they are forwarded, logged, or executed in part. Without a user, this takes no
 //! space.
 //!
-//! Three other elements can stand between commands. Each is a single word that is not the name of a command:
+//! Four other elements can stand between commands. Each is a single word that is not the name of a command:
 //!
 //! * A word of one byte is the number of the database that the following commands use. Without it, they use
 //!   database 0.
@@ -21,6 +21,8 @@
 //!   changes (CLIENT TRACKING with NOLOOP).
 //! * A word of two bytes, a zero and a one, says that the memory limit was exceeded when the leader appended
 //!   the following commands. It is only there before scripts.
+//! * A longer word that begins with 1, 2 or 3 is a [`Mark`], such as a token. It applies only to the next
+//!   command.
 //!
 //! Passwords are replaced by their hashes when a command is added to a batch, so no message and no log entry
 //! contains one.
@@ -46,7 +48,7 @@ use quorate_base::limits::{
     COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, RESP_ARGUMENTS_MAX,
     VALUE_BYTES_MAX_V3,
 };
-use quorate_store::{ClusterVersion, Database, EvictionPolicy, Origin, Setting, UserId};
+use quorate_store::{ClusterVersion, Database, EvictionPolicy, Origin, Rule, Setting, UserId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use update::{Attempt, Update};
@@ -61,6 +63,7 @@ use super::keyspace::geo::{
     GEORADIUS_STORE, {self},
 };
 use super::keyspace::{keys, transactions};
+use super::mark::Mark;
 use super::spec::{Command, Run};
 use super::table::find_name;
 
@@ -94,6 +97,8 @@ pub struct Batch {
     may_change_items: bool,
     /// Whether one of the commands can fill a string with zeros.
     pub(crate) may_pad: bool,
+    /// Whether one of the commands has a token.
+    has_tokens: bool,
     /// The cluster version that the commands need.
     version: ClusterVersion,
 }
@@ -106,6 +111,8 @@ pub struct Commands<'a> {
     database: Database,
     origin: Option<Origin>,
     is_memory_full: bool,
+    /// The encoded mark of the command that is being read.
+    mark: &'a [u8],
     bytes: &'a [u8],
     /// The previous command. Pipelines often repeat a command, which then needs no further look-up.
     last: Option<&'static Command>,
@@ -218,6 +225,12 @@ impl Batch {
         write_length(&mut self.bytes, 1 + arguments.len());
         write_word(&mut self.bytes, command.name.as_bytes());
         arguments.iter().for_each(|argument| write_word(&mut self.bytes, argument));
+        self.note_command(command, arguments);
+        Ok(())
+    }
+
+    #[inline]
+    fn note_command(&mut self, command: &Command, arguments: &[&[u8]]) {
         self.count += 1;
         self.has_writes |= command.is_write();
         self.usually_changes_data = self.usually_changes_data || command.usually_changes_data(arguments);
@@ -225,7 +238,47 @@ impl Batch {
         self.may_change_items |= may_have_scope(command);
         self.may_pad |= command.may_pad();
         self.version = self.version.max(needed_version(command, self.database, arguments));
+    }
+
+    /// Appends a command, with a mark if there is one.
+    ///
+    /// # Errors
+    ///
+    /// See [`Batch::push`].
+    #[inline]
+    pub fn push_marked(
+        &mut self,
+        mark: Option<Mark<'_>>,
+        command: &Command,
+        arguments: &[&[u8]],
+    ) -> Result<(), CommandError> {
+        let Some(mark) = mark else { return self.push(command, arguments) };
+        let start = self.bytes.len();
+        write_length(&mut self.bytes, 1);
+        write_word(&mut self.bytes, &mark.encode());
+        self.push(command, arguments).inspect_err(|_| self.bytes.truncate(start))?;
+        // `push` may have stored another command.
+        let stored = Commands::new(&self.bytes[start..]).next_command();
+        self.note_mark(mark, stored.unwrap_or(command));
         Ok(())
+    }
+
+    fn note_mark(&mut self, mark: Mark<'_>, command: &Command) {
+        let (rule, needs_entry) = match mark {
+            // An earlier attempt may be in the log. Then the client must get the reply to that attempt.
+            Mark::Token(..) => (Rule::TimedTokens, command.is_remembered()),
+            Mark::Cached(_) => (Rule::TrackedScriptReads, false),
+            Mark::CachedInLog(_) => (Rule::TrackedScriptReads, true),
+        };
+        self.has_tokens |= matches!(mark, Mark::Token(..));
+        self.has_writes |= needs_entry;
+        self.usually_changes_data |= needs_entry;
+        self.version = self.version.max(rule.since());
+    }
+
+    /// Whether one of the commands has a [`Mark::Token`].
+    pub fn has_tokens(&self) -> bool {
+        self.has_tokens
     }
 
     /// Allocates memory for encoded commands of this size.
@@ -246,6 +299,7 @@ impl Batch {
         self.may_be_large |= other.may_be_large;
         self.may_change_items |= other.may_change_items;
         self.may_pad |= other.may_pad;
+        self.has_tokens |= other.has_tokens;
         self.version = self.version.max(other.version);
     }
 
@@ -335,35 +389,21 @@ impl TryFrom<Vec<u8>> for Batch {
     /// Checks bytes from another node or from the disk, and counts the commands in them.
     fn try_from(bytes: Vec<u8>) -> Result<Batch, Malformed> {
         let mut commands = Commands::read(&bytes)?;
-        let (mut count, mut has_writes, mut version) = (0, false, ClusterVersion::default());
-        let (mut may_be_large, mut usually_changes_data, mut may_change_items) = (false, false, false);
-        let mut may_pad = false;
+        let mut batch = Batch::default();
         for invocation in commands.by_ref() {
-            may_be_large |= invocation.command.may_be_large();
-            may_change_items |= may_have_scope(invocation.command);
-            may_pad |= invocation.command.may_pad();
-            count += 1;
-            has_writes |= invocation.command.is_write();
             let Invocation { command, database, words, .. } = &invocation;
-            usually_changes_data = usually_changes_data || command.usually_changes_data(words);
-            version = version.max(needed_version(command, *database, words));
+            batch.database = *database;
+            batch.note_command(command, words);
+            if let Some(mark) = invocation.mark() {
+                batch.note_mark(mark, command);
+            }
         }
         if commands.is_malformed {
             return Err(Malformed);
         }
         let database = commands.database;
-        version = version.max(commands.origin.map_or(version, |_| ORIGIN_VERSION));
-        Ok(Batch {
-            bytes,
-            database,
-            count,
-            has_writes,
-            usually_changes_data,
-            may_be_large,
-            may_change_items,
-            may_pad,
-            version,
-        })
+        let version = commands.origin.map_or(batch.version, |_| batch.version.max(ORIGIN_VERSION));
+        Ok(Batch { bytes, database, version, ..batch })
     }
 }
 
@@ -437,7 +477,7 @@ impl<'a> Commands<'a> {
     /// If an element of one word selects the database or the origin of the next commands, stores that and
     /// returns `true`. Returns `false` if the element is a command.
     #[inline(never)]
-    fn read_context(&mut self, name: &[u8]) -> bool {
+    fn read_context(&mut self, name: &'a [u8]) -> bool {
         match name {
             [number] => {
                 let selected = Database::new(*number);
@@ -452,6 +492,10 @@ impl<'a> Commands<'a> {
                 let origin = number.try_into().ok().map(|number| Origin(u64::from_le_bytes(number)));
                 self.origin = origin.or(self.origin);
                 origin.is_some()
+            }
+            _ if Mark::decode(name).is_some() => {
+                self.mark = name;
+                true
             }
             _ => false,
         }
@@ -529,6 +573,7 @@ impl<'a> Iterator for Commands<'a> {
             reply_bytes_max: REPLY_BYTES_MAX,
             is_memory_full,
             is_in_script: false,
+            mark: std::mem::take(&mut self.mark),
             words,
         })
     }
@@ -595,6 +640,9 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
     if let Run::WriteStore(_) = command.run
         && command.name == "_config"
     {
+        if arguments.contains(&Setting::ONCE_BYTES_MAX.as_bytes()) {
+            return Rule::TimedTokens.since();
+        }
         if arguments.contains(&Setting::SCRIPT_STEPS_MAX.as_bytes()) {
             return ClusterVersion::V6;
         }
@@ -620,6 +668,7 @@ fn version_of_transaction(arguments: &[&[u8]]) -> ClusterVersion {
     };
     let commands = arguments.first().into_iter().flat_map(|commands| Commands::new(commands));
     let versions = commands.enumerate().map(|(position, inner)| match position {
+        _ if inner.mark().is_some() => Rule::TrackedScriptReads.since().max(inner.command.version()),
         KEYS_PER_COMMAND_MAX.. => ClusterVersion::V6,
         _ => own_version(inner.command, inner.database, &inner.words),
     });

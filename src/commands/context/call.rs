@@ -3,7 +3,6 @@
 use quorate_store::{ClientId, DEFAULT_USER, Database, PasswordHash, UserId};
 use quorate_wire::resp::{Protocol, ReplyWriter};
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::modes::ReplyMode;
 use super::node_info::NodeInfo;
@@ -143,9 +142,7 @@ impl ClientState {
     /// The id under which the cluster stores the replies to this client's requests with a token (`ONCE`). It
     /// depends on the user, so that no user gets the reply to another user's request.
     pub fn token_owner(&self) -> ClientId {
-        // Clients that have not authenticated are the user `default`, too.
-        let user = self.user.as_ref().filter(|user| *user.name != *DEFAULT_USER);
-        ClientId(user.map_or(0, |user| xxh3_64_with_seed(user.name.as_bytes(), user.created)))
+        ClientId::of_user(self.user.as_ref().map(AuthenticatedUser::id))
     }
 }
 

@@ -73,6 +73,8 @@ pub struct NodeInfo {
     pub events: EventClasses,
     /// The limit for the steps of a script.
     pub script_steps_max: usize,
+    /// The limit for the tokens and replies of `ONCE`, in bytes.
+    pub once_bytes_max: usize,
     /// The state of this shard; `None` if the cluster has no shards.
     pub shard: Option<Arc<Shard>>,
 }
@@ -203,6 +205,7 @@ impl Default for NodeInfo {
             version: ClusterVersion::default(),
             events: EventClasses::default(),
             script_steps_max: quorate_base::limits::SCRIPT_STEPS_MAX,
+            once_bytes_max: quorate_base::limits::ONCE_BYTES_MAX,
             shard: None,
         }
     }

@@ -23,7 +23,7 @@ use std::rc::Rc;
 
 use quorate_base::limits::{SUBSCRIPTIONS_BYTES_MAX, TRACKED_BYTES_MAX};
 use quorate_raft::Index;
-use quorate_store::{Key, Origin, OutdatedKey};
+use quorate_store::{Key, Origin, OutdatedKey, UndeclaredKeys};
 use smallvec::SmallVec;
 
 use super::call::Call;
@@ -100,10 +100,25 @@ struct TrackingClient {
     is_caching_given: bool,
     /// Whether the other connection that should get its messages has ended.
     is_redirect_broken: bool,
+    /// Whether the request in progress has a script whose result the client may cache.
+    awaits_script: bool,
+    /// Whether all keys were forgotten since that request was sent, so that its reply may be outdated.
+    has_lost_script_reads: bool,
     /// The keys of the request in progress.
     reading: BTreeMap<Key, ReadInProgress>,
     /// The last log entry that the replies to this request take into account. `None` if it is unknown.
     read_at: Option<Index>,
+}
+
+impl TrackingClient {
+    /// Whether the client may cache the result of its present command.
+    fn may_cache(&self) -> bool {
+        match self.options.mode {
+            Mode::Read | Mode::Broadcast => true,
+            Mode::OptIn => self.is_caching_given,
+            Mode::OptOut => !self.is_caching_given,
+        }
+    }
 }
 
 /// The options of CLIENT TRACKING.
@@ -273,22 +288,43 @@ impl Tracking {
         tracked.map(|_| Origin(self.seed.wrapping_add(client)))
     }
 
+    /// The number that identifies a client in log entries, if it may cache the result of its present command.
+    pub fn caching_origin(&self, client: u64) -> Option<Origin> {
+        self.clients.get(&client)?.may_cache().then(|| Origin(self.seed.wrapping_add(client)))
+    }
+
     /// Tracks the keys that a client reads with a command. Must be called before the command is sent to the
-    /// leader, so that no change is missed. For a script, these are the keys in its arguments, as in
-    /// Redis 7.0.
+    /// leader, so that no change is missed. For a script, these are the keys in its arguments.
     pub fn record_reads(&mut self, client: u64, command: &Command, arguments: &[&[u8]]) {
-        let Some(tracked) = self.clients.get_mut(&client) else { return };
-        let is_tracked = match tracked.options.mode {
-            Mode::Read | Mode::Broadcast => true,
-            Mode::OptIn => tracked.is_caching_given,
-            Mode::OptOut => !tracked.is_caching_given,
-        };
-        let may_read = command.flags.has(Flags::READONLY) || matches!(command.run, Run::Script { .. });
-        if !is_tracked || !may_read {
+        let Some(tracked) = self.clients.get_mut(&client).filter(|it| it.may_cache()) else { return };
+        let is_script = matches!(command.run, Run::Script { .. });
+        if !command.flags.has(Flags::READONLY) && !is_script {
             return;
         }
+        tracked.awaits_script |= is_script;
+        self.has_readers |= is_script;
         let keys = command.keys_among(arguments).unwrap_or_default();
-        for key in keys.into_iter().map(|(key, _)| Key::new(key)) {
+        self.track(client, keys.into_iter().map(|(key, _)| Key::new(key)), None);
+    }
+
+    /// Tracks the other keys that a script has read in the log entry at `index`, if its client is one of this
+    /// node. Must be called before the changes of that entry are reported.
+    pub fn record_script_reads(&mut self, index: Index, UndeclaredKeys { reader, keys }: UndeclaredKeys) {
+        let client = reader.0.wrapping_sub(self.seed);
+        let Some(tracked) = self.clients.get_mut(&client) else { return };
+        let Some(keys) = keys else { return self.invalidate_all() };
+        // The script itself may have changed a key after reading it.
+        let read_at = index.previous();
+        if tracked.awaits_script {
+            self.set_read_at(client, read_at);
+        }
+        self.track(client, keys.into_iter(), Some(read_at));
+    }
+
+    /// Adds a client to the readers of keys. `read_at` is `None` if it has not read them yet.
+    fn track(&mut self, client: u64, keys: impl Iterator<Item = Key>, read_at: Option<Index>) {
+        let Some(tracked) = self.clients.get_mut(&client) else { return };
+        for key in keys {
             self.has_readers = true;
             let mut is_cached = true;
             if tracked.options.mode != Mode::Broadcast {
@@ -296,14 +332,18 @@ impl Tracking {
                     self.reader_bytes += key.as_bytes().len() + KEY_BYTES;
                     SmallVec::new()
                 });
-                is_cached = readers.iter().any(|reader| reader.client == client);
-                if !is_cached {
-                    readers.push(Reader { client, read_at: Index(0) });
+                if let Some(reader) = readers.iter_mut().find(|reader| reader.client == client) {
+                    reader.read_at = reader.read_at.min(read_at.unwrap_or(reader.read_at));
+                } else {
+                    is_cached = false;
+                    readers.push(Reader { client, read_at: read_at.unwrap_or(Index(0)) });
                     self.reader_bytes += size_of::<Reader>();
                     self.reader_count += 1;
                 }
             }
-            tracked.reading.entry(key).or_insert(ReadInProgress { is_cached, changed_at: Index(0) });
+            if read_at.is_none() || tracked.awaits_script {
+                tracked.reading.entry(key).or_insert(ReadInProgress { is_cached, changed_at: Index(0) });
+            }
         }
         self.enforce_limits();
     }
@@ -378,13 +418,17 @@ impl Tracking {
     /// part.
     pub fn reply_written(&mut self, client: u64, is_complete: bool) {
         let Some(tracked) = self.clients.get_mut(&client) else { return };
+        if tracked.has_lost_script_reads {
+            tracked.has_lost_script_reads = !is_complete;
+            self.invalidations.push(Invalidation { clients: vec![client], keys: None });
+        }
         // If this part has no index, because it has writes, the index of a later part must not count for it.
         let read_at = *tracked.read_at.get_or_insert(Index(0));
         let is_changed = |reading: &ReadInProgress| reading.changed_at > read_at;
         let changed = tracked.reading.iter().filter(|(_, reading)| is_changed(reading));
         let keys: Vec<Key> = changed.map(|(key, _)| key.clone()).collect();
         if is_complete {
-            tracked.read_at = None;
+            (tracked.read_at, tracked.awaits_script) = (None, false);
             for (key, reading) in std::mem::take(&mut tracked.reading) {
                 if is_changed(&reading) {
                     self.retain_readers(&key, |_, reader| reader.client != client);
@@ -486,6 +530,7 @@ impl Tracking {
     pub fn invalidate_all(&mut self) {
         self.forget_keys();
         for client in self.clients.values_mut() {
+            client.has_lost_script_reads = client.awaits_script;
             client.reading.values_mut().for_each(|reading| reading.changed_at = Index(u64::MAX));
         }
         let clients: Vec<u64> = self.clients.keys().copied().collect();

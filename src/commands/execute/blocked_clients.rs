@@ -15,14 +15,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_store::{BlockedClient, BlockedId, Database, GroupName, Key, Rule, Store, Value};
+use quorate_store::{BlockedClient, BlockedId, ClusterTime, Database, GroupName, Key, Rule, Store, Value};
 
 use super::{check, notifications};
 use crate::batch::{Batch, Commands};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::blocking::{Request, can_serve, to_id};
-use crate::keyspace::streams::reading_group;
+use crate::keyspace::streams::{claims, reading_group};
 use crate::spec::{Flags, Keys, Outcome, Run};
 
 /// `_block node request command`: executes the command, or adds its client to the queue. Also records whether
@@ -103,7 +103,7 @@ pub(super) fn serve(store: &mut Store) {
         return;
     }
     let mut ready = store.blocked_mut().take_ready();
-    store.blocked_mut().find_groups(group_of);
+    find_groups(store);
     while let Some((database, key)) = ready.pop_front() {
         // If a command has deleted the key, only the consumers of its groups must be told.
         let was_deleted = !store.databases().get(database).contains(&key);
@@ -126,6 +126,18 @@ pub(super) fn serve(store: &mut Store) {
             }
         }
     }
+}
+
+/// When the next client that waits with `CLAIM` can get an idle entry, and how many groups and entries the
+/// search has visited. At that time, the leader must append `_claim`.
+pub fn next_claim(store: &mut Store) -> (Option<ClusterTime>, u64) {
+    find_groups(store);
+    claims::next_claim(store)
+}
+
+/// Sorts the clients into their consumer groups if they are new, or were loaded from a snapshot.
+pub(super) fn find_groups(store: &mut Store) {
+    store.blocked_mut().find_groups(group_of);
 }
 
 /// The consumer group in the command of a client that waits.

@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use quorate_base::limits::{KEYS_VISITED_MAX, LISTED_KEYS_PER_TURN, REPLY_BYTES_MAX};
 use quorate_base::lower_limits;
-use quorate_store::{ClusterTime, Database, EntryRef, Key, KeyRef, Store, Value};
+use quorate_store::{ClusterTime, Database, EntryRef, Key, KeyRef, Keyspace, Store, Value};
 use quorate_wire::resp::number::matches;
 
 use super::{check, reply};
@@ -68,7 +68,7 @@ impl KeyListing {
         match key {
             Some(key) if key <= last => {
                 let space = store.databases().get(self.database);
-                self.look_at(key.view(), space.get(key).filter(|_| !space.is_hidden(key.as_bytes())));
+                self.look_at(space, key.view(), space.get(key).filter(|_| !space.is_hidden(key.as_bytes())));
             }
             Some(_) => {}
             None => {
@@ -111,7 +111,7 @@ impl KeyListing {
             return Err(too_many_keys());
         }
         for (key, entry) in space.walk(last.map_or(Bound::Unbounded, Bound::Excluded)) {
-            self.look_at(key, Some(entry).filter(|_| !space.is_hidden(key.as_bytes())));
+            self.look_at(space, key, Some(entry).filter(|_| !space.is_hidden(key.as_bytes())));
             if self.bytes > REPLY_BYTES_MAX {
                 break;
             }
@@ -129,13 +129,13 @@ impl KeyListing {
     }
 
     /// Records whether a key exists, if it matches the pattern.
-    fn look_at(&mut self, key: KeyRef<'_>, entry: Option<EntryRef<'_>>) {
+    fn look_at(&mut self, space: &Keyspace, key: KeyRef<'_>, entry: Option<EntryRef<'_>>) {
         if !matches(&self.pattern, key.as_bytes()) {
             return;
         }
         let key = &key.to_key();
         let old = match entry {
-            Some(entry) => self.found.insert(key.clone(), entry.expires_at()),
+            Some(entry) => self.found.insert(key.clone(), space.end_of(entry)),
             None => self.found.remove(key),
         };
         self.bytes += entry.map_or(0, |_| reply_bytes(key));

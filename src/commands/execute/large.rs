@@ -217,7 +217,10 @@ pub(super) fn take_result(store: &mut Store, invocation: &Invocation<'_>) -> Opt
         // A higher limit changes nothing, unless the reply has exceeded the lower one.
         let has_same_limit = result.reply_bytes_max == invocation.reply_bytes_max
             || result.reply_bytes_max < invocation.reply_bytes_max && !is_too_long(&result.reply);
-        result.command == command.as_bytes() && has_same_limit && result.is_current(space)
+        result.command == command.as_bytes()
+            && has_same_limit
+            && result.is_current(space)
+            && !result.has_hidden_fields(space)
     })?;
     let result = store.precomputed_mut().swap_remove(position);
     if invocation.command.name == "restore" {

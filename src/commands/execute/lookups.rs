@@ -17,6 +17,7 @@ pub(super) fn read(
     run: fn(&Keyspace, &Arguments<'_>) -> Outcome,
     is_local: bool,
 ) -> Outcome {
+    super::cached_scripts::note_read(store, invocation);
     let space = store.databases().get(invocation.database);
     let (hits_before, misses_before) = space.lookups();
     let mut arguments = invocation.arguments();

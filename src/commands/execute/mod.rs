@@ -3,6 +3,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `checks` | whether a command may run: cluster version, permission and memory |
+//! | `once` | commands with a token |
+//! | `cached_scripts` | the keys that scripts read, for CLIENT TRACKING |
 //! | `routing` | whether a shard serves the keys of a command |
 //! | `transaction` | executes the commands between MULTI and EXEC |
 //! | `scripts` | runs scripts and functions |
@@ -15,30 +17,37 @@
 //! | `user_changes` | changes of users, which other shards must get |
 
 mod blocked_clients;
+mod cached_scripts;
 mod checks;
 mod key_listing;
 pub mod large;
 mod lookups;
 mod notifications;
+mod once;
 mod routing;
 mod scripts;
 mod transaction;
 mod unchanged;
 mod user_changes;
 
+pub use blocked_clients::next_claim;
+pub use cached_scripts::with_logged_scripts;
 pub(super) use checks::check;
 pub use key_listing::KeyListing;
+use once::Once;
+pub use once::{fingerprint, is_remembered, stored_replies};
 use quorate_base::limits::{
     ERROR_BYTES, KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX,
     SCRIPT_STEPS_PER_ENTRY, STORABLE_REPLY_BYTES_MAX,
 };
-use quorate_store::{Database, Key, Rule, Store, Value};
+use quorate_store::{Database, Key, RequestId, Rule, Store, Value};
 pub use routing::{Slots, common_slot, must_wait, redirection, slots_of};
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
 use super::batch::{Commands, Update};
 use super::error::CommandError;
 use super::invocation::Invocation;
+use super::keyspace::work;
 use super::spec::{Flags, Outcome, Run};
 
 /// Applies an update to the store. Returns a reply for each command that was executed: all commands, unless
@@ -56,6 +65,7 @@ pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Co
     // The node then calls `take_events` to learn which blocked clients this update has affected. So remove
     // the events of earlier updates.
     store.blocked_mut().clear_events();
+    blocked_clients::find_groups(store);
     store.advance(update.stamp);
     // Notify clients of hash fields that have expired at the new time.
     notifications::publish(store, None);
@@ -66,19 +76,28 @@ pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Co
     if must_wait(store, update.commands) {
         return (Vec::new(), update.commands);
     }
+    if let Some(id) = &update.once
+        && store.version().has(Rule::TimedTokens)
+        && update.commands.count() == 1
+    {
+        return execute_some(store, update.commands, Some(id));
+    }
     // Build b60ec73, which wrote the converted entries, executed all their commands, even if the replies were
     // too large.
     let (mut replies, rest) = if update.is_converted {
         (execute_all(store, update.commands, 0), Commands::default())
     } else {
-        execute_some(store, update.commands)
+        execute_some(store, update.commands, None)
     };
     if store.version().has(Rule::Scripts) && !store.version().has(Rule::StorableReplies) {
         replace_unstorable(&mut replies);
     }
     if let Some(id) = &update.once
         && (!store.version().has(Rule::OnceIgnoresInvalidArguments)
-            || !have_invalid_arguments(store, update.commands, &replies))
+            || !update
+                .commands
+                .zip(&replies)
+                .all(|(it, reply)| once::has_invalid_arguments(store, &it, reply)))
     {
         routing::record(store, id, update.commands, &replies);
     }
@@ -95,27 +114,13 @@ fn replace_unstorable(replies: &mut [Value]) {
     }
 }
 
-/// Whether all commands have failed because of their arguments. Then the client can correct its request, and
-/// send it again with the same id.
-///
-/// Other errors are stored like replies: after a change of leader, the log can contain a request twice. If
-/// the client has received an error for the first entry, the second one must not take effect.
-fn have_invalid_arguments(store: &Store, commands: Commands<'_>, replies: &[Value]) -> bool {
-    if !replies.iter().all(|reply| matches!(reply, Value::Error(_))) {
-        return false;
-    }
-    // Invalid arguments cause the same error in a database without keys.
-    let mut empty = store.databases().get(Database::default()).without_keys();
-    commands.zip(replies).all(|(invocation, reply)| match invocation.command.run {
-        Run::Write(run) => run(&mut empty, &invocation.arguments())
-            .is_err_and(|error| !error.is_about_missing_key() && Value::from(error) == *reply),
-        _ => false,
-    })
-}
-
 /// Executes commands in order until the replies might exceed their limit. The first is always executed.
-/// Returns the replies, and the commands that were not executed.
-fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value>, Commands<'a>) {
+/// Returns the replies, and the commands that were not executed. `request` has the token of a single command.
+fn execute_some<'a>(
+    store: &mut Store,
+    mut commands: Commands<'a>,
+    request: Option<&RequestId>,
+) -> (Vec<Value>, Commands<'a>) {
     let version = store.version();
     let (mut replies, mut room) = (Vec::new(), version.reply_bytes_max());
     // The maximum size of a reply with one value.
@@ -144,6 +149,15 @@ fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value
             // command itself checks the size before it removes them.
             invocation.reply_bytes_max = reply_limit(room);
         }
+        let once = Once::of(&invocation, request);
+        if let Some(reply) = once.as_ref().and_then(|it| it.reply_without_execution(store, &invocation)) {
+            if !is_first && reply.size() > room {
+                return (replies, rest);
+            }
+            (room, rest) = (room.saturating_sub(reply.size()), commands);
+            replies.push(reply);
+            continue;
+        }
         let mut reply = reply(execute(store, &invocation));
         if !is_first
             && version.has(Rule::ReplyRoomChecks)
@@ -164,6 +178,7 @@ fn execute_some<'a>(store: &mut Store, mut commands: Commands<'a>) -> (Vec<Value
             reply = CommandError::reply_too_long().into();
             size = reply.size();
         }
+        once.iter().for_each(|once| once.record(store, &invocation, &reply));
         room = room.saturating_sub(size);
         replies.push(reply);
         rest = commands;
@@ -185,12 +200,23 @@ fn reply_limit(room: usize) -> usize {
 ///
 /// If the command may change the store: such a command needs a log entry.
 pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
+    if let Some(reply) = Once::of(invocation, None).and_then(|once| once.stored_reply(store)) {
+        return reply;
+    }
     let outcome = check(store, invocation).and_then(|()| match invocation.command.run {
         Run::Read(run) => lookups::read(store, invocation, run, !invocation.is_in_script),
-        Run::ReadGuarded(run) => run(store, invocation),
+        Run::ReadGuarded(run) => {
+            // The etcd API finds keys with an index of its own.
+            store.databases().get(Database::ETCD).see_all_keys();
+            run(store, invocation)
+        }
         Run::ReadUsers(run) => run(store.users(), &invocation.arguments()),
         Run::ReadStore(run) => run(store, &invocation.arguments()),
-        Run::Script { .. } => scripts::read(store, invocation),
+        Run::Script { .. } => {
+            let outcome = scripts::read(store, invocation);
+            cached_scripts::end_in_read(store, invocation);
+            outcome
+        }
         // The replica answers these commands without this function, because the store knows neither the other
         // nodes nor the latest renewals of leases.
         Run::CountReplicas | Run::Lease => Ok(Value::Nil),
@@ -277,6 +303,9 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     if store.shard().is_some() && invocation.command.name == "_evict" {
         invocation.arguments().keys(0)?.iter().for_each(|key| store.note_eviction(key));
     }
+    if store.databases().get(invocation.database).has_hidden_fields() && invocation.command.is_write() {
+        expire_named_fields(store, invocation);
+    }
     let may_be_large = invocation.command.flags.has(Flags::LARGE);
     let precomputed = if may_be_large { large::take_result(store, invocation) } else { None };
     let outcome = precomputed.unwrap_or_else(|| run(store, invocation));
@@ -288,6 +317,17 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     blocked_clients::note_ready(store, invocation);
     notifications::publish(store, Some(invocation));
     outcome
+}
+
+/// Deletes the expired fields that a write could find: its keys if all their fields have expired, and the
+/// arguments of a command for hashes. The time does not depend on how many other fields have expired.
+#[cold]
+fn expire_named_fields(store: &mut Store, invocation: &Invocation<'_>) {
+    let names = if invocation.command.group == "hash" { &invocation.words[1..] } else { &[] };
+    for key in work::keys(invocation.command, &invocation.words) {
+        store.databases_mut().change(invocation.database, |space| space.expire_fields(&key, names, 0));
+    }
+    notifications::publish(store, None);
 }
 
 /// Calls the function of a command, without any check.
@@ -306,7 +346,11 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
         Run::Transaction => transaction::execute(store, invocation),
         Run::WriteStore(run) => run(store, &invocation.arguments()),
         Run::ReadStore(run) => run(store, &invocation.arguments()),
-        Run::Script { .. } => scripts::execute(store, invocation),
+        Run::Script { .. } => {
+            let outcome = scripts::execute(store, invocation);
+            cached_scripts::end_in_entry(store, invocation);
+            outcome
+        }
         Run::LoadScript => scripts::load(store, &invocation.arguments()),
         Run::Block => blocked_clients::block(store, invocation),
         // No correct leader writes these commands to the log; see `read`.

@@ -1,10 +1,10 @@
 //! Executes transactions.
 
-use quorate_base::limits::{KEYS_PER_COMMAND_MAX, TRANSACTION_COMMANDS_MAX};
-use quorate_store::{Rule, Store, Value};
+use quorate_base::limits::{EXPIRED_FIELDS_PER_COMMAND_MAX, KEYS_PER_COMMAND_MAX, TRANSACTION_COMMANDS_MAX};
+use quorate_store::{Keyspace, Rule, Store, Value};
 
 use super::checks::{check, is_open};
-use super::execute_all;
+use super::{execute_all, notifications};
 use crate::batch::Batch;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
@@ -37,6 +37,13 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     for watched in args[1..].chunks(2) {
         let watched = watched.get(1).and_then(|revision| WatchedKey::decode(watched[0], revision));
         let watched = watched.ok_or_else(|| CommandError::new("invalid transaction"))?;
+        if store.databases().get(watched.database).has_hidden_fields() {
+            // The expiry of a field is a change.
+            let expire =
+                |it: &mut Keyspace| it.expire_fields(&watched.key, &[], EXPIRED_FIELDS_PER_COMMAND_MAX);
+            store.databases_mut().change(watched.database, expire);
+            notifications::publish(store, None);
+        }
         if !watched.is_unchanged(store.databases().get(watched.database)) {
             return Ok(Value::Nil);
         }

@@ -16,7 +16,7 @@ use super::lists::{
 use super::sorted_sets::{
     is_maximum, pop_members, {self},
 };
-use super::streams::{StreamRead, wait_time};
+use super::streams::{StreamRead, claims, wait_time};
 use crate::arguments::{Arguments, to_keys};
 use crate::error::CommandError;
 use crate::spec::{Categories, Command, Flags, Keys, Outcome, Run, commands, usage};
@@ -79,6 +79,10 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(N log M) with N of M clients"
         "Removes clients of a node from the queue: the given ones, or all."
         => Run::WriteStore(unblock);
+    "_claim" 1 [WRITE INTERNAL VERSION_7] [] Keys::None,
+        "generic" "1.0.0" "O(N) with N keys that clients wait for"
+        "Gives idle entries of streams to the clients that wait with CLAIM."
+        => Run::WriteStore(claims::wake_claiming_clients);
 };
 
 /// Whether a client may have to wait for the reply of this command. XREAD and XREADGROUP only wait with the
@@ -86,7 +90,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
 pub fn may_wait(command: &Command, arguments: &[&[u8]]) -> bool {
     command.flags.has(Flags::BLOCKING)
         && (!command.categories().has(Categories::STREAM)
-            || wait_time(&Arguments::new(command.name, arguments)).is_some())
+            || wait_time(&Arguments::new(command.name, arguments), ClusterVersion::default()).is_some())
 }
 
 /// The timeout of a command for which [`may_wait`] is true; `None` without a limit.
@@ -95,8 +99,21 @@ pub fn may_wait(command: &Command, arguments: &[&[u8]]) -> bool {
 ///
 /// If the argument is not valid.
 pub fn timeout(command: &Command, arguments: &[&[u8]]) -> Result<Option<Span>, CommandError> {
+    timeout_in_version(command, arguments, quorate_store::SupportedVersions::default().latest)
+}
+
+/// Like [`timeout`], in a cluster with this version.
+///
+/// # Errors
+///
+/// If the argument is not valid.
+pub fn timeout_in_version(
+    command: &Command,
+    arguments: &[&[u8]],
+    version: ClusterVersion,
+) -> Result<Option<Span>, CommandError> {
     if command.categories().has(Categories::STREAM) {
-        return wait_time(&Arguments::new(command.name, arguments)).ok_or_else(CommandError::syntax);
+        return wait_time(&Arguments::new(command.name, arguments), version).ok_or_else(CommandError::syntax);
     }
     let word = match command.name {
         "blmpop" | "bzmpop" => arguments.first(),

@@ -186,6 +186,16 @@ impl<'a> Scan<'a> {
         len: usize,
         iterate: impl FnOnce(u32) -> E,
     ) -> Outcome {
+        self.run_without(len, iterate, |_| false)
+    }
+
+    /// Like [`Scan::run`], but leaves out the hidden names. They count as visited.
+    pub(super) fn run_without<'e, E: Iterator<Item = (u32, Name<'e>, Option<Value>)>>(
+        &self,
+        len: usize,
+        iterate: impl FnOnce(u32) -> E,
+        is_hidden: impl Fn(&[u8]) -> bool,
+    ) -> Outcome {
         let visited_max =
             if len <= SCANNED_AT_ONCE_MAX { SCAN_VISITED_MAX } else { self.count.min(SCAN_VISITED_MAX) };
         let (mut found, mut bytes, mut visited, mut last_hash) = (Vec::new(), 0, 0, None);
@@ -201,7 +211,7 @@ impl<'a> Scan<'a> {
             }
             visited += 1;
             last_hash = Some(hash);
-            if self.pattern.is_none_or(|pattern| matches(pattern, &name)) {
+            if self.pattern.is_none_or(|pattern| matches(pattern, &name)) && !is_hidden(&name) {
                 bytes += name.len() + value.as_ref().map_or(0, Value::size);
                 found.push(Value::bytes(&name));
                 found.extend(value);

@@ -284,11 +284,12 @@ pub(super) fn persist<'a>(
 /// The expiry time of a field. If there is none, the error is the reply of HTTL: `NO_KEY` if the field does
 /// not exist, or `NO_EXPIRY`.
 fn expiry_of(store: &Keyspace, key: &Key, field: &[u8]) -> Result<ClusterTime, i64> {
-    let value = store.get(key).map(EntryRef::value);
-    if !value.and_then(Hash::of).is_some_and(|hash| hash.contains(field)) {
+    let entry = store.get(key).ok_or(NO_KEY)?;
+    let has_expired = store.with_hidden_fields(entry).is_some_and(|it| it.has_expired(field, store.clock()));
+    if has_expired || !Hash::of(entry.value()).is_some_and(|hash| hash.contains(field)) {
         return Err(NO_KEY);
     }
-    value.and_then(ExpiringHash::of).and_then(|hash| hash.expires_at(field)).ok_or(NO_EXPIRY)
+    ExpiringHash::of(entry.value()).and_then(|hash| hash.expires_at(field)).ok_or(NO_EXPIRY)
 }
 
 /// `HPERSIST key FIELDS number field ...`

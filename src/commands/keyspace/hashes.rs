@@ -1,11 +1,12 @@
 //! Hashes: fields with values.
 
-use quorate_store::{Hash, Keyspace, LISTED_MAX, MapRef, Name, Rule, Value};
+use quorate_store::{Hash, Keyspace, LISTED_MAX, Name, Rule, Value};
 use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
 
 use super::collections::{Scan, random_positions, reply, to_random_options};
 use super::decimal::Number;
 use super::field_expiry;
+use super::live_fields::LiveFields;
 use crate::arguments::Arguments;
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -95,7 +96,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
 
 /// The value of the field that the second argument names.
 fn value_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<&'a [u8]>, CommandError> {
-    Ok(store.collection::<Hash>(&args.key(0)?)?.and_then(|hash| hash.get(args[1])))
+    Ok(LiveFields::of(store, &args.key(0)?)?.and_then(|hash| hash.get(args[1])))
 }
 
 /// `HSET key field value ...`. Returns the number of new fields.
@@ -128,12 +129,12 @@ fn get(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `HLEN key`
 fn length(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    Ok(Value::count(store.collection::<Hash>(&args.key(0)?)?.map_or(0, MapRef::len)))
+    Ok(Value::count(LiveFields::of(store, &args.key(0)?)?.map_or(0, LiveFields::len)))
 }
 
 /// `HMGET key field ...`
 fn mget(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let hash = store.collection::<Hash>(&args.key(0)?)?;
+    let hash = LiveFields::of(store, &args.key(0)?)?;
     let value = |field: &&[u8]| hash.and_then(|hash| hash.get(field)).map_or(Value::Nil, Value::bytes);
     reply(args[1..].iter().map(value)).map(Value::Array)
 }
@@ -145,7 +146,7 @@ fn all<'a, const N: usize>(
     args: &Arguments<'_>,
     choose: impl Fn(Name<'a>, &'a [u8]) -> [Name<'a>; N],
 ) -> Result<Vec<Value>, CommandError> {
-    let Some(hash) = store.collection::<Hash>(&args.key(0)?)? else { return Ok(vec![]) };
+    let Some(hash) = LiveFields::of(store, &args.key(0)?)? else { return Ok(vec![]) };
     reply(hash.iter().flat_map(|(field, value)| choose(field, value)).map(|bytes| Value::bytes(&bytes)))
 }
 
@@ -190,9 +191,13 @@ fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `HRANDFIELD key [count [WITHVALUES]]`
 fn random_field(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (count, with_values) = to_random_options(store, args, "withvalues")?;
-    let hash = store.collection::<Hash>(&args.key(0)?)?;
+    let hash = LiveFields::of(store, &args.key(0)?)?;
     let Some(hash) = hash else { return Ok(count.map_or(Value::Nil, |_| Value::Array(vec![]))) };
-    let field_at = |at| hash.range(at..at + 1).next().expect("the position exists");
+    let live = hash.positions();
+    let field_at = |at: usize| {
+        let at = live.as_ref().map_or(at, |live| live[at]);
+        hash.stored.range(at..at + 1).next().expect("the position exists")
+    };
     let mut positions = random_positions(store.random(), hash.len(), count.unwrap_or(1));
     if count.is_none() {
         return Ok(positions.next().map_or(Value::Nil, |at| Value::bytes(&field_at(at).0)));
@@ -207,9 +212,11 @@ fn random_field(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some((scan, hash)) = Scan::begin::<Hash>(store, args)? else { return Scan::nothing() };
+    let live = LiveFields::of(store, &args.key(0)?)?.expect("it was found above");
     let value = |value: &[u8]| scan.has_values.then(|| Value::bytes(value));
     if scan.takes_all(hash.len(), LISTED_MAX, hash.bytes()) {
-        return scan.run_all(hash.iter().map(|(name, bytes)| (name, value(bytes))));
+        return scan.run_all(live.iter().map(|(name, bytes)| (name, value(bytes))));
     }
-    scan.run(hash.len(), |from| hash.iter_from(from).map(|(hash, name, bytes)| (hash, name, value(bytes))))
+    let iterate = |from| hash.iter_from(from).map(|(hash, name, bytes)| (hash, name, value(bytes)));
+    scan.run_without(hash.len(), iterate, |name| live.has_expired(name))
 }

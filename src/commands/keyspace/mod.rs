@@ -31,6 +31,7 @@ pub(super) mod hashes;
 pub(super) mod hyperloglog;
 pub(super) mod keys;
 pub(super) mod lists;
+mod live_fields;
 pub(super) mod objects;
 pub(super) mod options;
 pub(super) mod payloads;

@@ -39,7 +39,7 @@ impl Filter<'_> {
 }
 
 fn is_visible(space: &Keyspace, key: KeyRef<'_>, entry: EntryRef<'_>) -> bool {
-    !entry.is_expired(space.clock()) && !space.is_hidden(key.as_bytes())
+    space.is_live(entry) && !space.is_hidden(key.as_bytes())
 }
 
 /// Executes one call of SCAN. Returns the next cursor, and the keys that the filter accepts. `count` is the

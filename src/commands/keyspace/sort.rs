@@ -7,11 +7,10 @@ use std::cmp::Ordering;
 
 use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::portable::to_usize;
-use quorate_store::{
-    Collection, EntryRef, Expiry, Hash, Keyspace, List, Name, ObjectRef, Rule, Value, WrongType,
-};
+use quorate_store::{Collection, EntryRef, Expiry, Keyspace, List, Name, ObjectRef, Rule, Value, WrongType};
 
 use super::collections::reply_within;
+use super::live_fields::LiveFields;
 use super::sets::members;
 use crate::arguments::{Arguments, to_integer, to_key, to_option};
 use crate::error::CommandError;
@@ -140,7 +139,7 @@ fn look_up<'a>(store: &'a Keyspace, pattern: &[u8], element: &'a [u8]) -> Option
     };
     let key = to_key(&[before_star, element, key_end].concat()).ok()?;
     match field {
-        Some(field) => store.collection::<Hash>(&key).ok()??.get(field),
+        Some(field) => LiveFields::of(store, &key).ok()??.get(field),
         None => store.string(&key).ok()?,
     }
 }

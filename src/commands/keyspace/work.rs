@@ -104,6 +104,7 @@ fn estimate(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> Result
         "hkeys" | "hvals" | "smembers" | "dump" => size(0)?.all(COPY),
         // With more keys, the command is refused.
         "keys" if space.stored().0 <= KEYS_VISITED_MAX => {
+            space.see_all_keys();
             space.stored().0 * (COPY + to_pattern(args[0])?.len() / BYTES_PER_STEP)
         }
         "restore" => payloads::restoring_steps(space, args)?,

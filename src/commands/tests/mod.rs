@@ -14,6 +14,7 @@ mod durations;
 mod execution;
 mod expiry;
 mod field_expiry;
+mod hidden_fields;
 mod introspection;
 mod keys;
 mod large;

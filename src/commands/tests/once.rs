@@ -92,3 +92,43 @@ fn stored_replies_are_part_of_the_digest() {
     run(&mut stores[1], "b", 1, "get k");
     assert_ne!(stores[0].digest(), stores[1].digest());
 }
+
+/// Executes a command of the default user, with its token as a mark.
+fn run_marked(store: &mut Store, token: &str, stamp: u64, text: &str, alter: fn(&Batch) -> Batch) -> String {
+    let (plain, mut batch) = (parse(text).expect("a valid command"), Batch::default());
+    let Invocation { command, database, words, .. } = plain.commands().next().expect("one command");
+    let mark = Mark::Token(token.as_bytes(), fingerprint(database, command, &words));
+    batch.push_marked(Some(mark), command, &words).expect("it is short");
+    assert!(!alter(&batch).is_read_only());
+    format_reply(&apply_entry(store, &Update::encode(ClusterTime(stamp), None, &alter(&batch)))[0])
+}
+
+#[test]
+fn a_token_is_found_in_both_forms_after_an_upgrade_and_while_the_memory_is_full() {
+    let mut store = Store::default();
+    for (version, token) in [(ClusterVersion::V6, "old"), (ClusterVersion::V7, "new")] {
+        store.activate(version);
+        let id = RequestId { client: ClientId(0), token: Token(token.into()) };
+        apply_entry(&mut store, &Update::encode(ClusterTime(1), Some(&id), &Batch::one(&["incr", "k"])));
+    }
+    for alter in [Batch::clone, without_growth] {
+        assert_eq!(run_marked(&mut store, "old", 2, "incr k", alter), "1");
+        assert_eq!(run_marked(&mut store, "new", 2, "incr k", alter), "2");
+        assert!(run_marked(&mut store, "new", 2, "decr k", alter).contains("another command"));
+    }
+    assert_eq!(run(&mut store, "new", 2, "incr k"), [Value::Integer(3)], "it is another user");
+}
+
+#[test]
+fn a_full_table_refuses_new_tokens_for_a_minute() {
+    let mut shell = Shell { store: Store::default(), clock: 0 };
+    shell.store.activate(ClusterVersion::V7);
+    shell.apply(&Batch::one(&["_config", "once-bytes-max", "1048576"]));
+    shell.execute("setrange large 1048576 x");
+    let mut once = |token, stamp, text| run_marked(&mut shell.store, token, stamp, text, Batch::clone);
+    assert_eq!(once("first", 0, "incr k"), "1");
+    once("large", 0, "getdel large");
+    assert!(once("second", 60_000, "incr k").starts_with("-TRYAGAIN nothing was done"));
+    assert_eq!(once("first", 60_000, "incr k"), "1");
+    assert_eq!(once("second", 65_000, "incr k"), "2");
+}

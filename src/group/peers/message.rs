@@ -5,7 +5,7 @@
 use quorate_commands::AuthenticatedUser;
 use quorate_raft::{Envelope, Index, NodeId, Term};
 use quorate_replica::{AdminRequest, ClockReading, Request, RequestNumber, Response};
-use quorate_store::ClusterVersion;
+use quorate_store::{ClusterTime, ClusterVersion};
 use serde::{Deserialize, Serialize};
 
 use super::client_addresses::ClientAddresses;
@@ -92,4 +92,7 @@ pub enum PeerMessage {
     /// Like `State`, if the sender has failed at an entry that it may have executed before its restart (R33).
     /// Needs cluster version 7.
     StateAfterExecution(StateReport),
+    /// The leader's cluster time. It precedes the response to `ReadIndex` if something has expired, and is
+    /// not deleted yet. Needs cluster version 7.
+    Time(ClusterTime),
 }

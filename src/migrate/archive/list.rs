@@ -196,7 +196,9 @@ fn changes(invocation: &Invocation<'_>) -> Vec<Change> {
         "_etcd" => {
             return arguments.first().and_then(|it| codec::decode(it).ok()).map_or(Vec::new(), of_etcd);
         }
-        "_clocks" | "_expire" | "_identify" | "_renewals" | "_unblock" | "_version" => return Vec::new(),
+        "_claim" | "_clocks" | "_expire" | "_identify" | "_renewals" | "_unblock" | "_version" => {
+            return Vec::new();
+        }
         _ if !command.is_write() => return Vec::new(),
         "_config" => "config set",
         "_georadiusstore" => "georadius",

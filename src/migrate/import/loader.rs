@@ -4,8 +4,8 @@
 //! commands in batches, because a reply only comes when a majority of the nodes has stored the command.
 //!
 //! A large collection is written in parts to a temporary key, which is renamed when it is complete. These
-//! commands are repeated with `ONCE` if a connection is lost, so no part is added twice. But `ONCE` needs a
-//! log entry for each command. So those that add a single element, and can be repeated, are transactions.
+//! commands are repeated with `ONCE` if a connection is lost, so no part is added twice. But the cluster
+//! remembers each token. So those that add a single element, and can be repeated, are transactions.
 
 use std::fs::File;
 use std::io::{

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use quorate_base::time::{Instant, Now};
 use quorate_commands::Invalidation;
 use quorate_group::{Changes, ClientBatch, ClusterView, ConnectionId, Requester, SubscriberLoss};
+use quorate_raft::Index;
 use quorate_store::Key;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
@@ -49,6 +50,9 @@ impl RedisPort {
     pub(super) fn deliver_invalidations(&mut self, changes: &Changes, cluster: &mut ClusterView<'_>) {
         let invalidations = {
             let mut tracking = self.clients.tracking.borrow_mut();
+            for (index, keys) in cluster.store().interpreter().reads.take() {
+                tracking.record_script_reads(Index(index), keys);
+            }
             if changes.has_gap || changes.has_stale_caches {
                 tracking.invalidate_all();
             }

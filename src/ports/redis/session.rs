@@ -14,7 +14,7 @@ use quorate_base::time::{Instant, WallClock};
 use quorate_commands as commands;
 use quorate_commands::{
     AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, DenialSource,
-    Flags, NodeInfo, Rejection, Run, Special, Subscriptions, WatchedKey, Words,
+    Flags, Mark, NodeInfo, Rejection, Run, Special, Subscriptions, WatchedKey, Words,
 };
 use quorate_group::{AdminRequest, Administration, ClientBatch};
 use quorate_store::shards::SlotSet;
@@ -272,7 +272,7 @@ impl Session {
                 self.set_user(command, words, node, batch, output);
             }
             Run::Publish { is_sharded } if self.transaction.is_none() => {
-                match self.add_to_batch(command, command.arguments(words), batch) {
+                match self.add_to_batch(None, command, command.arguments(words), batch) {
                     Ok(()) => {
                         self.queue.push(QueuedReply::Published(count_receivers(node, is_sharded, words[1])));
                     }
@@ -284,7 +284,8 @@ impl Session {
             }
             _ => {
                 let count_before = batch.request.batch.len();
-                self.add(command, command.arguments(words), batch, output);
+                let mark = self.caching_mark(command, node);
+                self.add_marked(mark, command, command.arguments(words), batch, output);
                 // The client may cache what it reads, so remember the keys. The batch has not grown if the
                 // command was rejected or added to a transaction.
                 if self.state.is_tracking && batch.request.batch.len() > count_before {
@@ -293,6 +294,14 @@ impl Session {
             }
         }
         Handled::Done
+    }
+
+    /// The mark for a script whose result the client may cache.
+    fn caching_mark(&self, command: &Command, node: &NodeInfo) -> Option<Mark<'static>> {
+        let is_needed = self.state.is_tracking
+            && matches!(command.run, Run::Script { .. })
+            && node.version.has(Rule::TrackedScriptReads);
+        is_needed.then(|| node.tracking.borrow().caching_origin(self.state.id))?.map(Mark::Cached)
     }
 
     /// Adds a CONFIG SET of settings of the whole cluster.
@@ -355,7 +364,9 @@ impl Session {
         self.add(command, arguments, batch, output);
         // If `add` has rejected the command, the batch is empty. If the timeout is invalid, the store replies
         // with an error at once.
-        if let (false, Ok(timeout)) = (batch.is_empty(), commands::timeout(command, arguments)) {
+        if let (false, Ok(timeout)) =
+            (batch.is_empty(), commands::timeout_in_version(command, arguments, node.version))
+        {
             batch.blocks_until = Some(timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout));
             batch.is_complete = true;
         }
@@ -504,7 +515,7 @@ impl Session {
                 *self = Session { state: self.state.reset(), counts, errors, ..Session::new(0, "") };
                 self.reply(output, |writer| writer.simple("RESET"));
             }
-            Special::Once => return self.once(request, batch, output),
+            Special::Once => return self.once(request, node, batch, output),
             Special::RaftAdd
             | Special::RaftPromote
             | Special::RaftRemove
@@ -696,8 +707,16 @@ impl Session {
     }
 
     /// `ONCE token command ...`: the command takes effect once, however often and wherever it is repeated.
-    fn once(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) -> Handled {
-        if !batch.is_empty() {
+    fn once(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        // In earlier versions, the token belongs to a whole request.
+        let is_marked = node.version.has(Rule::TimedTokens);
+        if !is_marked && !batch.is_empty() {
             return Handled::Deferred;
         }
         let token = request.get(1).and_then(|token| std::str::from_utf8(token).ok());
@@ -709,6 +728,12 @@ impl Session {
         };
         let words = Words::new(request.iter().skip(2));
         match commands::find(&words) {
+            Ok(command) if command.uses_store() && is_marked => {
+                let arguments = command.arguments(&words);
+                let fingerprint = commands::fingerprint(self.state.database, command, arguments);
+                let mark = Mark::Token(token.as_bytes(), fingerprint);
+                self.add_marked(Some(mark), command, arguments, batch, output);
+            }
             Ok(command) if command.uses_store() => {
                 self.add(command, command.arguments(&words), batch, output);
                 batch.request.once =

@@ -15,6 +15,7 @@
 mod blocked;
 mod collections;
 mod elapsed;
+mod fields;
 mod members;
 mod model;
 mod scripts;

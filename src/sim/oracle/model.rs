@@ -22,12 +22,13 @@ use super::blocked::Waiting;
 use super::collections::{
     Effect, {self},
 };
+use super::fields::ExpiringFields;
 use super::scripts::ScriptUsage;
 use super::streams;
 use super::violation::{Checked, Violation, fail};
 use crate::bug::Bug;
 use crate::command_bugs::apply_with_bug;
-use crate::requests::is_checked;
+use crate::requests::{is_checked, token_of};
 
 /// A client request.
 #[derive(Clone, Debug)]
@@ -77,6 +78,7 @@ pub(super) struct ReferenceModel {
     /// All values of each key, with the state in which they were written. Keys that expire are not included.
     /// Collections are represented as in `collections.rs`.
     keys: BTreeMap<Vec<u8>, Vec<(u64, Value)>>,
+    fields: ExpiringFields,
     requests: BTreeMap<u64, RequestRecord>,
     /// Whether the user may access keys, with the state from which on this applies.
     permissions: Vec<(u64, bool)>,
@@ -170,7 +172,6 @@ impl ReferenceModel {
             if needed > active {
                 return fail("S26", format!("entry {index} needs version {needed}, but {active} is active"));
             }
-            let token = update.once.as_ref().and_then(|once| number_in(&once.token.0));
             // Records messages, but not the keys that change.
             self.store.set_recorded(true, false);
             let steps_before = self.store.interpreter().steps();
@@ -186,6 +187,7 @@ impl ReferenceModel {
             let mut events = self.store.blocked_mut().take_events().into_iter();
             for (invocation, value) in update.commands.zip(&values) {
                 self.state += 1;
+                let token = token_of(&update, &invocation).and_then(|id| number_in(&id.token.0));
                 if invocation.command.name == "_evict" {
                     self.evict(index, &invocation)?;
                 }
@@ -204,6 +206,7 @@ impl ReferenceModel {
                 return fail("C15", format!("entry {index}: {text}"));
             }
             self.check_keys_of_scripts(index, update.commands)?;
+            self.fields.check_reads(&self.store)?;
         }
         self.memory_peak = self.memory_peak.max(self.store.databases().memory());
         self.digests.push(self.store.digest());
@@ -218,6 +221,7 @@ impl ReferenceModel {
             let what = format!("entry {index} evicts keys, but there were at most {peak} of {limit} bytes");
             return fail("C16", what);
         }
+        invocation.arguments().iter().for_each(|key| self.fields.remove(key));
         for key in invocation.arguments().iter().filter(|key| is_checked(key)) {
             self.set_value(key, Value::Nil);
         }
@@ -317,6 +321,10 @@ impl ReferenceModel {
                 "C3",
                 format!("entry {index} executes request {number}, which was reported as not executed"),
             );
+        }
+        if ExpiringFields::knows(invocation) {
+            self.fields.execute(&self.store, invocation, value)?;
+            return self.set_effect(number, Some(value.clone()));
         }
         let expected = self.execute(invocation, value);
         check_value(expected.as_ref(), value, "C2", || format!("request {number} in entry {index}"))?;

@@ -86,6 +86,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("C20", "While a majority is connected, no client of a running node gets an error about the cluster."),
     ("C21", "No node halts unless its state is wrong, or an injected bug has caused a panic."),
     ("C22", "An entry is skipped only if no voter can execute it, and none has."),
+    ("C30", "No command sees a key or a field after its expiry time."),
     (
         "E1",
         "A lock whose key has a lease has one holder at a time, who does not lose it before the lease ends.",

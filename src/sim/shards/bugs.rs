@@ -10,7 +10,7 @@ use quorate_wire::frame::{Frames, append_frame_of};
 
 use super::checker::id_of;
 use super::set::ShardSet;
-use super::store_bugs::{KIND_REPLIES, has_piece};
+use super::store_bugs::{KINDS_OF_REPLIES, has_piece};
 use super::workload::{Kind, Request};
 use crate::bug::Bug;
 use crate::shard_counters::MoveStep;
@@ -38,7 +38,7 @@ impl ShardSet {
         match (bug, &mut operation) {
             (Bug::LoseDeletions, Operation::Store(part)) => part.deleted.clear(),
             (Bug::LoseStoredReplies, Operation::Store(part)) => {
-                part.blocks.retain(|it| it[0] != KIND_REPLIES);
+                part.blocks.retain(|it| !KINDS_OF_REPLIES.contains(&it[0]));
             }
             (Bug::LosePiece, Operation::Store(part)) => part.blocks.retain(|block| !has_piece(block)),
             (Bug::LoseEdits, Operation::Store(part)) => part.patches.clear(),

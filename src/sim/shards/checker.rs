@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_base::codec;
 use quorate_base::time::Instant;
-use quorate_commands::{Batch, Slots, Update, slots_of};
+use quorate_commands::{Batch, Slots, Update, is_remembered, slots_of};
 use quorate_store::shards::{Departure, Operation, Shard, ShardId, SlotSet};
 use quorate_store::{ClusterTime, Database, RequestId, Store, Value};
 use quorate_wire::resp::hash_slot::hash_slot;
@@ -17,6 +17,7 @@ use super::store_bugs::{apply_with_bug, has_piece};
 use super::workload::key;
 use crate::bug::Bug;
 use crate::oracle::{Checked, StampInterval, fail};
+use crate::requests::token_of;
 use crate::shard_counters::{MoveStep, ShardCounters, Situation};
 use crate::world::World;
 
@@ -173,7 +174,8 @@ impl Checker {
             None => SlotSet::default(),
         };
         let contents = Contents::of(store, &guarded);
-        let is_repeated = update.once.as_ref().is_some_and(|id| store.recorded_replies(id).is_some());
+        let is_known = |it| token_of(&update, &it).is_some_and(|id| is_remembered(store, &id));
+        let repeated: Vec<bool> = update.commands.map(is_known).collect();
         let waiting = store.blocked().waiting().count();
         let replies = apply_with_bug(self.bug, store, &update);
         let after = Contents::of(store, &guarded);
@@ -193,7 +195,7 @@ impl Checker {
         self.counters.count(Situation::HeldBack, replies.is_empty());
         self.counters.count(Situation::Flushed, name == "flushall" && step.is_some());
         self.counters.count(Situation::Cancelled, name == "shard.cancel" && step.is_some());
-        let checked = self.check_once(at, &update, is_repeated, &replies).and_then(|()| match &before {
+        let checked = self.check_once(at, &update, &repeated, &replies).and_then(|()| match &before {
             Some(before) => self.check_shard(
                 worlds,
                 &Executed { at, update: &update, name, stamped, before, replies: &replies },
@@ -211,20 +213,23 @@ impl Checker {
         &mut self,
         at: usize,
         update: &Update<'_>,
-        is_repeated: bool,
+        repeated: &[bool],
         replies: &[Value],
     ) -> Checked {
-        let (Some(id), Some(first)) = (&update.once, { update.commands }.next()) else { return Ok(()) };
-        let Slots::One(slot) = slots_of(&first) else { return Ok(()) };
-        let earlier = self.executed.get(id).map(|(_, shard)| *shard);
-        let is_error = matches!(replies, [Value::Error(_)]);
-        if is_repeated {
-            self.counters.count(Situation::RepeatedElsewhere, earlier.is_some_and(|shard| shard != at));
-            if matches!(replies, [Value::Error(text)] if text.starts_with("MOVED")) {
-                return fail("M5", format!("the stored reply to {id:?} is a redirection"));
+        for ((invocation, is_repeated), reply) in update.commands.zip(repeated).zip(replies) {
+            let (Some(id), Slots::One(slot)) = (token_of(update, &invocation), slots_of(&invocation)) else {
+                continue;
+            };
+            let earlier = self.executed.get(&id).map(|(_, shard)| *shard);
+            let is_executed = invocation.command.is_write() && !matches!(reply, Value::Error(_));
+            if *is_repeated {
+                self.counters.count(Situation::RepeatedElsewhere, earlier.is_some_and(|shard| shard != at));
+                if matches!(reply, Value::Error(text) if text.starts_with("MOVED")) {
+                    return fail("M5", format!("the stored reply to {id:?} is a redirection"));
+                }
+            } else if is_executed && self.executed.insert(id.clone(), (slot, at)).is_some() {
+                return fail("M5", format!("{id:?} has taken effect before, in shard {earlier:?}"));
             }
-        } else if !replies.is_empty() && !is_error && self.executed.insert(id.clone(), (slot, at)).is_some() {
-            return fail("M5", format!("{id:?} has taken effect before, in shard {earlier:?}"));
         }
         Ok(())
     }
@@ -344,7 +349,7 @@ impl Checker {
             return fail(id, format!("in the move from shard {from}, {loss}"));
         }
         let mut moved = self.executed.iter().filter(|(_, (slot, _))| slots.contains(*slot));
-        if let Some((id, _)) = moved.find(|(id, _)| store.recorded_replies(id).is_none()) {
+        if let Some((id, _)) = moved.find(|(id, _)| !is_remembered(store, id)) {
             return fail("M5", format!("the reply to {id:?} is missing after the move from shard {from}"));
         }
         self.counters.count(Situation::Adopted, true);

@@ -1,15 +1,16 @@
 //! Injected bugs in the store of a shard. All nodes would have them, so they are injected into the store of
 //! the checker, as in `command_bugs.rs`.
 
-use quorate_commands::{Update, apply};
+use quorate_commands::{Update, apply, is_remembered};
 use quorate_store::shards::Shard;
 use quorate_store::{Store, Value};
 
 use crate::bug::Bug;
+use crate::requests::token_of;
 
 /// The first byte of a block with stored replies, and of one with collections; see
 /// docs/internals/disk-format.md.
-pub(super) const KIND_REPLIES: u8 = 3;
+pub(super) const KINDS_OF_REPLIES: [u8; 2] = [3, 20];
 const KIND_COLLECTIONS: u8 = 6;
 
 /// The bit in the type of a collection that says that another piece follows.
@@ -48,10 +49,10 @@ pub(super) fn apply_with_bug(bug: Option<Bug>, store: &mut Store, update: &Updat
         }
         Bug::StoreRedirection => {
             let replies = apply(store, update);
-            if let Some(id) =
-                update.once.clone().filter(|id| store.recorded_replies(id).is_none() && !replies.is_empty())
-            {
-                store.record(id, &replies);
+            for (invocation, reply) in update.commands.zip(&replies) {
+                if let Some(id) = token_of(update, &invocation).filter(|id| !is_remembered(store, id)) {
+                    store.record(id, std::slice::from_ref(reply));
+                }
             }
             replies
         }

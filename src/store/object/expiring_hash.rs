@@ -4,6 +4,8 @@
 //! first HEXPIRE, and remains one. Commands that do not concern expiry times only see the [`Hash`] in it.
 //! HSET and HDEL first remove the expiry times of their fields.
 
+use std::ops::Bound;
+
 use super::{Edit, Editable, Hash, MapRef, Score, SortedSet};
 use crate::types::ClusterTime;
 use crate::version::ClusterVersion;
@@ -56,6 +58,23 @@ impl ExpiringHash {
     /// When the next field expires.
     pub fn next_expiry(&self) -> Option<ClusterTime> {
         self.expirations.view().range(0..1).next().map(|(_, score)| to_time(score))
+    }
+
+    /// When the last field expires. `None` if a field has no expiry time.
+    pub fn last_expiry(&self) -> Option<ClusterTime> {
+        let count = self.expirations.view().len();
+        let last = count.checked_sub(1).filter(|_| count == self.fields().len())?;
+        self.expirations.view().range(last..count).next().map(|(_, score)| to_time(score))
+    }
+
+    /// Whether a field is still stored, although it has expired.
+    pub fn has_expired(&self, field: &[u8], clock: ClusterTime) -> bool {
+        self.expires_at(field).is_some_and(|time| time <= clock)
+    }
+
+    /// The number of such fields.
+    pub fn count_expired(&self, clock: ClusterTime) -> usize {
+        self.expirations.view().positions_by_score(Bound::Unbounded, Bound::Included(to_score(clock))).len()
     }
 
     /// Sets the expiry time of an existing field.

@@ -17,6 +17,7 @@ use std::ops::Bound;
 
 use quorate_base::limits::{SLOT_KEYS_VISITED_PER_STEP, SLOT_PART_BYTES};
 use quorate_base::lower_limits;
+use quorate_wire::resp::hash_slot::SLOTS;
 use serde::{Deserialize, Serialize};
 
 use super::directory::ShardId;
@@ -27,10 +28,15 @@ use crate::bytes::Bytes;
 use crate::entry::{Entry, EntryRef, Revision};
 use crate::key::{Key, KeyRef};
 use crate::keyspace::{Expiry, Keyspace};
-use crate::object::Object;
-use crate::snapshot::{Item, PartWriter, read_part};
+use crate::object::{Object, ObjectRef};
+use crate::rules::Rule;
+use crate::snapshot::{Block, Item, PartWriter, read_part};
 use crate::state_machine::Store;
 use crate::types::{ClusterTime, Database};
+
+/// This bit in the revision of a part says that its content needs cluster version 7. Before that version,
+/// all releases reject such a revision, and store nothing of the part.
+const NEEDS_VERSION_7: u64 = 1 << 63;
 
 /// Some keys of a move.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -43,7 +49,7 @@ pub struct Part {
     pub position: u64,
     /// The cluster time of the sender.
     pub time: ClusterTime,
-    /// The latest revision of the sender.
+    /// The latest revision of the sender. The highest bit is set if the part needs cluster version 7.
     pub revision: u64,
     /// See [`Arrival::progress`].
     pub progress: u16,
@@ -77,6 +83,10 @@ pub struct SlotCopy {
     changed: BTreeSet<Key>,
     /// The sequence number of the last stored reply that was sent or left out.
     last_reply: u64,
+    /// The position of the next token of `ONCE`.
+    next_token: u64,
+    /// Whether something was sent that needs cluster version 7.
+    needs_version_7: bool,
     parts: u64,
     /// The number of parts in this round, and in the one before it.
     round_parts: (u64, u64),
@@ -97,6 +107,8 @@ impl SlotCopy {
             round: BTreeSet::new(),
             changed: BTreeSet::new(),
             last_reply: 0,
+            next_token: 0,
+            needs_version_7: false,
             parts: 0,
             round_parts: (0, u64::MAX),
             is_round_over: false,
@@ -129,6 +141,7 @@ impl SlotCopy {
         let mut deleted = Vec::new();
         let has_replies =
             store.sessions().write_moving(&self.departure.slots, &mut self.last_reply, &mut self.writer);
+        let (tokens, has_tokens) = self.next_tokens(store, time);
         self.visit_keys(space);
         while self.writer.has_room()
             && let Some(key) = self.round.pop_first()
@@ -143,7 +156,8 @@ impl SlotCopy {
             }
         }
         let has_collections = !self.writer.has_collection() && !self.patcher.is_busy();
-        self.is_round_over = has_replies && has_collections && self.next.is_none() && self.round.is_empty();
+        self.is_round_over =
+            has_replies && has_tokens && has_collections && self.next.is_none() && self.round.is_empty();
         self.round_parts.0 += 1;
         self.parts += 1;
         let visited = self.next.as_ref().map_or(1 << 32, |next| u64::from(next.hash()));
@@ -152,13 +166,23 @@ impl SlotCopy {
             number: self.departure.number,
             position: self.parts - 1,
             time,
-            revision: space.revision().0,
+            revision: space.revision().0 | if self.needs_version_7 { NEEDS_VERSION_7 } else { 0 },
             progress: u16::try_from((visited * 1_000) >> 32).expect("it is at most 1,000"),
             deleted,
-            blocks: self.writer.take_blocks(),
+            blocks: self.writer.take_blocks().into_iter().chain(tokens).collect(),
             patches: mem::take(&mut self.patches),
             is_last: self.is_round_over && self.is_last_round,
         }
+    }
+
+    /// A block with the next tokens of the slots, if the part has room, and whether no token is left.
+    fn next_tokens(&mut self, store: &Store, time: ClusterTime) -> (Option<Bytes>, bool) {
+        let room = if self.writer.has_room() { self.writer.bytes_max } else { 0 };
+        let moves = |slot| slot < SLOTS && self.departure.slots.contains(slot);
+        let (records, is_complete) = store.tokens().moving(moves, &mut self.next_token, room);
+        self.writer.count(records.len());
+        self.needs_version_7 |= !records.is_empty();
+        ((!records.is_empty()).then(|| Block::of_tokens(time, &records).into()), is_complete)
     }
 
     fn begin_round(&mut self, store: &Store, space: &Keyspace) {
@@ -190,6 +214,7 @@ impl SlotCopy {
     }
 
     fn add_key(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
+        self.needs_version_7 |= matches!(entry.value(), ObjectRef::Stream(it) if it.groups().has_places());
         match self.patcher.begin(key, entry, self.writer.bytes_max, self.is_last_round) {
             Form::Whole => self.writer.add_key(key, entry),
             Form::Lasting => {
@@ -229,7 +254,7 @@ impl Store {
         let mut arrival =
             self.change_shard(|shard| shard.arrival.take_if(is_meant))?.ok_or_else(ShardError::ended)?;
         let is_valid = part.position == arrival.parts
-            && part.revision < Revision::LIMIT.0 / 2
+            && self.revision_of(part) < Revision::LIMIT.0 / 2
             && self.store_items(part, &mut arrival).is_some()
             && (!part.is_last || arrival.pieces.is_empty());
         (arrival.parts, arrival.progress) = (arrival.parts + 1, part.progress);
@@ -243,11 +268,24 @@ impl Store {
         })?
     }
 
+    /// The revision of the sender. It is too high if this shard lacks the version for the part.
+    fn revision_of(&self, part: &Part) -> u64 {
+        if self.version().has(Rule::TimedTokens) { part.revision & !NEEDS_VERSION_7 } else { part.revision }
+    }
+
+    /// Stores tokens from another shard. `None` if they are invalid, or the table has twice its usual limit.
+    fn store_tokens(&mut self, records: &[u8]) -> Option<()> {
+        let (now, bytes_max) = (self.clock(), 2 * self.databases().settings().once_bytes_max());
+        (self.version().has(Rule::TimedTokens) && self.tokens_mut().make_room(now, bytes_max))
+            .then_some(())?;
+        self.tokens_mut().add_encoded(now, records)
+    }
+
     /// `None` if the part is invalid.
     fn store_items(&mut self, part: &Part, arrival: &mut Arrival) -> Option<()> {
         let database = Database::default();
         // Each key gets a higher revision than it ever had, so fencing tokens never go back.
-        let revision = self.databases().revision().max(Revision(part.revision));
+        let revision = self.databases().revision().max(Revision(self.revision_of(part)));
         self.databases_mut().change(database, |space| space.set_revision(revision));
         for key in &part.deleted {
             arrival.slots.contains_key(key.as_bytes()).then_some(())?;
@@ -269,6 +307,7 @@ impl Store {
         read_part(&part.blocks, (pieces, pieces_hash), |item| {
             match item {
                 Item::Reply(reply) => self.sessions_mut().add_moved(reply),
+                Item::Tokens(records) => self.store_tokens(&records)?,
                 Item::Key(key, mut value, expires_at) => {
                     slots.contains_key(key.as_bytes()).then_some(())?;
                     if let Object::ExpiringHash(hash) = &mut value {

@@ -39,6 +39,7 @@ const KIND_SHARD: u8 = 13;
 const KIND_PIECE: u8 = 14;
 const KIND_SHARING: u8 = 15;
 const KIND_UNIQUE_ID: u8 = 16;
+const KIND_TOKENS: u8 = 20;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -129,6 +130,11 @@ impl Block {
     /// An empty block for stored replies. It is complete when it has `block_bytes`.
     pub(crate) fn of_replies(block_bytes: usize) -> Block {
         Block::new(&[KIND_REPLIES], block_bytes)
+    }
+
+    /// A block with records of tokens, of which the last one was added at this time.
+    pub(crate) fn of_tokens(time: ClusterTime, records: &[u8]) -> Vec<u8> {
+        [&[KIND_TOKENS], &time.0.to_le_bytes()[..], records].concat()
     }
 
     /// The first block: the version of the cluster. `None` in the first version, for compatibility with old
@@ -360,6 +366,7 @@ pub(super) enum Content<'a> {
     Strings(Database, Reader<'a>),
     Collections(Database, Reader<'a>),
     Replies(Reader<'a>),
+    Tokens(ClusterTime, &'a [u8]),
     Users(Users),
     Blocked(BlockedClients),
     Version(ClusterVersion),
@@ -412,6 +419,7 @@ impl<'a> Content<'a> {
                 }
             }
             KIND_REPLIES => Ok(Content::Replies(reader)),
+            KIND_TOKENS => Ok(Content::Tokens(ClusterTime(reader.number()?), reader.rest())),
             KIND_USERS => Users::decode(rest).map(Content::Users),
             KIND_BLOCKED => BlockedClients::decode(rest).map(Content::Blocked),
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),

@@ -48,6 +48,7 @@
 //! * 14, after type 13: a piece of a collection that is arriving from another shard, as in type 6.
 //! * 15, after type 13: the versions of the users, functions and settings, and the positions of the messages
 //!   between shards. The encoding is that of `util::codec`.
+//! * 20, after type 3: tokens of `ONCE`. The time of the last one (u64), and records as in `store::tokens`.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.

@@ -28,6 +28,8 @@ pub(crate) struct PartWriter {
 pub(crate) enum Item {
     Key(Key, Object, Option<ClusterTime>),
     Reply(DecodedReply),
+    /// Records of tokens.
+    Tokens(Vec<u8>),
 }
 
 impl PartWriter {
@@ -124,6 +126,7 @@ pub(crate) fn read_part(
                     take(Item::Reply(reader.reply().ok()?))?;
                 }
             }
+            Content::Tokens(_, records) => take(Item::Tokens(records.to_vec()))?,
             _ => return None,
         }
     }

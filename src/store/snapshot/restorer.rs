@@ -17,6 +17,7 @@ use crate::session::ClientSessions;
 use crate::settings::Settings;
 use crate::shards::{Arrival, Relay, RelayPositions, Shard, Versions};
 use crate::state_machine::Store;
+use crate::tokens::Tokens;
 use crate::types::{ClusterTime, Database};
 use crate::unique_id::UniqueId;
 use crate::users::Users;
@@ -28,6 +29,7 @@ pub struct Restorer {
     header: Option<Header>,
     databases: Databases,
     sessions: ClientSessions,
+    tokens: Tokens,
     users: Option<Users>,
     version: ClusterVersion,
     unique_id: Option<UniqueId>,
@@ -89,6 +91,9 @@ impl Restorer {
             (Content::Strings(database, reader), Some(_)) => self.add_strings(database, reader),
             (Content::Collections(database, reader), Some(_)) => self.add_collections(database, reader),
             (Content::Replies(reader), Some(_)) => self.add_replies(reader),
+            (Content::Tokens(time, records), Some(_)) => {
+                self.tokens.add_encoded(time, records).ok_or(DecodeError)
+            }
             (Content::Settings(settings), Some(_)) if *self.databases.settings() == Settings::default() => {
                 *self.databases.settings_mut() = settings;
                 Ok(())
@@ -183,6 +188,7 @@ impl Restorer {
             return Err(DecodeError);
         }
         store.set_unique_id(self.unique_id);
+        *store.tokens_mut() = self.tokens;
         store.set_shard(self.shard.map(|shard| *shard));
         let (versions, positions) = self.sharing.unwrap_or_default();
         (store.versions, store.relay) = (versions, Relay::of(positions));
@@ -239,8 +245,11 @@ impl KeyReader {
         block: &[u8],
         mut give: impl FnMut(Database, &Keyspace, KeyRef<'_>, EntryRef<'_>),
     ) -> Result<(), DecodeError> {
-        if let Content::Extension(_) | Content::Deleted(..) | Content::Replies(_) | Content::Piece(_) =
-            Content::of(block)?
+        if let Content::Extension(_)
+        | Content::Deleted(..)
+        | Content::Replies(_)
+        | Content::Tokens(..)
+        | Content::Piece(_) = Content::of(block)?
         {
             return Ok(());
         }

@@ -260,7 +260,7 @@ fn apply(
     steps: &[Step],
     (last_id, delivered_at): (StreamId, WallClock),
 ) -> Result<(), CommandError> {
-    let now = wall_time(store);
+    let (now, version) = (wall_time(store), store.version());
     let is_delivered = steps.iter().any(|step| matches!(step, Step::Deliver(..)));
     if is_delivered {
         add_consumer(store, &args.key(0)?, args[1], args[2])?;
@@ -268,6 +268,7 @@ fn apply(
         see_idle_consumer(store, &args.key(0)?, args[1], args[2])?;
     }
     change_group(store, args, |group| {
+        group.keep_order(version);
         group.group.last_id = group.group.last_id.max(last_id);
         let consumer = if is_delivered { group.see_consumer(args[2], now) } else { None };
         for step in steps {

@@ -21,6 +21,7 @@ use crate::error::CommandError;
 use crate::spec::{Command, Keys, Run, commands, usage};
 use crate::subcommands::{container, help};
 
+pub(crate) mod claims;
 mod entries;
 mod groups;
 mod ids;

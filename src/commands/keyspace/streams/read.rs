@@ -21,7 +21,7 @@ use crate::spec::{Command, Outcome};
 /// A client that has waited without `COUNT` gets at most this number of entries.
 const SERVED_MAX: usize = 1_000;
 
-/// With `CLAIM`, a client waits for at least this many milliseconds, if its timeout is that long.
+/// In cluster version 6, `CLAIM` shortens a timeout, but not below this many milliseconds.
 const CLAIM_WAIT_MIN: u64 = 100;
 
 /// The parsed arguments of XREAD and XREADGROUP.
@@ -328,12 +328,14 @@ fn parse_any<'a>(args: &Arguments<'a>) -> Option<StreamRead<'a>> {
 
 /// How long XREAD and XREADGROUP wait: `None` if they do not. `Some(None)`: without a limit.
 ///
-/// No log entry serves a client when a pending entry has become idle. So with `CLAIM`, the client waits no
-/// longer than that takes, and gets the entry with its next command.
-pub(crate) fn wait_time(args: &Arguments<'_>) -> Option<Option<Span>> {
+/// In cluster version 6, no log entry serves a client when a pending entry has become idle. So with `CLAIM`,
+/// the client waits no longer than that takes, and gets the entry with its next command.
+pub(crate) fn wait_time(args: &Arguments<'_>, version: ClusterVersion) -> Option<Option<Span>> {
     let read = parse_any(args)?;
     let timeout = Some(read.block?.unsigned_abs()).filter(|time| *time > 0);
     let until_idle = read.reader.and_then(|reader| reader.min_idle).map(|time| time.max(CLAIM_WAIT_MIN));
+    let until_idle =
+        until_idle.filter(|_| version.has(Rule::Redis8Options) && !version.has(Rule::TimedClaims));
     Some(timeout.into_iter().chain(until_idle).min().map(|time| Span::milliseconds(1).times(time)))
 }
 
@@ -349,6 +351,12 @@ pub(crate) fn waits_in_version_5(command: &Command, arguments: &[&[u8]]) -> bool
 pub(crate) fn reading_group(args: &Arguments<'_>) -> Option<Vec<u8>> {
     let Reader { group, min_idle, .. } = parse_any(args)?.reader?;
     Some([&min_idle.unwrap_or(u64::MAX).to_le_bytes()[..], group].concat())
+}
+
+/// The group and the time after `CLAIM` in a name from [`reading_group`]. `None` without `CLAIM`.
+pub(super) fn claiming_group(name: &[u8]) -> Option<(&[u8], u64)> {
+    let (min_idle, group) = name.split_first_chunk()?;
+    Some((group, u64::from_le_bytes(*min_idle))).filter(|(_, min_idle)| *min_idle < u64::MAX)
 }
 
 /// Delivers entries that no consumer of the group has got yet, and before them those that the reader claims.
@@ -399,6 +407,7 @@ fn deliver_new(
     }
     add_consumer(store, &key, reader.group, reader.consumer)?;
     let deliver = |group: &mut GroupEditor<'_>| {
+        group.keep_order(version);
         // As in Redis, only an entry that becomes pending makes the consumer active.
         let is_active =
             reader.needs_acknowledgement || !claimed.is_empty() || !version.has(Rule::ConsumerActiveTimes);
@@ -445,6 +454,7 @@ fn deliver_again(
     });
     let entries = reply_within(*bytes_max, entries)?;
     let deliver = |group: &mut GroupEditor<'_>| {
+        group.keep_order(version);
         let active_at = |before| if version.has(Rule::ConsumerActiveTimes) { before } else { Some(now) };
         let consumer = group.set_times(reader.consumer, now, active_at).expect("it was added");
         delivered.iter().for_each(|(id, deliveries)| group.deliver(*id, &consumer, now, *deliveries));

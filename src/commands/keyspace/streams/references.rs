@@ -129,9 +129,11 @@ pub(super) fn release(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     }
     let ids = to_ids(ids.ok_or_else(|| CommandError::new("syntax error, expected IDS keyword"))?)?;
     searches::count_deliveries(ids.len());
+    let version = store.version();
     let release = |stream: &mut Stream, id: StreamId| {
         let is_added = is_forced && stream.get(id).is_some();
         let released = stream.change_group(args[1], |group| {
+            group.keep_order(version);
             let deliveries = group.pending(id).map(|pending| pending.deliveries).or(is_added.then_some(0));
             deliveries.map(|before| group.release(id, retries.unwrap_or_else(|| of_mode(before))))
         });

@@ -6,16 +6,19 @@
 //! | kind | rest of the key | value |
 //! |---|---|---|
 //! | `GROUP` | name of the group | [`Group`] |
-//! | `NUMBER` | number of the group | empty |
+//! | `NUMBER` | number of the group | the last place that was given out, if any |
 //! | `CONSUMER` | number of the group, name | [`Consumer`] |
 //! | `NAME` | numbers of the group and the consumer | name |
 //! | `PENDING` | number of the group, id | [`Pending`] |
 //! | `OWNED` | numbers of the group and the consumer, id | empty |
-//! | `BY_TIME` | number of the group, time of the delivery, id | empty |
+//! | `BY_TIME` | number of the group, time of the delivery, place if any, id | empty |
 //!
 //! `NUMBER` finds a free number for a new group, and `NAME` one for a new consumer. `OWNED` lists the pending
 //! entries of each consumer. `BY_TIME` finds the entries that have been idle for the longest time. A group
 //! has these records from its first `XREADGROUP CLAIM` on, and one more without time and id, which says so.
+//!
+//! From cluster version 7 on, an entry gets a *place* when it is released or delivered again, and at every
+//! delivery if the group has `BY_TIME`. Places order the entries with the same time, so that none starves.
 //!
 //! The higher kinds belong to `producers`.
 
@@ -31,6 +34,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::StreamId;
 use crate::object::packed::Element;
 use crate::object::tree::{Removed, Tree, TreeRange};
+use crate::{ClusterVersion, Rule};
 
 const GROUP: u8 = 0;
 const NUMBER: u8 = 1;
@@ -98,9 +102,31 @@ pub struct Pending {
     pub delivered_at: WallClock,
     /// How often it was delivered.
     pub deliveries: u64,
+    /// 0 if it has no place.
+    #[serde(skip)]
+    place: u64,
 }
 
 impl Pending {
+    /// The value of its record. It ends with the place, if there is one.
+    fn encode(&self) -> Vec<u8> {
+        let mut value = codec::encode(self);
+        if self.place > 0 {
+            codec::encode_into(&self.place, &mut value);
+        }
+        value
+    }
+
+    fn decode(value: &[u8]) -> Option<Pending> {
+        let (start, rest) = value.split_at_checked(size_of::<u32>() + 2 * size_of::<u64>())?;
+        let place = if rest.is_empty() { 0 } else { codec::decode(rest).ok()? };
+        Some(Pending { place, ..codec::decode(start).ok()? })
+    }
+
+    fn of_record(value: &[u8]) -> Pending {
+        Pending::decode(value).expect("records are checked when a snapshot is loaded")
+    }
+
     /// Whether XNACK has released the entry. It then has no consumer, and its time of delivery is 0.
     pub fn is_released(&self) -> bool {
         self.consumer == NO_CONSUMER
@@ -198,8 +224,8 @@ impl Groups {
         self.pending_entry(group.number, id).is_some()
     }
 
-    /// The pending entries of a group in the order of their deliveries, and of their ids within a
-    /// millisecond. Empty until [`GroupEditor::order_by_time`] was called.
+    /// The pending entries of a group in the order of their deliveries, and of their places and ids within
+    /// a millisecond. Empty until [`GroupEditor::order_by_time`] was called.
     pub fn pending_by_time<'a>(
         &'a self,
         group: &Group,
@@ -209,6 +235,11 @@ impl Groups {
             let id = id_of(element.key);
             (id, self.pending_entry(number, id).expect("each of these records has a pending entry"))
         })
+    }
+
+    /// Whether a pending entry may have a place, which needs cluster version 7.
+    pub(crate) fn has_places(&self) -> bool {
+        self.records(&[NUMBER]).any(|element| !element.value.is_empty())
     }
 
     /// Whether a group has records of kind `BY_TIME`.
@@ -227,7 +258,7 @@ impl Groups {
         let positions = self.positions_between(&prefix, from, to);
         positions.map(move |at| {
             let element = self.tree.locate(at).1;
-            (id_of(element.key), decode(element.value))
+            (id_of(element.key), Pending::of_record(element.value))
         })
     }
 
@@ -249,7 +280,7 @@ impl Groups {
 
     fn pending_entry(&self, group: u32, id: StreamId) -> Option<Pending> {
         let key = key(PENDING, &[&group.to_be_bytes(), &id.to_bytes()]);
-        self.tree.find(&key).1.map(|element| decode(element.value))
+        self.tree.find(&key).1.map(|element| Pending::of_record(element.value))
     }
 
     /// The positions of the records whose keys begin with `prefix`.
@@ -281,7 +312,7 @@ impl Groups {
         }
         let last = self.positions(&[NUMBER]).next_back().map(|at| number_at(self.tree.locate(at).1.key, 1));
         let group = Group { number: last.map_or(0, |last| last + 1), last_id, entries_read, digest: 0 };
-        let mut editor = GroupEditor { groups: self, group, is_ordered: None };
+        let mut editor = GroupEditor { groups: self, group, is_ordered: None, gives_places: false };
         editor.insert(&key(NUMBER, &[&group.number.to_be_bytes()]), &[]);
         let group = editor.group;
         self.save(name, &group);
@@ -295,7 +326,7 @@ impl Groups {
         change: impl FnOnce(&mut GroupEditor<'_>) -> R,
     ) -> Option<R> {
         let group = self.get(name)?;
-        let mut editor = GroupEditor { groups: self, group, is_ordered: None };
+        let mut editor = GroupEditor { groups: self, group, is_ordered: None, gives_places: false };
         let result = change(&mut editor);
         let changed = editor.group;
         if changed != group {
@@ -366,7 +397,7 @@ impl Groups {
         }
         let is_ordered = self.is_ordered_by_time(group);
         for element in pending {
-            let entry: Pending = codec::decode(element.value).ok()?;
+            let entry = Pending::decode(element.value)?;
             let consumer = entry.consumer.to_be_bytes();
             if !entry.is_released() {
                 self.tree.find(&key(NAME, &[&number, &consumer])).1?;
@@ -395,7 +426,14 @@ fn owned(group: u32, consumer: u32) -> RecordKey {
 
 /// The key of the record of kind `BY_TIME` for a pending entry.
 fn time_key(group: u32, id: StreamId, pending: &Pending) -> RecordKey {
-    key(BY_TIME, &[&group.to_be_bytes(), &pending.delivered_at.0.to_be_bytes(), &id.to_bytes()])
+    let mut key = key(BY_TIME, &[&group.to_be_bytes(), &pending.delivered_at.0.to_be_bytes()]);
+    if pending.place > 0 {
+        // Entries without a place come first, and then released ones.
+        key.push(u8::MAX - u8::from(pending.is_released()));
+        key.extend_from_slice(&pending.place.to_be_bytes());
+    }
+    key.extend_from_slice(&id.to_bytes());
+    key
 }
 
 /// The number at an offset of a key.
@@ -423,6 +461,8 @@ pub struct GroupEditor<'a> {
     pub group: Group,
     /// Whether it has records of kind `BY_TIME`, once that was looked up.
     is_ordered: Option<bool>,
+    /// See [`GroupEditor::keep_order`].
+    gives_places: bool,
 }
 
 impl GroupEditor<'_> {
@@ -448,6 +488,19 @@ impl GroupEditor<'_> {
 
     fn is_ordered(&mut self) -> bool {
         *self.is_ordered.get_or_insert_with(|| self.groups.is_ordered_by_time(&self.group))
+    }
+
+    /// Records the order of the next deliveries and releases, if this version does that.
+    pub fn keep_order(&mut self, version: ClusterVersion) {
+        self.gives_places = version.has(Rule::ClaimsInOrder);
+    }
+
+    fn next_place(&mut self) -> u64 {
+        let key = key(NUMBER, &[&self.number()]);
+        let last = self.groups.tree.find(&key).1.and_then(|element| element.value.try_into().ok());
+        let place = last.map_or(0, u64::from_le_bytes).saturating_add(1);
+        self.insert(&key, &place.to_le_bytes());
+        place
     }
 
     /// From now on, keeps the pending entries in the order of their deliveries, too. Returns how many had to
@@ -526,16 +579,22 @@ impl GroupEditor<'_> {
 
     /// Delivers an entry to a consumer. An entry that is already pending gets a new owner.
     pub fn deliver(&mut self, id: StreamId, consumer: &Consumer, delivered_at: WallClock, deliveries: u64) {
-        self.set_pending(id, Pending { consumer: consumer.number, delivered_at, deliveries });
+        self.set_pending(id, Pending { consumer: consumer.number, delivered_at, deliveries, place: 0 });
     }
 
     /// Makes an entry pending without a consumer, so that any consumer can claim it at once.
     pub fn release(&mut self, id: StreamId, deliveries: u64) {
-        self.set_pending(id, Pending { consumer: NO_CONSUMER, delivered_at: WallClock(0), deliveries });
+        self.set_pending(
+            id,
+            Pending { consumer: NO_CONSUMER, delivered_at: WallClock(0), deliveries, place: 0 },
+        );
     }
 
-    fn set_pending(&mut self, id: StreamId, pending: Pending) {
+    fn set_pending(&mut self, id: StreamId, mut pending: Pending) {
         let old = self.pending(id);
+        if self.gives_places && (old.is_some() || pending.is_released() || self.is_ordered()) {
+            pending.place = self.next_place();
+        }
         if self.is_ordered() {
             old.iter().for_each(|old| self.remove(&time_key(self.group.number, id, old)));
             self.insert(&time_key(self.group.number, id, &pending), &[]);
@@ -547,7 +606,7 @@ impl GroupEditor<'_> {
             }
             self.insert(&key(OWNED, &[&number, &pending.consumer.to_be_bytes(), &id]), &[]);
         }
-        self.insert(&key(PENDING, &[&number, &id]), &codec::encode(&pending));
+        self.insert(&key(PENDING, &[&number, &id]), &pending.encode());
     }
 
     /// Removes a pending entry. Returns whether it existed.

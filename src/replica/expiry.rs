@@ -1,0 +1,147 @@
+//! What happens because time passes: keys expire, and pending entries of streams become idle.
+//!
+//! The clock of the store only advances with log entries, so the leader proposes one at these times. Until it
+//! is applied, a key is *overdue*: its time has passed, but not in the store. A read must not return such a
+//! key. It must not find the key missing either, because an earlier entry that is not committed yet may renew
+//! it. So a read that has looked at an overdue key is executed again after the next entry. Other reads do not
+//! wait.
+
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::Batch;
+use quorate_raft::{Index, ReadId};
+use quorate_store::{ClusterTime, Rule};
+
+use crate::Replica;
+use crate::reads::PendingRead;
+
+/// Keys that expire within this many milliseconds of each other share a log entry, unless a read waits.
+const INTERVAL_MS: u64 = 10;
+
+/// If a follower gets no entry for this many milliseconds, the leader executes its reads of overdue keys.
+const PATIENCE_MS: u64 = 50;
+
+/// The search for the next claim pauses for a millisecond for each this many groups and entries in it.
+const VISITS_PER_MS: u64 = 25;
+
+/// The state of a replica that concerns expiry.
+#[derive(Debug, Default)]
+pub struct ExpiryState {
+    /// Whether full disks keep the leader from committing entries. Then its reads take overdue keys for
+    /// missing, instead of waiting.
+    pub is_log_full: bool,
+    /// The latest cluster time that the leader has sent with a read index.
+    pub leader_time: ClusterTime,
+    /// The reads that have found overdue keys.
+    reads: Vec<ReadId>,
+    /// The last applied entry when the first of them began to wait, and when they are repeated without a new
+    /// entry.
+    pub awaited: Option<(Index, Instant)>,
+    /// When a follower last got a read index.
+    pub(super) follower_read_at: ClusterTime,
+    /// When a waiting client can claim an entry of a stream, according to the last search.
+    claim_at: Option<ClusterTime>,
+    /// The last applied entry at that search, and the earliest time of the next one.
+    searched: (Index, Instant),
+}
+
+impl Replica {
+    /// Cluster time, if this replica leads and something is overdue. A follower needs it with a read index,
+    /// because its own clock is behind by the delay of a message.
+    pub fn overdue_time(&self, now: Instant) -> Option<ClusterTime> {
+        let time = self.clock.time(now);
+        let is_overdue = || self.store.next_expiry().is_some_and(|expiry| expiry <= time);
+        (self.raft.is_leader() && self.is_serving() && is_overdue()).then_some(time)
+    }
+
+    /// The time up to which keys have expired for a new read. `None` while cluster time is unknown: then any
+    /// key with an expiry time may be overdue.
+    pub(super) fn time_for_reads(&self, now: Instant) -> Option<ClusterTime> {
+        let time = self.clock.is_known().then(|| self.clock.time(now))?;
+        Some(if self.raft.is_leader() { time } else { time.max(self.expiry.leader_time) })
+    }
+
+    /// Keeps a read that has found an overdue key.
+    pub(super) fn wait_for_expiry(&mut self, now: Instant, read: PendingRead) {
+        let until = now + Span::milliseconds(PATIENCE_MS);
+        self.expiry.awaited.get_or_insert((self.raft.status().applied, until));
+        self.expiry.reads.push(read.id);
+        self.pending_reads.push_back(read);
+    }
+
+    /// Lets the reads of overdue keys continue after the next entry, or after a while.
+    pub(super) fn release_overdue_reads(&mut self, now: Instant) {
+        let Some((index, until)) = self.expiry.awaited else { return };
+        let has_entry = index != self.raft.status().applied;
+        if !has_entry && now < until {
+            return;
+        }
+        self.expiry.awaited = None;
+        for read in std::mem::take(&mut self.expiry.reads) {
+            if has_entry || self.raft.is_leader() {
+                self.postponed_reads.push_back(read);
+            } else {
+                self.pass_to_leader(now, read);
+            }
+        }
+    }
+
+    /// Whether reads on a follower may wait for the entries that were just applied. `expiry` was the next
+    /// expiry time before them.
+    pub(super) fn may_follower_await(&self, expiry: ClusterTime) -> bool {
+        expiry <= self.store.clock() && expiry.0 <= self.expiry.follower_read_at.0.saturating_add(PATIENCE_MS)
+    }
+
+    /// Proposes an entry if a waiting client can claim something, or if a key has expired. Also if a
+    /// [`LeaderState`](quorate_commands::LeaderState) needs an entry, because `propose` writes that first.
+    pub(super) fn propose_expiry(&mut self, now: Now) {
+        if !self.raft.is_leader() || !self.clock.allows_writes() || !self.is_serving() {
+            return;
+        }
+        if self.next_search().is_some_and(|at| at <= now.monotonic) {
+            let (claim_at, visited) = quorate_commands::next_claim(&mut self.store);
+            let pause = Span::milliseconds(INTERVAL_MS.max(visited / VISITS_PER_MS));
+            self.expiry.claim_at = claim_at;
+            self.expiry.searched = (self.raft.status().applied, now.monotonic + pause);
+        }
+        let time = self.clock.time(now.monotonic);
+        if self.expiry.claim_at.is_some_and(|at| at <= time) && !self.has_pending_internal() {
+            self.propose_internal(now, &Batch::one(&["_claim"]));
+            if self.has_pending_internal() {
+                self.expiry.claim_at = None;
+            }
+        }
+        let needs_entry = self.leader_states.iter().any(|state| state.needs_entry(&self.store));
+        if needs_entry || self.store.next_expiry().is_some_and(|expiry| expiry <= time) {
+            self.propose_internal(now, &Batch::one(&["_expire"]));
+        }
+    }
+
+    /// When the leader searches for the next claim. `None` if nothing has changed since the last search.
+    fn next_search(&self) -> Option<Instant> {
+        let (index, at) = self.expiry.searched;
+        let may_claim = self.store.blocked().may_have_groups() && self.store.version().has(Rule::TimedClaims);
+        (may_claim && index != self.raft.status().applied).then_some(at)
+    }
+
+    /// The time of the next turn that has to propose an entry, or to repeat reads. `has_committed`: this turn
+    /// has applied entries.
+    pub(super) fn expiry_deadline(&self, now: Instant, has_committed: bool) -> Option<Instant> {
+        let reads = self.expiry.awaited.map(|(_, until)| until);
+        if !self.raft.is_leader() || !self.is_serving() {
+            return reads;
+        }
+        let after = |milliseconds: u64| now + Span::milliseconds(milliseconds.clamp(INTERVAL_MS, 1 << 32));
+        if !self.clock.allows_writes() {
+            // Check again soon whether writes are allowed.
+            return Some(after(0));
+        }
+        let expiry = self.store.next_expiry();
+        let is_urgent = reads.is_some() || expiry.is_some_and(|expiry| expiry <= self.store.clock());
+        if is_urgent && has_committed && !self.has_pending_internal() {
+            return Some(now);
+        }
+        let next = expiry.into_iter().chain(self.expiry.claim_at).min();
+        let entry = next.map(|next| after(next.0.saturating_sub(self.clock.time(now).0)));
+        [entry, reads, self.next_search().map(|at| at.max(now))].into_iter().flatten().min()
+    }
+}

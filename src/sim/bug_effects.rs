@@ -108,7 +108,7 @@ impl World {
                 }
             }),
             Bug::IgnoreTimeouts => {
-                change_requests(node, |it| it.deadline = it.deadline.map(|_| Instant(u64::MAX / 2)))
+                change_requests(node, |it| it.deadline = it.deadline.map(|_| Instant(u64::MAX / 2)));
             }
             Bug::TrustOldConnections => {
                 let identities = &mut node.peers.identities;
@@ -130,7 +130,7 @@ impl World {
                 wake_blocked(node, |_| true);
             }
             Bug::ReplyAtBlockingTimeout => {
-                wake_blocked(node, |request| request.blocks_until <= Some(now.monotonic))
+                wake_blocked(node, |request| request.blocks_until <= Some(now.monotonic));
             }
             _ => inject_into_reads(bug, node, bug_state.read_index),
         }

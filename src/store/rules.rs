@@ -170,8 +170,6 @@ rules! {
         ClaimsInOrder,
         /// The leader serves a client that waits with CLAIM when an entry has become idle.
         TimedClaims,
-        /// Nodes report how far they have executed the log while they are busy.
-        BusyReports,
         /// A shard accepts an ACL SETUSER again whose change has arrived from another shard.
         RepeatableUserChanges,
         /// A shard without the present users of its set exchanges no published messages with it.

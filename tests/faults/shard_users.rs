@@ -70,7 +70,7 @@ fn concurrent_changes_of_a_user_all_take_effect() {
     thread::scope(|scope| {
         for (at, mut client) in clients.enumerate() {
             scope.spawn(move || {
-                (0..8).for_each(|it| change(&mut client, &format!("ACL SETUSER u ~{at}:{it}")))
+                (0..8).for_each(|it| change(&mut client, &format!("ACL SETUSER u ~{at}:{it}")));
             });
         }
     });

@@ -101,7 +101,7 @@ impl Records<'_> {
         };
         match error {
             ReadError::DamagedEntries(count) | ReadError::ForeignEntries(count) => {
-                end = Some((self.next + count).min(end.unwrap_or(u64::MAX)))
+                end = Some((self.next + count).min(end.unwrap_or(u64::MAX)));
             }
             _ => self.file = None,
         }

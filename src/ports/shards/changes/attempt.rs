@@ -112,9 +112,9 @@ impl Attempt {
         requests.begin_round();
         // Closing the connections releases the lock, too, and ends the long pauses after many failures.
         if self.silent.is_empty() {
-            self.lock.release(requests)
+            self.lock.release(requests);
         } else {
-            requests.close(cluster)
+            requests.close(cluster);
         }
         Some(outcome)
     }

@@ -26,6 +26,7 @@ use super::entry::{Entry, EntryRef, Revision};
 use super::expirations::Expirations;
 use super::extension::{Extension, Load};
 use super::garbage::{FREED_PER_TURN, Garbage};
+use super::hash_ends::{HashEnd, HashEnds};
 use super::key::{Key, KeyRef};
 use super::object::{Collection, ExpiringHash, Object, ObjectRef, Removed, WrongType};
 use super::shards::SlotSet;
@@ -53,6 +54,7 @@ pub struct Keyspace {
     expirations: Expirations,
     /// The hashes with fields that expire, by the expiry time of the next field.
     field_expirations: BTreeSet<(ClusterTime, Key)>,
+    hash_ends: HashEnds,
     clock: ClusterTime,
     /// Cluster time for replies that contain the remaining time, such as that of TTL; see [`Keyspace::now`].
     now: ClusterTime,
@@ -477,11 +479,8 @@ impl Keyspace {
     #[expect(clippy::len_without_is_empty, reason = "not needed")]
     pub fn len(&self) -> usize {
         self.see_all_keys();
-        let hides = self.has_hidden_fields();
-        let hashes = self.field_expirations.iter().take_while(|(time, _)| hides && *time <= self.clock);
-        let hashes = hashes.filter_map(|(_, key)| self.entries.get(key));
-        let emptied = hashes.filter(|entry| !entry.is_expired(self.clock) && !self.is_live(*entry));
-        self.entries.len() - self.expirations.count_expired(self.clock) - emptied.count()
+        let emptied = if self.has_hidden_fields() { self.hash_ends.count(self.clock) } else { 0 };
+        self.entries.len() - self.expirations.count_expired(self.clock) - emptied
     }
 
     /// The number of keys, and how many of them expire. Both include expired keys that were not deleted yet.
@@ -611,6 +610,7 @@ impl Keyspace {
         let entry = Entry::new(&key, value, expires_at, revision);
         let field_expiries = (found.and_then(EntryRef::next_field_expiry), entry.view().next_field_expiry());
         update_expirations(&mut self.field_expirations, &key, field_expiries.0, field_expiries.1);
+        self.hash_ends.update(found.and_then(HashEnd::of), HashEnd::of(entry.view()));
         self.digest = self.digest.wrapping_add(entry.view().digest(view));
         self.sizes += entry.view().sizes(view);
         if let Some((slot, found)) = slot.zip(found) {
@@ -664,7 +664,7 @@ impl Keyspace {
             let (view, before) = (key.view(), entry.view());
             self.old_entries.save(key, Some(before));
             let (old_digest, old_sizes) = (before.digest(view), before.sizes(view));
-            let old_field_expiry = before.next_field_expiry();
+            let (old_field_expiry, old_end) = (before.next_field_expiry(), HashEnd::of(before));
             // This copy is cheap: it shares its memory with the collection, except for what changes.
             let old =
                 self.snapshot.as_ref().filter(|snapshot| snapshot.needs(view, before)).map(|_| entry.clone());
@@ -679,6 +679,7 @@ impl Keyspace {
             self.sizes -= old_sizes;
             self.garbage.free_for(sizes.counted.saturating_sub(old_sizes.counted));
             update_expirations(&mut self.field_expirations, key, old_field_expiry, after.next_field_expiry());
+            self.hash_ends.update(old_end, HashEnd::of(after));
             self.digest = self.digest.wrapping_sub(old_digest).wrapping_add(after.digest(view));
             if let (Some(snapshot), Some(old), true) = (&mut self.snapshot, old, is_changed) {
                 snapshot.save(view, old.view());
@@ -835,6 +836,7 @@ impl Keyspace {
         }
         self.expirations.update(key, entry.expires_at(), None, &self.entries);
         update_expirations(&mut self.field_expirations, key, entry.next_field_expiry(), None);
+        self.hash_ends.update(HashEnd::of(entry), None);
         self.garbage.add_value(entry.value());
         // A deletion is a change, too.
         self.revision.0 += 1;
@@ -887,6 +889,7 @@ impl Keyspace {
         self.garbage.add_table(mem::take(&mut self.entries));
         self.garbage.add_expirations(mem::take(&mut self.expirations));
         self.garbage.add_expirations(mem::take(&mut self.field_expirations).into());
+        self.hash_ends = HashEnds::default();
     }
 
     /// Frees a part of the memory of deleted entries. Returns whether there is more.
@@ -1000,6 +1003,7 @@ impl Keyspace {
         }
         let expires_at = entry.expires_at();
         update_expirations(&mut self.field_expirations, key, None, entry.view().next_field_expiry());
+        self.hash_ends.update(None, HashEnd::of(entry.view()));
         self.digest = self.digest.wrapping_add(entry.view().digest(key.view()));
         self.sizes += entry.view().sizes(key.view());
         self.entries.insert(key, entry);

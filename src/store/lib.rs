@@ -40,6 +40,7 @@ mod excerpt;
 mod expirations;
 mod extension;
 mod garbage;
+mod hash_ends;
 mod key;
 mod keyspace;
 mod messages;

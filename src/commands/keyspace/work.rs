@@ -73,7 +73,16 @@ impl Size {
 /// The steps of a command. 0 if it will fail because of its arguments. Also 0 if it depends on more than the
 /// keys that it names, such as SORT with a pattern: another thread cannot execute it.
 pub(crate) fn steps(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> usize {
-    estimate(space, command, args).unwrap_or(0)
+    estimate(space, command, args).unwrap_or(0).saturating_add(of_hidden_fields(space, args).unwrap_or(0))
+}
+
+/// If some fields of its hash have expired and are still stored, HRANDFIELD visits all to find the others.
+fn of_hidden_fields(space: &Keyspace, args: &Arguments<'_>) -> Option<usize> {
+    if !space.has_hidden_fields() || args.command != "hrandfield" {
+        return None;
+    }
+    let hash = space.with_hidden_fields(space.peek(&args.key(0).ok()?)?)?;
+    Some(hash.fields().len().saturating_mul(SORT))
 }
 
 fn estimate(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> Result<usize, CommandError> {

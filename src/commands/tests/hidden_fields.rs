@@ -42,3 +42,29 @@ fn no_reply_depends_on_whether_expired_fields_are_deleted() {
 fn log_entries_of_version_6_keep_their_results() {
     assert_eq!(replies(ClusterVersion::V6, 0, "hsetnx some a 7|del all"), ["0", "1"]);
 }
+
+#[test]
+fn dbsize_counts_the_keys_that_exist_after_any_changes() {
+    lower_limits::set_expired_fields(Some(0));
+    let (mut shell, mut prng) = (Shell::new(), quorate_base::prng::Prng::new(1));
+    shell.store.activate(ClusterVersion::V7);
+    let changes = "hsetex @ PX # FIELDS 1 f v|hsetex @ PX # FIELDS 2 f v g v|hpexpire @ # FIELDS 2 f g|\
+        pexpire @ #|pexpire @ 1#|persist @|hset @ g v|hdel @ g|del @|rename @ a|copy @ b REPLACE|set a v";
+    let changes: Vec<&str> = changes.split('|').collect();
+    for step in 0..3_000 {
+        let line = if step % 100 == 0 { "flushall" } else { changes[prng.place(changes.len())] };
+        let (key, time) = (["a", "b", "c"][prng.place(3)], 1 + prng.place(9));
+        shell.execute(&line.replace('@', key).replace('#', &time.to_string()));
+        shell.wait(1);
+        let difference = shell.execute("eval return(redis.call('dbsize')-#redis.call('keys','*')) 0");
+        assert_eq!(format_reply(&difference), "0", "step {step}");
+    }
+    lower_limits::set_expired_fields(None);
+}
+
+#[test]
+fn a_script_pays_for_the_hidden_fields_that_hrandfield_visits() {
+    let script = "eval os.clock()redis.call('hrandfield','some')return(os.clock()*1e9) 0";
+    let time = |deleted_max| replies(ClusterVersion::V7, deleted_max, script)[0].parse::<u64>().unwrap();
+    assert!(time(0) > time(9));
+}

@@ -101,6 +101,7 @@ fn the_caller_of_a_script_is_told_when_an_undeclared_key_changes() {
             "MULTI|EVAL return(redis.call('get','k')) 0|EXEC",
             "FCALL f 0",
             "FCALL_RO f 0",
+            "ONCE token GET k",
         ] {
             let reply = run(&mut client, call);
             assert!(!reply.is_error("") && reply != outdated, "{call}: {reply:?}");

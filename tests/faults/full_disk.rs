@@ -181,7 +181,10 @@ fn if_no_majority_has_space_writes_are_rejected_at_once() {
     });
     // A write with an id may be a repetition, so its client must not be told that nothing was done.
     let new = ["ONCE", "new", "APPEND", "new", "v"];
-    assert!(nodes.client(leader).run(&new).is_error("UNCERTAIN"));
+    for id in 1..=3 {
+        let answer = nodes.client(id).run(&new);
+        assert!(answer.is_error("UNCERTAIN"), "node {id}: {answer:?}");
+    }
     mounts[usize::from(full[0]) - 1].empty();
     wait_until("a majority has space again", || nodes.info(full[0], "log_is_full") == "0");
     wait_until("writes continue", || nodes.client(leader).run(&["SET", "late", "v"]) == Reply::ok());

@@ -72,9 +72,9 @@ impl Group {
         } else if self.leads() && self.rejects_write(&request) {
             // If the request has an id, an earlier attempt may still be in the log. So the outcome is
             // unknown.
-            let message = match request.once {
-                Some(_) => PeerMessage::Response(number, Response::Dropped),
-                None => PeerMessage::NoSpace(number),
+            let message = match request.has_token() {
+                true => PeerMessage::Response(number, Response::Dropped),
+                false => PeerMessage::NoSpace(number),
             };
             peers.send(from, &message);
         } else {

@@ -283,17 +283,30 @@ impl Session {
                 return self.block(command, command.arguments(words), node, batch, output);
             }
             _ => {
-                let count_before = batch.request.batch.len();
                 let mark = self.caching_mark(command, node);
-                self.add_marked(mark, command, command.arguments(words), batch, output);
-                // The client may cache what it reads, so remember the keys. The batch has not grown if the
-                // command was rejected or added to a transaction.
-                if self.state.is_tracking && batch.request.batch.len() > count_before {
-                    node.tracking.borrow_mut().record_reads(self.state.id, command, command.arguments(words));
-                }
+                self.add_tracked(mark, command, command.arguments(words), node, batch, output);
             }
         }
         Handled::Done
+    }
+
+    /// Adds a command for the store. If the client may cache what it reads, remembers the keys.
+    #[inline]
+    fn add_tracked(
+        &mut self,
+        mark: Option<Mark<'_>>,
+        command: &Command,
+        arguments: &[&[u8]],
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) {
+        let count_before = batch.request.batch.len();
+        self.add_marked(mark, command, arguments, batch, output);
+        // The batch has not grown if the command was rejected or added to a transaction.
+        if self.state.is_tracking && batch.request.batch.len() > count_before {
+            node.tracking.borrow_mut().record_reads(self.state.id, command, arguments);
+        }
     }
 
     /// The mark for a script whose result the client may cache.
@@ -732,10 +745,10 @@ impl Session {
                 let arguments = command.arguments(&words);
                 let fingerprint = commands::fingerprint(self.state.database, command, arguments);
                 let mark = Mark::Token(token.as_bytes(), fingerprint);
-                self.add_marked(Some(mark), command, arguments, batch, output);
+                self.add_tracked(Some(mark), command, arguments, node, batch, output);
             }
             Ok(command) if command.uses_store() => {
-                self.add(command, command.arguments(&words), batch, output);
+                self.add_tracked(None, command, command.arguments(&words), node, batch, output);
                 batch.request.once =
                     Some(RequestId { client: self.state.token_owner(), token: Token(token.into()) });
             }

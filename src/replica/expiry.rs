@@ -3,7 +3,7 @@
 //! The clock of the store only advances with log entries, so the leader proposes one at these times. Until it
 //! is applied, a key is *overdue*: its time has passed, but not in the store. A read must not return such a
 //! key. It must not find the key missing either, because an earlier entry that is not committed yet may renew
-//! it. So a read that has looked at an overdue key is executed again after the next entry. Other reads do not
+//! it. So a read that has looked at an overdue key is executed again after that entry. Other reads do not
 //! wait.
 
 use quorate_base::time::{Instant, Now, Span};
@@ -58,6 +58,11 @@ impl Replica {
     pub(super) fn time_for_reads(&self, now: Instant) -> Option<ClusterTime> {
         let time = self.clock.is_known().then(|| self.clock.time(now))?;
         Some(if self.raft.is_leader() { time } else { time.max(self.expiry.leader_time) })
+    }
+
+    /// Whether a read at this time could find an overdue key. If so, the leader is going to append an entry.
+    pub(super) fn has_overdue_keys(&self, time: ClusterTime) -> bool {
+        self.store.clock() < time && self.store.next_expiry().is_some_and(|expiry| expiry <= time)
     }
 
     /// Keeps a read that has found an overdue key.

@@ -81,8 +81,13 @@ impl Replica {
             self.reply_with_read_index(now, read.reply_to);
             return 0;
         }
-        read.time = read.time.or_else(|| self.time_for_reads(now));
         let (clock, cannot_wait) = (self.store.clock(), self.expiry.is_log_full && self.raft.is_leader());
+        if !cannot_wait && read.time.is_some_and(|time| self.has_overdue_keys(time)) {
+            // A read can take seconds, so it is only repeated when it will succeed.
+            self.wait_for_expiry(now, read);
+            return 0;
+        }
+        read.time = read.time.or_else(|| self.time_for_reads(now));
         if cannot_wait {
             let time = *read.time.get_or_insert(clock);
             self.store.databases_mut().set_clock_for_reads(time.max(clock));

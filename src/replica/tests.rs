@@ -260,3 +260,22 @@ fn reads_with_large_replies_are_spread_over_several_turns() {
         assert_eq!(output.replies.len(), expected);
     }
 }
+
+#[test]
+fn a_read_of_an_overdue_key_is_not_repeated_while_it_waits() {
+    let mut replica = replica();
+    let at = |time: u64| Now { monotonic: Instant(time * 1_000), wall: WallClock(time) };
+    let (reply_to, request) = (ReplyTo::Local(RequestNumber(1)), |words| Request::new(Batch::one(words)));
+    work(&mut replica, 0..1_000);
+    replica.on(at(1_000), Event::Request(reply_to.clone(), request(&["set", "k", "v", "px", "50"])));
+    assert_eq!(work(&mut replica, 1_000..1_010), [Response::Done(vec![Value::Okay])]);
+    let read = replica.add_read(reply_to, request(&["get", "k"]));
+    replica.execute_read(at(1_100).monotonic, read);
+    let lookups =
+        |replica: &Replica| replica.store.databases().get(quorate_store::Database::default()).lookups();
+    let before = lookups(&replica);
+    // No entry is written in these turns.
+    [1_200, 1_300].into_iter().for_each(|time| replica.apply(at(time), &mut Output::default()));
+    assert_eq!(lookups(&replica), before);
+    assert_eq!(work(&mut replica, 1_300..1_310), [Response::Done(vec![Value::Nil])]);
+}

@@ -111,7 +111,7 @@ const IGNORED: [&str; 2] = ["lock", "lost+found"];
 fn check_empty(data: &Path) -> Result<bool, Failure> {
     let cannot_read = |error| Failure::io(format!("cannot read {}: {error}", data.display()));
     let entries = match fs::read_dir(data) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !data.is_symlink() => return Ok(false),
         entries => entries.map_err(cannot_read)?,
     };
     for entry in entries {

@@ -37,7 +37,7 @@ pub fn make_private(path: &Path) -> io::Result<()> {
 
 /// Gives everything in a data directory to the owner of the directory.
 pub fn give_to_owner(data: &Path) -> Result<(), Failure> {
-    let changed = fs::symlink_metadata(data)
+    let changed = fs::metadata(data)
         .and_then(|data_metadata| change_owner_of_contents(data, data_metadata.uid(), data_metadata.gid()));
     match changed {
         Ok(()) => Ok(()),

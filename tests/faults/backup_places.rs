@@ -1,7 +1,7 @@
 //! Backups, exports and imports go where the user has said, or fail.
 
 use std::fs::{self, File};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, chown, symlink};
 use std::process::Command;
 
 use super::archive::{Archiver, await_listing};
@@ -74,4 +74,21 @@ fn the_commands_of_the_manual_keep_later_writes_in_the_cluster_of_the_environmen
         assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{line}: {output:?}");
     }
     assert_eq!(["a", "b"].map(|key| client.run(&["GET", key])), ["old", "new"].map(Reply::bulk));
+}
+
+#[test]
+fn a_restore_keeps_a_symbolic_link_and_gives_the_files_to_the_owner_of_its_target() {
+    let nodes = Nodes::new("linked-data", 1).started();
+    let path = |name: &str| nodes.folder.join(name);
+    let owner = |name: &str| path(name).metadata().expect(name).uid();
+    succeed(&nodes, &["backup", "--connect", "unix:c1", "copy"]);
+    symlink("disk", path("link")).expect("a link of this test");
+    assert_eq!(program(&nodes, &["restore", "copy", "--data", "link"]).0, Some(74));
+    assert!(path("link").is_symlink());
+    fs::create_dir(path("disk")).expect("a folder of this test");
+    if owner("disk") == 0 {
+        chown(path("disk"), Some(12_345), None).expect("root can do this");
+    }
+    succeed(&nodes, &["restore", "copy", "--data", "link"]);
+    assert_eq!(owner("disk/identity"), owner("disk"));
 }

@@ -47,6 +47,7 @@ mod faults {
     mod expiry;
     mod failover;
     mod fatal_entries;
+    mod first_writes;
     mod follow;
     mod full_disk;
     mod full_memory;

@@ -155,6 +155,8 @@ pub struct Replica {
     /// The version of the cluster that this replica has proposed since it became leader. It applies to
     /// everything that is proposed later, even before it is committed.
     proposed_version: ClusterVersion,
+    /// Whether all members support a later version than the one with which every cluster begins.
+    supports_later_version: bool,
     /// The term in which this replica has proposed an id for the cluster.
     identified_in: Option<quorate_raft::Term>,
     /// The last log index at the latest comparison of the wall clocks. If the log has not grown since, the
@@ -235,6 +237,7 @@ impl Replica {
             window: WriteWindow::new(0, 0),
             held,
             proposed_version: ClusterVersion::default(),
+            supports_later_version: false,
             identified_in: None,
             last_at_clock_check: Index(0),
             next_work_at: None,
@@ -577,17 +580,19 @@ impl Replica {
         if self.pending_writes.len() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
             return self.reply(reply_to, Response::Busy);
         }
-        if request.batch.version() > self.version() {
+        let is_write = !request.batch.is_read_only();
+        // The first writes of a new cluster must not follow the rules of the oldest version.
+        let is_early = self.supports_later_version && self.version() == ClusterVersion::default();
+        if request.batch.version() > self.version() || is_early && is_write {
             // A new leader may not have applied the entry that activated the version. With `NotLeader`, the
             // request is sent again.
-            let response = if self.has_applied_term() && self.can_propose_writes(now) {
+            let response = if !is_early && self.has_applied_term() && self.can_propose_writes(now) {
                 Response::TooNew(self.version())
             } else {
                 Response::NotLeader(request)
             };
             return self.reply(reply_to, response);
         }
-        let is_write = !request.batch.is_read_only();
         request.batch = self.within_memory_limit(request.batch);
         let Request { once, batch, .. } = &request;
         // With a request id, a write goes through the log even if the memory limit has turned it into an
@@ -647,7 +652,9 @@ impl Replica {
 
     /// Activates a version of the cluster, if this replica leads. All members must support it.
     pub fn activate(&mut self, now: Now, version: ClusterVersion) {
-        if version > self.version() && self.has_applied_term() && self.can_propose_writes(now) {
+        self.supports_later_version = version > ClusterVersion::default();
+        let is_due = self.raft.is_leader() && version > self.version();
+        if is_due && self.has_applied_term() && self.can_propose_writes(now) {
             let outcome = self.propose(now, None, &commands::new_version(version));
             if let ProposalOutcome::Appended(_) = outcome {
                 self.proposed_version = version;

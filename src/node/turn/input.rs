@@ -49,7 +49,7 @@ impl Node {
     /// do not count: they have no data.
     fn activate_version(&mut self, now: Now) {
         let NodeVersions { supported, active } = self.peers.identities.versions;
-        if self.group.replica.version() >= supported.latest || !self.group.leads() {
+        if self.group.replica.version() >= supported.latest {
             return;
         }
         let latest = |member: &Member| match self.peers.supported(member.id) {

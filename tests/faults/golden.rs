@@ -74,6 +74,22 @@ fn a_cluster_with_version_6_opens_with_all_its_data() {
     }
 }
 
+/// The first token is in the snapshot, and the second one in the log.
+#[test]
+fn a_cluster_with_version_7_opens_with_its_tokens_and_the_order_of_its_jobs() {
+    let nodes = check_streams("version-7");
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["GET", "after-snapshot"]), Reply::bulk("yes"));
+    for (token, visits) in [("token-1", 1), ("token-2", 2)] {
+        assert_eq!(client.run(&["ONCE", token, "INCR", "visits"]), Reply::Integer(visits));
+        assert!(client.run(&["ONCE", token, "DECR", "visits"]).is_error("ERR"));
+    }
+    let claim: Vec<&str> = "XREADGROUP GROUP workers bob COUNT 1 CLAIM 0 STREAMS jobs >".split(' ').collect();
+    let claimed = format!("{:?}", client.run(&claim));
+    assert!(claimed.contains("2-0"), "{claimed}");
+    assert_ne!(nodes.info(1, "cluster_id"), nodes.info(1, "bootstrap_id"));
+}
+
 #[test]
 fn two_shards_with_version_6_open_and_finish_their_move() {
     let mut nodes = Nodes::new("golden-shards", 2);

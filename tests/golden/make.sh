@@ -31,11 +31,16 @@ ask xadd events 1-2 kind second
 ask xgroup create events workers 0
 ask xreadgroup group workers alice count 1 streams events '>'
 ask xdel events 1-2
+for id in 1 2; do ask xadd jobs $id kind job; done
+ask xgroup create jobs workers 0
+ask xreadgroup group workers alice streams jobs '>'
+for id in 2 1; do ask xnack jobs workers fail ids 1 $id; done
 value=$(printf '%0500d' 0)
 for key in $(seq 1 200); do ask set "key:$key" "$value$key"; done
 until ls n1/snapshots n2/snapshots n3/snapshots | grep -c snapshot$ | grep -q '[3-9]'; do sleep 0.1; done
 # Through every node, because the entries of forwarded writes have a format of their own.
 for id in 1 2 3; do "$program" cli --connect unix:c$id append after-snapshot "$(echo yes | cut -c $id)" >/dev/null; done
+ask once token-2 incr visits
 kill -9 $pids
 wait || true
 tar czf "$archive" n1 n2 n3

@@ -46,7 +46,7 @@ pub(super) struct Entry<'a> {
     pub(super) position: Position,
     /// The encoded [`Update`]. Empty if the entry has no commands.
     pub(super) bytes: &'a [u8],
-    /// When the leader has created it. `None` if it has no commands.
+    /// When the leader has created it. `None` if it has no commands, or renews all leases for a new leader.
     pub(super) time: Option<WallClock>,
 }
 
@@ -135,7 +135,10 @@ impl Record {
         split(&self.bytes).zip(self.first..).map(move |(bytes, index)| Entry {
             position: Position { index: Index(index), term: Term(self.term) },
             bytes,
-            time: Update::decode(bytes).ok().map(|update| offset.wall(update.stamp)),
+            time: Update::decode(bytes)
+                .ok()
+                .filter(|update| update.stamp.0 > 0)
+                .map(|update| offset.wall(update.stamp)),
         })
     }
 

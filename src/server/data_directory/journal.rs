@@ -9,7 +9,7 @@ use log::warn;
 use quorate_node::recovery::journal::{CacheId, Executor, Journal, JournalFile};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-const NAME: &str = "journal";
+pub(super) const NAME: &str = "journal";
 
 /// Linux chooses this text at random when the machine starts.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

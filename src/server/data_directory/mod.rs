@@ -248,7 +248,8 @@ pub(crate) fn snapshot_bytes(data: &Path) -> usize {
 fn protect(data: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(data)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let is_in_use = [LOG_DIRECTORY, SNAPSHOT_DIRECTORY, IDENTITY, PEERS, "lock"].contains(&&*name);
+        let is_in_use =
+            [LOG_DIRECTORY, SNAPSHOT_DIRECTORY, IDENTITY, PEERS, journal::NAME, "lock"].contains(&&*name);
         if is_in_use || name.starts_with("before-recovery-") {
             ownership::make_private(&data.join(name))?;
         }

@@ -62,6 +62,13 @@ fn minute(time: ClusterTime) -> u32 {
     u32::try_from(((time.0 / 60_000) << 8) & u64::from(u32::MAX)).expect("the upper half was removed")
 }
 
+/// The time since `access`, in which 0 stands for never. While disks are full, reads use a later time than
+/// that of the store, so an access can be ahead of `now`.
+fn elapsed(access: u32, now: u32) -> u32 {
+    let elapsed = now.wrapping_sub(access);
+    if access != 0 && elapsed.cast_signed() < 0 { 0 } else { elapsed }
+}
+
 impl AccessTimes {
     /// Creates slots for this number of keys. All of them count as never accessed.
     pub(super) fn new(keys: usize, usage: Usage) -> AccessTimes {
@@ -96,14 +103,14 @@ impl AccessTimes {
     /// The frequency of a key with this hash. Only for [`Usage::Frequency`].
     pub(super) fn frequency(&self, hash: u32, now: ClusterTime) -> u8 {
         let slot = self.slot(hash).load(Ordering::Relaxed);
-        let idle_minutes = minute(now).wrapping_sub(slot & !0xFF) >> 8;
+        let idle_minutes = elapsed(slot & !0xFF, minute(now)) >> 8;
         slot.to_le_bytes()[0].saturating_sub(u8::try_from(idle_minutes).unwrap_or(u8::MAX))
     }
 
     /// The time since the latest access to a key with this hash, in units of 64 ms. Only for
     /// [`Usage::Recency`].
     pub(super) fn idle(&self, hash: u32, now: ClusterTime) -> u32 {
-        units(now).wrapping_sub(self.slot(hash).load(Ordering::Relaxed))
+        elapsed(self.slot(hash).load(Ordering::Relaxed), units(now))
     }
 
     /// Doubles the number of slots if there are more keys than slots. Then one more bit of a hash selects the

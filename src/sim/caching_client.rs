@@ -119,8 +119,9 @@ impl World {
         let reads_again = client.prng.chance(50);
         keys.retain(|key| reads_again || !client.values.contains_key(key));
         let opts_in = client.opts_in;
-        // Even if no key is read, a missing reply shows that the node has lost power.
-        let mut commands = vec![(vec!["PING"], None)];
+        // Even if no key is read, a missing reply shows that the node has lost power. PING would wait
+        // for the leader, and so hide late invalidations.
+        let mut commands = vec![(vec!["CLIENT", "ID"], None)];
         for key in &keys {
             if opts_in {
                 commands.push((vec!["CLIENT", "CACHING", "YES"], None));

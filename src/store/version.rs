@@ -15,7 +15,7 @@
 //! # How to gate a feature
 //!
 //! Use the first version that no release has; at present, [`ClusterVersion::V7`]. Except for a new command,
-//! give the change a name in the table of [`Rule`](super::Rule), and ask for it with [`ClusterVersion::has`].
+//! give the change a name in the table of [`Rule`], and ask for it with [`ClusterVersion::has`].
 //!
 //! * **A command** gets the flag of the version in its row, such as `VERSION_7`. This is all: the leader
 //!   rejects requests with the command until the version is active, and other nodes do not forward them to a

@@ -556,7 +556,8 @@ impl Group {
     /// the snapshot worker.
     pub fn apply(&mut self, now: Now, storage: &mut StorageRequests) {
         if self.has_flushed {
-            self.replica.expiry.is_log_full = self.lacks_disk_space();
+            // A node that joins knows no voters yet, so it cannot ask for their majority.
+            self.replica.expiry.is_log_full = self.leads() && self.lacks_disk_space();
             self.replica.apply(now, &mut self.output);
         }
         for chunk in self.output.snapshot_chunks.drain(..) {

@@ -12,6 +12,7 @@ use quorate_base::time::{Instant, Span};
 use quorate_redis::up_to_date;
 use quorate_store::Value;
 
+use super::bug::Bug;
 use super::clients;
 use super::events::Event;
 use super::oracle::{Checked, fail};
@@ -110,13 +111,15 @@ impl World {
 
     /// Reads some random keys that are not in the cache. Sometimes also reads those that are in it.
     fn read_keys(&mut self, wire: WireId) {
+        let has_late_replies = self.bug == Some(Bug::InvalidateBeforeReply);
         let (client, keys) = (&mut self.caching_client, self.settings.clients.keys);
         let mut key = || {
             let kind = client.prng.pick(&[b'v', b'v', b'c', EXPIRING]);
             format!("{}{}", char::from(kind), client.prng.below(keys))
         };
         let mut keys: Vec<String> = (0..3).map(|_| key()).collect();
-        let reads_again = client.prng.chance(50);
+        // Reading a key again would replace the outdated value that this bug leaves in the cache.
+        let reads_again = client.prng.chance(50) && !has_late_replies;
         keys.retain(|key| reads_again || !client.values.contains_key(key));
         let opts_in = client.opts_in;
         // Even if no key is read, a missing reply shows that the node has lost power. PING would wait

@@ -23,7 +23,8 @@ use xxhash_rust::xxh3::xxh3_64;
 /// After this many deaths at an entry, it is refused.
 const DEATHS_MAX: u8 = 2;
 
-/// A replay watches only so many entries at the end of the log, unless the last one has not ended.
+/// Number of entries at the end of the log that a replay watches.
+/// After an interrupted replay, it watches all.
 const WATCHED_ENTRIES: u64 = 1_000;
 
 /// The cause of the failure at an entry that is refused.

@@ -27,7 +27,7 @@ BUGS = {
     "no-hello": "first-read",
 }
 BUG = os.environ.get("BUG", "")
-NOBODY = EVERYBODY = "FFFF"
+NO_LEADER = BROADCAST = "FFFF"
 HEARTBEAT = 0.15
 ELECTION_TIMEOUT = 0.6
 ENTRIES_MAX = 20
@@ -41,7 +41,7 @@ class Replica:
         self.socket.connect(("127.0.0.1", port))
         self.me, self.peers = me, peers
         self.majority = (len(peers) + 1) // 2 + 1
-        self.term, self.leader = 0, NOBODY
+        self.term, self.leader = 0, NO_LEADER
         self.voted_for: Optional[str] = None
         self.votes: Set[str] = set()
         self.log: List[Message] = [{"term": 0}]
@@ -60,7 +60,7 @@ class Replica:
                     "vote-reply": self.on_vote_reply, "append": self.on_append,
                     "append-reply": self.on_append_reply}
         if BUG != "no-hello":
-            self.send(EVERYBODY, "hello")
+            self.send(BROADCAST, "hello")
         while True:
             if select.select([self.socket], [], [], max(0, self.deadline - time.monotonic()))[0]:
                 message = json.loads(self.socket.recv(65535))
@@ -84,7 +84,7 @@ class Replica:
     def enter_term(self, term: int) -> None:
         if self.leader == self.me:
             self.restart_timer()
-        self.term, self.leader, self.voted_for, self.votes = term, NOBODY, None, set()
+        self.term, self.leader, self.voted_for, self.votes = term, NO_LEADER, None, set()
 
     def last_position(self) -> List[int]:
         return [self.log[-1]["term"], len(self.log) - 1]
@@ -93,7 +93,7 @@ class Replica:
         self.enter_term(self.term + 1)
         self.voted_for, self.votes = self.me, {self.me}
         self.restart_timer()
-        self.send(EVERYBODY, "vote", term=self.term, last=self.last_position())
+        self.send(BROADCAST, "vote", term=self.term, last=self.last_position())
         self.redirect_waiting()
 
     def on_vote(self, message: Message) -> None:
@@ -108,7 +108,7 @@ class Replica:
         self.send(message["src"], "vote-reply", term=self.term, granted=granted)
 
     def on_vote_reply(self, message: Message) -> None:
-        if message["granted"] and message["term"] == self.term and self.leader == NOBODY:
+        if message["granted"] and message["term"] == self.term and self.leader == NO_LEADER:
             self.votes.add(message["src"])
             if len(self.votes) >= self.majority:
                 self.leader = self.me

@@ -13,7 +13,7 @@ fn status(nodes: &Nodes, id: u16) -> Option<i32> {
     status.output().unwrap().status.code()
 }
 
-/// Makes it seem to a node that its machine has 128 MiB, and that so much is available.
+/// Simulates a machine with 128 MiB of memory for a node, of which `kilobytes` are available.
 fn set_available(nodes: &Nodes, id: u16, kilobytes: u32) {
     let path = nodes.folder.join(format!("memory{id}"));
     let mut file = fs::File::options().write(true).create(true).truncate(false).open(path).unwrap();

@@ -106,6 +106,8 @@ pub(crate) struct Machine {
     pub(super) snapshots_after_faults: u64,
     /// The last entry in the last snapshot that it has received.
     pub(super) last_received_snapshot: Index,
+    /// The process, and the numbers of operations of its disks, when a copy of the disks was last checked.
+    checked_disks: Option<(u64, [u64; 3])>,
 }
 
 /// One of the disks of a [`DataDirectory`](super::DataDirectory).
@@ -203,7 +205,15 @@ impl Machine {
             abandoned: BTreeMap::new(),
             snapshots_after_faults: 0,
             last_received_snapshot: Index(0),
+            checked_disks: None,
         }
+    }
+
+    /// Whether the disks may have changed since the last call.
+    pub(super) fn take_disk_change(&mut self) -> bool {
+        let present = (self.process_number, self.data.disks().map(SimDisk::operations));
+        // Faults change the disks of a stopped node without an operation.
+        self.checked_disks.replace(present) != Some(present) || self.process.is_none()
     }
 
     pub(super) fn id(&self) -> u16 {

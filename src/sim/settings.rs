@@ -748,15 +748,11 @@ fn random_config(prng: &mut Prng, nodes: u16, bug: Option<Bug>) -> Config {
 }
 
 /// How long the cluster is idle at the end of a run. Real clusters are idle for a long time, so even rare
-/// disk writes matter. In runs with an injected bug, this phase is short, because the earlier phases find
-/// almost all bugs.
+/// disk writes matter. But minutes of heartbeats cost more than all other phases, so only some runs have them.
 fn random_idle_phase(options: &RunOptions) -> Span {
-    match options.bug {
-        None | Some(Bug::WriteWhenIdle) => {
-            ELECTION_TIMEOUT.times(10 + Prng::new(options.seed ^ IDLE_SEED).below(300))
-        }
-        Some(_) => ELECTION_TIMEOUT.times(10),
-    }
+    let is_chosen = Prng::new(options.seed ^ IDLE_SEED).chance(20);
+    let is_long = options.bug.map_or(is_chosen, |bug| bug == Bug::WriteWhenIdle);
+    ELECTION_TIMEOUT.times(if is_long { 310 } else { 10 })
 }
 
 /// The rate of each node's monotonic clock, in thousandths of the true rate. With leases, clock rates may

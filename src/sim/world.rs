@@ -442,7 +442,7 @@ impl World {
         let at = self.prng.place(self.machines.len());
         self.check_buffers(at)?;
         let id = NodeId(self.machines[at].id());
-        if self.machines[at].has_flipped_bit() {
+        if self.machines[at].has_flipped_bit() || !self.machines[at].take_disk_change() {
             return Ok(());
         }
         let opened = self.machines[at].data.durable();

@@ -11,12 +11,13 @@ import select
 import socket
 import sys
 import time
-from typing import Any, Dict, List, Optional, Set
+from typing import Any, Callable, Dict, List, Optional, Set
 
 # Each bug, and the scenario that finds it.
 BUGS = {
     "local-read": "deposed-leader",
     "follower-read": "deposed-leader",
+    "early-read": "first-read",
     "early-reply": "minority-write",
     "small-quorum": "minority-write",
     "vote-without-log": "stale-candidate",
@@ -26,7 +27,6 @@ BUGS = {
     "always-truncate": "late-append",
     "no-hello": "first-read",
 }
-BUG = os.environ.get("BUG", "")
 NO_LEADER = BROADCAST = "FFFF"
 HEARTBEAT = 0.15
 ELECTION_TIMEOUT = 0.6
@@ -36,9 +36,8 @@ Message = Dict[str, Any]
 
 
 class Replica:
-    def __init__(self, port: int, me: str, peers: List[str]):
-        self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        self.socket.connect(("127.0.0.1", port))
+    def __init__(self, bug: str, transmit: Callable[[bytes], Any], me: str, peers: List[str]):
+        self.bug, self.transmit = bug, transmit
         self.me, self.peers = me, peers
         self.majority = (len(peers) + 1) // 2 + 1
         self.term, self.leader = 0, NO_LEADER
@@ -54,26 +53,25 @@ class Replica:
         self.waiting: List[Message] = []
         # The other replicas get a second to start.
         self.deadline = time.monotonic() + 1 + random.uniform(0, ELECTION_TIMEOUT)
+        if bug != "no-hello":
+            self.send(BROADCAST, "hello")
 
-    def run(self) -> None:
+    def receive(self, message: Message) -> None:
         handlers = {"get": self.on_request, "put": self.on_request, "vote": self.on_vote,
                     "vote-reply": self.on_vote_reply, "append": self.on_append,
                     "append-reply": self.on_append_reply}
-        if BUG != "no-hello":
-            self.send(BROADCAST, "hello")
-        while True:
-            if select.select([self.socket], [], [], max(0, self.deadline - time.monotonic()))[0]:
-                message = json.loads(self.socket.recv(65535))
-                if message.get("term", 0) > self.term:
-                    self.enter_term(message["term"])
-                handlers[message["type"]](message)
-            elif self.leader == self.me:
-                self.replicate()
-            else:
-                self.campaign()
+        if message.get("term", 0) > self.term:
+            self.enter_term(message["term"])
+        handlers[message["type"]](message)
+
+    def on_timeout(self) -> None:
+        if self.leader == self.me:
+            self.replicate()
+        else:
+            self.campaign()
 
     def send(self, to: str, kind: str, **fields: Any) -> None:
-        self.socket.send(json.dumps(
+        self.transmit(json.dumps(
             {"src": self.me, "dst": to, "leader": self.leader, "type": kind, **fields}).encode())
 
     # Elections.
@@ -97,8 +95,8 @@ class Replica:
         self.redirect_waiting()
 
     def on_vote(self, message: Message) -> None:
-        is_current = message["last"] >= self.last_position() or BUG == "vote-without-log"
-        if BUG == "vote-by-length":
+        is_current = message["last"] >= self.last_position() or self.bug == "vote-without-log"
+        if self.bug == "vote-by-length":
             is_current = message["last"][1] >= len(self.log) - 1
         granted = (is_current and message["term"] == self.term
                    and self.voted_for in (None, message["src"]))
@@ -133,7 +131,7 @@ class Replica:
 
     def has(self, index: int, term: int) -> bool:
         return index < len(self.log) and (
-            self.log[index]["term"] == term or BUG == "keep-conflicts")
+            self.log[index]["term"] == term or self.bug == "keep-conflicts")
 
     def on_append(self, message: Message) -> None:
         sender, after = message["src"], message["after"]
@@ -145,7 +143,7 @@ class Replica:
             self.send(sender, "append-reply", term=self.term, success=False,
                       index=max(0, min(self.commit, after - 1)))
             return
-        if BUG == "always-truncate":
+        if self.bug == "always-truncate":
             del self.log[after + 1:]
         for index, entry in enumerate(message["entries"], after + 1):
             if not self.has(index, entry["term"]):
@@ -162,7 +160,7 @@ class Replica:
         if not message["success"]:
             return
         self.matched[peer] = max(self.matched[peer], message["index"])
-        followers = self.majority - (2 if BUG == "small-quorum" else 1)
+        followers = self.majority - (2 if self.bug == "small-quorum" else 1)
         index = sorted(self.matched.values())[-followers]
         if self.log[index]["term"] == self.term:
             self.commit_to(index)
@@ -171,12 +169,14 @@ class Replica:
 
     def on_request(self, request: Message) -> None:
         leads = self.leader == self.me
-        if request["type"] == "get" and ("local-read" if leads else "follower-read") == BUG:
+        skips_log = {"local-read": leads, "follower-read": not leads,
+                     "early-read": leads and self.log[self.commit]["term"] < self.term}
+        if request["type"] == "get" and skips_log.get(self.bug):
             self.answer(request)
         elif leads:
             fields = {name: request.get(name) for name in ("type", "key", "value", "src", "MID")}
             self.log.append({"term": self.term, **fields})
-            if BUG == "early-reply" and request["type"] == "put":
+            if self.bug == "early-reply" and request["type"] == "put":
                 self.answer(request)
             self.deadline = 0  # one append for all requests that have arrived
         else:
@@ -191,7 +191,7 @@ class Replica:
         while self.commit < index:
             self.commit += 1
             entry = self.log[self.commit]
-            is_new = entry.get("MID") not in self.applied_mids or BUG == "apply-twice"
+            is_new = entry.get("MID") not in self.applied_mids or self.bug == "apply-twice"
             if entry.get("type") == "put" and is_new:
                 self.store[entry["key"]] = entry["value"]
                 self.applied_mids.add(entry["MID"])
@@ -203,7 +203,19 @@ class Replica:
         self.send(request["src"], "ok", MID=request["MID"], **value)
 
 
+def main() -> None:
+    bug = os.environ.get("BUG", "")
+    if bug and bug not in BUGS:
+        sys.exit("BUG is %s, must be one of %s" % (bug, ", ".join(BUGS)))
+    simulator = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    simulator.connect(("127.0.0.1", int(sys.argv[1])))
+    replica = Replica(bug, simulator.send, sys.argv[2], sys.argv[3:])
+    while True:
+        if select.select([simulator], [], [], max(0, replica.deadline - time.monotonic()))[0]:
+            replica.receive(json.loads(simulator.recv(65535)))
+        else:
+            replica.on_timeout()
+
+
 if __name__ == "__main__":
-    if BUG and BUG not in BUGS:
-        sys.exit("BUG is %s, must be one of %s" % (BUG, ", ".join(BUGS)))
-    Replica(int(sys.argv[1]), sys.argv[2], sys.argv[3:]).run()
+    main()

@@ -69,7 +69,7 @@ class _Process:
         ours, theirs = socket.socketpair()
         with theirs, interruption.deferred():
             self.process = subprocess.Popen(
-                [sys.executable, "-B", "-m", "course.simulator.single_run"], stdin=theirs,
+                [sys.executable, "-SB", "-m", "course.simulator.single_run"], stdin=theirs,
                 cwd=build.TESTS)
         self.socket = ours
         self.buffer = b""

@@ -9,6 +9,7 @@ from typing import Any, Dict, List, Optional
 from developer import build
 from developer.command_options import BuildFailed, UsageError, at_least, writable
 
+from . import program_file
 from .campaign import Run
 
 COURSE = os.path.join(build.REPOSITORY, "tests", "course")
@@ -45,7 +46,11 @@ def find_replica(path: Optional[str]) -> str:
     if not os.path.exists(found) and os.sep not in path:
         found = shutil.which(path) or found
     if not os.path.isfile(found) or not os.access(found, os.X_OK):
-        raise UsageError("--replica: is %s, must be an executable file" % path)
+        advice = "; chmod +x makes it one" if os.path.isfile(found) else ""
+        raise UsageError("--replica: is %s, must be an executable file%s" % (path, advice))
+    fault = program_file.fault(found)
+    if fault:
+        raise UsageError("--replica: %s cannot be started: %s" % (path, fault))
     return found
 
 

@@ -5,16 +5,18 @@ history, and a hint only names the usual cause.
 """
 
 import json
+import re
 from collections import Counter
 from typing import Any, List, NamedTuple, Optional, Sequence, Tuple
 
 from .client import Operation
-from .journal import CUT, LEADER, Mistake, fields_of, type_of
+from .journal import CUT, LEADER, MESSAGE_BYTES_MAX, Mistake, fields_of, type_of
 from .simulation import Simulation
 from .wire import RECEIVE_MAX
 
 HISTORY_LINES = 7
 VALUE_LENGTH = 10
+MESSAGE_LENGTH = 160
 
 ENVELOPE = "A message is one JSON object in UTF-8, with src, dst, leader and type."
 IDS = 'src, dst and leader are strings of four hexadecimal digits; "FFFF" is all, or unknown.'
@@ -37,6 +39,9 @@ PROTOCOL_RULES = (
     ("bad type", "The type of a message is a string."),
     ("with a bad", IDS),
 )
+# What shells, Python, Java and Node.js say if a launcher names a file that is not there.
+MISSING_FILE = re.compile(r": not found|line \d+: .*No such file|can't open file|jarfile|"
+                          r"ClassNotFound|Cannot find module")
 
 Line = Tuple[float, str]
 
@@ -72,6 +77,13 @@ def _short(value: Any) -> str:
     if isinstance(value, str) and len(value) > VALUE_LENGTH:
         return json.dumps(value[:VALUE_LENGTH - 2] + "..")
     return "%.40s" % json.dumps(value)
+
+
+def _excerpt(text: str) -> str:
+    if len(text) <= MESSAGE_LENGTH:
+        return text
+    size = ("at least %d" if len(text) == MESSAGE_BYTES_MAX else "%d") % len(text)
+    return "%s... (%s characters)" % (text[:MESSAGE_LENGTH], size)
 
 
 def _line(operation: Operation) -> Line:
@@ -122,8 +134,11 @@ def _wrong_value(simulation: Simulation, get: Operation) -> Explanation:
     puts = [other for other in newer
             if other.kind == "put" and not (sources and _end(other) < sources[0].invoked)]
     witness = (puts + newer)[:1]
-    headline = "Key %s: replica %s returned %s" % (get.key, get.replier, _short(get.result))
-    headline += "".join(" instead of " + _short(_value(other)) for other in witness) + "."
+    values = [get.result, *map(_value, witness)]
+    # A value that was never put can differ from the right one anywhere.
+    texts = [_short(value) if sources else _excerpt(json.dumps(value)) for value in values]
+    headline = "Key %s: replica %s returned %s." % (
+        get.key, get.replier, " instead of ".join(texts))
     history = [(_end(get), _line(get)[1] + "   <-- wrong"), *map(_line, witness + sources)]
     history += _context(simulation, _end(get), _end((witness + [get])[0]))
     history += map(_line, done)
@@ -177,27 +192,44 @@ def _cause_of_old_value(simulation: Simulation, get: Operation, witness: List[Op
     return "Apply entries once and in order, and send the replies in the same order."
 
 
+def _protocol_hint(simulation: Simulation, mistake: Mistake, error: str) -> str:
+    dialect = simulation.dialect
+    if dialect.name == "seqpacket" and len(mistake.about.encode()) >= RECEIVE_MAX:
+        return "The message was cut off after %d bytes. Send fewer entries at once." % RECEIVE_MAX
+    if "not JSON" in mistake.what:
+        try:
+            json.loads(mistake.about)
+        except (ValueError, RecursionError) as reason:
+            return "%s." % reason
+    if mistake.about or simulation.replicas[mistake.replica].endpoint.connected:
+        return ""
+    if MISSING_FILE.search(error):
+        return ('Replicas start in a temporary directory. A script finds the files beside it in '
+                '"$(dirname "$0")".')
+    hint = "The dialect was %s, with the arguments %sID OTHER-ID...; see --dialect." % (
+        dialect.name, "PORT " if dialect.has_hello else "")
+    if "first message" in mistake.what:
+        hint += " A replica also fails if another one sends to it before it has started."
+    return hint
+
+
 def _protocol(simulation: Simulation, mistake: Mistake) -> Explanation:
-    what, hint = mistake.what, ""
-    if not simulation.replicas[mistake.replica].endpoint.connected:
-        has_hello = simulation.dialect.has_hello
-        if has_hello:
-            what = what.replace("had not connected", "had sent no hello")
-        hint = "The dialect was %s, with the arguments %sID OTHER-ID...; see --dialect." % (
-            simulation.dialect.name, "PORT " if has_hello else "")
-        if "first message" in what:
-            what = what.replace("it was sent its first message", "the first message for it arrived")
-            hint += " A replica also fails if another one sends to it before it has started."
-    if simulation.dialect.name == "seqpacket" and len(mistake.about.encode()) >= RECEIVE_MAX:
-        hint = "The message was cut off after %d bytes. Send fewer entries at once." % RECEIVE_MAX
+    what = mistake.what.replace("it was sent its first message", "the first message for it arrived")
+    if simulation.dialect.has_hello:
+        what = what.replace("had not connected", "had sent no hello")
     rule = next((rule for part, rule in PROTOCOL_RULES if part in what), ENVELOPE)
-    last = "sends %.200s" % mistake.about if mistake.about else what
+    process = simulation.replicas[mistake.replica].process
+    error = process.errors.last_error() if process and not mistake.about else ""
+    hint = _protocol_hint(simulation, mistake, error)
+    last = "sends " + _excerpt(mistake.about) if mistake.about else what
+    if error:
+        last += "; stderr: " + _excerpt(error)
     history = [(mistake.time, "%s %s" % (mistake.replica, last))]
     history += [_line(operation) for operation in simulation.counters.operations
                 if operation.mid in mistake.about]
     received = [message for message in simulation.journal.messages
                 if message[2] == mistake.replica and message[0] <= mistake.time and not message[4]]
-    history += [(moment, "%s receives %.200s" % (receiver, raw.decode("utf-8", "replace")))
+    history += [(moment, "%s receives %s" % (receiver, _excerpt(raw.decode("utf-8", "replace"))))
                 for moment, _, receiver, raw, _ in received[-2:]]
     history += _context(simulation, mistake.time, mistake.time)
     headline = "Replica %s: %s." % (mistake.replica, what)
@@ -216,6 +248,21 @@ def _too_many_messages(simulation: Simulation) -> Explanation:
         "The most frequent types: " + ", ".join("%s (%d)" % it for it in types.most_common(3)))
 
 
+def _misdirected_reply(simulation: Simulation) -> str:
+    """Describes the last reply that went to a replica, or that led a client in a circle."""
+    for _, sender, receiver, raw, _ in reversed(simulation.journal.messages):
+        fields = fields_of(raw) if b'"MID"' in raw else {}
+        kind, leader = fields.get("type"), fields.get("leader")
+        if kind == "ok" and receiver in simulation.clients:
+            break
+        if kind in ("ok", "redirect") and receiver in simulation.replicas:
+            return "%s sent its %s to replica %s. The dst of a reply is the src of the request." % (
+                sender, kind, receiver)
+        if kind == "redirect" and leader == sender:
+            return "%s redirected a client to itself. The field leader says where to ask." % sender
+    return ""
+
+
 def _no_progress(simulation: Simulation, check: str) -> Explanation:
     end, headline = simulation.ended, "Failed: %s." % check
     operations = simulation.counters.operations
@@ -230,6 +277,8 @@ def _no_progress(simulation: Simulation, check: str) -> Explanation:
     hint = "The requests got: %s." % ", ".join("%s (%d)" % it for it in outcomes.most_common())
     if any(getattr(replica.endpoint, "buffer", b"") for replica in simulation.replicas.values()):
         hint += " In the dialect stream, each message must end with } and a line feed."
+    elif misdirected := _misdirected_reply(simulation):
+        hint += " " + misdirected
     elif not any(change.kind == LEADER for change in simulation.journal.states):
         hint += " No replica has named itself in the field leader."
     elif _overflow(simulation):

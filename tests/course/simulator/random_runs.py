@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import shlex
 import sys
 from typing import Any, Dict, List
 
@@ -91,7 +92,7 @@ def repeat_command(run: Run, options: argparse.Namespace, lifetime: int) -> str:
     """The command that repeats this run."""
     command = "./run.py random --seed %d --count 1 --dialect %s --lifetime %d" % (
         run.seed, run.dialect, lifetime)
-    return command + (" --replica %s" % options.replica if options.replica else "")
+    return command + (" --replica %s" % shlex.quote(options.replica) if options.replica else "")
 
 
 def main(arguments: List[str]) -> int:

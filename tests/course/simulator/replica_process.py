@@ -5,9 +5,10 @@ import signal
 import subprocess
 import sys
 import time
-from typing import Callable, List, Optional
+from typing import IO, Callable, List, Optional
 
 from developer import interruption
+from .error_output import ErrorOutput
 from .wire import Poller
 
 OUTPUT_CHUNK = 1500
@@ -22,13 +23,15 @@ class ReplicaProcess:
         self.poller = poller
         self.process: Optional[subprocess.Popen] = None
         self.ended = False
+        self.errors = ErrorOutput()
 
     def start(self, command: List[str], output: str) -> None:
         """Starts the process. `output` is "inherit", "silence" or "pipe"."""
         target = {"inherit": None, "silence": subprocess.DEVNULL, "pipe": subprocess.PIPE}[output]
+        errors = self.errors.open_file() if output == "silence" else target
         with interruption.deferred():
             self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=target, stderr=target,
+                command, stdin=subprocess.DEVNULL, stdout=target, stderr=errors,
                 start_new_session=True)
         if output == "pipe":
             self._watch(self.process.stdout)
@@ -45,11 +48,16 @@ class ReplicaProcess:
         except BlockingIOError:
             return
         if chunk:
-            self._print(chunk.decode("utf-8", "replace"))
+            self._on_output(pipe, chunk)
             return
         self.poller.forget(pipe.fileno())
         if not self.ended:
             self._print("crashed (closed its output)")
+
+    def _on_output(self, pipe: IO[bytes], chunk: bytes) -> None:
+        if pipe is self.process.stderr:
+            self.errors.add(chunk)
+        self._print(chunk.decode("utf-8", "replace"))
 
     def _print(self, text: str) -> None:
         for line in text.splitlines():
@@ -98,6 +106,7 @@ class ReplicaProcess:
             pause = min(pause * 2, 0.01)
         self._signal(signal.SIGKILL)  # other processes in the group, if a launcher started them
         self._close_pipes()
+        self.errors.close()
         return willing
 
     def _signal(self, number: int) -> None:
@@ -121,7 +130,7 @@ class ReplicaProcess:
         except OSError:
             return
         if chunk:
-            self._print(chunk.decode("utf-8", "replace"))
+            self._on_output(pipe, chunk)
 
 
 def end_all(processes: List[ReplicaProcess], before_wait: Callable[[], None]) -> List[str]:

@@ -111,6 +111,9 @@ def trouble_lines(result: Dict[str, Any]) -> List[str]:
         lines.append("  incorrect: and %d more" % hidden)
     if result["strangers"]:
         lines.append("  note: %d messages had the src of another replica" % result["strangers"])
+    if result["missed_kills"]:
+        lines.append("  note: %d kills of the leader were left out, because the field leader named "
+                     "no running replica" % result["missed_kills"])
     if result["ended_early"]:
         lines.append("  note: ended early, because there were too many messages (max_packets)")
     return lines

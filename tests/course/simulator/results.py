@@ -101,6 +101,7 @@ def figures(simulation: Simulation) -> Dict[str, Any]:
         "blocked": simulation.blocked,
         "undeliverable": simulation.undeliverable,
         "strangers": simulation.strangers,
+        "missed_kills": simulation.missed_kills,
         "ended_early": simulation.ended_early,
         "stopped": simulation.journal.mistake is not None,
         "gets": counters.gets,

@@ -86,6 +86,7 @@ class Simulation:
         self.blocked = 0
         self.undeliverable = 0
         self.strangers = 0
+        self.missed_kills = 0
         self.incorrect = 0
         self.complaints: List[str] = []
         self.died: List[str] = []
@@ -324,6 +325,7 @@ class Simulation:
     def _check_processes(self) -> None:
         for identity in list(self.running):
             replica = self.replicas[identity]
+            replica.process.errors.trim_file()
             if replica.process.exit_text():
                 self._lose(replica, "is not running")
 
@@ -358,6 +360,8 @@ class Simulation:
         if self.leader in self.running:
             self._kill(self.leader)
             self._forget_leader()
+        else:
+            self.missed_kills += 1
 
     def _kill_non_leader(self) -> None:
         candidates = [identity for identity in self.running if identity != self.leader]

@@ -61,9 +61,11 @@ class StandIn:
     realistic.
     """
 
-    def __init__(self, fault, arguments):
+    deadline = float("inf")
+
+    def __init__(self, fault, line):
         self.fault = fault
-        self.line = Line(arguments)
+        self.line = line
         self.me = self.line.identities[0]
         self.leader = min(self.line.identities)
         self.store = {}
@@ -78,8 +80,11 @@ class StandIn:
     def run(self):
         while True:
             for message in self.line.receive():
-                if message["type"] in ("get", "put") and self.fault != "never-answers":
-                    self.answer(message)
+                self.receive(message)
+
+    def receive(self, message):
+        if message["type"] in ("get", "put") and self.fault != "never-answers":
+            self.answer(message)
 
     def answer(self, message):
         client, mid = message["src"], message["MID"]
@@ -122,6 +127,7 @@ class StandIn:
         elif self.fault == "not-utf8":
             self.line.send(b'{"src": "\xff"}')
         elif self.fault == "dies":
+            print("the reason", file=sys.stderr)
             sys.exit(3)
         elif self.fault == "no-mid":
             self.send_message(client, "ok")
@@ -134,7 +140,7 @@ def main():
     fault = None
     if arguments[0] == "--fault":
         fault, arguments = arguments[1], arguments[2:]
-    StandIn(fault, arguments).run()
+    StandIn(fault, Line(arguments)).run()
 
 
 if __name__ == "__main__":

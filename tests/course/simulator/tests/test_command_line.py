@@ -1,5 +1,6 @@
 """run.py with invalid arguments and interruptions."""
 
+import io
 import json
 import os
 import signal
@@ -8,18 +9,31 @@ import sys
 import tempfile
 import time
 import unittest
+from contextlib import redirect_stderr, redirect_stdout
+from unittest import mock
 
 from course.simulator import random_runs
 from course.simulator.tests.test_runs import DOCUMENT, launcher
-from developer import build
+from developer import build, command_line
 from developer.command_options import UsageError
 
 RUN = os.path.join(build.REPOSITORY, "run.py")
 
 
 def run(*arguments, **more):
-    return subprocess.run([sys.executable, "-B", RUN] + list(arguments), text=True, check=False,
+    return subprocess.run([sys.executable, "-SB", RUN] + list(arguments), text=True, check=False,
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE, **more)
+
+
+def call(*arguments: str) -> subprocess.CompletedProcess:
+    """Like `run`, without the cost of a new process."""
+    output, errors = io.StringIO(), io.StringIO()
+    with redirect_stdout(output), redirect_stderr(errors), mock.patch("signal.signal"):
+        try:
+            status = command_line.main(list(arguments))
+        except SystemExit as end:
+            status = end.code
+    return subprocess.CompletedProcess(arguments, status, output.getvalue(), errors.getvalue())
 
 
 class InDirectory(unittest.TestCase):
@@ -41,7 +55,7 @@ class InDirectory(unittest.TestCase):
 
 class WrongUsage(InDirectory):
     def refused(self, expected, *arguments):
-        done = run(*arguments)
+        done = call(*arguments)
         self.assertEqual(done.returncode, 64, done.stderr)
         self.assertEqual(done.stdout, "")
         self.assertEqual(done.stderr.count("\n"), 1, done.stderr)
@@ -68,7 +82,7 @@ class WrongUsage(InDirectory):
     def test_a_program_that_cannot_be_started(self):
         path = os.path.join(self.directory, "broken")
         with open(path, "w", encoding="utf-8") as script:
-            script.write("#!/no/such/interpreter\n")
+            script.write("\0 a program for another machine")
         os.chmod(path, 0o755)
         done = run(self.config(), "--replica", path, "--no-floor")
         self.assertEqual(done.returncode, 64, done.stderr)
@@ -77,7 +91,7 @@ class WrongUsage(InDirectory):
 
     def test_help(self):
         for words in (["--help"], ["random", "--help"], ["test", "--help"], ["build", "--help"]):
-            self.assertEqual(run(*words).returncode, 0)
+            self.assertEqual(call(*words).returncode, 0)
 
     def test_seed_files(self):
         path = os.path.join(self.directory, "seeds")
@@ -102,8 +116,8 @@ class Interruption(InDirectory):
     def begin(self):
         replica = launcher(self.directory, None)
         process = subprocess.Popen(
-            [sys.executable, "-B", RUN, self.config(lifetime=60), "--replica", replica,
-             "--no-floor"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+            [sys.executable, "-SB", RUN, self.config(lifetime=60, start_wait=60), "--replica",
+             replica, "--no-floor"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
             start_new_session=True, env=dict(os.environ, TMPDIR=self.temporary))
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
@@ -153,7 +167,7 @@ class WholeRuns(unittest.TestCase):
             os.mkdir(temporary)
             mine = os.path.join(directory, "mine.json")
             with open(mine, "w", encoding="utf-8") as target:
-                json.dump(DOCUMENT, target)
+                json.dump(dict(DOCUMENT, start_wait=5), target)
             results = os.path.join(directory, "results.json")
             commands = (
                 [mine, "--replica", launcher(directory, None), "--seed", "5", "--json", results,
@@ -162,7 +176,7 @@ class WholeRuns(unittest.TestCase):
                  "--replica", launcher(directory, "never-answers"), "-s"],
             )
             processes = [
-                subprocess.Popen([sys.executable, "-B", RUN] + command, text=True,
+                subprocess.Popen([sys.executable, "-SB", RUN] + command, text=True,
                                  stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                                  env=dict(os.environ, TMPDIR=temporary))
                 for command in commands

@@ -5,7 +5,7 @@ import time
 import unittest
 from unittest import mock
 
-from course.simulator import journal, wire
+from course.simulator import journal, report, wire
 from course.simulator.results import summarise
 from course.simulator.tests.test_routing import make, send_message
 
@@ -62,6 +62,42 @@ class Explanations(unittest.TestCase):
             exchange(simulation, "0000", "put", "k", "2", outcome=None)
             exchange(simulation, "0000", "get", "k", value)
             self.assertIn(rule, "\n".join(explained(simulation).lines))
+
+    def test_a_value_that_was_never_put_is_shown_in_full(self):
+        simulation = started()
+        exchange(simulation, "0000", "put", "k", "a" * 32)
+        exchange(simulation, "0000", "get", "k", "a" * 32 + "\n")
+        self.assertIn('a\\n" instead of "%s"' % ("a" * 32), explained(simulation).lines[0])
+
+    def test_replies_that_lead_nowhere_are_named(self):
+        for receiver, kind, hint in (("0000", "ok", "sent its ok to replica 0000"),
+                                     ("0015", "redirect", "redirected a client to itself")):
+            simulation = started()
+            put = exchange(simulation, "0000", "put", "k", "1", outcome=None)
+            send_message(simulation, "0000", receiver, "0000", kind, MID=put.mid)
+            self.assertIn(hint, explained(simulation).lines[-1])
+
+    def test_the_place_of_a_mistake_in_json_is_named(self):
+        simulation = started()
+        simulation._on_message(simulation.replicas["0003"], b"{}{}")
+        self.assertIn("column 3", explained(simulation).lines[-1])
+
+    def test_an_exit_at_the_start_points_to_the_directory_or_the_dialect(self):
+        for error, hint in (("Error: Unable to access jarfile kv.jar", "temporary directory"),
+                            ("FileNotFoundError: No such file or directory", "--dialect")):
+            simulation = started()
+            replica = simulation.replicas["0001"]
+            replica.endpoint.connected = False
+            replica.process.errors.add(error.encode())
+            simulation._lose(replica, "exited with status 1")
+            lines = explained(simulation).lines
+            self.assertIn(error, lines[1])
+            self.assertIn(hint, lines[-1])
+
+    def test_a_kill_without_a_known_leader_is_reported(self):
+        simulation = started()
+        simulation._kill_leader()
+        self.assertIn("were left out", report.trouble_lines(summarise(simulation)[0])[0])
 
     def test_a_full_socket_is_named_as_the_cause_of_a_missing_ok(self):
         simulation = started()

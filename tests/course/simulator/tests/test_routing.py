@@ -5,6 +5,7 @@ import unittest
 
 from course.simulator import checks, config, wire
 from course.simulator.dialect import DIALECTS
+from course.simulator.error_output import ErrorOutput
 from course.simulator.simulation import Replica, Simulation
 from course.simulator.timeline import timeline
 
@@ -31,6 +32,9 @@ class FakeEndpoint:
 
 class FakeProcess:
     ended = False
+
+    def __init__(self):
+        self.errors = ErrorOutput()
 
     def exit_text(self, timeout=0.0):
         return None

@@ -1,23 +1,29 @@
 """Complete simulations with a test replica, which is correct or has an injected fault.
 
-All simulations run in parallel before the tests, which check the results.
+All simulations run before the tests, which check the results. Only those about sockets and
+processes have real ones; the others run in virtual time.
 """
 
+import json
 import os
 import stat
 import sys
 import tempfile
 import unittest
+from types import SimpleNamespace
 
 from course.simulator import config
 from course.simulator.campaign import Campaign, Run
 from course.simulator.report import run_text, table, verdict
+from course.simulator.tests import virtual
+from course.simulator.tests.stand_in import StandIn
 
 STAND_IN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "stand_in.py")
-JOBS = 13
+REAL = ("seqpacket", "stream", "udp", "unlucky", "dies udp", "dies seqpacket", "dies stream",
+        "empty-packet", "stuck")
 
 DOCUMENT = {
-    "lifetime": 5, "replicas": 3, "requests": 60, "mix": 0.4, "start_wait": 4, "end_wait": 2,
+    "lifetime": 5, "replicas": 3, "requests": 60, "mix": 0.4, "start_wait": 0.5, "end_wait": 2,
     "tests": {"benchmarks": {
         "total_msgs": [60, 500, 1000], "failures": [0, 1, 2], "duplicates": [0, 2, 5],
         "median_latency": [0.05, 0.1, 0.2],
@@ -28,13 +34,13 @@ EVENTS = [{"type": "part_easy", "time": 1}, {"type": "part_end", "time": 2},
 
 # Name of the run: dialect, fault, changes to the configuration.
 RUNS = {
-    "seqpacket": ("seqpacket", None, {"lifetime": 10}),
+    "seqpacket": ("seqpacket", None, {"lifetime": 8}),
     "stream": ("stream", None, {}),
     "udp": ("udp", None, {}),
     "events": ("udp", None, {"events": EVENTS, "replicas": 5}),
     "losses": ("stream", None, {"drops": 0.5}),
-    "unlucky": ("udp", None, {
-        "mix": 1.0, "requests": 20, "start_wait": 3, "end_wait": 0, "lifetime": 5,
+    "unlucky": ("seqpacket", None, {
+        "mix": 1.0, "requests": 20, "start_wait": 0, "end_wait": 2, "lifetime": 5,
         "tests": dict(DOCUMENT["tests"], maximum_get_generation_fail_fraction=0)}),
     "too-many": ("udp", None, {"max_packets": 60}),
     "wrong-value": ("udp", "wrong-value", {}),
@@ -45,7 +51,7 @@ RUNS = {
     "unknown-destination": ("udp", "unknown-destination", {}),
     "no-mid": ("udp", "no-mid", {}),
     "dies udp": ("udp", "dies", {}),
-    "dies seqpacket": ("seqpacket", "dies", {"lifetime": 10}),
+    "dies seqpacket": ("seqpacket", "dies", {"lifetime": 8}),
     "dies stream": ("stream", "dies", {}),
     "no-hello": ("udp", "no-hello", {}),
     "empty-packet": ("udp", "empty-packet", {}),
@@ -68,21 +74,37 @@ def launcher(directory, fault):
     return path
 
 
+def simulate(run: Run, fault):
+    def program(transmit, me, others):
+        def send(message):
+            transmit(message if isinstance(message, bytes) else json.dumps(message).encode())
+
+        port = 1 if run.dialect == "udp" else None
+        return StandIn(fault, SimpleNamespace(send=send, identities=[me, *others], port=port))
+
+    return virtual.simulate(run, program)
+
+
 class Runs(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.retried = []
         with tempfile.TemporaryDirectory() as directory:
-            runs = []
+            runs, cls.results = [], {}
             for number, (name, (dialect, fault, changes)) in enumerate(RUNS.items()):
                 document = dict(DOCUMENT, **changes)
                 config.parse(name, document)
-                runs.append(Run(name, name, document, dialect, launcher(directory, fault),
-                                100 + number, True))
+                # Without grades, a run waits until its processes have started.
+                run = Run(name, name, document, dialect, launcher(directory, fault), 100 + number,
+                          True, is_graded=name not in REAL)
+                if name in REAL:
+                    runs.append(run)
+                else:
+                    cls.results[name] = simulate(run, fault)
             runs[0].floor = runs[0].replica
             results = Campaign(
-                JOBS, False, on_retry=lambda run: cls.retried.append(run.label)).run(runs)
-        cls.results = dict(zip(RUNS, results))
+                len(runs), False, on_retry=lambda run: cls.retried.append(run.label)).run(runs)
+        cls.results.update((result["label"], result) for result in results)
 
     def failed(self, name):
         return [check["name"] for check in self.results[name]["checks"] if not check["passed"]]
@@ -146,14 +168,15 @@ class Runs(unittest.TestCase):
 
     def test_exactly_the_failed_runs_are_explained(self):
         for name, result in self.results.items():
-            self.assertIn(len(result["explanation"]), [0] if verdict(result) else range(3, 11),
-                          name)
+            has_passed = verdict(result) or name == "unlucky"  # which only fails with grades
+            self.assertIn(len(result["explanation"]), [0] if has_passed else range(3, 11), name)
 
     def test_an_exited_replica_is_reported_with_its_exit_status(self):
         for name in ("dies udp", "dies seqpacket", "dies stream"):
             self.assertIn("died", self.failed(name))
             self.assertEqual(self.results[name]["died"], 1)
             self.assertIn("exited with status 3", self.results[name]["deaths"][0])
+            self.assertIn("stderr: the reason", "".join(self.results[name]["explanation"]))
 
     def test_wrong_values_are_also_found_in_the_history(self):
         self.assertFalse(self.results["wrong-value"]["linearizable"])

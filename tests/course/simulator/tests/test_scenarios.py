@@ -1,13 +1,15 @@
 """The scenarios find each bug of the small replica, and correct replicas pass them.
 
-With SCENARIO_RUNS=10, each bug must be found in nine of ten runs, and the counts are printed.
+The small replica runs in virtual time, so its runs do not depend on the load of the machine.
 """
 
+import itertools
 import os
 import shlex
 import sys
 import tempfile
 import unittest
+from functools import partial
 
 from course import small_replica
 from course.simulator.campaign import Campaign
@@ -16,19 +18,18 @@ from course.simulator.dialect_probe import dialects_of
 from course.simulator.report import verdict
 from course.simulator.scenario_runs import run_of
 from course.simulator.scenarios import SCENARIOS
+from course.simulator.tests import virtual
 from course.simulator.tests.test_command_line import run as run_py
 from course.small_replica import BUGS
 from developer import build
 
-RUNS = int(os.environ.get("SCENARIO_RUNS", "1"))
-# On a busy machine, an additional election can hide a bug.
-ATTEMPTS = 4
-JOBS = 16
+SEEDS = range(int(os.environ.get("SCENARIO_RUNS", "3")))
 
 # What the report of each bug must say.
 CAUSES = {
     "local-read": "answered in a minority",
     "follower-read": "was not the leader",
+    "early-read": "an entry of its own term",
     "early-reply": "acknowledged the put in a minority",
     "small-quorum": "acknowledged the put in a minority",
     "vote-without-log": "at least as up to date",
@@ -40,14 +41,35 @@ CAUSES = {
 }
 
 
-def is_found(bug, result):
-    lines = result["explanation"]
-    subject = "hello" if bug == "no-hello" else "Key color"
-    return (not verdict(result) and len(lines) <= 10 and subject in lines[0]
-            and CAUSES[bug] in "\n".join(lines))
+def simulate(scenario, bug, seed):
+    run = run_of(scenario, "udp", "", seed, True)
+    return virtual.simulate(run, partial(small_replica.Replica, bug))
 
 
-class Scenarios(unittest.TestCase):
+class SmallReplica(unittest.TestCase):
+    def test_each_bug_is_found_and_explained(self):
+        self.assertEqual(set(BUGS.values()), set(SCENARIOS))
+        for bug, seed in itertools.product(BUGS, SEEDS):
+            with self.subTest(bug=bug, seed=seed):
+                result = simulate(BUGS[bug], bug, seed)
+                lines = result["explanation"]
+                self.assertFalse(verdict(result))
+                self.assertLessEqual(len(lines), 10)
+                self.assertIn("hello" if bug == "no-hello" else "Key color", lines[0])
+                self.assertIn(CAUSES[bug], "\n".join(lines))
+
+    def test_it_passes_without_a_bug(self):
+        for scenario, seed in itertools.product(SCENARIOS, SEEDS):
+            with self.subTest(scenario=scenario, seed=seed):
+                result = simulate(scenario, "", seed)
+                self.assertTrue(verdict(result), "\n".join(result["explanation"]))
+                self.assertGreater(result["ok_get"]["count"], 0)
+
+    def test_a_seed_repeats_a_run(self):
+        self.assertEqual(*(simulate("longer-log", "vote-by-length", 1) for _ in range(2)))
+
+
+class Processes(unittest.TestCase):
     def setUp(self):
         holder = tempfile.TemporaryDirectory()
         self.addCleanup(holder.cleanup)
@@ -60,38 +82,19 @@ class Scenarios(unittest.TestCase):
         os.chmod(path, 0o755)
         return path
 
-    def small(self, bug=""):
-        return self.program("small-" + bug, "env", "BUG=" + bug, sys.executable, "-SEB",
-                            small_replica.__file__)
+    def small(self):
+        return self.program("small", "env", "BUG=", sys.executable, "-SEB", small_replica.__file__)
 
     def quorate(self):
         self.assertEqual(build.build_if_needed(), 0)
         return self.program("quorate", build.BINARY, "course")
 
-    def missed(self, bugs, seed):
-        """The bugs that one run does not find, with its report."""
-        runs = [run_of(BUGS[bug], "udp", self.small(bug), seed, True) for bug in bugs]
-        results = zip(bugs, Campaign(JOBS, False).run(runs))
-        return {bug: result["explanation"] for bug, result in results if not is_found(bug, result)}
-
-    def test_each_bug_is_found_and_explained(self):
-        if RUNS > 1:
-            rounds = [self.missed(BUGS, seed) for seed in range(RUNS)]
-            found = {bug: sum(bug not in missed for missed in rounds) for bug in BUGS}
-            print("found in %d runs: %s" % (RUNS, found))
-            self.assertGreaterEqual(min(found.values()), 0.9 * RUNS, rounds)
-            return
-        missed = BUGS
-        for seed in range(ATTEMPTS):
-            missed = self.missed(missed, seed)
-        self.assertEqual(missed, {})
-
     def test_correct_replicas_pass(self):
-        small, quorate = self.small(), self.quorate()
-        runs = [run_of(name, dialect, program, seed, True)
-                for seed, name in enumerate(list(SCENARIOS) * RUNS)
-                for program, dialect in ((small, "udp"), (quorate, names()[seed % 3]))]
-        for run, result in zip(runs, Campaign(JOBS, False).run(runs)):
+        quorate = self.quorate()
+        runs = [run_of(name, names()[seed % 3], quorate, seed, True)
+                for seed, name in enumerate(SCENARIOS)]
+        runs.append(run_of("deposed-leader", "udp", self.small(), 0, True))
+        for run, result in zip(runs, Campaign(len(runs), False).run(runs)):
             with self.subTest(scenario=run.name, program=run.replica, seed=run.seed):
                 self.assertTrue(verdict(result), "\n".join(result["explanation"]))
                 self.assertGreater(result["ok_get"]["count"], 0)

@@ -10,6 +10,7 @@ from clients.install import python_environment, system_package
 from clients.results import expect
 from developer import build
 
+from . import control_groups
 from .build_command import PACKAGES
 from .machine import Network, run, wait_for
 
@@ -48,6 +49,7 @@ class Podman:
         system_package("podman", "podman")
         system_package("runc", "runc")
         system_package("iptables", "iptables")
+        control_groups.make_own_groups_the_roots()
         self.folder = os.path.join(folder, "podman")
         os.makedirs(self.folder)
         # Health checks would need systemd.

@@ -14,6 +14,8 @@ from clients.install import NotAvailable, system_package
 from clients.results import Mismatch
 from developer import build
 
+from . import control_groups
+
 BASE = os.path.join(build.REPOSITORY, "target", "debian")
 RELEASE = "bookworm"
 MIRROR = "http://deb.debian.org/debian"
@@ -111,8 +113,7 @@ class Machine:
         self.root = os.path.join(self._folder, "root")
         self._namespace = network.connect(name, address)
         self._process: Optional[subprocess.Popen] = None
-        roots = [os.path.join("/sys/fs/cgroup", kind) for kind in ("systemd", "unified")]
-        roots = [root for root in roots if os.path.isdir(root)] or ["/sys/fs/cgroup"]
+        roots = control_groups.for_systemd()
         self._groups = [os.path.join(root, os.path.basename(self._namespace)) for root in roots]
 
     def __enter__(self) -> "Machine":

@@ -5,6 +5,7 @@
 #     --from-literal=password="$(head -c 32 /dev/urandom | base64)" \
 #     --from-literal=peer-secret="$(head -c 32 /dev/urandom | base64)"
 #   kubectl apply -f quorate.yaml
+#   kubectl wait --for=jsonpath=.status.readyReplicas=3 --timeout=5m statefulset/quorate
 #   kubectl exec quorate-0 -- /quorate status
 #   sed -i 's/QUORATE_BOOTSTRAP/QUORATE_JOIN/' quorate.yaml && kubectl apply -f quorate.yaml
 #
@@ -17,9 +18,11 @@
 # A further shard (docs/shards.md) is a copy of this file with other names and the same Secret, here "b":
 #
 #   sed -E '/^#/d; /image:|[sS]ecret/!s/quorate/quorate-b/g; s/_JOIN/_BOOTSTRAP/' quorate.yaml > b.yaml
-#   kubectl apply -f b.yaml && kubectl wait --for=jsonpath=.status.readyReplicas=3 statefulset/quorate-b
+#   kubectl apply -f b.yaml
+#   kubectl wait --for=jsonpath=.status.readyReplicas=3 --timeout=5m statefulset/quorate-b
 #   kubectl exec quorate-0 -- /quorate shard add tcp:quorate-b:6379
 #
+# The first split of a cluster with keys needs --force: add it when all clients use cluster mode.
 # Then replace QUORATE_BOOTSTRAP in b.yaml as above.
 ---
 apiVersion: v1

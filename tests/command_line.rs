@@ -1,8 +1,5 @@
 //! Output and exit codes of the program.
 
-#[path = "support/folder.rs"]
-mod folder;
-
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -10,6 +7,8 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
+
+use quorate_test_support::folder;
 
 use folder::Folder;
 

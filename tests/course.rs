@@ -9,10 +9,9 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use folder::Folder;
+use quorate_test_support::folder;
 
-#[path = "support/folder.rs"]
-mod folder;
+use folder::Folder;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -16,9 +16,6 @@
 //! * etcd crashes if a transaction deletes a key and then sets it with `ignore_value` or `ignore_lease`;
 //! * the history is limited here (docs/etcd.md).
 
-#[path = "support/http.rs"]
-mod http;
-
 use std::env;
 use std::fs;
 use std::io::{Read, Write};
@@ -31,6 +28,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::{Connection, Messages};
 use quorate::util::prng::Prng;
+use quorate_test_support::http;
 use serde_json::{Value, json};
 
 /// A server, which is stopped at the end of the test.

@@ -1,15 +1,10 @@
 //! Tests with node processes and failing disks, damaged files, misbehaving clients and operating mistakes.
 //!
 //! Each test has its own nodes in its own directory, and ends them by their process ids. A test that needs
-//! root or a missing tool prints a message and passes.
+//! root or a missing tool prints `skipped: ` and the reason.
 
 mod faults {
-    #[path = "../support/client.rs"]
-    mod client;
-    #[path = "../support/http.rs"]
-    mod http_client;
-    #[path = "../support/nodes.rs"]
-    mod nodes;
+    use quorate_test_support::{client, http as http_client, nodes, shard_set};
 
     mod control_group;
     mod documented_commands;
@@ -88,8 +83,6 @@ mod faults {
     mod scripts;
     mod shard_backups;
     mod shard_imports;
-    #[path = "../support/shard_set.rs"]
-    mod shard_set;
     mod shard_sharing;
     mod shard_tools;
     mod shard_users;

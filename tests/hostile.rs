@@ -19,6 +19,8 @@
 //! ```
 
 mod hostile {
+    use quorate_test_support::replica;
+
     mod answers;
     mod bounds;
     mod client;
@@ -35,8 +37,6 @@ mod hostile {
     mod pieces;
     mod probes;
     mod rdb_files;
-    #[path = "../support/replica.rs"]
-    mod replica;
     mod rot;
     mod scripts;
     mod seeds;

@@ -7,6 +7,8 @@
 #[path = "../../tests/hostile"]
 #[allow(dead_code, reason = "the shared files also contain functions that only `tests/hostile` uses")]
 mod hostile {
+use quorate_test_support::{replica};
+
     pub(crate) mod answers;
     pub(crate) mod client;
     mod cluster;
@@ -19,8 +21,6 @@ mod hostile {
     mod pieces;
     mod probes;
     pub(crate) mod rdb_files;
-    #[path = "../support/replica.rs"]
-    mod replica;
     pub(crate) mod scripts;
     pub(crate) mod snapshot_files;
     mod verdict;

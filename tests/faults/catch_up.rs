@@ -8,6 +8,7 @@ use super::client::Reply;
 use super::figures;
 use super::load::Load;
 use super::nodes::{Nodes, wait_for};
+use super::relay::Relay;
 
 const LONG: Duration = Duration::from_secs(120);
 
@@ -57,7 +58,7 @@ const VALUE_BYTES: usize = 64 << 10;
 impl BadLink {
     fn play(&self, name: &str) {
         let options = ["--snapshot-bytes", &self.snapshot_bytes.to_string()];
-        let (mut nodes, relay) = Nodes::new(name, 3).with(&options).with_relay(3, self.bytes_per_second);
+        let (mut nodes, relay) = Relay::before(Nodes::new(name, 3).with(&options), 3, self.bytes_per_second);
         nodes = nodes.with_long_timeouts();
         nodes.start_all();
         nodes.kill(3);

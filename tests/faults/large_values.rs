@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::client::{Client, Reply};
 use super::nodes::{Nodes, heavy_test, wait_until};
+use super::relay::Relay;
 
 const MIB: usize = 1 << 20;
 
@@ -126,7 +127,7 @@ fn large_values_need_the_new_release_on_all_nodes() {
 
 #[test]
 fn a_client_of_a_follower_waits_while_a_large_value_arrives() {
-    let (nodes, _relay) = Nodes::new("large-read", 3).with_relay(3, 2 * MIB as u64);
+    let (nodes, _relay) = Relay::before(Nodes::new("large-read", 3), 3, 2 * MIB as u64);
     let nodes = nodes.started();
     let mut leader = nodes.leader();
     if leader == 3 {

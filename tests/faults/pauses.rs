@@ -11,8 +11,8 @@ use serde_json::json;
 use super::client::{Client, Reply, command, read_reply};
 use super::grpc_client::{DATA, END_STREAM, PREFACE, RST_STREAM, SETTINGS, frame, head};
 use super::nodes::{Nodes, TIMEOUT, wait_until};
-use super::tls::certificates::{Authority, Purpose};
 use super::{etcd, tls};
+use quorate_test_support::certificates::{Authority, Purpose};
 
 const ELECTION_TIMEOUT_MS: u32 = 600;
 

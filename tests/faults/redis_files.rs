@@ -1,14 +1,12 @@
 //! Files of Redis and Valkey, imported into a cluster and exported again.
 
-#[path = "../support/redis_files.rs"]
-mod content;
-
 use std::fs;
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_test_support::redis_files as content;
 use serde_json::Value as Json;
 
 use super::backup::{program, succeed};

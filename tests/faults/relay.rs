@@ -31,15 +31,13 @@ struct Link {
     sent: AtomicU64,
 }
 
-impl Nodes {
-    /// The others reach this node over a connection with this number of bytes per second.
-    pub(super) fn with_relay(self, id: u16, bytes_per_second: u64) -> (Nodes, Relay) {
-        let (from, to) = (self.folder.join("relay"), self.folder.join(format!("p{id}")));
-        (self.relayed(id), Relay::start(&from, to, bytes_per_second))
-    }
-}
-
 impl Relay {
+    /// The others reach this node over a connection with this number of bytes per second.
+    pub(super) fn before(nodes: Nodes, id: u16, bytes_per_second: u64) -> (Nodes, Relay) {
+        let (from, to) = (nodes.folder.join("relay"), nodes.folder.join(format!("p{id}")));
+        (nodes.relayed(id), Relay::start(&from, to, bytes_per_second))
+    }
+
     /// Listens at `from` and forwards to `to`, with this number of bytes per second on each connection.
     pub(super) fn start(from: &Path, to: PathBuf, bytes_per_second: u64) -> Relay {
         let listener = UnixListener::bind(from).expect("the relay's socket is free");

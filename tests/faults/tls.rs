@@ -11,14 +11,12 @@ use std::thread;
 
 use quorate::cli::{Reply, read_reply};
 use quorate::net::{TlsFiles, TlsStream};
+use quorate_test_support::certificates;
 
 use super::client::command;
 use super::hidden_failover::{Redis, check_failovers, election_timeout};
 use super::nodes::{Nodes, TIMEOUT, wait_until};
 use certificates::{Authority, Identity, Purpose};
-
-#[path = "../support/certificates.rs"]
-pub(super) mod certificates;
 
 /// Nodes with TLS between them, each also for clients with and without TLS.
 struct Cluster {

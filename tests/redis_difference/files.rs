@@ -1,14 +1,12 @@
 //! Exchanges values with Redis, and reads files that Redis and Valkey have written.
 
-#[path = "../support/redis_files.rs"]
-mod redis_files;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use quorate::rdb::{FileReader, Record};
 use quorate::store::Value;
+use quorate_test_support::redis_files;
 use serde_json::json;
 
 use super::servers::{Server, with_each_server};

@@ -10,7 +10,7 @@ use rcgen::{
 
 /// What a certificate is valid for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub enum Purpose {
     Node,
     Client,
     /// A node whose certificate has expired.
@@ -18,16 +18,16 @@ pub(crate) enum Purpose {
 }
 
 /// A certificate authority with a folder for its files.
-pub(crate) struct Authority {
+pub struct Authority {
     folder: PathBuf,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
 /// The paths of a certificate and its key.
 #[derive(Clone)]
-pub(crate) struct Identity {
-    pub(crate) certificate: PathBuf,
-    pub(crate) key: PathBuf,
+pub struct Identity {
+    pub certificate: PathBuf,
+    pub key: PathBuf,
 }
 
 fn new_key() -> KeyPair {
@@ -36,7 +36,7 @@ fn new_key() -> KeyPair {
 
 impl Authority {
     /// Writes its certificate to `NAME.crt` in the folder.
-    pub(crate) fn new(folder: &Path, name: &str) -> Authority {
+    pub fn new(folder: &Path, name: &str) -> Authority {
         let mut params = CertificateParams::new(Vec::new()).expect("valid parameters");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(rcgen::DnType::CommonName, name);
@@ -47,12 +47,12 @@ impl Authority {
     }
 
     /// The certificate of the authority with this name in the same folder.
-    pub(crate) fn certificate(&self, name: &str) -> PathBuf {
+    pub fn certificate(&self, name: &str) -> PathBuf {
         self.folder.join(format!("{name}.crt"))
     }
 
     /// Writes a certificate for these host names or IP addresses to `NAME.crt`, and its key to `NAME.key`.
-    pub(crate) fn issue(&self, name: &str, hosts: &[&str], purpose: Purpose) -> Identity {
+    pub fn issue(&self, name: &str, hosts: &[&str], purpose: Purpose) -> Identity {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut params = CertificateParams::new(hosts).expect("valid parameters");
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];

@@ -1,7 +1,5 @@
 //! A small Redis client that waits for each reply, and can send any bytes.
 
-#![allow(dead_code, reason = "each test program uses a part")]
-
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Error, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -16,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const REPEATING: Duration = Duration::from_secs(30);
 
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Reply {
+pub enum Reply {
     Status(String),
     Error(String),
     Integer(i64),
@@ -45,15 +43,15 @@ impl fmt::Debug for Reply {
 }
 
 impl Reply {
-    pub(super) fn ok() -> Reply {
+    pub fn ok() -> Reply {
         Reply::Status("OK".to_owned())
     }
 
-    pub(super) fn bulk(bytes: impl AsRef<[u8]>) -> Reply {
+    pub fn bulk(bytes: impl AsRef<[u8]>) -> Reply {
         Reply::Bulk(bytes.as_ref().to_vec())
     }
 
-    pub(super) fn is_error(&self, beginning: &str) -> bool {
+    pub fn is_error(&self, beginning: &str) -> bool {
         matches!(self, Reply::Error(text) if text.starts_with(beginning))
     }
 }
@@ -70,15 +68,15 @@ fn may_repeat<W: AsRef<[u8]>>(words: &[W], reply: &Reply) -> bool {
         || is_plain_write && reply.is_error("UNCERTAIN")
 }
 
-pub(super) struct Client(BufReader<UnixStream>);
+pub struct Client(BufReader<UnixStream>);
 
 impl Client {
-    pub(super) fn connect(path: &Path) -> io::Result<Client> {
+    pub fn connect(path: &Path) -> io::Result<Client> {
         Client::connect_with_timeout(path, TIMEOUT)
     }
 
     /// `timeout` applies to each read and write. After an error, the connection must not be used any more.
-    pub(super) fn connect_with_timeout(path: &Path, timeout: Duration) -> io::Result<Client> {
+    pub fn connect_with_timeout(path: &Path, timeout: Duration) -> io::Result<Client> {
         let stream = UnixStream::connect(path)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
@@ -86,18 +84,18 @@ impl Client {
     }
 
     /// Sends a command and waits for its reply.
-    pub(super) fn request<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Reply> {
+    pub fn request<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Reply> {
         self.send(&command(words))?;
         self.read_reply()
     }
 
     /// Like `request`, but panics if the connection fails.
-    pub(super) fn run_once<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
+    pub fn run_once<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
         self.request(words).expect("the node answers")
     }
 
     /// Like `run_once`, but a command that had no effect because of a slow disk or an election is repeated.
-    pub(super) fn run<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
+    pub fn run<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
         let give_up = Instant::now() + REPEATING;
         loop {
             let reply = self.run_once(words);
@@ -108,16 +106,16 @@ impl Client {
         }
     }
 
-    pub(super) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.0.get_mut().write_all(bytes)
     }
 
-    pub(super) fn read_reply(&mut self) -> io::Result<Reply> {
+    pub fn read_reply(&mut self) -> io::Result<Reply> {
         read_reply(&mut self.0)
     }
 
     /// Whether the node closes the connection, possibly after further replies.
-    pub(super) fn is_closed(&mut self) -> bool {
+    pub fn is_closed(&mut self) -> bool {
         let mut rest = Vec::new();
         match self.0.read_to_end(&mut rest) {
             Ok(_) => true,
@@ -125,13 +123,13 @@ impl Client {
         }
     }
 
-    pub(super) fn stream(&self) -> &UnixStream {
+    pub fn stream(&self) -> &UnixStream {
         self.0.get_ref()
     }
 }
 
 /// Reads a reply of RESP2 or RESP3. Anything else is an error of the kind `InvalidData`.
-pub(super) fn read_reply(input: &mut impl BufRead) -> io::Result<Reply> {
+pub fn read_reply(input: &mut impl BufRead) -> io::Result<Reply> {
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line)?;
     let line = String::from_utf8_lossy(&line);
@@ -162,7 +160,7 @@ pub(super) fn read_reply(input: &mut impl BufRead) -> io::Result<Reply> {
 }
 
 /// An encoded command.
-pub(super) fn command<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
+pub fn command<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
     for word in words.iter().map(AsRef::as_ref) {
         bytes.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());

@@ -7,15 +7,15 @@ use std::time::Duration;
 use serde_json::Value;
 
 /// A connection that is used for several requests.
-pub(crate) struct Connection(BufReader<TcpStream>);
+pub struct Connection(BufReader<TcpStream>);
 
 /// A response whose body is a stream of messages.
-pub(crate) struct Messages(BufReader<TcpStream>);
+pub struct Messages(BufReader<TcpStream>);
 
 impl Connection {
     /// Connects to a port of this machine. `has_delay`: whether a small packet waits until the one before is
     /// acknowledged (Nagle's algorithm).
-    pub(crate) fn open(port: u16, has_delay: bool) -> Connection {
+    pub fn open(port: u16, has_delay: bool) -> Connection {
         let stream = TcpStream::connect(("127.0.0.1", port)).expect("the port is open");
         stream.set_nodelay(!has_delay).expect("an open connection");
         stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a valid timeout");
@@ -23,7 +23,7 @@ impl Connection {
     }
 
     /// Sends a request like many clients: head and body separately.
-    pub(crate) fn send(&mut self, path: &str, headers: &str, body: &[u8]) {
+    pub fn send(&mut self, path: &str, headers: &str, body: &[u8]) {
         let head = format!(
             "POST {path} HTTP/1.1\r\nHost: localhost\r\n{headers}Content-Length: {}\r\n\r\n",
             body.len()
@@ -33,7 +33,7 @@ impl Connection {
     }
 
     /// The status and the body of the response to a request.
-    pub(crate) fn exchange(&mut self, path: &str, headers: &str, body: &[u8]) -> (u16, Vec<u8>) {
+    pub fn exchange(&mut self, path: &str, headers: &str, body: &[u8]) -> (u16, Vec<u8>) {
         self.send(path, headers, body);
         let (status, length) = read_head(&mut self.0);
         let mut body = Vec::new();
@@ -48,20 +48,20 @@ impl Connection {
     }
 
     /// The status and the response to a call.
-    pub(crate) fn call(&mut self, path: &str, request: &Value) -> (u16, Value) {
+    pub fn call(&mut self, path: &str, request: &Value) -> (u16, Value) {
         let (status, body) = self.exchange(path, "", request.to_string().as_bytes());
         (status, serde_json::from_slice(&body).unwrap_or_default())
     }
 
     /// The response to a call that succeeds.
-    pub(crate) fn done(&mut self, path: &str, request: &Value) -> Value {
+    pub fn done(&mut self, path: &str, request: &Value) -> Value {
         let (status, response) = self.call(path, request);
         assert_eq!(status, 200, "{path} {request}: {response}");
         response
     }
 
     /// The messages of a stream that a call begins.
-    pub(crate) fn stream(mut self, path: &str, request: &Value) -> Messages {
+    pub fn stream(mut self, path: &str, request: &Value) -> Messages {
         self.send(path, "", request.to_string().as_bytes());
         assert_eq!(read_head(&mut self.0), (200, None), "{path} {request}");
         Messages(self.0)

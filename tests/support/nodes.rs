@@ -1,29 +1,27 @@
 //! Starts, controls and stops node processes.
 
-#![allow(dead_code, reason = "each test program uses a part")]
-
 use std::collections::BTreeMap;
 use std::env;
 use std::fs::{self, File};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::client::{Client, Reply};
+use crate::client::{Client, Reply};
 
 /// Time limit for anything that usually takes less than a second.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// See [`Nodes::for_shard`].
 const TCP_PORT: u16 = 17_379;
 
 /// A cluster of processes, which are killed at the end of the test.
-pub(super) struct Nodes {
-    pub(super) folder: PathBuf,
-    pub(super) size: u16,
+pub struct Nodes {
+    pub folder: PathBuf,
+    pub size: u16,
     options: Vec<String>,
     /// A shell command that each node's process runs before it becomes the node.
     prelude: Option<String>,
@@ -33,7 +31,8 @@ pub(super) struct Nodes {
     /// The address at which each node listens for the others.
     peer_addresses: Box<dyn Fn(u16) -> String + Send + Sync>,
     /// With this, node N also accepts clients at the IP address that ends with N, at [`TCP_PORT`].
-    client_network: Option<String>,
+    /// The listener keeps other tests out of this network.
+    client_network: Option<(String, TcpListener)>,
     /// The node that the others reach through a relay, at `unix:relay`.
     relayed: Option<u16>,
     running: Vec<Option<Child>>,
@@ -46,14 +45,15 @@ pub(super) struct Nodes {
 
 /// Lets only one of the tests that write very large values run at a time: together, they would keep all
 /// processors busy for so long that the nodes lose their leaders.
-pub(super) fn heavy_test() -> MutexGuard<'static, ()> {
-    static RUNNING: Mutex<()> = Mutex::new(());
-    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+pub fn heavy_test() -> File {
+    let file = File::create(build_folder().join("heavy-test.lock")).expect("a file in the build folder");
+    file.lock().expect("a lock on a file");
+    file
 }
 
 impl Nodes {
     /// A cluster of this size. No node is started.
-    pub(super) fn new(name: &str, size: u16) -> Nodes {
+    pub fn new(name: &str, size: u16) -> Nodes {
         let folder = new_folder(&env::temp_dir(), name);
         let running = (0..=size).map(|_| None).collect();
         let (options, others) = (Vec::new(), Vec::new());
@@ -76,39 +76,39 @@ impl Nodes {
     }
 
     /// Adds options to the command line of every node.
-    pub(super) fn with(mut self, options: &[&str]) -> Nodes {
+    pub fn with(mut self, options: &[&str]) -> Nodes {
         self.options.extend(options.iter().map(|option| (*option).to_owned()));
         self
     }
 
     /// Timeouts for tests that keep the nodes busy. With shorter ones, a slow machine could lose its leader.
-    pub(super) fn with_long_timeouts(self) -> Nodes {
+    pub fn with_long_timeouts(self) -> Nodes {
         self.with_election_timeout(5_000)
     }
 
     /// Sets the election timeout in milliseconds. With 20 s, clients get errors if they have to wait for an
     /// election, because requests fail after 8 s.
-    pub(super) fn with_election_timeout(mut self, milliseconds: u32) -> Nodes {
+    pub fn with_election_timeout(mut self, milliseconds: u32) -> Nodes {
         self.election_timeout = milliseconds;
         self
     }
 
     /// The others reach this node through a relay, which must listen at the socket `relay`.
-    pub(super) fn relayed(mut self, id: u16) -> Nodes {
+    pub fn relayed(mut self, id: u16) -> Nodes {
         self.relayed = Some(id);
         self
     }
 
     /// Loads this faketime library, so that [`Nodes::set_clock`] can change wall clocks. Monotonic clocks are
     /// not affected.
-    pub(super) fn with_fake_time(mut self, library: PathBuf) -> Nodes {
+    pub fn with_fake_time(mut self, library: PathBuf) -> Nodes {
         (1..=self.size).for_each(|id| self.set_clock(id, 0));
         self.fake_time = Some(library);
         self
     }
 
     /// Sets a node's wall clock ahead of the real time by this number of seconds.
-    pub(super) fn set_clock(&self, id: u16, seconds: i64) {
+    pub fn set_clock(&self, id: u16, seconds: i64) {
         // Renamed, so that the node never reads an incomplete file.
         let (new, clock) = (self.folder.join("new-clock"), self.folder.join(format!("clock{id}")));
         fs::write(&new, format!("{seconds:+}\n")).expect("a file that this test created");
@@ -116,42 +116,42 @@ impl Nodes {
     }
 
     /// From its next start on, the node behaves like a release with this latest cluster version.
-    pub(super) fn set_release(&mut self, id: u16, latest: u16) {
+    pub fn set_release(&mut self, id: u16, latest: u16) {
         self.versions.insert(id, latest);
     }
 
     /// Limits the number of file descriptors of each node.
-    pub(super) fn with_descriptors(mut self, limit: u32) -> Nodes {
+    pub fn with_descriptors(mut self, limit: u32) -> Nodes {
         self.prelude = Some(format!("ulimit -n {limit}"));
         self
     }
 
     /// Sets the shell command that runs before each later start. `$5` is the id of the node.
-    pub(super) fn set_prelude(&mut self, command: &str) {
+    pub fn set_prelude(&mut self, command: &str) {
         self.prelude = Some(command.to_owned());
     }
 
     /// Lets certain keys cause bugs; see `src/replica/test_faults.rs`.
-    pub(super) fn with_test_faults(mut self) -> Nodes {
+    pub fn with_test_faults(mut self) -> Nodes {
         self.prelude = Some("export TEST_FAULTS=1".to_owned());
         self
     }
 
     /// Lets files in this folder stop a move of slots; see `src/server/test_steps.rs`.
-    pub(super) fn with_test_steps(mut self, folder: &Path) -> Nodes {
+    pub fn with_test_steps(mut self, folder: &Path) -> Nodes {
         self.prelude = Some(format!("export TEST_STEPS='{}'", folder.display()));
         self
     }
 
     /// Starts the nodes in the control group with this file `cgroup.procs`.
-    pub(super) fn in_group(mut self, processes: &Path) -> Nodes {
+    pub fn in_group(mut self, processes: &Path) -> Nodes {
         self.prelude = Some(format!("echo $$ > {}", processes.display()));
         // In memory, the group would own the data.
         self.on_disk("group")
     }
 
     /// Like [`Nodes::in_group`], with a group for each node.
-    pub(super) fn in_groups(mut self, processes: &[PathBuf]) -> Nodes {
+    pub fn in_groups(mut self, processes: &[PathBuf]) -> Nodes {
         let cases = (1..).zip(processes).map(|(id, file)| format!("{id}) echo $$ > {};;", file.display()));
         // The fifth argument is the id of the node.
         self.prelude = Some(format!("case $5 in {} esac", cases.collect::<String>()));
@@ -160,41 +160,43 @@ impl Nodes {
 
     /// Stores the data below `target`. The folder for temporary files is often in memory, and `run.py test`
     /// deletes it even after a failure.
-    pub(super) fn on_disk(mut self, name: &str) -> Nodes {
+    pub fn on_disk(mut self, name: &str) -> Nodes {
         let _ = fs::remove_dir_all(&self.folder);
-        self.folder = new_folder(Path::new(env!("CARGO_TARGET_TMPDIR")), name);
+        self.folder = new_folder(&build_folder().with_file_name("tmp"), name);
         self
     }
 
     /// Connects the nodes over TCP in the network namespace that this option of `nsenter` selects. Clients
     /// still use Unix sockets.
-    pub(super) fn in_network(mut self, option: String) -> Nodes {
+    pub fn in_network(mut self, option: String) -> Nodes {
         self.network = Some(option);
         self.with_peer_addresses(|id| format!("tcp:127.0.0.{id}:16379"))
     }
 
     /// Makes the nodes listen for the others at these addresses.
-    pub(super) fn with_peer_addresses(
-        mut self,
-        addresses: impl Fn(u16) -> String + Send + Sync + 'static,
-    ) -> Nodes {
+    pub fn with_peer_addresses(mut self, addresses: impl Fn(u16) -> String + Send + Sync + 'static) -> Nodes {
         self.peer_addresses = Box::new(addresses);
         self
     }
 
     /// Gives the nodes addresses that other clusters can reach, and TCP addresses for `MOVED`. These are
     /// loopback addresses that no other test uses.
-    pub(super) fn for_shard(mut self) -> Nodes {
+    pub fn for_shard(mut self) -> Nodes {
         static CLUSTERS: AtomicUsize = AtomicUsize::new(0);
-        let number = CLUSTERS.fetch_add(1, Ordering::Relaxed) % 256;
-        let network = format!("127.{}.{number}", 1 + std::process::id() % 250);
-        self.client_network = Some(network.clone());
+        let reserve = |_| {
+            let number = CLUSTERS.fetch_add(1, Ordering::Relaxed) % 256;
+            let network = format!("127.{}.{number}", 1 + std::process::id() % 250);
+            let reservation = TcpListener::bind(format!("{network}.254:{TCP_PORT}")).ok()?;
+            Some((network, reservation))
+        };
+        let (network, reservation) = (0..256).find_map(reserve).expect("a free loopback network");
+        self.client_network = Some((network.clone(), reservation));
         self.with_peer_addresses(move |id| format!("tcp:{network}.{id}:{}", TCP_PORT + 1))
     }
 
     /// Where a node accepts clients over TCP, as `HOST:PORT`; see [`Nodes::for_shard`].
-    pub(super) fn tcp_address(&self, id: u16) -> Option<String> {
-        self.client_network.as_ref().map(|network| format!("{network}.{id}:{TCP_PORT}"))
+    pub fn tcp_address(&self, id: u16) -> Option<String> {
+        self.client_network.as_ref().map(|(network, _)| format!("{network}.{id}:{TCP_PORT}"))
     }
 
     /// The address at which a node accepts peers.
@@ -203,12 +205,12 @@ impl Nodes {
     }
 
     /// Starts all nodes.
-    pub(super) fn started(mut self) -> Nodes {
+    pub fn started(mut self) -> Nodes {
         self.start_all();
         self
     }
 
-    pub(super) fn start_all(&mut self) {
+    pub fn start_all(&mut self) {
         for id in 1..=self.size {
             self.start(id, &["--bootstrap"]);
         }
@@ -216,7 +218,7 @@ impl Nodes {
     }
 
     /// Starts a node. Paths are relative, because socket paths must be short.
-    pub(super) fn start(&mut self, id: u16, more: &[&str]) {
+    pub fn start(&mut self, id: u16, more: &[&str]) {
         let peers: Vec<String> = (1..=self.size).map(|id| self.peer(id)).collect();
         let words = ["--peers", &peers.join(",")];
         self.start_with_options(id, &[&words, more].concat());
@@ -232,12 +234,12 @@ impl Nodes {
     }
 
     /// Starts a node without peers, which waits until it is added to the cluster.
-    pub(super) fn start_without_peers(&mut self, id: u16) {
+    pub fn start_without_peers(&mut self, id: u16) {
         self.start_with_options(id, &["--join"]);
     }
 
     /// Starts a node with only its addresses and these options.
-    pub(super) fn start_with_options(&mut self, id: u16, words: &[&str]) {
+    pub fn start_with_options(&mut self, id: u16, words: &[&str]) {
         self.running.resize_with(self.running.len().max(usize::from(id) + 1), || None);
         let mut command = match &self.prelude {
             None if self.network.is_some() => {
@@ -286,7 +288,7 @@ impl Nodes {
 
     /// Stops a process like a machine that hangs: its connections stay open without replies. Its id,
     /// addresses and data directory can then be used by another process.
-    pub(super) fn hang_and_replace(&mut self, id: u16) {
+    pub fn hang_and_replace(&mut self, id: u16) {
         self.signal(id, "STOP");
         self.others.extend(self.running[usize::from(id)].take());
         fs::rename(self.data(id), self.folder.join(format!("old{id}"))).expect("created by this test");
@@ -296,7 +298,7 @@ impl Nodes {
     }
 
     /// Copies the data directory of a stopped node.
-    pub(super) fn copy_data(&self, id: u16) {
+    pub fn copy_data(&self, id: u16) {
         let status = Command::new("cp")
             .args(["-r", &format!("d{id}"), "copy-data"])
             .current_dir(&self.folder)
@@ -305,7 +307,7 @@ impl Nodes {
     }
 
     /// Starts a process with a copied data directory and its own addresses. It logs to the file `copy`.
-    pub(super) fn start_copied(&mut self, id: u16) {
+    pub fn start_copied(&mut self, id: u16) {
         let address = |peer| if peer == id { "copy-peer".to_owned() } else { format!("p{peer}") };
         let peers: Vec<String> =
             (1..=self.size).map(|peer| format!("{peer}=unix:{}", address(peer))).collect();
@@ -325,12 +327,12 @@ impl Nodes {
     }
 
     /// Starts a node again and waits until it is ready.
-    pub(super) fn restart(&mut self, id: u16) {
+    pub fn restart(&mut self, id: u16) {
         self.start(id, &[]);
         self.await_ready(id);
     }
 
-    pub(super) fn await_ready(&mut self, id: u16) {
+    pub fn await_ready(&mut self, id: u16) {
         let out = self.folder.join(format!("out{id}"));
         let is_ready =
             || fs::read_to_string(&out).is_ok_and(|out| out.contains(&format!("ready: node {id}")));
@@ -346,31 +348,31 @@ impl Nodes {
         self.running[usize::from(id)].as_mut().expect("it was started")
     }
 
-    pub(super) fn process(&mut self, id: u16) -> u32 {
+    pub fn process(&mut self, id: u16) -> u32 {
         self.child(id).id()
     }
 
     /// Sends a signal with this name.
-    pub(super) fn signal(&mut self, id: u16, signal: &str) {
+    pub fn signal(&mut self, id: u16, signal: &str) {
         let process = self.process(id).to_string();
         let status = Command::new("kill").args([&format!("-{signal}"), &process]).status();
         assert!(status.expect("kill is installed").success(), "{signal} to node {id}");
     }
 
     /// Sends SIGKILL.
-    pub(super) fn kill(&mut self, id: u16) {
+    pub fn kill(&mut self, id: u16) {
         let mut child = self.running[usize::from(id)].take().expect("it was started");
         child.kill().expect("a child process of this test");
         child.wait().expect("a child");
     }
 
     /// How a node has exited. `None` while it runs.
-    pub(super) fn exit_status(&mut self, id: u16) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self, id: u16) -> Option<ExitStatus> {
         self.child(id).try_wait().expect("a child")
     }
 
     /// Waits until a node exits. Returns its exit code and its log.
-    pub(super) fn wait_for_exit(&mut self, id: u16) -> (Option<i32>, String) {
+    pub fn wait_for_exit(&mut self, id: u16) -> (Option<i32>, String) {
         let give_up = Instant::now() + TIMEOUT;
         let status = loop {
             if let Some(status) = self.exit_status(id) {
@@ -384,30 +386,30 @@ impl Nodes {
     }
 
     /// Starts a node that must refuse to run. Returns its exit code and its log.
-    pub(super) fn start_refused(&mut self, id: u16, more: &[&str]) -> (Option<i32>, String) {
+    pub fn start_refused(&mut self, id: u16, more: &[&str]) -> (Option<i32>, String) {
         self.start(id, more);
         self.wait_for_exit(id)
     }
 
     /// The log of a node since its last start.
-    pub(super) fn log(&self, id: u16) -> String {
+    pub fn log(&self, id: u16) -> String {
         let bytes = fs::read(self.folder.join(format!("err{id}"))).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    pub(super) fn await_log(&self, id: u16, part: &str) {
+    pub fn await_log(&self, id: u16, part: &str) {
         wait_until(&format!("node {id} logs {part:?}"), || self.log(id).contains(part));
     }
 
-    pub(super) fn socket(&self, id: u16) -> PathBuf {
+    pub fn socket(&self, id: u16) -> PathBuf {
         self.folder.join(format!("c{id}"))
     }
 
-    pub(super) fn data(&self, id: u16) -> PathBuf {
+    pub fn data(&self, id: u16) -> PathBuf {
         self.folder.join(format!("d{id}"))
     }
 
-    pub(super) fn client(&self, id: u16) -> Client {
+    pub fn client(&self, id: u16) -> Client {
         let mut client = None;
         wait_until("the node listens", || {
             client = Client::connect(&self.socket(id)).ok();
@@ -417,7 +419,7 @@ impl Nodes {
     }
 
     /// A field of a node's INFO.
-    pub(super) fn info(&self, id: u16, field: &str) -> String {
+    pub fn info(&self, id: u16, field: &str) -> String {
         let Reply::Bulk(text) = self.client(id).run(&["INFO"]) else { panic!("INFO is a text") };
         let text = String::from_utf8(text).expect("INFO is a text");
         let value = text.lines().find_map(|line| line.strip_prefix(&format!("{field}:")));
@@ -425,7 +427,7 @@ impl Nodes {
     }
 
     /// The leader, when the running nodes agree on it.
-    pub(super) fn leader(&self) -> u16 {
+    pub fn leader(&self) -> u16 {
         let mut leader = 0;
         wait_until("there is one leader", || {
             let running: Vec<u16> =
@@ -438,17 +440,17 @@ impl Nodes {
     }
 
     /// The leader and the other nodes.
-    pub(super) fn roles(&self) -> (u16, Vec<u16>) {
+    pub fn roles(&self) -> (u16, Vec<u16>) {
         let leader = self.leader();
         (leader, (1..=self.size).filter(|id| *id != leader).collect())
     }
 
-    pub(super) fn followers(&self) -> Vec<u16> {
+    pub fn followers(&self) -> Vec<u16> {
         self.roles().1
     }
 
     /// All files in a data directory with this extension, sorted by name.
-    pub(super) fn files(&self, id: u16, folder: &str, ending: &str) -> Vec<PathBuf> {
+    pub fn files(&self, id: u16, folder: &str, ending: &str) -> Vec<PathBuf> {
         let folder = self.data(id).join(folder);
         let entries = fs::read_dir(folder).expect("a folder of the node");
         let paths = entries.map(|entry| entry.expect("a file").path());
@@ -483,12 +485,12 @@ impl Drop for Nodes {
 }
 
 /// Waits until a condition is met. Panics after [`TIMEOUT`].
-pub(super) fn wait_until(what: &str, is_so: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, is_so: impl FnMut() -> bool) {
     wait_for(TIMEOUT, what, is_so);
 }
 
 /// Like `wait_until`, with another time limit.
-pub(super) fn wait_for(time_limit: Duration, what: &str, mut is_so: impl FnMut() -> bool) {
+pub fn wait_for(time_limit: Duration, what: &str, mut is_so: impl FnMut() -> bool) {
     let give_up = Instant::now() + time_limit;
     while !is_so() {
         assert!(Instant::now() < give_up, "not within {time_limit:?}: {what}");
@@ -497,7 +499,7 @@ pub(super) fn wait_for(time_limit: Duration, what: &str, mut is_so: impl FnMut()
 }
 
 /// Whether this test runs as root. Otherwise prints that it was skipped.
-pub(super) fn is_root(what: &str) -> bool {
+pub fn is_root(what: &str) -> bool {
     let id = Command::new("id").arg("-u").output();
     let is_root = id.is_ok_and(|output| output.stdout == b"0\n");
     if !is_root {
@@ -507,6 +509,12 @@ pub(super) fn is_root(what: &str) -> bool {
 }
 
 /// The program under test. `QUORATE_PROGRAM` names another build, to see that a test fails with it.
-pub(crate) fn program() -> String {
-    env::var("QUORATE_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_quorate").to_owned())
+pub fn program() -> String {
+    env::var("QUORATE_PROGRAM").unwrap_or_else(|_| build_folder().join("quorate").display().to_string())
+}
+
+/// A folder such as `target/debug`. Cargo puts test programs in its subfolder `deps`.
+fn build_folder() -> PathBuf {
+    let test = env::current_exe().expect("the path of the test program");
+    test.ancestors().nth(2).expect("a test program in the folder `deps`").to_owned()
 }

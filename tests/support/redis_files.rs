@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use quorate::rdb::{FileReader, Group, Part, Record};
-use quorate::store::stream::StreamId;
+use quorate_rdb::{FileReader, Group, Part, Record};
+use quorate_store::stream::StreamId;
 use serde_json::{Value as Json, json};
 
 /// The files or folders with this ending, and the description of each.
-pub(crate) fn described(ending: &str) -> Vec<(PathBuf, PathBuf)> {
+pub fn described(ending: &str) -> Vec<(PathBuf, PathBuf)> {
     let Some(folder) = std::env::var_os("REDIS_FILES").map(PathBuf::from) else {
         eprintln!("skipped: REDIS_FILES is not set");
         return Vec::new();
@@ -107,7 +107,7 @@ fn add(value: &mut Json, part: &Part<'_>) {
 }
 
 /// The content of a file in the form of the JSON files, and why some values were skipped.
-pub(crate) fn read(file: &[u8]) -> (Json, Vec<String>) {
+pub fn read(file: &[u8]) -> (Json, Vec<String>) {
     let mut reader = FileReader::open(file).expect("an RDB file");
     let (mut keys, mut functions, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(record) = reader.next_record().expect("a valid record") {
@@ -129,7 +129,7 @@ pub(crate) fn read(file: &[u8]) -> (Json, Vec<String>) {
 }
 
 /// The content of a JSON file, without what this build does not read.
-pub(crate) fn expected(path: &Path) -> Json {
+pub fn expected(path: &Path) -> Json {
     let file: Json = serde_json::from_slice(&fs::read(path).expect("a readable file")).expect("valid JSON");
     let keys = file["keys"].as_array().expect("a list").iter().filter(|key| key["type"] != "module");
     let keys = keys.map(|key| {
@@ -161,7 +161,7 @@ pub(crate) fn expected(path: &Path) -> Json {
 }
 
 /// Sorts lists whose order has no meaning.
-pub(crate) fn sorted(mut content: Json) -> Json {
+pub fn sorted(mut content: Json) -> Json {
     let keys = content[1].as_array_mut().expect("a list");
     for key in keys.iter_mut() {
         if let Some(elements) = key[2].as_array_mut() {
@@ -174,7 +174,7 @@ pub(crate) fn sorted(mut content: Json) -> Json {
 }
 
 /// Compares the keys one by one, for a short message.
-pub(crate) fn assert_same(content: &Json, expected: &Json, path: &Path) {
+pub fn assert_same(content: &Json, expected: &Json, path: &Path) {
     let keys = |content: &Json| content[1].as_array().expect("a list").clone();
     for (key, expected) in keys(content).iter().zip(&keys(expected)) {
         assert_eq!(key, expected, "{}", path.display());

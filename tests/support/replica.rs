@@ -3,26 +3,27 @@
 use std::io;
 use std::ops::{Deref, DerefMut};
 
-use quorate::node::{Group, SnapshotSchedule, StorageRequests};
-use quorate::raft::{Envelope, Instant, Recovered, Span};
-use quorate::replica::{Event, Now, Replica, Reply};
-pub(crate) use quorate::sim::NodeSettings;
-use quorate::sim::{DataDirectory, Workers, with_whole_log};
-use quorate::storage::disk::SimDisk;
-use quorate::storage::workers::{LogReport, SnapshotReport};
-use quorate::storage::{Storage, StorageError};
+use quorate_base::time::Now;
+use quorate_node::recovery::{Storage, StorageError};
+use quorate_node::workers::{LogReport, SnapshotReport};
+use quorate_node::{Group, SnapshotSchedule, StorageRequests};
+use quorate_raft::{Envelope, Instant, Recovered, Span};
+use quorate_replica::{Event, Replica, Reply};
+pub use quorate_sim::NodeSettings;
+use quorate_sim::{DataDirectory, Workers, with_whole_log};
+use quorate_storage::disk::SimDisk;
 
 /// A data directory, and the process that uses it, if there is one.
-pub(crate) struct Node {
+pub struct Node {
     directory: DataDirectory,
-    pub(crate) process: Option<Process>,
+    pub process: Option<Process>,
 }
 
 /// A running replica with its workers.
-pub(crate) struct Process {
+pub struct Process {
     group: Group,
     storage: StorageRequests,
-    pub(crate) workers: Workers,
+    pub workers: Workers,
 }
 
 impl Deref for Node {
@@ -40,12 +41,12 @@ impl DerefMut for Node {
 }
 
 impl Node {
-    pub(crate) fn new(settings: NodeSettings) -> Node {
+    pub fn new(settings: NodeSettings) -> Node {
         Node { directory: DataDirectory::new(settings), process: None }
     }
 
     /// Starts the process. Returns the recovered data with the whole log.
-    pub(crate) fn start(&mut self, now: Instant, seed: u64) -> Result<Recovered, StorageError> {
+    pub fn start(&mut self, now: Instant, seed: u64) -> Result<Recovered, StorageError> {
         let mut storage = self.open()?;
         let whole = with_whole_log(&mut storage)?;
         self.process = Some(self.begin(storage, now, seed));
@@ -68,22 +69,17 @@ impl Node {
 }
 
 impl Process {
-    pub(crate) fn replica(&self) -> &Replica {
+    pub fn replica(&self) -> &Replica {
         &self.group.replica
     }
 
     /// Handles an event. The next turn shows the results.
-    pub(crate) fn on(&mut self, now: Now, event: Event) {
+    pub fn on(&mut self, now: Now, event: Event) {
         self.group.replica.on(now, event);
     }
 
     /// Runs a turn and all work of the storage workers. Appends replies and messages.
-    pub(crate) fn settle(
-        &mut self,
-        now: Now,
-        replies: &mut Vec<Reply>,
-        sent: &mut Vec<Envelope>,
-    ) -> io::Result<()> {
+    pub fn settle(&mut self, now: Now, replies: &mut Vec<Reply>, sent: &mut Vec<Envelope>) -> io::Result<()> {
         let Process { group, storage, workers } = self;
         loop {
             group.flush(now, storage);

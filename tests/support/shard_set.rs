@@ -1,31 +1,29 @@
 //! Several clusters of processes that are shards of one set.
 
-#![allow(dead_code, reason = "each test program uses a part")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_store::shards::{Shard, ShardId, SlotSet};
 
-use super::client::{Client, Reply};
-use super::nodes::{Nodes, wait_until};
+use crate::client::{Client, Reply};
+use crate::nodes::{Nodes, wait_until};
 
 /// The clusters. The one at position N has the id N + 1.
-pub(super) struct ShardSet(pub(super) Vec<Nodes>);
+pub struct ShardSet(pub Vec<Nodes>);
 
 /// A client that follows `MOVED`. It uses the Unix sockets of the nodes.
-pub(super) struct Router {
+pub struct Router {
     sockets: Vec<(String, PathBuf)>,
     client: Client,
 }
 
 /// The id of the shard at a position.
-pub(super) fn id(at: usize) -> ShardId {
+pub fn id(at: usize) -> ShardId {
     ShardId(u32::try_from(at + 1).expect("there are few shards"))
 }
 
 /// The state of a shard, as this node of it returns it.
-pub(super) fn state_at(nodes: &Nodes, node: u16) -> Option<Shard> {
+pub fn state_at(nodes: &Nodes, node: u16) -> Option<Shard> {
     let Reply::Bulk(bytes) = nodes.client(node).run(&["SHARD.STATE"]) else { return None };
     Some(quorate_base::codec::decode(&bytes).expect("it is the state of a shard"))
 }
@@ -40,7 +38,7 @@ fn administrate<W: AsRef<[u8]>>(nodes: &Nodes, words: &[W]) {
 }
 
 /// Begins a move, and waits until a leader has stopped in this step. Deleting the result lets it continue.
-pub(super) fn stop_in(step: &str, folder: &Path, plan: impl FnOnce()) -> PathBuf {
+pub fn stop_in(step: &str, folder: &Path, plan: impl FnOnce()) -> PathBuf {
     fs::write(folder.join(step), "").expect("this test has created the folder");
     plan();
     let reached = folder.join("reached");
@@ -50,12 +48,12 @@ pub(super) fn stop_in(step: &str, folder: &Path, plan: impl FnOnce()) -> PathBuf
 
 impl ShardSet {
     /// Starts `count` shards of `size` nodes. The first one owns all slots.
-    pub(super) fn started(name: &str, count: usize, size: u16) -> ShardSet {
+    pub fn started(name: &str, count: usize, size: u16) -> ShardSet {
         ShardSet::of((0..count).map(|_| Nodes::new(name, size).for_shard().started()).collect())
     }
 
     /// Makes running clusters shards, and waits until they know each other.
-    pub(super) fn of(clusters: Vec<Nodes>) -> ShardSet {
+    pub fn of(clusters: Vec<Nodes>) -> ShardSet {
         let set = ShardSet(clusters);
         administrate(&set.0[0], &["SHARD.ENABLE", &id(0).to_string(), "7"]);
         let known = |at| set.state(at).directory.shards().filter(|(_, it)| !it.nodes.is_empty()).count();
@@ -69,21 +67,21 @@ impl ShardSet {
     }
 
     /// A client of the leader of a shard.
-    pub(super) fn client(&self, at: usize) -> Client {
+    pub fn client(&self, at: usize) -> Client {
         self.0[at].client(self.0[at].leader())
     }
 
-    pub(super) fn state(&self, at: usize) -> Shard {
+    pub fn state(&self, at: usize) -> Shard {
         state_at(&self.0[at], self.0[at].leader()).expect("it is a shard")
     }
 
     /// Plans a move, without waiting for it.
-    pub(super) fn plan(&self, from: usize, to: usize, slots: &str) {
+    pub fn plan(&self, from: usize, to: usize, slots: &str) {
         administrate(&self.0[from], &["SHARD.MOVE", &id(to).to_string(), slots]);
     }
 
     /// Waits until no shard moves or deletes keys, and all have the same directory.
-    pub(super) fn settle(&self) {
+    pub fn settle(&self) {
         wait_until("the moves have ended", || {
             let states: Vec<Shard> = (0..self.0.len()).map(|at| self.state(at)).collect();
             states.iter().all(|it| {
@@ -94,7 +92,7 @@ impl ShardSet {
     }
 
     /// Moves slots, and waits until that is done.
-    pub(super) fn move_slots(&self, from: usize, to: usize, slots: &str) {
+    pub fn move_slots(&self, from: usize, to: usize, slots: &str) {
         self.plan(from, to, slots);
         self.settle();
         let missing = SlotSet::parse(slots).expect("they are valid").without(&self.state(to).slots());
@@ -102,7 +100,7 @@ impl ShardSet {
     }
 
     /// A client that begins at the first shard.
-    pub(super) fn router(&self) -> Router {
+    pub fn router(&self) -> Router {
         let of_shard = |nodes: &Nodes| {
             let sockets = (1..=nodes.size).filter_map(|id| Some((nodes.tcp_address(id)?, nodes.socket(id))));
             sockets.collect::<Vec<_>>()
@@ -113,7 +111,7 @@ impl ShardSet {
 
 impl Router {
     /// Like [`Router::run`], but repeats the command after any failure, if necessary at another node.
-    pub(super) fn repeat<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
+    pub fn repeat<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
         let (mut reply, mut others) = (Reply::Nil, self.sockets.iter().cycle());
         wait_until("a shard executes the command", || {
             reply = self.client.request(words).unwrap_or_else(|_| Reply::Error("UNCERTAIN".to_owned()));
@@ -132,7 +130,7 @@ impl Router {
     }
 
     /// Sends a command to the shard that owns its keys.
-    pub(super) fn run<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
+    pub fn run<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
         let mut reply = Reply::Nil;
         wait_until("a shard serves the slot", || {
             reply = self.client.run(words);

@@ -1,4 +1,4 @@
-//! Lists, hashes, sets and sorted sets. The replies are those of Redis 7.0.15; `tests/redis_difference.rs`
+//! Lists, hashes, sets and sorted sets. The replies are those of Redis 7.0.15; `tests/redis_difference`
 //! compares random commands.
 
 use super::*;

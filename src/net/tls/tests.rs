@@ -7,15 +7,12 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use quorate_test_support::{certificates, folder};
+
 use certificates::{Authority, Identity, Purpose};
 use folder::Folder;
 
 use super::*;
-
-#[path = "../../../tests/support/certificates.rs"]
-mod certificates;
-#[path = "../../../tests/support/folder.rs"]
-mod folder;
 
 /// One side of a connection that does not block.
 #[derive(Clone, Debug)]

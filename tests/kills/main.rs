@@ -19,28 +19,19 @@
 //! `KILLS_CLIENTS` (per node), `KILLS_LEASES=1`, `KILLS_SNAPSHOT_BYTES` and `KILLS_GRACEFUL` (1: a node must
 //! exit with code 0 after SIGTERM; 0: SIGTERM counts as a kill) change the parameters.
 
-#[path = "support/client.rs"]
-mod client;
-#[path = "kills/cluster.rs"]
 mod cluster;
-#[path = "kills/failover.rs"]
 mod failover;
-#[path = "kills/former_life.rs"]
 mod former_life;
-#[path = "kills/judge.rs"]
 mod judge;
-#[path = "kills/load.rs"]
 mod load;
-#[path = "kills/nemesis.rs"]
 mod nemesis;
-#[path = "support/nodes.rs"]
-mod nodes;
-#[path = "kills/settings.rs"]
 mod settings;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use quorate_test_support::{client, nodes};
 
 use cluster::Cluster;
 use load::{Notes, Shared};

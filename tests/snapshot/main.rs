@@ -1,7 +1,6 @@
 //! Snapshot files with crashes at every disk operation, flipped bits, full and failing disks, and incomplete
 //! transfers.
 
-#[path = "snapshot/model.rs"]
 mod model;
 
 use std::io::ErrorKind;

@@ -34,9 +34,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "these are tests, which read files")]
 
-#[path = "scripts/cluster.rs"]
 mod cluster;
-#[path = "scripts/words.rs"]
 mod words;
 
 use std::fs;

@@ -5,27 +5,16 @@
 //! of the same run, for example by their ratio to the minimum. Both are measured alternately, so that other
 //! load affects both; each result is a median.
 
-#[path = "stages/apply.rs"]
 mod apply;
-#[path = "stages/codec.rs"]
 mod codec;
-#[path = "stages/core.rs"]
 mod core;
-#[path = "stages/frames.rs"]
 mod frames;
-#[path = "stages/harness.rs"]
 mod harness;
-#[path = "stages/large.rs"]
 mod large;
-#[path = "stages/mailbox.rs"]
 mod mailbox;
-#[path = "stages/peers.rs"]
 mod peers;
-#[path = "stages/resp.rs"]
 mod resp;
-#[path = "stages/samples.rs"]
 mod samples;
-#[path = "stages/wal.rs"]
 mod wal;
 
 /// The stages in the order in which a write passes them.

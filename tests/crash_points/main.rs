@@ -12,12 +12,8 @@
 //! cargo test --release --test crash_points -- --ignored   every operation and every second crash
 //! ```
 
-#[path = "crash_points/alone.rs"]
 mod alone;
-#[path = "crash_points/follower.rs"]
 mod follower;
-#[path = "support/replica.rs"]
-mod replica;
 
 use quorate::raft::{Config, Instant, NodeId, ReadMode, Recovered, Replication, Span, Transport};
 use quorate::replica::Now;
@@ -26,6 +22,7 @@ use quorate::storage::disk::{SimDisk, Survival};
 use quorate::storage::wal::{Identity, LogSizes, OpenError};
 use quorate::store::{SupportedVersions, WallClock};
 use quorate::util::identity::{ClusterId, Incarnation};
+use quorate_test_support::replica;
 use replica::{Node, NodeSettings};
 
 /// A scenario with one node.

@@ -24,27 +24,15 @@
 //! * SORT in Redis can reject valid numbers (see `has_failed_to_sort`);
 //! * unknown types in SCAN, the order of SCAN and KEYS, and the choice of RANDOMKEY.
 
-#[path = "redis_difference/blocking.rs"]
 mod blocking;
-#[path = "support/client.rs"]
-mod client;
-#[path = "redis_difference/collections.rs"]
 mod collections;
-#[path = "redis_difference/connections.rs"]
 mod connections;
-#[path = "redis_difference/files.rs"]
 mod files;
-#[path = "redis_difference/notifications.rs"]
 mod notifications;
-#[path = "redis_difference/order.rs"]
 mod order;
-#[path = "redis_difference/scripts.rs"]
 mod scripts;
-#[path = "redis_difference/servers.rs"]
 mod servers;
-#[path = "redis_difference/settings.rs"]
 mod settings;
-#[path = "redis_difference/streams.rs"]
 mod streams;
 
 use std::env;
@@ -56,6 +44,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate::commands::{self, Batch, CommandError, Update};
 use quorate::store::{ClusterTime, Database, Score, Store, Value};
 use quorate::util::prng::Prng;
+use quorate_test_support::client;
 
 use client::Reply;
 use servers::{Server, with_each_server};

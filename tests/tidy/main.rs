@@ -1,7 +1,6 @@
 //! Checks the form of the code, as far as rustfmt and clippy do not. Tests at the end of this file break each
 //! kind of rule on purpose.
 
-#[path = "tidy/circles.rs"]
 mod circles;
 
 use std::collections::{BTreeMap, BTreeSet};

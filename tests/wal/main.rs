@@ -1,9 +1,7 @@
 //! The log with crashes at every disk operation, torn records, flipped bits, and full and failing disks,
 //! compared with a simple model.
 
-#[path = "wal/model.rs"]
 mod model;
-#[path = "wal/reading.rs"]
 mod reading;
 
 use std::io::ErrorKind;

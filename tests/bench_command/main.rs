@@ -1,18 +1,12 @@
 //! `quorate bench` with a real cluster, and with a fake server that injects faults.
 
-#[path = "support/client.rs"]
-mod client;
-#[path = "bench_command/fake.rs"]
 mod fake;
-#[path = "support/folder.rs"]
-mod folder;
-#[path = "support/nodes.rs"]
-mod nodes;
 
 use std::process::{Command, Output, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use quorate_test_support::{folder, nodes};
 use serde_json::Value;
 
 use fake::{Fake, Fault};

@@ -16,8 +16,9 @@ DIRECTORY = os.path.join(build.REPOSITORY, "data", "cluster")
 HELP = """\
 run.py cluster: build quorate if necessary, and start a cluster on this machine
 
-Usage: ./run.py cluster [--exec COMMAND] [OPTIONS] [-- SERVE-OPTIONS]
+Usage: ./run.py cluster [--quick] [--exec COMMAND] [OPTIONS] [-- SERVE-OPTIONS]
 
+  --quick         build with little optimization: a shorter wait for a much slower program
   --exec COMMAND  run this shell command, then stop the nodes and exit with its status. The command
                   gets the addresses of the nodes in the variables CLUSTER_TCP (HOST:PORT,...),
                   CLUSTER_UNIX (PATH,...) and CLUSTER_CONNECT (for 'quorate status --connect'), and
@@ -27,19 +28,25 @@ The other options are those of 'quorate demo', whose help describes them: --node
 --dir DIR (default: data/cluster), --port PORT, --etcd, --tcp, --tls and --program PATH.
 """
 
+BUILD_NOTICES = {
+    "cluster": "building quorate. The first time, this takes a few minutes on two cores.\n"
+               "On a weak machine, './run.py cluster --quick' builds a slower program sooner.",
+    "quick": "building quorate with little optimization. The first time, this takes about 2 "
+             "minutes on two cores.\nDo not use this program for benchmarks.",
+}
 
-def program() -> str:
-    """The release build if it is up to date, otherwise a quick build."""
+
+def program(profile: str) -> str:
+    """The release build if it is up to date, otherwise a build with this profile."""
     if build.FOLDER_VARIABLE in os.environ or not build.is_outdated([build.BINARY]):
         return build.BINARY
-    if build.build_quickly_if_needed() != 0:
+    if build.build_profile_if_needed(profile, BUILD_NOTICES[profile]) != 0:
         raise BuildFailed()
-    return build.QUICK_BINARY
+    return build.binary_of(profile)
 
 
-def run_command(command: str, directory: str, options: List[str]) -> int:
+def run_command(binary: str, command: str, directory: str, options: List[str]) -> int:
     """Runs a shell command with a cluster, and returns its exit status."""
-    binary = program()
     with Demo(binary, directory, options) as cluster:
         try:
             cluster.start()
@@ -62,6 +69,7 @@ def main(arguments: List[str]) -> int:
     split = arguments.index("--") if "--" in arguments else len(arguments)
     parser = Parser(prog="run.py cluster", add_help=False, allow_abbrev=False)
     parser.add_argument("-h", "--help", action="store_true")
+    parser.add_argument("--quick", action="store_true")
     parser.add_argument("--exec", dest="command")
     parser.add_argument("--dir", default=DIRECTORY)
     options, others = parser.parse_known_args(arguments[:split])
@@ -69,8 +77,8 @@ def main(arguments: List[str]) -> int:
     if options.help:
         print(HELP, end="")
         return EXIT_PASSED
+    binary = program("quick" if options.quick else "cluster")
     if options.command is not None:
-        return run_command(options.command, options.dir, others)
-    binary = program()
+        return run_command(binary, options.command, options.dir, others)
     os.execv(binary, [binary, "demo", "--dir", options.dir, *others])
     return EXIT_FAILED

@@ -15,8 +15,6 @@ SIMULATOR = os.path.join(BINARIES, "quorate-sim")
 FLOOR = os.path.join(BINARIES, "course-floor")
 PROGRAMS = (BINARY, SIMULATOR, FLOOR)
 LAUNCHER = os.path.join(REPOSITORY, "bin", "3700kvstore")
-# The program of the profile `quick`, which compiles in a third of the time.
-QUICK_BINARY = os.path.join(REPOSITORY, "target", "quick", "quorate")
 # Some users have CARGO_TARGET_DIR in their environment, but the programs are needed here.
 CARGO_BUILD = ["cargo", "build", "--locked", "--target-dir", "target"]
 
@@ -66,11 +64,15 @@ def build_if_needed() -> int:
     return build() if is_outdated(PROGRAMS) else 0
 
 
-def build_quickly_if_needed() -> int:
-    """Builds `quorate` alone, with less optimization, if it is outdated."""
-    if not is_outdated([QUICK_BINARY]):
+def binary_of(profile: str) -> str:
+    """The path of `quorate` for a profile in Cargo.toml."""
+    return os.path.join(REPOSITORY, "target", profile, "quorate")
+
+
+def build_profile_if_needed(profile: str, notice: str) -> int:
+    """Prints the notice and builds `quorate` alone, if it is outdated."""
+    if not is_outdated([binary_of(profile)]):
         return 0
-    print("building quorate with little optimization. The first time, this takes about 2 minutes "
-          "on two cores.\n'./run.py build' creates the optimized program.", file=sys.stderr)
-    options = ["--profile", "quick", "--package", "quorate", "--no-default-features"]
-    return _run_cargo(options, [QUICK_BINARY])
+    print(notice, file=sys.stderr)
+    options = ["--profile", profile, "--package", "quorate", "--no-default-features"]
+    return _run_cargo(options, [binary_of(profile)])

@@ -6,7 +6,9 @@ import subprocess
 import sys
 import tempfile
 import unittest
+from unittest import mock
 
+from cluster import cluster_command
 from developer import build
 
 RUN = [sys.executable, "-B", os.path.join(build.REPOSITORY, "run.py"), "cluster"]
@@ -25,6 +27,17 @@ class ClusterCommand(unittest.TestCase):
         options = set(re.findall(r"^ +(--[a-z]+)", printed.stdout, re.MULTILINE))
         self.assertIn("--nodes", options)
         self.assertEqual([option for option in options if option not in done.stdout], [])
+
+    def test_the_build_is_optimized_unless_it_has_to_be_quick(self) -> None:
+        for arguments, profile in (([], "cluster"), (["--quick"], "quick")):
+            with mock.patch.dict(os.environ, clear=True), mock.patch("sys.stderr"), \
+                    mock.patch.object(build, "is_outdated", return_value=True), \
+                    mock.patch.object(build, "_run_cargo", return_value=0) as cargo, \
+                    mock.patch("os.execv") as execute:
+                cluster_command.main([*arguments, "--dir", "d"])
+            self.assertEqual(cargo.call_args[0][0][:2], ["--profile", profile])
+            binary = os.path.join(build.REPOSITORY, "target", profile, "quorate")
+            execute.assert_called_once_with(binary, [binary, "demo", "--dir", "d"])
 
     def test_a_command_gets_the_addresses_of_the_nodes(self):
         self.assertEqual(build.build_if_needed(), 0)

@@ -48,6 +48,7 @@ mod faults {
     mod full_memory;
     mod golden;
     mod greedy_clients;
+    mod hanging_disk;
     mod hidden_failover;
     mod hostile_clients;
     mod http;
@@ -92,6 +93,7 @@ mod faults {
     mod subscribers;
     mod switch;
     mod tls;
+    mod unread_replies;
     mod untrusted_text;
     mod upgrades;
     mod users;

@@ -26,6 +26,10 @@ pub struct Socket {
     awaits_plain_text: bool,
     /// Whether received data is acknowledged at once.
     has_no_delayed_acks: bool,
+    /// How many more bytes of output may be dropped; see [`Socket::drop_output_after_close`].
+    droppable_bytes: usize,
+    /// Whether a write has failed because the other side has closed the connection.
+    is_output_closed: bool,
 }
 
 impl Socket {
@@ -44,6 +48,8 @@ impl Socket {
             is_ending: false,
             awaits_plain_text,
             has_no_delayed_acks: false,
+            droppable_bytes: 0,
+            is_output_closed: false,
         })
     }
 
@@ -52,6 +58,12 @@ impl Socket {
     /// the first is acknowledged (Nagle's algorithm).
     pub fn disable_delayed_acks(&mut self) {
         self.has_no_delayed_acks = true;
+    }
+
+    /// After the other side has closed the connection, writes of up to `bytes_max` in total succeed without
+    /// an effect. So the caller continues with the requests that were sent before.
+    pub fn drop_output_after_close(&mut self, bytes_max: usize) {
+        self.droppable_bytes = bytes_max;
     }
 
     /// Records an event of the event loop. Returns whether there is room to write again.
@@ -159,6 +171,9 @@ impl Socket {
     ///
     /// The error of the operating system.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.is_output_closed {
+            return self.drop_output(bytes.len(), ErrorKind::BrokenPipe.into());
+        }
         match self.stream.write(bytes) {
             Ok(0) => Err(ErrorKind::WriteZero.into()),
             Ok(count) => Ok(count),
@@ -167,8 +182,18 @@ impl Socket {
                 Ok(0)
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(0),
+            Err(error) if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => {
+                self.drop_output(bytes.len(), error)
+            }
             Err(error) => Err(error),
         }
+    }
+
+    /// Drops `count` bytes that cannot be written because of `error`, if the limit allows it.
+    fn drop_output(&mut self, count: usize, error: io::Error) -> io::Result<usize> {
+        self.droppable_bytes = self.droppable_bytes.checked_sub(count).ok_or(error)?;
+        self.is_output_closed = true;
+        Ok(count)
     }
 
     /// Closes the write direction. The socket can still be read.

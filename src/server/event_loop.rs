@@ -1,14 +1,12 @@
 //! The event loop: connects a node with its sockets, its clock, and the threads for its disks.
 //!
 //! One iteration of the loop accepts connections, takes the reports of the other threads, runs a turn of the
-//! node (see [`turn`]), writes the log if that is this thread's task, and waits. After such a write, a
-//! leader first waits for its followers alone (see [`CommitWait`]).
+//! node (see [`turn`]), writes the log if that is this thread's task, and waits.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{
     ErrorKind, {self},
 };
-use std::os::fd::AsFd;
 use std::thread;
 use std::time::Duration;
 
@@ -21,15 +19,14 @@ use quorate_net::{Address, Socket, Stream};
 use quorate_node::turn::{
     Step, Surroundings, {self},
 };
-use quorate_node::workers::{LogReport, LogRequest, SnapshotRequest};
-use quorate_node::{Action, ConnectionId, Job, Node, Notice, Read, Received};
+use quorate_node::workers::{LogRequest, SnapshotRequest};
+use quorate_node::{Action, ConnectionId, ConnectionKind, Job, Node, Notice, Read, Received};
 use quorate_raft::NodeId;
-use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events, await_readable};
+use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{MemberIdentity, NodeFiles};
 
 use super::allocator::Pages;
-use super::commit_wait::CommitWait;
 use super::handshakes::Handshakes;
 use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
@@ -60,6 +57,10 @@ const ACCEPTS_PER_TURN: usize = 16;
 /// Maximum number of bytes to read with one system call.
 pub(super) const SCRATCH_BYTES: usize = 64 << 10;
 
+/// If a Redis client closes its connection without reading, the rest of its pipeline is executed until the
+/// replies have this size.
+const DROPPED_REPLY_BYTES_MAX: usize = 16 << 20;
+
 /// The token of the event that wakes this thread, because another thread has sent a message. Every event has
 /// a token that says what it is about.
 pub(super) const WAKE: Token = Token(0);
@@ -81,7 +82,7 @@ pub(super) struct EventLoop {
     pub(super) files: NodeFiles<Directory>,
     /// Reports of the other threads.
     pub(super) reports: Mailbox<Report>,
-    pub(super) log: LogHandle<Directory>,
+    pub(super) log: LogHandle,
     pub(super) snapshots: MailboxSender<SnapshotRequest>,
     pub(super) jobs: JobThreads,
     pub(super) io: IoThreads,
@@ -116,7 +117,6 @@ pub(super) struct LoopState {
     /// Whether the loop ends after this turn, without a shutdown.
     is_halted: bool,
     spin: SpinPolicy,
-    commit_wait: CommitWait,
     test_steps: Option<TestSteps>,
     /// The buffer for every read from a socket.
     scratch: Vec<u8>,
@@ -164,7 +164,6 @@ impl Default for LoopState {
             is_ready: false,
             is_halted: false,
             spin: SpinPolicy::default(),
-            commit_wait: CommitWait::default(),
             test_steps: TestSteps::from_environment(),
             scratch: vec![0; SCRATCH_BYTES],
         }
@@ -189,8 +188,10 @@ impl EventLoop {
         self.listeners.register(self.poll.registry(), FIRST_LISTENER)?;
         let mut events = Events::with_capacity(256);
         loop {
-            self.wait(&mut events)?;
+            let began = self.clock.now();
+            self.wait(began, &mut events)?;
             let now = self.clock.present();
+            self.state.spin.record_wait(now.monotonic - began);
             for event in &events {
                 self.handle(now, event);
             }
@@ -201,9 +202,6 @@ impl EventLoop {
             self.turn(now)?;
             if self.node.take_shutdown_request() {
                 self.shut_down(now);
-            }
-            if self.state.has_log_reports && !self.node.is_resuming() {
-                self.await_commit()?;
             }
             if self.state.is_halted {
                 return Ok(());
@@ -227,34 +225,15 @@ impl EventLoop {
         let databases = self.node.group.replica.store().databases();
         self.pages.adapt(now.monotonic, databases.memory(), databases.clock());
         // Writes the Raft log, if that is this thread's task.
-        let reports = self.log.work()?;
+        let reports = self.log.work(self.clock)?;
         self.state.has_log_reports = !reports.is_empty();
-        let now = self.clock.present();
-        reports.into_iter().for_each(|report| self.take_log_report(now, report));
+        reports.into_iter().for_each(|report| self.node.log_report(self.clock.present(), report));
         Ok(())
     }
 
-    /// After this thread has written the log of a leader: until the write is committed or that takes too
-    /// long, only the messages of other nodes begin a turn. See [`CommitWait`].
-    fn await_commit(&mut self) -> io::Result<()> {
-        let Some(average_write) = self.log.average_write_if_busy() else { return Ok(()) };
-        let Some(last) = self.node.group.awaited_from_followers() else { return Ok(()) };
-        self.state.commit_wait.begin(self.clock.now(), last, average_write);
-        loop {
-            let commit = self.node.group.replica.status().commit;
-            let Some(end) = self.state.commit_wait.update(self.clock.now(), commit) else { return Ok(()) };
-            let socket = |id| Some((id, self.state.connections.get(&id)?.socket.as_fd()));
-            let readable = await_readable(self.node.peer_inputs().filter_map(socket), self.clock.until(end))?;
-            if !readable.is_empty() {
-                readable.into_iter().for_each(|id| self.node.mark_readable(id));
-                self.turn(self.clock.present())?;
-            }
-        }
-    }
-
     /// Waits until there is something to do.
-    fn wait(&mut self, events: &mut Events) -> io::Result<()> {
-        let deadline = self.deadline();
+    fn wait(&mut self, now: Instant, events: &mut Events) -> io::Result<()> {
+        let deadline = self.deadline(now);
         self.state.spin.record_activity(self.node.take_activity());
         // First check a few times without sleeping; see `spin`.
         for _ in 0..self.state.spin.rounds() {
@@ -269,8 +248,7 @@ impl EventLoop {
     }
 
     /// Until when to wait for events.
-    fn deadline(&self) -> Instant {
-        let now = self.clock.now();
+    fn deadline(&self, now: Instant) -> Instant {
         let is_paused = self.state.accept_pause_end.is_some() || self.io.lacks_descriptors();
         let can_accept = !self.state.ready_listeners.is_empty() && !is_paused;
         if self.state.has_log_reports || can_accept {
@@ -278,8 +256,7 @@ impl EventLoop {
         }
         let has_unsent_requests = self.node.storage.write.is_some() || !self.node.storage.reads.is_empty();
         let retry = if has_unsent_requests { RETRY } else { IDLE };
-        let log_pause = self.log.pause().unwrap_or(IDLE);
-        let latest = now + retry.min(log_pause);
+        let latest = now + retry.min(self.log.pause());
         [
             self.node.deadline(now),
             self.state.accept_pause_end,
@@ -382,9 +359,7 @@ impl EventLoop {
         let Some(stream) = kept else { return Ok(()) };
         let socket = register(&mut self.node, now, id, stream, self.poll.registry());
         let mut socket = socket.inspect_err(|_| self.state.handshakes.end(id))?;
-        if caller == Caller::Etcd {
-            socket.disable_delayed_acks();
-        }
+        configure_accepted(&mut socket, id.kind());
         self.state.connections.insert(id, Connection { socket, is_opening: false });
         Ok(())
     }
@@ -413,7 +388,7 @@ impl EventLoop {
         let reports: Vec<Report> = self.reports.drain().collect();
         for report in reports {
             match report {
-                Report::Log(report) => self.take_log_report(now, report),
+                Report::Log(report) => self.node.log_report(now, report),
                 Report::Snapshot(report) => self.node.snapshot_report(now, report),
                 Report::Io(batch) => self.take_io_batch(now, batch),
                 Report::Job(result) => self.node.job_done(result),
@@ -437,16 +412,6 @@ impl EventLoop {
         if let Err(error) = self.listeners.close_for_clients(self.poll.registry(), FIRST_LISTENER) {
             warn!("cannot accept connections any more: {error}");
         }
-    }
-
-    /// Handles a report of the log worker, which may run on the log thread or on this thread.
-    fn take_log_report(&mut self, now: Now, report: LogReport) {
-        match &report {
-            LogReport::Written { ack, duration, .. } => self.log.write_reported(*ack, *duration),
-            LogReport::Read(..) => self.log.read_reported(),
-            LogReport::DiskFull | LogReport::SpaceAvailable => {}
-        }
-        self.node.log_report(now, report);
     }
 
     /// Calls `on_ready` when the node can serve clients for the first time, and reports the leader from
@@ -521,13 +486,13 @@ impl Surroundings for EventLoop {
         let storage = &mut self.node.storage;
         // Reads are sent first. Otherwise they would never find space while the node writes in every turn.
         for (follower, first_index) in std::mem::take(&mut storage.reads) {
-            match self.log.read(follower, first_index) {
+            match self.log.request(LogRequest::Read(follower, first_index)) {
                 Err(Undelivered::Full(_)) => storage.reads.push_back((follower, first_index)),
                 outcome => check_log_thread(outcome)?,
             }
         }
         if let Some(write) = storage.write.take() {
-            match self.log.write(write) {
+            match self.log.request(LogRequest::Write(write)) {
                 Err(Undelivered::Full(LogRequest::Write(write))) => storage.write = Some(write),
                 outcome => check_log_thread(outcome)?,
             }
@@ -646,6 +611,15 @@ fn register(
 ) -> io::Result<Socket> {
     Socket::new(stream, registry, token(id))
         .inspect_err(|error| node.disconnected(now, id, &error.to_string()))
+}
+
+/// Adapts an accepted connection to its protocol.
+pub(super) fn configure_accepted(socket: &mut Socket, kind: ConnectionKind) {
+    match kind {
+        ConnectionKind::Client => socket.drop_output_after_close(DROPPED_REPLY_BYTES_MAX),
+        ConnectionKind::Etcd => socket.disable_delayed_acks(),
+        _ => {}
+    }
 }
 
 /// Returns an error if the log thread has ended, because a node cannot work without it.

@@ -3,10 +3,9 @@
 //!
 //! There are three main threads. The *node* thread runs the event loop. The *log* thread writes and syncs the
 //! log, because a disk blocks its caller; between two batches it reads entries for followers that are behind.
-//! Some batches are written by the node thread itself (see `log_handle`). The *snapshots* thread writes,
-//! sends, receives and loads snapshots in small steps. The work of the log thread and the snapshots thread is
-//! in [`workers`](quorate_node::workers). On a machine with several cores, other threads read and write for
-//! the clients (see `io_threads`). Further threads execute large commands (see `job_threads`), send
+//! The *snapshots* thread writes, sends, receives and loads snapshots in small steps. The work of these two
+//! is in [`workers`](quorate_node::workers). On a machine with several cores, other threads read and write
+//! for the clients (see `io_threads`). Further threads execute large commands (see `job_threads`), send
 //! heartbeats during long scripts (see `heartbeat_thread`), wait for signals, look up host names, read
 //! changed certificates, and return unused memory to the system.
 //!
@@ -20,7 +19,6 @@
 pub mod allocator;
 mod certificates;
 mod cluster;
-mod commit_wait;
 mod control_group;
 pub mod data_directory;
 mod event_loop;

@@ -1,11 +1,7 @@
 //! The log thread: it writes and syncs the log, so that the node thread need not wait for the disk.
-//!
-//! Sometimes the node thread writes the log itself; see `log_handle`.
 
-use std::sync::Arc;
 use std::{io, thread};
 
-use parking_lot::Mutex;
 use quorate_base::time::Span;
 use quorate_node::workers::{LogRequest, LogWorker};
 use quorate_runtime::{Clock, Gone, Mailbox, MailboxSender};
@@ -17,7 +13,7 @@ use super::spin::SpinPolicy;
 
 /// The log thread.
 pub(super) struct LogThread<D: Disk> {
-    worker: Arc<Mutex<LogWorker<D>>>,
+    worker: LogWorker<D>,
     inbox: Mailbox<LogRequest>,
     node: MailboxSender<Report>,
     clock: Clock,
@@ -27,7 +23,7 @@ pub(super) struct LogThread<D: Disk> {
 impl<D: Disk> LogThread<D> {
     /// A thread that executes the requests in `inbox` and reports to `node`.
     pub(super) fn new(
-        worker: Arc<Mutex<LogWorker<D>>>,
+        worker: LogWorker<D>,
         inbox: Mailbox<LogRequest>,
         node: MailboxSender<Report>,
         clock: Clock,
@@ -44,31 +40,27 @@ impl<D: Disk> LogThread<D> {
         let mut received = None;
         loop {
             let pause = self.work(received.take())?;
+            let began = self.clock.now();
             match self.wait(pause) {
                 Ok(request) => received = request,
                 Err(Gone) => return Ok(()),
             }
+            self.spin.record_wait(self.clock.now() - began);
         }
     }
 
     /// Executes one step of the worker with `received` and all requests in the mailbox. Returns how long to
     /// wait before the next step.
     fn work(&mut self, received: Option<LogRequest>) -> io::Result<Span> {
-        let mut reports = Vec::new();
-        let mut worker = self.worker.lock();
-        received.into_iter().chain(self.inbox.drain()).for_each(|request| worker.add(request));
-        self.spin.record_activity(worker.waiting_entries());
-        let began = worker.has_writes().then(|| self.clock.now());
-        worker.work(&mut |report| reports.push(report))?;
-        let pause = worker.pause();
-        drop(worker);
-        if let Some(began) = began {
-            let duration = self.clock.now() - began;
-            reports.iter_mut().for_each(|report| report.set_duration(duration));
-        }
-        // `send` fails if the node thread has ended. Then the next `receive` returns `Gone`.
-        reports.into_iter().for_each(|report| drop(self.node.send(Report::Log(report))));
-        Ok(pause)
+        received.into_iter().chain(self.inbox.drain()).for_each(|request| self.worker.add(request));
+        self.spin.record_activity(self.worker.waiting_entries());
+        let began = self.clock.now();
+        self.worker.work(&mut |mut report| {
+            report.set_duration(self.clock.now() - began);
+            // This fails if the node thread has ended. Then the next `receive` returns `Gone`.
+            let _ = self.node.send(Report::Log(report));
+        })?;
+        Ok(self.worker.pause())
     }
 
     /// Waits up to `pause` for a request. First checks the mailbox a few times without sleeping (see `spin`),

@@ -7,9 +7,21 @@
 //!
 //! With many clients, spinning wastes CPU time that other threads need. Also, a thread that yields may not
 //! run again for milliseconds, while a sleeping thread is woken immediately. So a thread spins only while it
-//! handles few requests at a time.
+//! handles few requests at a time. It also spins only while almost all of its waits are short: with few
+//! requests, a slow disk or a real network, it would have to sleep anyway.
 
 use std::mem;
+
+use quorate_base::time::Span;
+
+/// Spinning does not pay in a wait that takes longer.
+const SHORT_WAIT: Span = Span(400);
+
+/// What a longer wait adds to the penalty. A short one subtracts 1.
+const LONG_WAIT_PENALTY: u32 = 8;
+
+/// The highest penalty. A thread spins with up to half of it.
+const PENALTY_MAX: u32 = 32;
 
 /// Number of checks before a thread sleeps. They take about as long as one sync of the disk; more checks do
 /// not help.
@@ -36,12 +48,23 @@ pub(super) struct SpinPolicy {
     waits_with_checks: u32,
     /// The number of waits that still begin without checks.
     waits_without_checks: u32,
+    /// Grows with long waits, and falls with short ones.
+    penalty: u32,
 }
 
 impl SpinPolicy {
     /// Counts requests, replies and entries that the thread has handled.
     pub(super) fn record_activity(&mut self, activity: usize) {
         self.activity += activity;
+    }
+
+    /// Records how long a wait has taken, with or without checks.
+    pub(super) fn record_wait(&mut self, duration: Span) {
+        self.penalty = if duration > SHORT_WAIT {
+            PENALTY_MAX.min(self.penalty + LONG_WAIT_PENALTY)
+        } else {
+            self.penalty.saturating_sub(1)
+        };
     }
 
     /// Whether the thread has recently handled too many requests at a time to spin.
@@ -60,7 +83,11 @@ impl SpinPolicy {
         } else {
             self.waits_without_checks.saturating_sub(1)
         };
-        if self.waits_with_checks > 0 && self.waits_without_checks == 0 { ROUNDS } else { 0 }
+        if self.waits_with_checks > 0 && !self.is_busy() && self.penalty <= PENALTY_MAX / 2 {
+            ROUNDS
+        } else {
+            0
+        }
     }
 }
 
@@ -80,6 +107,22 @@ mod tests {
         policy.record_activity(ACTIVITY_MAX - 1);
         assert_eq!(waits_with_checks(&mut policy), 3);
         assert_eq!(waits_with_checks(&mut policy), 0);
+    }
+
+    #[test]
+    fn it_only_checks_while_long_waits_are_rare() {
+        let mut policy = SpinPolicy::default();
+        let mut checks_of_1000 = |long_wait_every: usize| {
+            let has_checks = |wait: &usize| {
+                policy.record_activity(1);
+                policy.record_wait(SHORT_WAIT + Span(wait.is_multiple_of(long_wait_every).into()));
+                policy.rounds() > 0
+            };
+            (1..=1_000).filter(has_checks).count()
+        };
+        assert_eq!(checks_of_1000(10), 1_000);
+        assert!(checks_of_1000(4) < 20);
+        assert!(checks_of_1000(100) > 980, "it begins again");
     }
 
     #[test]

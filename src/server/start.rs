@@ -2,11 +2,10 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use log::info;
 use mio::{Poll, Waker};
-use parking_lot::Mutex;
 use quorate_base::limits::{
     ENTRY_READ_BYTES, MAILBOX_BATCHES_MAX, REPLICAS_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_REQUESTS_MAX,
 };
@@ -237,15 +236,14 @@ fn start_log(
     worker: LogWorker<Directory>,
     node: &MailboxSender<Report>,
     clock: Clock,
-) -> io::Result<LogHandle<Directory>> {
-    let worker = Arc::new(Mutex::new(worker));
+) -> io::Result<LogHandle> {
     if placement == Placement::Fused {
-        return Ok(LogHandle::new(worker, None, clock));
+        return Ok(LogHandle::Fused(Box::new(worker)));
     }
     let (log, for_log) = mailbox(MAILBOX_BATCHES_MAX, None);
-    let thread = LogThread::new(Arc::clone(&worker), for_log, node.clone(), clock);
+    let thread = LogThread::new(worker, for_log, node.clone(), clock);
     host.spawn("log", move || thread.run())?;
-    Ok(LogHandle::new(worker, Some(log), clock))
+    Ok(LogHandle::Split(log))
 }
 
 /// Starts the thread that reloads the certificates, if there are any. Returns its mailbox.

@@ -36,8 +36,7 @@ pub enum LogRequest {
     Write(LogWrite),
     /// Read entries for this follower, from this index on.
     Read(NodeId, Index),
-    /// Do the remaining work, such as preparing a segment. The node thread sends this after it has written a
-    /// batch itself, in place of the log thread.
+    /// Do the remaining work, such as preparing a segment.
     Continue,
 }
 

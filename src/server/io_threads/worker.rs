@@ -10,12 +10,12 @@ use mio::{Events, Poll, Token};
 use quorate_base::id_map::IdMap;
 use quorate_base::time::Instant;
 use quorate_net::{Socket, Stream};
-use quorate_node::{ConnectionId, ConnectionKind};
+use quorate_node::ConnectionId;
 use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events};
 
 use super::link::{Batch, Flow, Link, Message};
 use crate::allocator;
-use crate::event_loop::{IDLE, RETRY, SCRATCH_BYTES};
+use crate::event_loop::{IDLE, RETRY, SCRATCH_BYTES, configure_accepted};
 use crate::report::Report;
 use crate::spin::SpinPolicy;
 
@@ -120,7 +120,9 @@ impl Worker {
         let (mut events, mut scratch) = (Events::with_capacity(256), [0; SCRATCH_BYTES]);
         let mut received = Vec::new();
         loop {
+            let began = self.clock.now();
             self.wait(&mut events)?;
+            self.spin.record_wait(self.clock.now() - began);
             events.iter().for_each(|event| self.handle(event));
             received.extend(self.inbox.drain());
             for orders in received.drain(..) {
@@ -199,9 +201,7 @@ impl Worker {
             Ok(socket) => socket,
             Err(error) => return self.link.control(id, Change::Closed(Some(error))),
         };
-        if id.kind() == ConnectionKind::Etcd {
-            socket.disable_delayed_acks();
-        }
+        configure_accepted(&mut socket, id.kind());
         let flow = Flow::default();
         let client =
             Client { socket, flow, is_busy: false, is_ending: false, has_ended: false, after_output: None };

@@ -1,0 +1,66 @@
+//! A disk whose sync does not return.
+
+use std::fs;
+use std::process::Command;
+
+use super::client::{Client, Reply, command};
+use super::nodes::{Nodes, wait_until};
+
+/// Enough clients for the large batches of a busy node.
+const WRITERS: usize = 40;
+
+/// Starts nodes whose syncs hang while the file `hangID` exists. The key `k` has the value `old`.
+fn cluster(name: &str, size: u16) -> Nodes {
+    let mut nodes = Nodes::new(name, size).with_long_timeouts();
+    fs::write(nodes.folder.join("hang.c"), include_str!("hanging_disk.c")).unwrap();
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "-o", "hang.so", "hang.c"]).current_dir(&nodes.folder);
+    assert!(compiler.status().unwrap().success());
+    nodes.set_prelude("export LD_PRELOAD=./hang.so HANG_FILE=hang$5");
+    nodes.start_all();
+    assert_eq!(nodes.client(1).run(&["SET", "k", "old"]), Reply::ok());
+    nodes
+}
+
+fn send_writes(writers: &mut [Client], value: &str) {
+    for writer in writers {
+        writer.send(&command(&["SET", "k", value])).unwrap();
+    }
+}
+
+fn await_replies(writers: &mut [Client]) {
+    for writer in writers {
+        assert_eq!(writer.read_reply().unwrap(), Reply::ok());
+    }
+}
+
+/// Lets these disks hang in the middle of a load. The returned clients have sent `SET k new`.
+fn hang(nodes: &Nodes, disks: &[u16]) -> Vec<Client> {
+    let leader = nodes.leader();
+    let mut writers: Vec<Client> = (0..WRITERS).map(|_| nodes.client(leader)).collect();
+    for _ in 0..10 {
+        send_writes(&mut writers, "old");
+        await_replies(&mut writers);
+    }
+    let files = || disks.iter().map(|id| nodes.folder.join(format!("hang{id}")));
+    files().for_each(|file| fs::write(file, "").unwrap());
+    send_writes(&mut writers, "new");
+    wait_until("the syncs hang", || files().all(|file| fs::metadata(file).unwrap().len() > 0));
+    writers
+}
+
+fn assert_all_nodes_read(nodes: &Nodes, value: &str) {
+    for id in 1..=nodes.size {
+        assert_eq!(nodes.client(id).run(&["GET", "k"]), Reply::bulk(value), "node {id}");
+    }
+}
+
+#[test]
+fn a_single_node_answers_reads_while_its_disk_hangs() {
+    let nodes = cluster("hang-alone", 1);
+    let mut writers = hang(&nodes, &[1]);
+    assert_all_nodes_read(&nodes, "old");
+    fs::remove_file(nodes.folder.join("hang1")).unwrap();
+    await_replies(&mut writers);
+    assert_all_nodes_read(&nodes, "new");
+}

@@ -73,6 +73,22 @@ fn a_real_cluster_is_linearizable() {
 }
 
 #[test]
+fn wait_aof_follows_only_writes_and_decides_their_result() {
+    for (reply, is_stored) in [("*2\r\n:1\r\n:2\r\n", true), ("-ERR no append-only file\r\n", false)] {
+        let folder = Folder::new("bench-wait-aof");
+        let server = fake(&folder, move |_, words| match words.join(" ").as_str() {
+            "WAIT 2 0" => Some(Fault::Say(":2\r\n")),
+            "WAITAOF 1 2 0" => Some(Fault::Say(reply)),
+            _ => None,
+        });
+        let (report, _) =
+            measure(&server, "--mix set,get,incr --clients 2 --pipeline 4 --requests 200 --wait-aof 2");
+        let reads = number(&report["operations"]["get"], "sent");
+        assert_eq!(number(&report, "answered"), if is_stored { 200 } else { reads }, "{report:#}");
+    }
+}
+
+#[test]
 fn an_open_loop_sends_all_scheduled_requests() {
     let nodes = Nodes::new("bench-rate", 3).started();
     let (report, code) =

@@ -38,7 +38,8 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     }
     let stop = stop_on_interrupt().map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     let mut reporter = Reporter::new(options.interval);
-    let outcome = load::run(&options.plan, &stop, &mut |progress| reporter.report(progress));
+    let outcome =
+        load::run_with_wait(&options.plan, &options.wait, &stop, &mut |progress| reporter.report(progress));
     show_progress("");
     let outcome = outcome.map_err(|error| Failure::io(error.to_string()))?;
     show(&match options.is_json {

@@ -13,7 +13,7 @@ use quorate_console::arguments::{self, number, operand, option, required, switch
 use quorate_net::{Address, TlsConnector};
 use quorate_runtime::arbitrary_seed;
 
-use crate::load::{Distribution, End, Kind, Mix, Pace, Plan, STAMP_BYTES, Secret, ValueSize};
+use crate::load::{Distribution, End, Kind, Mix, Pace, Plan, STAMP_BYTES, Secret, ValueSize, Wait};
 use crate::options::seconds;
 
 const DESCRIPTION: &str = "\
@@ -38,6 +38,7 @@ pub fn command() -> Command {
                 scheduled time; default: closed loop, a connection sends its next requests when it has \
                 received the replies";
     let wait = "send WAIT N 0 after each request, and include its reply in the latency";
+    let wait_aof = "send WAIT N 0 and WAITAOF 1 N 0 after each write, and include them in the latency";
     arguments::command("bench", "measure throughput and latency of a Redis-compatible server")
         .before_help(DESCRIPTION)
         .arg(addresses.action(ArgAction::Append).default_value(ADDRESS_DEFAULT))
@@ -63,6 +64,7 @@ pub fn command() -> Command {
             number("pipeline", 1..=LOAD_IN_FLIGHT_MAX, "requests in flight per connection")
                 .default_value("1"),
             number("wait", 1..=REPLICAS_MAX as u64, wait),
+            number("wait-aof", 1..=REPLICAS_MAX as u64, wait_aof),
             number("rate", 1..=RATE_MAX, rate),
             seconds("warmup", 0.0, "time before the measurement").default_value("0"),
             seconds("seconds", 0.001, "duration of the measurement (default: 10)").action(ArgAction::Append),
@@ -80,6 +82,7 @@ const RATE_MAX: u64 = 100_000_000;
 #[derive(Clone, Debug)]
 pub(super) struct BenchOptions {
     pub(super) plan: Plan,
+    pub(super) wait: Wait,
     pub(super) is_json: bool,
     pub(super) access: AccessOptions,
     /// Interval of progress reports. `None`: a second if stderr is a terminal, else no reports.
@@ -116,8 +119,13 @@ impl BenchOptions {
             is_checked,
         };
         check_plan(&plan)?;
+        let wait = match (plan.wait, value(matches, "wait-aof")) {
+            (count, None) => Wait::for_replicas(count),
+            (None, Some(count)) => Wait::for_disks(count),
+            (Some(_), Some(_)) => return Err("--wait and --wait-aof exclude each other".to_owned()),
+        };
         let (is_json, interval) = (matches.get_flag("json"), value(matches, "interval"));
-        Ok(BenchOptions { plan, is_json, access: AccessOptions::of(matches), interval })
+        Ok(BenchOptions { plan, wait, is_json, access: AccessOptions::of(matches), interval })
     }
 }
 
@@ -209,6 +217,7 @@ mod tests {
             ("--clients 0", "--clients is \"0\", must be a whole number from 1 to 10000"),
             ("--seconds -1", "must be a number of seconds from 0.001"),
             ("--seconds 1 --requests 5", "exclude each other"),
+            ("--wait 1 --wait-aof 1", "exclude each other"),
             ("--keys many", "must be a whole number"),
             ("--mix put=1", "kinds set, get, incr and ping"),
             ("--distribution normal", "must be uniform"),

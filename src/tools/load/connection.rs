@@ -20,6 +20,7 @@ use quorate_runtime::Clock;
 use quorate_wire::resp::{ReplyError, ReplyView};
 
 use super::plan::{Kind, Plan, Secret};
+use super::wait::Wait;
 
 /// Delay before the first attempt to reopen a connection, in nanoseconds.
 const RETRY_DELAY_MIN: u64 = 10_000_000;
@@ -116,8 +117,7 @@ pub(super) struct Connection {
     login: Secret,
     /// Whether the reply to `login` has not arrived yet.
     awaits_login: bool,
-    /// The encoded `WAIT` that follows each request; empty if there is none.
-    wait: Vec<u8>,
+    wait: Wait,
     /// Encoded requests that were not completely written yet.
     output: Vec<u8>,
     /// How many bytes of `output` were written.
@@ -130,7 +130,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(address: Address, token: Token, plan: &Plan) -> Connection {
+    pub(super) fn new(address: Address, token: Token, plan: &Plan, wait: Wait) -> Connection {
         Connection {
             address,
             token,
@@ -140,7 +140,7 @@ impl Connection {
             input: Vec::new(),
             login: plan.login.clone(),
             awaits_login: false,
-            wait: plan.wait.map(|count| format!("WAIT {count} 0\r\n").into()).unwrap_or_default(),
+            wait,
             output: Vec::new(),
             written: 0,
             is_read_closed: false,
@@ -242,7 +242,9 @@ impl Connection {
     /// Adds a request, which `encode` appends to the output.
     pub(super) fn add(&mut self, pending: Pending, now: u64, encode: impl FnOnce(&mut Vec<u8>)) {
         encode(&mut self.output);
-        self.output.extend_from_slice(&self.wait);
+        for command in self.wait.after(pending.kind) {
+            self.output.extend_from_slice(command.as_bytes());
+        }
         if self.pending.is_empty() {
             self.active_at = now;
         }
@@ -308,7 +310,6 @@ impl Connection {
         bytes: &[u8],
         handle: impl FnMut(Pending, ReplyView<'_>),
     ) -> Result<(), ConnectionError> {
-        let has_wait = !self.wait.is_empty();
         if self.awaits_login {
             self.input.extend_from_slice(bytes);
             match ReplyView::parse(&self.input).map_err(ConnectionError::InvalidReply)? {
@@ -319,15 +320,15 @@ impl Connection {
                 Some((_, length)) => drop(self.input.drain(..length)),
             }
             self.awaits_login = false;
-            let used = parse_replies(&self.input, &mut self.pending, has_wait, handle)?;
+            let used = parse_replies(&self.input, &mut self.pending, &self.wait, handle)?;
             self.input.drain(..used);
         } else if self.input.is_empty() {
             // Complete replies are not copied.
-            let used = parse_replies(bytes, &mut self.pending, has_wait, handle)?;
+            let used = parse_replies(bytes, &mut self.pending, &self.wait, handle)?;
             self.input.extend_from_slice(&bytes[used..]);
         } else {
             self.input.extend_from_slice(bytes);
-            let used = parse_replies(&self.input, &mut self.pending, has_wait, handle)?;
+            let used = parse_replies(&self.input, &mut self.pending, &self.wait, handle)?;
             self.input.drain(..used);
         }
         self.failures = 0;
@@ -336,11 +337,10 @@ impl Connection {
 }
 
 /// Passes each complete reply with its request to `handle`. Returns the number of parsed bytes.
-/// `has_wait`: whether a reply is only complete with the next one, that to `WAIT`.
 fn parse_replies(
     bytes: &[u8],
     pending: &mut VecDeque<Pending>,
-    has_wait: bool,
+    wait: &Wait,
     mut handle: impl FnMut(Pending, ReplyView<'_>),
 ) -> Result<usize, ConnectionError> {
     let mut used = 0;
@@ -348,9 +348,9 @@ fn parse_replies(
         ReplyView::parse(&bytes[used..]).map_err(ConnectionError::InvalidReply)?
     {
         let mut end = used + length;
-        if has_wait {
+        for _ in 0..pending.front().map_or(0, |request| wait.after(request.kind).len()) {
             let wait = ReplyView::parse(&bytes[end..]).map_err(ConnectionError::InvalidReply)?;
-            let Some((wait, length)) = wait else { break };
+            let Some((wait, length)) = wait else { return Ok(used) };
             if let ReplyView::Error(_) = wait {
                 view = wait;
             }

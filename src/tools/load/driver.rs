@@ -17,6 +17,7 @@ use quorate_runtime::{Clock, await_events};
 use super::connection::{Connection, ConnectionError, Readiness};
 use super::plan::Plan;
 use super::timer::Timer;
+use super::wait::Wait;
 use super::workload::{Request, Stage, TIMEOUT, Workload};
 use super::{BenchError, Outcome, Progress, cpu_time};
 
@@ -63,7 +64,17 @@ struct Driver<'p> {
 
 /// Runs a measurement until it is complete or `stop` is set. Calls `report` once per second.
 pub fn run(plan: &Plan, stop: &AtomicBool, report: &mut dyn FnMut(&Progress)) -> Result<Outcome, BenchError> {
-    let mut driver = Driver::new(plan)?;
+    run_with_wait(plan, &Wait::for_replicas(plan.wait), stop, report)
+}
+
+/// Like [`run`], with `wait` instead of [`Plan::wait`].
+pub(crate) fn run_with_wait(
+    plan: &Plan,
+    wait: &Wait,
+    stop: &AtomicBool,
+    report: &mut dyn FnMut(&Progress),
+) -> Result<Outcome, BenchError> {
+    let mut driver = Driver::new(plan, wait)?;
     let mut events = Events::with_capacity(EVENTS_MAX);
     driver.open_connections(0)?;
     while driver.workload.stage != Stage::Done {
@@ -86,9 +97,9 @@ pub fn run(plan: &Plan, stop: &AtomicBool, report: &mut dyn FnMut(&Progress)) ->
 }
 
 impl<'p> Driver<'p> {
-    fn new(plan: &'p Plan) -> Result<Driver<'p>, BenchError> {
+    fn new(plan: &'p Plan, wait: &Wait) -> Result<Driver<'p>, BenchError> {
         let address = |index: usize| plan.addresses[index % plan.addresses.len()].clone();
-        let connection = |index: usize| Connection::new(address(index), Token(index), plan);
+        let connection = |index: usize| Connection::new(address(index), Token(index), plan, wait.clone());
         let poll = Poll::new().map_err(BenchError::EventLoop)?;
         Ok(Driver {
             clock: Clock::start(),

@@ -18,7 +18,7 @@
 //! unique.
 //!
 //! 1. `plan.rs`: the parameters. `keys.rs`: the distribution of keys. `requests.rs`: encoded requests.
-//! 2. `connection.rs`: a connection and its pipeline.
+//! 2. `connection.rs`: a connection and its pipeline. `wait.rs`: the commands that follow a request.
 //! 3. `workload.rs`: chooses requests and evaluates replies. `statistics.rs` counts them, `history.rs`
 //!    records them.
 //! 4. `driver.rs`: the event loop. `timer.rs`: a precise timer for it.
@@ -35,18 +35,21 @@ mod plan;
 mod requests;
 mod statistics;
 mod timer;
+mod wait;
 mod workload;
 
 use std::time::Duration;
 use std::{fmt, io};
 
 pub use driver::run;
+pub(crate) use driver::run_with_wait;
 pub use history::{Checked, Judgement};
 pub use keys::Distribution;
 pub use plan::{End, Kind, Mix, Pace, Plan, Secret, ValueSize};
 use quorate_net::Address;
 pub(crate) use requests::STAMP_BYTES;
 pub use statistics::{ErrorClass, KindStatistics, Statistics};
+pub(crate) use wait::Wait;
 pub use workload::Stage;
 
 /// The result of a measurement.

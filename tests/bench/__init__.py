@@ -6,5 +6,6 @@ same loads alternately, in several rounds, and the ratios of the medians are com
 Reading order: `loads`, `systems` (starting and stopping the servers), `variants` (systems and
 connection types), `drivers` (load generators), `usage` and `syncs` (resources), `measurement`,
 `rounds`, `report` (tables, chart, limits), `bench_command` (`./run.py bench`), `scaling`
-(`./run.py bench scaling`), `profile` (`./run.py profile`).
+(`./run.py bench scaling`), `latency` (simulated disks and networks),
+`profile` (`./run.py profile`).
 """

@@ -4,8 +4,9 @@ import argparse
 import os
 import resource
 import shutil
+import subprocess
 import tempfile
-from typing import Any, Callable, List
+from typing import Any, Callable, List, Optional
 
 from developer import build
 from developer.command_options import (
@@ -13,13 +14,19 @@ from developer.command_options import (
 )
 
 from . import build_size, commands, compare, io_threads, limited, loads, pauses, scaling, variants
+from . import memory, rounds, usage
+from .latency import hardware, measure, plan, report
+from .latency import loads as mixed_loads
+from .latency.results import LatencyResults
 from .progress import Progress
-from .report import comparison, documents, picture, targets
+from .report import comparison, pages, picture, targets
 from .report.table import Table, mebibytes
 from .results import Results
 
 DIRECTORY = os.path.join("data", "bench")
 SMALL_BYTES = 64 << 20
+# The sections with simulated disks and networks.
+SIMULATED = ("latency", "goals")
 
 DESCRIPTION = """\
 Measures throughput, latency and resource usage of quorate (three nodes), Redis (with and without
@@ -29,10 +36,14 @@ one to two minutes with --quick.
 
 sections:
   compare   the comparison described above (default)
+  latency   quorate, Valkey and Redis with simulated disks and networks (default with --profile;
+            about 7 minutes for each profile, or 5 minutes for all with --quick)
+  goals     only the loads of latency that its six goals need (about 2 minutes)
   commands  13 commands, compared with Redis and Valkey with two replicas (about 6 minutes)
   threads   the CPU time of the node's thread with and without I/O threads (about 3 minutes)
   small     the comparison on one CPU core, with 64 MiB of memory per server
   scaling   the CPU cost of a quorate write with more keys, connections, data and nodes
+  memory    the memory for each key or element, compared with Valkey
   pauses    how long a client waits while another one runs a large command
 """
 
@@ -49,25 +60,32 @@ arguments. All servers are stopped in every case.
 def parser() -> Parser:
     made = Parser(prog="run.py bench", description=DESCRIPTION, epilog=EPILOG,
                   formatter_class=argparse.RawDescriptionHelpFormatter)
-    made.add_argument("section", metavar="SECTION", nargs="?", default="compare",
-                      choices=("compare", "commands", "threads", "small", "scaling", "pauses"),
+    made.add_argument("section", metavar="SECTION", nargs="?", default=None,
+                      choices=("compare", "commands", "threads", "small", "scaling", "pauses",
+                               "memory", *SIMULATED),
                       help="one of the sections above (default compare)")
+    made.add_argument("--profile", metavar="NAME", action="append", default=[],
+                      choices=list(hardware.PROFILES),
+                      help="the simulated disks and network: %s; can be repeated (default: all for "
+                      "latency, cloud and zones for goals)" % ", ".join(hardware.PROFILES))
     made.add_argument("--quick", action="store_true",
-                      help="only %d rounds of %.1f s, without TLS and Unix sockets" % (
+                      help="only %d rounds of %.1f s, with fewer systems" % (
                           compare.QUICK.rounds, compare.QUICK.seconds))
     made.add_argument("--rounds", metavar="N", type=at_least(1), default=None,
-                      help="number of rounds (default %d)" % compare.FULL.rounds)
+                      help="number of rounds (default %d; latency: %d)" % (
+                          compare.FULL.rounds, plan.FULL.rounds))
     made.add_argument("--seconds", metavar="S", type=float, default=None,
-                      help="duration of each measurement in seconds (default %.0f)" %
-                      compare.FULL.seconds)
+                      help="duration of each measurement in seconds (default %g; latency: %g)" %
+                      (compare.FULL.seconds, plan.FULL.seconds))
     made.add_argument("--only", metavar="NAME", action="append", default=[],
-                      help="measure only this load (%s) or system (%s); can be repeated" % (
-                          ", ".join(loads.BY_NAME), ", ".join(variants.BY_NAME)))
+                      help="measure only this load (%s) or system (%s); can be repeated. latency "
+                      "has other loads (%s) and systems (%s)" % tuple(map(", ".join, (
+                          loads.BY_NAME, variants.BY_NAME, mixed_loads.BY_NAME, plan.CONTENDERS))))
     made.add_argument("--against", metavar="PROGRAM", default=None,
                       help="another build of quorate to compare with")
-    made.add_argument("--dir", metavar="DIR", default=DIRECTORY,
-                      help="directory for the temporary data of the servers (default: %s)" %
-                      DIRECTORY)
+    made.add_argument("--dir", metavar="DIR", default=None,
+                      help="directory for the temporary data of the servers (default: %s; for "
+                      "simulated disks: %s)" % (DIRECTORY, hardware.MEMORY))
     made.add_argument("--json", metavar="FILE", type=writable, default=None,
                       help="write the results to FILE as JSON")
     made.add_argument("--picture", metavar="FILE", type=writable, default=None,
@@ -86,7 +104,13 @@ def parse(arguments: List[str]) -> argparse.Namespace:
     split = arguments.index("--") if "--" in arguments else len(arguments)
     found = parser().parse_args(arguments[:split])
     found.options = arguments[split + 1:]
-    for name in found.only:
+    found.section = found.section or ("latency" if found.profile else "compare")
+    if found.section in SIMULATED:
+        # Rejects wrong names before anything is built.
+        plan.cells(found)
+    elif found.profile:
+        raise UsageError("%s takes no --profile" % found.section)
+    for name in () if found.section in SIMULATED else found.only:
         if found.section == "commands":
             if name not in commands.BY_NAME:
                 raise UsageError("--only: is %s, must be a command (%s)" % (
@@ -100,12 +124,12 @@ def parse(arguments: List[str]) -> argparse.Namespace:
         found.against = os.path.abspath(found.against)
         if not os.access(found.against, os.X_OK):
             raise UsageError("--against: is %s, must be an executable file" % found.against)
-    if found.section in ("scaling", "pauses", "threads") and (
+    if found.section in ("scaling", "pauses", "threads", "memory") and (
             found.source or found.json or found.picture or found.only):
         raise UsageError("%s takes no --from, --json, --picture and --only" % found.section)
     if found.section == "commands" and (found.source or found.json or found.picture):
         raise UsageError("commands takes no --from, --json and --picture")
-    if found.section in ("commands", "threads") and (found.gate or found.against):
+    if found.section in ("commands", "threads", "memory") and (found.gate or found.against):
         raise UsageError("%s takes no --gate and --against" % found.section)
     return found
 
@@ -119,8 +143,10 @@ def in_temporary_directory(options: argparse.Namespace,
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     progress = Progress()
-    os.makedirs(options.dir, exist_ok=True)
-    home = os.path.abspath(tempfile.mkdtemp(prefix="run-", dir=options.dir))
+    folder = options.dir or (
+        hardware.folder_in_memory() if options.section in SIMULATED else DIRECTORY)
+    os.makedirs(folder, exist_ok=True)
+    home = os.path.abspath(tempfile.mkdtemp(prefix="run-", dir=folder))
     try:
         return work(home, progress)
     finally:
@@ -135,9 +161,11 @@ def read(path: str) -> Results:
         raise UsageError("--from: %s cannot be used (%s)" % (path, error)) from error
 
 
-def markdown(tables: List[Table], notes: List[str]) -> str:
-    """The notes as paragraphs, followed by the tables."""
-    return "\n\n".join([*notes, *(table.markdown() for table in tables)])
+def method(options: argparse.Namespace, pace: Optional[rounds.Pace], versions: str = "") -> str:
+    """Describes a run that has just ended."""
+    versions = versions or subprocess.check_output(
+        [build.BINARY, "--version"], text=True).strip() + "."
+    return "%s %s" % (versions, pages.method(usage.machine(), pace, options.options))
 
 
 def save(results: Results, options: argparse.Namespace) -> None:
@@ -146,6 +174,12 @@ def save(results: Results, options: argparse.Namespace) -> None:
         results.write(options.json)
     if options.picture is not None:
         picture.write(options.picture, results)
+
+
+def run_latency(options: argparse.Namespace) -> bool:
+    results = LatencyResults.read(options.source) if options.source else in_temporary_directory(
+        options, lambda home, progress: measure.measure(options, home, progress))
+    return report.publish(results, options)
 
 
 def run_compare(options: argparse.Namespace) -> bool:
@@ -160,35 +194,36 @@ def run_compare(options: argparse.Namespace) -> bool:
     judged, missed = targets.judge(results)
     for table in tables:
         print("\n%s" % table.text())
-    print("\n" + "\n".join(notes))
     save(results, options)
+    pages.publish("comparison", pages.comparison(results),
+                  ["\n".join([pages.versions(results), *notes])], options)
     if options.gate:
         print("\n%s" % judged.text())
-    if options.write_docs:
-        documents.put("comparison", markdown(tables, notes))
-        picture.write(documents.PICTURE, results)
     return not results.failures() and not (options.gate and missed)
 
 
-def show(name: str, table: Table, notes: List[str], results: Results,
+def show(name: str, table: Table, notes: List[str], results: Results, pace: rounds.Pace,
          options: argparse.Namespace) -> bool:
     """Prints the results of a section. Returns whether everything was measured."""
-    print("\n%s\n\n%s" % (table.text(), "\n".join([*notes, *results.failures()])))
-    if options.write_docs:
-        documents.put(name, markdown([table], notes))
+    how = method(options, pace, pages.versions(results))
+    pages.publish(name, [table], [*notes, how, *results.failures()], options)
     return bool(results.cells) and not results.failures()
 
 
 def run_commands(options: argparse.Namespace) -> bool:
     results = in_temporary_directory(
         options, lambda home, progress: commands.measure(options, home, progress))
-    return show("commands", *commands.report(results), results, options)
+    details, notes = commands.report(results)
+    print("\n%s" % details.text())
+    return show("commands", commands.summary(results), notes, results, commands.pace_of(options),
+                options)
 
 
 def run_threads(options: argparse.Namespace) -> bool:
     results = in_temporary_directory(
         options, lambda home, progress: io_threads.measure(options, home, progress))
-    return show("threads", io_threads.report(results), results.left_out, results, options)
+    return show("threads", io_threads.report(results), results.left_out, results,
+                compare.pace_of(options), options)
 
 
 def run_small(options: argparse.Namespace) -> bool:
@@ -206,10 +241,9 @@ def run_small(options: argparse.Namespace) -> bool:
     tables, notes = comparison.tables(results), [how, *comparison.notes(results)]
     for table in [*tables, build_size.table(results.binary)]:
         print("\n%s" % table.text())
-    print("\n" + "\n".join(notes))
     save(results, options)
-    if options.write_docs:
-        documents.put("small", markdown(tables, notes))
+    pages.publish("small", pages.comparison(results),
+                  ["\n".join([pages.versions(results), *notes])], options)
     return not [name for name in results.failures() if name.startswith("quorate")]
 
 
@@ -227,12 +261,8 @@ def run_scaling(options: argparse.Namespace) -> bool:
         return tables, found
 
     tables, too_much = in_temporary_directory(options, work)
-    for table in tables:
-        print("\n%s" % table.text())
-    notes = too_much or ["All costs are within their limits."]
-    print("\n" + "\n".join(notes))
-    if options.write_docs:
-        documents.put("scaling", markdown(tables, []))
+    pages.publish("scaling", tables, [method(options, compare.pace_of(options))], options)
+    print("\n" + "\n".join(too_much or ["All costs are within their limits."]))
     return not (options.gate and too_much)
 
 
@@ -242,13 +272,20 @@ def run_pauses(options: argparse.Namespace) -> bool:
     table, too_long = in_temporary_directory(options, lambda home, progress: pauses.run(
         build.BINARY, home, options.options, count, progress))
     print("\n%s" % table.text())
-    if options.write_docs:
-        documents.put("pauses", table.markdown())
+    pages.publish("pauses", [pauses.summary(table)], [method(options, None)], options)
     return not (options.gate and too_long)
+
+
+def run_memory(options: argparse.Namespace) -> bool:
+    table, idle = in_temporary_directory(options, lambda home, progress: memory.run(
+        home, options.options, options.quick, progress))
+    pages.publish("memory", [table], [idle, method(options, None)], options)
+    return True
 
 
 def main(arguments: List[str]) -> int:
     options = parse(arguments)
     sections = {"compare": run_compare, "small": run_small, "scaling": run_scaling,
-                "pauses": run_pauses, "commands": run_commands, "threads": run_threads}
+                "pauses": run_pauses, "commands": run_commands, "threads": run_threads,
+                "latency": run_latency, "goals": run_latency, "memory": run_memory}
     return EXIT_PASSED if sections[options.section](options) else EXIT_FAILED

@@ -106,11 +106,15 @@ def check_list(system: System) -> None:
             raise LoadFailed("%s has emptied the list for RPOP" % system.name)
 
 
+def pace_of(options: argparse.Namespace) -> rounds.Pace:
+    return rounds.Pace(options.rounds or PACE.rounds, options.seconds or PACE.seconds)
+
+
 def measure(options: argparse.Namespace, home: str, progress: Progress) -> Results:
     """Measures one command after the other, each in alternating rounds."""
     if shutil.which("redis-benchmark") is None:
         raise UsageError("redis-benchmark is not installed (apt-get install redis-tools)")
-    pace = rounds.Pace(options.rounds or PACE.rounds, options.seconds or PACE.seconds)
+    pace = pace_of(options)
     results = Results()
     loads = [load for load in BY_NAME.values() if load.name in (options.only or BY_NAME)]
     ours = Quorate(os.path.join(home, QUORATE.name), build.BINARY, options=options.options)
@@ -147,6 +151,19 @@ def row(results: Results, load: Load) -> Sequence[str]:
     return [load.title, rate(results.median(load.name, QUORATE.name, "rate")), peer,
             figure(speedup(results, load)),
             *(figure(results.median(load.name, name, "thread_cpu")) for name in both)]
+
+
+def summary(results: Results) -> Table:
+    """One row for each command."""
+    table = Table("command", "per second", "quorate / peer", "with a pipeline of 16",
+                  "quorate / peer")
+    for load in COMMANDS:
+        both = [with_pipeline(load, pipeline) for pipeline in PIPELINES]
+        if (both[0].name, QUORATE.name) in results.cells:
+            table.add(load.title, *(cell for each in both for cell in (
+                rate(results.median(each.name, QUORATE.name, "rate")),
+                figure(speedup(results, each)))))
+    return table
 
 
 def report(results: Results) -> Tuple[Table, List[str]]:

@@ -15,7 +15,7 @@ from developer import build
 from . import compare, rounds
 from .loads import GET, SET, Load
 from .progress import Progress
-from .report.table import Table, figure, rate, ratio
+from .report.table import Table, figure, rate
 from .results import Results
 from .systems.quorate import Quorate
 from .systems.system import Route, System
@@ -65,14 +65,13 @@ def row(results: Results, load: Load, threads: int, route: Route) -> List[str]:
 
     node, total = median(threads, "main_cpu"), median(threads, "leader_cpu")
     return ["%d (%d cores)" % (threads, CORES[threads]), rate(median(threads, "rate")),
-            figure(node), ratio(node, median(0, "main_cpu")),
-            figure(total), ratio(total, median(0, "leader_cpu")),
+            figure(node, 1), figure(total, 1),
             rate(limit(threads, node, total) if node and total else None)]
 
 
 def report(results: Results) -> Table:
-    table = Table("I/O threads (default for)", "per second", "node's thread: CPU s/million",
-                  "ratio", "all threads", "ratio", "calculated limit per second")
+    table = Table("I/O threads (default for)", "per second", "node's thread: CPU µs",
+                  "all threads", "calculated limit per second")
     for load in LOADS:
         for route in ROUTES:
             table.heading("%s, %s" % (load.title, route.name))

@@ -186,6 +186,22 @@ def fill(connection: Connection, wanted: Iterator[Words]) -> None:
                 raise reply
 
 
+def summary(table: Table) -> Table:
+    """The rows of `run` with the longest waits of each kind, and the longest of the others."""
+    def longest(rows: List[Sequence[str]], column: int) -> List[Sequence[str]]:
+        return sorted(rows, key=lambda row: -float(row[column].replace(",", "")))
+
+    idle, *rows = table.rows
+    worst = longest(rows, 1)[:7] + longest(rows, 2)[:3]
+    others = [row for row in rows if row not in worst]
+    short = Table(*table.head[:3])
+    short.rows = [row[:3] for row in longest(rows, 1) if row in worst]
+    short.add("the other %d commands" % len(others), longest(others, 1)[0][1],
+              longest(others, 2)[0][2])
+    short.add(*idle[:3])
+    return short
+
+
 def run(program: str, home: str, options: List[str], count: int,
         progress: Progress) -> Tuple[Table, List[str]]:
     """Measures all commands. Returns a table, and the commands that exceed the limit."""

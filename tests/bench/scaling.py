@@ -102,8 +102,8 @@ def run(program: str, dimension: Dimension, pace: rounds.Pace, home: str, option
 def show(dimension: Dimension, results: Results) -> "tuple[Table, List[str]]":
     """Returns a table with a row for each step, and the steps that are too expensive or failed."""
     unit = "byte" if dimension.cost is per_byte else "SET"
-    table = Table(dimension.name, "per second", "p99 ms", "CPU s/million",
-                  "CPU per %s / first row" % unit, "MiB per node")
+    table = Table(dimension.name, "per second", "p99 ms", "CPU µs per SET",
+                  "per %s / first row" % unit, "MiB per node")
     first, too_much = None, []
     for step in dimension.steps:
         cell = results.cells.get((step.load.name, step.system))

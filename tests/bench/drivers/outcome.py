@@ -38,7 +38,7 @@ def merged(outcomes: Sequence[Outcome]) -> Outcome:
                    max(outcome.p999 for outcome in outcomes))
 
 
-def run_all(commands: Sequence[List[str]]) -> List[str]:
+def run_all(commands: Sequence[List[str]], has_own_session: bool = True) -> List[str]:
     """Runs programs at the same time and returns their output. Raises an error if one fails."""
     running: List[subprocess.Popen] = []
     try:
@@ -46,7 +46,7 @@ def run_all(commands: Sequence[List[str]]) -> List[str]:
             for command in commands:
                 running.append(subprocess.Popen(
                     command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                    stderr=subprocess.PIPE, start_new_session=True))
+                    stderr=subprocess.PIPE, start_new_session=has_own_session))
         return [_output(process, command) for process, command in zip(running, commands)]
     finally:
         for process in running:

@@ -15,6 +15,9 @@ from developer.command_options import EXIT_PASSED, BuildFailed, Parser, UsageErr
 
 from .. import loads
 from ..compare import prepare_generator
+from ..latency import hardware, measure
+from ..latency import loads as mixed_loads
+from ..latency.systems import DelayedQuorate
 from ..loads import Load
 from ..results import Results
 from ..systems.quorate import Quorate
@@ -24,18 +27,22 @@ from .recorder import NotPermitted, Recorder
 from .stacks import Thread, folded, merged
 from .summary import summary
 
-PROGRAM = os.path.join(build.REPOSITORY, "target", "profiling", "quorate")
+IS_PREBUILT = build.FOLDER_VARIABLE in os.environ
+PROGRAM = build.BINARY if IS_PREBUILT else os.path.join(
+    build.REPOSITORY, "target", "profiling", "quorate")
+LOADS = {**mixed_loads.BY_NAME, **loads.BY_NAME}
 OUTPUT = os.path.join("target", "profile")
 # The main thread has the name of the program. It is the node thread.
 MAIN_THREAD, NODE = "quorate", "node"
 
 DESCRIPTION = """\
 Profiles a cluster of three nodes under load with perf. Prints a summary of CPU time, and writes a
-flame graph for each thread to DIR/LOAD, for example leader-node.svg.
+flame graph for each thread to DIR/LOAD or DIR/PROFILE/LOAD, for example leader-node.svg.
 """
 
 EPILOG = """\
 Options after -- are passed to each 'quorate serve': ./run.py profile set-64 -- --leases
+The variable QUORATE_BINARIES names a folder with a program to use instead of building one.
 docs/internals/profiling.md explains how to read the flame graphs.
 
 exit status: 0 success, 1 the build failed, 64 invalid arguments, or perf is missing or not
@@ -47,8 +54,11 @@ def parser() -> Parser:
     made = Parser(prog="run.py profile", description=DESCRIPTION, epilog=EPILOG,
                   formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("load", metavar="LOAD", nargs="?", default="set-64",
-                      choices=list(loads.BY_NAME),
-                      help="%s (default set-64)" % ", ".join(loads.BY_NAME))
+                      choices=list(LOADS),
+                      help="%s (default set-64)" % ", ".join(LOADS))
+    made.add_argument("--profile", metavar="NAME", choices=list(hardware.PROFILES),
+                      help="simulated disks and network: %s (default: none for the loads set... "
+                      "and get..., cloud for the others)" % ", ".join(hardware.PROFILES))
     made.add_argument("--seconds", metavar="S", type=float, default=5.0,
                       help="duration of the profile in seconds (default 5)")
     made.add_argument("--dir", metavar="DIR", default=OUTPUT,
@@ -75,14 +85,21 @@ def record(options: argparse.Namespace, load: Load,
     """Profiles a cluster under load. Returns the stacks of each thread, the requests per second,
     and the duration in seconds.
     """
-    with Quorate(home, PROGRAM, options=options.options) as system:
+    def run_load(seconds: float, rate: float) -> float:
+        if isinstance(load, mixed_loads.MixedLoad):
+            return measure.sample(system, load, seconds, PROGRAM)["rate"]
+        return system.run_load(Route.TCP, load, seconds, rate).rate
+
+    system = (DelayedQuorate(home, PROGRAM, hardware.PROFILES[options.profile], options.options)
+              if options.profile else Quorate(home, PROGRAM, options=options.options))
+    with system:
         system.fill(load)
-        rate = system.run_load(Route.TCP, load, 0.5, 500.0 * load.pipeline).rate
+        rate = run_load(0.5, 500.0 * load.pipeline)
         leader = system.pids()[system.leader()]
         recorder = Recorder(system.pids(), home)
         with recorder:
             began = time.monotonic()
-            rate = system.run_load(Route.TCP, load, options.seconds, rate).rate
+            rate = run_load(options.seconds, rate)
             took = time.monotonic() - began
         return by_role(recorder.read(), leader), rate, took
 
@@ -114,6 +131,8 @@ def parse(arguments: List[str]) -> argparse.Namespace:
     split = arguments.index("--") if "--" in arguments else len(arguments)
     found = parser().parse_args(arguments[:split])
     found.options = arguments[split + 1:]
+    if found.profile is None and found.load not in loads.BY_NAME:
+        found.profile = hardware.CLOUD.name
     if not 0.1 <= found.seconds <= 600:
         raise UsageError("--seconds: is %g, must be from 0.1 to 600" % found.seconds)
     return found
@@ -121,17 +140,21 @@ def parse(arguments: List[str]) -> argparse.Namespace:
 
 def main(arguments: List[str]) -> int:
     options = parse(arguments)
-    load = loads.BY_NAME[options.load]
-    build_program()
-    prepare_generator(Results())
-    home = tempfile.mkdtemp(prefix="profile-", dir=_made(os.path.join(build.REPOSITORY, "data")))
+    load = LOADS[options.load]
+    if not IS_PREBUILT:
+        build_program()
+    if options.load in loads.BY_NAME:
+        prepare_generator(Results())
+    home = tempfile.mkdtemp(prefix="profile-", dir=(
+        hardware.folder_in_memory() if options.profile
+        else _made(os.path.join(build.REPOSITORY, "data"))))
     try:
         threads, rate, took = record(options, load, home)
     except NotPermitted as error:
         raise UsageError(str(error)) from error
     finally:
         shutil.rmtree(home, ignore_errors=True)
-    folder = os.path.join(options.dir, load.name)
+    folder = os.path.join(options.dir, options.profile or "", load.name)
     text = "%s: %.0f requests per second during the profile of %.1f s\n\n%s" % (
         load.title, rate, took, summary(threads, took))
     write(folder, load, threads, text, options.fold)

@@ -65,7 +65,10 @@ class Recorder:
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
             text=True, errors="replace")
         with script:
-            return stacks.read(script.stdout)
+            found = stacks.read(script.stdout)
+        if not found:
+            raise NotPermitted("perf recorded no samples; a busy machine needs more --seconds")
+        return found
 
     def _why_not(self) -> str:
         with open(self._log, encoding="utf-8", errors="replace") as log:

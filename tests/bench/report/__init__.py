@@ -1,5 +1,5 @@
 """Prints results.
 
 Reading order: `table`, `comparison` (the tables), `targets` (the limits), `picture` (the chart),
-`documents` (updates the pages in docs).
+`pages` (the short tables), `documents` (updates the pages in docs).
 """

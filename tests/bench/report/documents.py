@@ -5,10 +5,12 @@ import os
 from developer import build
 
 FOLDER = os.path.join(build.REPOSITORY, "docs", "measurements")
-PICTURE = os.path.join(FOLDER, "benchmarks.svg")
+PICTURE = os.path.join(FOLDER, "latency.svg")
 # The page of each part.
 PAGES = {"comparison": "benchmarks.md", "small": "small-machines.md", "scaling": "scaling.md",
-         "pauses": "scaling.md", "commands": "benchmarks.md", "threads": "benchmarks.md"}
+         "pauses": "scaling.md", "commands": "benchmarks.md", "threads": "benchmarks.md",
+         "cloud": "latency.md", "profiles": "latency.md", "goals": "latency.md",
+         "memory": "scaling.md"}
 
 
 class NoMarks(Exception):

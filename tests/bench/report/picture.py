@@ -1,7 +1,7 @@
 """Draws the comparison as a bar chart in SVG, for light and dark pages."""
 
 from html import escape
-from typing import List, Optional, Sequence, Tuple
+from typing import List, NamedTuple, Sequence, Tuple
 
 from ..loads import GET, GET_64, GET_ONE, SET, SET_64, SET_ONE, Load
 from ..results import Results
@@ -18,13 +18,13 @@ PANELS: Sequence[Tuple[Load, str, str]] = (
     (GET_ONE, "p50", "p50 in ms, less is better"),
 )
 BARS: Sequence[Variant] = (QUORATE, QUORATE_LEASES, REDIS_ALWAYS, REDIS, ETCD)
-WIDTH, MARGIN, LABEL, VALUE = 860, 20, 200, 80
+WIDTH, MARGIN, LABEL, VALUE = 860, 20, 175, 70
 BAR, GAP, HEAD = 16, 6, 46
 COLUMNS = 2
 
 DOCUMENT = """\
 <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" role="img" \
-aria-label="quorate compared with Redis and etcd">
+aria-label="%s">
 <style>%s</style>
 %s
 </svg>
@@ -35,6 +35,7 @@ STYLE = """
   .title { font-weight: 600; font-size: 13px; }
   .quiet { fill: #59636e; }
   .ours { fill: #0969da; } .theirs { fill: #9198a1; }
+  .limit { fill: none; stroke: #9198a1; }
   @media (prefers-color-scheme: dark) {
     text { fill: #f0f6fc; } .quiet { fill: #9198a1; }
     .ours { fill: #4493f8; } .theirs { fill: #656c76; }
@@ -42,19 +43,33 @@ STYLE = """
 """
 
 
+class Bar(NamedTuple):
+    """`kind` is a class of `STYLE`."""
+
+    title: str
+    value: float
+    shown: str
+    kind: str
+
+
 def draw(results: Results) -> str:
-    """One panel for each load, in two columns."""
-    panels = [(load, figure, what, _bars(results, load, figure)) for load, figure, what in PANELS]
-    panels = [panel for panel in panels if panel[3]]
+    """One panel for each load."""
+    return draw_panels("quorate compared with Redis and etcd", [
+        ("%s: %s" % (load.title, what), _bars(results, load, figure))
+        for load, figure, what in PANELS])
+
+
+def draw_panels(label: str, panels: Sequence[Tuple[str, List[Bar]]]) -> str:
+    """Draws the panels that have bars, in two columns."""
+    panels = [panel for panel in panels if panel[1]]
     width = (WIDTH - MARGIN * (COLUMNS + 1)) / COLUMNS
     parts, top = [], MARGIN
     for first in range(0, len(panels), COLUMNS):
         row = panels[first:first + COLUMNS]
-        for column, (load, figure, what, bars) in enumerate(row):
-            left = MARGIN + column * (width + MARGIN)
-            parts.append(_panel(left, top, width, "%s: %s" % (load.title, what), figure, bars))
-        top += HEAD + max(len(bars) for _, _, _, bars in row) * (BAR + GAP)
-    return DOCUMENT % (WIDTH, top, WIDTH, top, STYLE, "\n".join(parts))
+        for column, (title, bars) in enumerate(row):
+            parts.append(_panel(MARGIN + column * (width + MARGIN), top, width, title, bars))
+        top += HEAD + max(len(bars) for _, bars in row) * (BAR + GAP)
+    return DOCUMENT % (WIDTH, top, WIDTH, top, escape(label), STYLE, "\n".join(parts))
 
 
 def write(path: str, results: Results) -> None:
@@ -62,23 +77,21 @@ def write(path: str, results: Results) -> None:
         target.write(draw(results))
 
 
-def _bars(results: Results, load: Load, figure: str) -> List[Tuple[Variant, float]]:
-    found: List[Tuple[Variant, Optional[float]]] = [
-        (variant, results.median(load.name, variant.name, figure)) for variant in BARS]
-    return [(variant, value) for variant, value in found if value is not None]
+def _bars(results: Results, load: Load, figure: str) -> List[Bar]:
+    found = [(variant, results.median(load.name, variant.name, figure)) for variant in BARS]
+    return [Bar(variant.title, value, rate(value) if figure == "rate" else milliseconds(value),
+                "ours" if variant in (QUORATE, QUORATE_LEASES) else "theirs")
+            for variant, value in found if value is not None]
 
 
-def _panel(left: float, top: float, width: float, title: str, figure: str,
-           bars: List[Tuple[Variant, float]]) -> str:
-    most = max(value for _, value in bars)
+def _panel(left: float, top: float, width: float, title: str, bars: List[Bar]) -> str:
+    most = max(bar.value for bar in bars)
     heading, _, what = title.partition(": ")
     lines = [_text(left, top + 12, heading, "title"), _text(left, top + 28, what, "quiet")]
-    for number, (variant, value) in enumerate(bars):
+    for number, (name, value, shown, kind) in enumerate(bars):
         y = top + HEAD - 8 + number * (BAR + GAP)
         length = max(1.0, (width - LABEL - VALUE) * value / most)
-        kind = "ours" if variant in (QUORATE, QUORATE_LEASES) else "theirs"
-        shown = rate(value) if figure == "rate" else milliseconds(value)
-        lines.append(_text(left, y + 12, variant.title))
+        lines.append(_text(left, y + 12, name))
         lines.append('<rect class="%s" x="%.1f" y="%.1f" width="%.1f" height="%d" rx="2"/>' % (
             kind, left + LABEL, y, length, BAR))
         lines.append(_text(left + LABEL + length + 6, y + 12, shown))

@@ -17,20 +17,20 @@ class StartFailed(Exception):
 
 
 class ServerProcess:
-    """A server process. It has its own session, so Ctrl-C only reaches `run.py`.
+    """A server process. If it has its own session, Ctrl-C only reaches `run.py`.
 
     Create it within `interruption.deferred()`. Otherwise an interruption between the start of the
     process and the assignment would leave it running.
     """
 
-    def __init__(self, command: List[str], home: str, name: str):
+    def __init__(self, command: List[str], home: str, name: str, has_own_session: bool = True):
         self.name = name
         self.log_path = os.path.join(home, name + ".log")
         os.makedirs(home, exist_ok=True)
         with open(self.log_path, "wb") as log:
             self._process = subprocess.Popen(
                 command, cwd=home, stdin=subprocess.DEVNULL, stdout=log,
-                stderr=subprocess.STDOUT, start_new_session=True)
+                stderr=subprocess.STDOUT, start_new_session=has_own_session)
 
     @property
     def pid(self) -> int:

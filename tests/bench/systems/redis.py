@@ -25,7 +25,8 @@ BUSY_SECONDS_MAX = 20.0
 
 
 class Redis(System):
-    """A server without snapshots. All other settings are the defaults."""
+    """A server without snapshots, whose replicas start at once. Other settings are the defaults.
+    """
 
     def __init__(self, home: str, name: str, is_durable: bool, program: str = PROGRAM,
                  has_tls: bool = False, replicas: int = 0):
@@ -63,7 +64,8 @@ class Redis(System):
 
     def _start_server(self, home: str, port: int, *options: str) -> None:
         command = [self._program, "--bind", HOST, "--port", str(port), "--dir", home, "--save", "",
-                   *(ALWAYS if self.is_durable else NOTHING), *options]
+                   "--repl-diskless-sync-delay", "0", *(ALWAYS if self.is_durable else NOTHING),
+                   *options]
         with interruption.deferred():
             self._servers.append(ServerProcess(command, home, self.name))
 

@@ -1,1 +1,1 @@
-"""Tests of the benchmark that need no servers."""
+"""Tests of the benchmark."""

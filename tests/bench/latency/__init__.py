@@ -1,0 +1,5 @@
+"""`run.py bench latency` and `goals`: servers with simulated disks and a simulated network.
+
+Reading order: `hardware` (the profiles; with disk.c and link.c), `loads`, `systems`, `plan` (what
+is measured), `measure`, `results`, `goals`, `report`.
+"""

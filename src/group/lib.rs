@@ -25,6 +25,8 @@ mod request;
 mod shared_changes;
 mod silence;
 mod snapshot_schedule;
+#[cfg(test)]
+mod tests;
 mod view;
 pub mod workers;
 

@@ -35,6 +35,8 @@ pub mod journal;
 mod large_commands;
 #[cfg(test)]
 mod large_tests;
+#[cfg(test)]
+mod leader_tests;
 mod memory;
 mod reads;
 pub mod test_faults;

@@ -618,3 +618,16 @@ proptest! {
         }
     }
 }
+
+/// `Counting` does not implement `Disk::allocate`.
+#[test]
+fn a_disk_that_cannot_allocate_gets_zeros_to_reserve_the_space_of_a_segment() {
+    let (counting, segment_bytes) = (Counting::default(), 700 << 10);
+    let sizes = LogSizes { segment_bytes, ..LogSizes::default() };
+    let mut writer = create(counting.clone(), IDENTITY, sizes).unwrap();
+    while !writer.is_next_segment_ready() {
+        writer.prepare().unwrap();
+    }
+    let length = |name: &String| counting.disk.content(name).unwrap().len() as u64;
+    assert_eq!(counting.disk.file_names().iter().map(length).max(), Some(segment_bytes));
+}

@@ -613,7 +613,7 @@ fn zeros_ahead<F>(active: &ActiveSegment<F>, end: u64, average_record_bytes: usi
 #[cfg(test)]
 mod tests {
     use quorate_base::identity::{ClusterId, Incarnation};
-    use quorate_raft::{NodeId, Term, WriteSequence};
+    use quorate_raft::{Entry, LogAppend, NodeId, Payload, Term, WriteSequence};
 
     use super::*;
     use crate::disk::SimDisk;
@@ -631,6 +631,35 @@ mod tests {
         assert_eq!(zeros_ahead(&active, 1_000, 100), ZEROS_PER_CALL);
         assert_eq!(zeros_ahead(&active, 1_000, SMALL_RECORD_BYTES), terminator);
         assert_eq!(zeros_ahead(&active, active.length - 8, 100), 8, "the file does not grow");
+    }
+
+    #[test]
+    fn zeros_are_written_again_when_small_records_follow_large_ones() {
+        let sizes = LogSizes { segment_bytes: 2 << 20, ..LogSizes::default() };
+        let mut writer = create(SimDisk::new(), identity(1), sizes).unwrap();
+        let mut sequence = WriteSequence::default();
+        for (count, bytes, has_zeros) in [(5, 256 << 10, false), (40, 100, true)] {
+            for _ in 0..count {
+                sequence.0 += 1;
+                let entry = Entry { term: Term(1), payload: Payload::Command(vec![1; bytes].into()) };
+                let entries =
+                    Some(LogAppend { first: Index(sequence.0), entries: vec![entry], commit: Index(0) });
+                let hard_state = Some(HardState { term: Term(1), vote: None });
+                let write = LogWrite { sequence, hard_state, start: None, entries, then_send: Vec::new() };
+                writer.write(&mut vec![write]).unwrap();
+            }
+            assert_eq!(writer.active.written > writer.active.offset + RECORD_HEADER_BYTES as u64, has_zeros);
+        }
+    }
+
+    #[test]
+    fn the_next_segment_is_ready_only_after_the_last_step_of_its_preparation() {
+        let sizes = LogSizes { segment_bytes: 1 << 20, ..LogSizes::default() };
+        let mut writer = create(SimDisk::new(), identity(1), sizes).unwrap();
+        while writer.prepare().unwrap() == NextSegment::Preparing {
+            assert!(!writer.is_next_segment_ready());
+        }
+        assert!(writer.is_next_segment_ready());
     }
 
     #[test]

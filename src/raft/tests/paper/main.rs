@@ -13,5 +13,6 @@ mod figure_two;
 mod leadership_transfer;
 mod membership;
 mod node;
+mod read_majority;
 mod reads;
 mod replication;

@@ -1,0 +1,6 @@
+//! Tests of two nodes that are connected in memory.
+
+mod cluster;
+mod connections;
+mod network;
+mod requests;

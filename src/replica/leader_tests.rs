@@ -1,0 +1,131 @@
+//! Tests of which requests a leader appends, answers at once, or rejects.
+
+use quorate_base::limits::STEPS_PER_TURN;
+use quorate_base::time::Span;
+use quorate_raft::ChangeRejection;
+use quorate_store::{ClientId, RequestId, SupportedVersions, Token};
+
+use super::*;
+
+const CLIENT: ReplyTo = ReplyTo::Local(RequestNumber(1));
+
+/// The only voter of a cluster, with a disk that stores every write at once.
+struct Leader {
+    replica: Replica,
+    now: Now,
+}
+
+impl Leader {
+    fn new() -> Leader {
+        let config = Config::new(NodeId(1), vec![NodeId(1)]);
+        let replica = Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1);
+        let mut leader = Leader { replica, now: Now { monotonic: Instant(0), wall: WallClock(0) } };
+        leader.work(1_000);
+        leader.replica.activate(leader.now, SupportedVersions::default().latest);
+        leader.work(10);
+        leader
+    }
+
+    /// Runs a turn in each millisecond, and returns the responses.
+    fn work(&mut self, milliseconds: u64) -> Vec<Response> {
+        let mut output = Output::default();
+        for _ in 0..milliseconds {
+            let time = self.now.wall.0 + 1;
+            self.now = Now { monotonic: Instant(time * 1_000), wall: WallClock(time) };
+            self.replica.turn(self.now, &mut output);
+            if let Some(write) = output.write.take() {
+                self.replica.write_completed(WriteAck(write.sequence));
+            }
+        }
+        output.replies.into_iter().map(|reply| reply.response).collect()
+    }
+
+    fn send(&mut self, words: &[&str]) {
+        self.replica.on(self.now, Event::Request(CLIENT, Request::new(Batch::one(words))));
+    }
+
+    /// Returns the response to a command, and the number of log entries that it has needed.
+    fn execute(&mut self, words: &[&str]) -> (Response, u64) {
+        let before = self.replica.status().last.index.0;
+        self.send(words);
+        (self.work(5).pop().expect("a response"), self.replica.status().last.index.0 - before)
+    }
+}
+
+#[test]
+fn a_write_that_changes_nothing_needs_no_log_entry() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.execute(&["set", "lock", "a", "nx"]), (Response::Done(vec![Value::Okay]), 1));
+    assert_eq!(leader.execute(&["set", "lock", "b", "nx"]), (Response::Done(vec![Value::Nil]), 0));
+}
+
+#[test]
+fn a_client_without_a_connection_gets_the_reply_to_its_write() {
+    let mut leader = Leader::new();
+    let id = RequestId { client: ClientId(7), token: Token("first".into()) };
+    let request = Request { once: Some(id.clone()), ..Request::new(Batch::one(&["set", "a", "1"])) };
+    leader.replica.on(leader.now, Event::Request(ReplyTo::ByRequestId(id), request));
+    assert_eq!(leader.work(5), [done()]);
+}
+
+#[test]
+fn followers_get_the_time_of_the_leader_only_while_a_key_is_overdue() {
+    let mut leader = Leader::new();
+    leader.execute(&["set", "a", "1", "px", "50"]);
+    let expiry = leader.replica.store().next_expiry().expect("the key expires");
+    let now = leader.now.monotonic;
+    assert_eq!(leader.replica.overdue_time(now), None);
+    assert!(leader.replica.overdue_time(now + Span::milliseconds(50)) >= Some(expiry));
+}
+
+#[test]
+fn a_limited_number_of_membership_changes_wait_for_the_current_one() {
+    let mut leader = Leader::new();
+    // One change begins, 16 wait, and three are too many.
+    for id in (2..22).map(NodeId) {
+        let add = AdminRequest::Change(Change::Add { id, note: "".into() });
+        leader.replica.on(leader.now, Event::Admin(CLIENT, add));
+    }
+    let responses = leader.work(100);
+    let busy = responses.iter().filter(|it| **it == Response::Rejected(ChangeRejection::Busy));
+    assert_eq!((responses.len(), busy.count()), (20, 3));
+}
+
+#[test]
+fn writes_wait_for_each_other_only_if_the_data_is_not_far_below_the_capacity() {
+    for (stored, entries) in [(10, 2), (300_000, 1)] {
+        let mut leader = Leader::new();
+        leader.replica.set_memory_capacity(1 << 20);
+        leader.execute(&["set", "a", &"x".repeat(stored)]);
+        let before = leader.replica.status().last.index.0;
+        leader.send(&["set", "b", &"x".repeat(200_000)]);
+        leader.send(&["set", "c", "1"]);
+        assert_eq!(leader.replica.status().last.index.0 - before, entries);
+        assert_eq!(leader.work(10), [done(), done()]);
+    }
+}
+
+#[test]
+fn a_waiting_read_counts_as_work_that_may_take_long() {
+    let mut leader = Leader::new();
+    assert!(!leader.replica.may_execute());
+    leader.send(&["get", "a"]);
+    leader.replica.flush(leader.now, &mut Output::default());
+    assert!(leader.replica.may_execute());
+}
+
+#[test]
+fn a_pipeline_of_reads_is_interrupted_when_the_turn_has_exceeded_its_steps() {
+    let mut leader = Leader::new();
+    leader.execute(&["rpush", "list", "a", "b"]);
+    let (replica, mut batch) = (&mut leader.replica, Batch::one(&["lrange", "list", "0", "-1"]));
+    batch.append(&batch.clone());
+    let steps = large::steps(replica.store(), &batch.commands().next().expect("a command"));
+    for (remaining, is_interrupted) in [(steps, false), (steps - 1, true)] {
+        replica.large.turn_steps = STEPS_PER_TURN - remaining;
+        let read = replica.add_read(CLIENT, Request::new(batch.clone()));
+        replica.execute_read(leader.now.monotonic, read);
+        let response = replica.replies.pop().expect("a reply").response;
+        assert_eq!(matches!(response, Response::Partial(..)), is_interrupted, "{response:?}");
+    }
+}

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{
     ErrorKind, {self},
 };
-use std::thread;
+use std::os::fd::AsFd;
 use std::time::Duration;
+use std::{iter, thread};
 
 use log::{info, warn};
 use mio::event::Event;
@@ -22,7 +23,7 @@ use quorate_node::turn::{
 use quorate_node::workers::{LogRequest, SnapshotRequest};
 use quorate_node::{Action, ConnectionId, ConnectionKind, Job, Node, Notice, Read, Received};
 use quorate_raft::NodeId;
-use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events};
+use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events, await_readable};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{MemberIdentity, NodeFiles};
 
@@ -45,6 +46,9 @@ pub(super) const IDLE: Span = Span::milliseconds(3_600_000);
 
 /// When the mailbox of another thread is full, a message is sent again after this time.
 pub(super) const RETRY: Span = Span::milliseconds(1);
+
+/// Longer timeouts are rounded up to milliseconds, which saves a system call.
+const PRECISE_TIMEOUT_MAX: Duration = Duration::from_micros(500);
 
 /// Pause after a connection could not be accepted.
 const ACCEPT_PAUSE: Span = Span::milliseconds(100);
@@ -244,7 +248,7 @@ impl EventLoop {
             thread::yield_now();
         }
         let timeout = if self.reports.may_sleep() { self.clock.until(deadline) } else { Duration::ZERO };
-        await_events(&mut self.poll, events, timeout)
+        await_events_precisely(&mut self.poll, events, timeout)
     }
 
     /// Until when to wait for events.
@@ -596,6 +600,19 @@ impl Surroundings for EventLoop {
     }
 }
 
+/// Like [`await_events`], but does not round a short timeout up to a millisecond. Reads can wait for such a
+/// timeout, until their round of confirmation begins.
+fn await_events_precisely(poll: &mut Poll, events: &mut Events, timeout: Duration) -> io::Result<()> {
+    if timeout.is_zero() || timeout > PRECISE_TIMEOUT_MAX {
+        return await_events(poll, events, timeout);
+    }
+    events.clear();
+    if await_readable(iter::once(((), poll.registry().as_fd())), timeout)?.is_empty() {
+        return Ok(());
+    }
+    await_events(poll, events, Duration::ZERO)
+}
+
 /// The token that identifies the events of this connection. `EventLoop::handle` converts it back.
 fn token(id: ConnectionId) -> Token {
     Token(FIRST_CONNECTION.wrapping_add(id.0))
@@ -677,6 +694,17 @@ mod tests {
             seed: 1,
         };
         Node::new(setup, now)
+    }
+
+    #[test]
+    fn a_short_wait_reports_each_event_once() {
+        let (mut poll, mut events) = (Poll::new().unwrap(), Events::with_capacity(1));
+        let waker = mio::Waker::new(poll.registry(), WAKE).unwrap();
+        waker.wake().unwrap();
+        for expected in [1, 0] {
+            await_events_precisely(&mut poll, &mut events, PRECISE_TIMEOUT_MAX).unwrap();
+            assert_eq!(events.iter().count(), expected);
+        }
     }
 
     #[test]

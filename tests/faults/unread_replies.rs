@@ -12,23 +12,27 @@ const INTERRUPTIONS: [&str; 6] =
 
 #[test]
 fn the_whole_pipeline_is_executed() {
-    for threads in ["0", "2"] {
-        let nodes = Nodes::new("unread", 3).for_shard().with(&["--io-threads", threads]);
-        let nodes = nodes.with_long_timeouts().started();
-        let (leader, followers) = nodes.roles();
-        let mut observer = nodes.client(leader);
-        for (id, interruption) in
-            [leader, followers[0]].into_iter().flat_map(|id| INTERRUPTIONS.map(|it| (id, it)))
-        {
-            assert_eq!(observer.run(&["SET", "n", "0"]), Reply::ok());
-            let pipeline = format!("{interruption}\r\nINCR n\r\n").repeat(4);
-            nodes.client(id).send(pipeline.as_bytes()).unwrap();
-            TcpStream::connect(nodes.tcp_address(id).unwrap())
-                .unwrap()
-                .write_all(pipeline.as_bytes())
-                .unwrap();
-            wait_until(interruption, || observer.run(&["GET", "n"]) == Reply::bulk("8"));
-        }
+    send_pipelines_and_close("0");
+}
+
+#[test]
+fn the_whole_pipeline_is_executed_with_io_threads() {
+    send_pipelines_and_close("2");
+}
+
+fn send_pipelines_and_close(threads: &str) {
+    let nodes = Nodes::new(&format!("unread-{threads}"), 3).for_shard().with(&["--io-threads", threads]);
+    let nodes = nodes.with_long_timeouts().started();
+    let (leader, followers) = nodes.roles();
+    let mut observer = nodes.client(leader);
+    for (id, interruption) in
+        [leader, followers[0]].into_iter().flat_map(|id| INTERRUPTIONS.map(|it| (id, it)))
+    {
+        assert_eq!(observer.run(&["SET", "n", "0"]), Reply::ok());
+        let pipeline = format!("{interruption}\r\nINCR n\r\n").repeat(4);
+        nodes.client(id).send(pipeline.as_bytes()).unwrap();
+        TcpStream::connect(nodes.tcp_address(id).unwrap()).unwrap().write_all(pipeline.as_bytes()).unwrap();
+        wait_until(interruption, || observer.run(&["GET", "n"]) == Reply::bulk("8"));
     }
 }
 

@@ -22,6 +22,7 @@ mod cluster;
 mod control_group;
 pub mod data_directory;
 mod event_loop;
+mod group_commit;
 mod handshakes;
 mod heartbeat_thread;
 mod host;

@@ -1,13 +1,14 @@
 //! The log thread: it writes and syncs the log, so that the node thread need not wait for the disk.
 
-use std::{io, thread};
+use std::{io, mem, thread};
 
 use quorate_base::time::Span;
-use quorate_node::workers::{LogRequest, LogWorker};
+use quorate_node::workers::{LogReport, LogRequest, LogWorker};
 use quorate_runtime::{Clock, Gone, Mailbox, MailboxSender};
 use quorate_storage::disk::Disk;
 
 use super::allocator;
+use super::group_commit::{GroupCommit, SyncedBatch};
 use super::report::Report;
 use super::spin::SpinPolicy;
 
@@ -18,6 +19,9 @@ pub(super) struct LogThread<D: Disk> {
     node: MailboxSender<Report>,
     clock: Clock,
     spin: SpinPolicy,
+    group_commit: GroupCommit,
+    /// The size of all records after the last write, in bytes.
+    written_bytes: u64,
 }
 
 impl<D: Disk> LogThread<D> {
@@ -28,7 +32,8 @@ impl<D: Disk> LogThread<D> {
         node: MailboxSender<Report>,
         clock: Clock,
     ) -> Self {
-        LogThread { worker, inbox, node, clock, spin: SpinPolicy::default() }
+        let (spin, group_commit) = Default::default();
+        LogThread { worker, inbox, node, clock, spin, group_commit, written_bytes: 0 }
     }
 
     /// Executes requests until the node thread ends.
@@ -53,13 +58,27 @@ impl<D: Disk> LogThread<D> {
     /// wait before the next step.
     fn work(&mut self, received: Option<LogRequest>) -> io::Result<Span> {
         received.into_iter().chain(self.inbox.drain()).for_each(|request| self.worker.add(request));
-        self.spin.record_activity(self.worker.waiting_entries());
-        let began = self.clock.now();
+        let (began, entries) = (self.clock.now(), self.worker.waiting_entries());
+        self.spin.record_activity(entries);
+        if let Some(delay) = self.group_commit.delay(began, entries) {
+            return Ok(delay);
+        }
+        let (mut synced, mut arrived) = (None, Vec::new());
         self.worker.work(&mut |mut report| {
             report.set_duration(self.clock.now() - began);
+            if let LogReport::Written { written_bytes, duration, .. } = report {
+                let bytes = written_bytes - mem::replace(&mut self.written_bytes, written_bytes);
+                synced = Some(SyncedBatch { entries, bytes, duration });
+                // Requests after the report can come from the clients of this batch.
+                arrived.extend(self.inbox.drain());
+            }
             // This fails if the node thread has ended. Then the next `receive` returns `Gone`.
             let _ = self.node.send(Report::Log(report));
         })?;
+        arrived.into_iter().for_each(|request| self.worker.add(request));
+        if let Some(batch) = synced {
+            self.group_commit.record_sync(self.clock.now(), batch, self.worker.waiting_entries());
+        }
         Ok(self.worker.pause())
     }
 

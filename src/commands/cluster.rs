@@ -11,6 +11,13 @@ use super::keyspace::scan;
 use super::spec::{Command, Keys, Outcome, Run, Special, commands};
 use super::subcommands::{container, help};
 use super::topology::{self, node_name};
+use crate::tips;
+
+/// The commands of Redis that add or remove nodes.
+pub(super) const NODE_CHANGES: &[&str] = &["cluster", "cluster|meet", "cluster|forget", "cluster|reset"];
+
+/// The commands of Redis that choose whose data a node has.
+const ROLE_CHANGES: &[&str] = &["replicaof", "slaveof", "cluster|replicate"];
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "cluster" -2 [CONTAINER] [] Keys::None,
@@ -27,7 +34,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "3.0.0" "O(N) with N keys"
         "Returns keys in a hash slot."
         syntax "slot count"
-        => Run::Read(get_keys_in_slot);
+        => Run::Read(get_keys_in_slot),
+        tips: &[tips::VARYING_OUTPUT];
     "cluster|help" 2 [LOADING STALE] [] Keys::None,
         "cluster" "5.0.0" "O(1)"
         "Lists the subcommands."
@@ -35,7 +43,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "cluster|info" 2 [STALE] [] Keys::None,
         "cluster" "3.0.0" "O(1)"
         "Returns information about the cluster."
-        => Run::Local(topology::info);
+        => Run::Local(topology::info),
+        tips: &[tips::VARYING_OUTPUT];
     "cluster|keyslot" 3 [STALE] [] Keys::None,
         "cluster" "3.0.0" "O(N) with N bytes"
         "Returns the hash slot of a key."
@@ -44,7 +53,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "cluster|links" 2 [STALE] [] Keys::None,
         "cluster" "7.0.0" "O(1)"
         "Returns an empty list: the nodes do not use the protocol of Redis Cluster."
-        => Run::Local(|call| call.reply.array(0));
+        => Run::Local(|call| call.reply.array(0)),
+        tips: &[tips::VARYING_OUTPUT];
     "cluster|myid" 2 [STALE] [] Keys::None,
         "cluster" "3.0.0" "O(1)"
         "Returns the id of this node."
@@ -52,34 +62,41 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "cluster|myshardid" 2 [STALE] [] Keys::None,
         "cluster" "7.2.0" "O(1)"
         "Returns the shard id of this node."
-        => Run::Local(topology::my_shard_id);
+        => Run::Local(topology::my_shard_id),
+        tips: &[tips::VARYING_OUTPUT];
     "cluster|nodes" 2 [STALE] [] Keys::None,
         "cluster" "3.0.0" "O(N) with N replicas"
         "Returns the nodes in the format of the cluster configuration file."
-        => Run::Local(topology::nodes);
+        => Run::Local(topology::nodes),
+        tips: &[tips::VARYING_OUTPUT];
     "cluster|replicas" 3 [ADMIN STALE] [] Keys::None,
         "cluster" "5.0.0" "O(N) with N replicas"
         "Returns the replicas of a node."
         syntax "node-id"
-        => Run::Local(topology::replicas);
+        => Run::Local(topology::replicas),
+        tips: &[tips::VARYING_OUTPUT];
     "cluster|shards" 2 [LOADING STALE] [] Keys::None,
         "cluster" "7.0.0" "O(N) with N replicas"
         "Returns the hash slots and nodes of each shard."
-        => Run::Local(topology::shards);
+        => Run::Local(topology::shards),
+        tips: &[tips::VARYING_OUTPUT];
     "cluster|slots" 2 [LOADING STALE] [] Keys::None,
         "cluster" "3.0.0" "O(N) with N replicas"
         "Returns the nodes of each range of hash slots."
-        => Run::Local(topology::slots);
+        => Run::Local(topology::slots),
+        tips: &[tips::VARYING_OUTPUT];
     "raft.add" -3 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Adds a node to the cluster, which becomes a voter when it has caught up."
         syntax "node address [REPLACING node | LEARNER]"
-        => Run::Special(Special::RaftAdd);
+        => Run::Special(Special::RaftAdd),
+        counterparts: &[NODE_CHANGES, ROLE_CHANGES];
     "raft.backup" -1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(N) with N keys for a new snapshot, O(1) for a chunk of it"
         "Copies a snapshot or the log of this node, including the users; see quorate backup."
         syntax "[index [term offset] | ENTRIES index | ID]"
-        => Run::Special(Special::RaftBackup);
+        => Run::Special(Special::RaftBackup),
+        counterparts: &[&["sync", "psync"]];
     "raft.members" 1 [ADMIN LOADING STALE] [ADMIN] Keys::None,
         "cluster" "1.0.0" "O(N) with N members"
         "Returns the members with their addresses and roles."
@@ -88,27 +105,32 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "1.0.0" "O(1)"
         "Makes a learner a voter; may remove another member in the same step."
         syntax "node [REPLACING node]"
-        => Run::Special(Special::RaftPromote);
+        => Run::Special(Special::RaftPromote),
+        counterparts: &[NODE_CHANGES, ROLE_CHANGES];
     "raft.remove" 2 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Removes a member."
         syntax "node"
-        => Run::Special(Special::RaftRemove);
+        => Run::Special(Special::RaftRemove),
+        counterparts: &[NODE_CHANGES, ROLE_CHANGES];
     "raft.skip" 2 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Skips a log entry that no running voter can execute, although another voter is down."
         syntax "index"
-        => Run::Special(Special::RaftSkip);
+        => Run::Special(Special::RaftSkip),
+        counterparts: &[NODE_CHANGES, ROLE_CHANGES];
     "raft.transfer" -1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Transfers the leadership to another node."
         syntax "[node]"
-        => Run::Special(Special::RaftTransfer);
+        => Run::Special(Special::RaftTransfer),
+        counterparts: &[NODE_CHANGES, ROLE_CHANGES, &["failover", "cluster|failover"]];
     "raft.trust" 1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Chooses the data of this node, if the nodes differ and no majority agrees."
-        => Run::Special(Special::RaftTrust);
-    "_identify" 2 [WRITE INTERNAL VERSION_7] [] Keys::None,
+        => Run::Special(Special::RaftTrust),
+        counterparts: &[NODE_CHANGES, ROLE_CHANGES];
+    "_identify" 2 [WRITE INTERNAL ROUTINE VERSION_7] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Gives the cluster its random id, unless it has one."
         => Run::WriteStore(identify);
@@ -116,7 +138,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "1.0.0" "O(1)"
         "Says that an earlier log entry is not executed. It has no effect of its own."
         => Run::WriteStore(|_, _| Ok(Value::Okay));
-    "_version" 2 [WRITE INTERNAL] [] Keys::None,
+    "_version" 2 [WRITE INTERNAL ROUTINE] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Activates a version of the cluster."
         => Run::WriteStore(activate_version);

@@ -1,25 +1,31 @@
 //! CONFIG SET for the settings that hold for the whole cluster. They are changed through the log.
 
 use quorate_store::shards::ItemName;
-use quorate_store::{Setting, Store, Value};
+use quorate_store::{ClusterVersion, EvictionPolicy, Rule, Setting, Store, Value};
 
 use super::arguments::Arguments;
 use super::context::NodeInfo;
 use super::error::CommandError;
-use super::spec::{Command, Keys, Outcome, Run, commands};
+use super::spec::{Command, Flags, Keys, Outcome, Run, commands};
 use super::{settings, sharing};
+use crate::properties::Items;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "_config" -3 [WRITE INTERNAL VERSION_4] [] Keys::None,
         "server" "1.0.0" "O(N) with N settings"
         "Changes settings of the whole cluster."
-        => Run::WriteStore(change_settings);
+        => Run::WriteStore(change_settings),
+        version: needed_version,
+        permissions: &["config|set"],
+        sent_as: "config|set",
+        items: Items::Settings;
 };
 
 /// Whether a request is a CONFIG SET with at least one cluster-wide setting. Such a request must go through
 /// the log, see [`cluster_settings`].
 pub fn is_for_cluster(command: &Command, words: &[&[u8]]) -> bool {
-    command.name == "config|set" && words[2..].iter().step_by(2).any(|name| Setting::find(name).is_some())
+    command.flags.has(Flags::SETS_CONFIG)
+        && words[2..].iter().step_by(2).any(|name| Setting::find(name).is_some())
 }
 
 /// The arguments of the internal command `_config` that changes cluster-wide settings on all nodes, for a
@@ -79,6 +85,16 @@ fn change_settings(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let changed = args.iter().step_by(2).filter_map(|name| Setting::find(name));
     store.share(changed.map(|setting| ItemName::Setting(setting.name.into())));
     Ok(Value::Okay)
+}
+
+/// The cluster version that the settings and values in `_config` need.
+fn needed_version(arguments: &[&[u8]]) -> ClusterVersion {
+    let versions = arguments.iter().filter_map(|word| match std::str::from_utf8(word).ok()? {
+        Setting::ONCE_BYTES_MAX => Some(Rule::TimedTokens.since()),
+        Setting::SCRIPT_STEPS_MAX => Some(Rule::ScriptStepsSetting.since()),
+        word => EvictionPolicy::named(word).map(EvictionPolicy::version),
+    });
+    versions.max().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use quorate_store::Value;
 use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
@@ -12,6 +13,8 @@ use super::context::{Call, ClientState, tracking};
 use super::error::CommandError;
 use super::spec::{Command, Keys, Run, Special, commands};
 use super::subcommands::{container, help};
+use crate::properties::DatabaseUse;
+use crate::tips;
 
 const INVALID_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 
@@ -33,21 +36,26 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Authenticates the connection."
         syntax "[username] password"
         => Run::Special(Special::Auth);
-    "ping" -1 [FAST AFTER_PUSHES] [CONNECTION] Keys::None,
+    "ping" -1 [FAST AFTER_PUSHES FOR_SUBSCRIBERS] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
         "Returns PONG or the given message."
         syntax "[message]"
-        => Run::Local(ping);
+        => Run::Local(ping),
+        in_script: |_, args| args.first().map_or(Value::Text("PONG".into()), |text| Value::bytes(text)),
+        tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "echo" 2 [LOADING STALE FAST AFTER_PUSHES] [CONNECTION] Keys::None,
         "connection" "1.0.0" "O(1)"
         "Returns the given message."
         syntax "message"
-        => Run::Local(echo);
-    "quit" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY AFTER_PUSHES] [CONNECTION] Keys::None,
+        => Run::Local(echo),
+        in_script: |_, args| Value::bytes(args[0]);
+    "quit" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY AFTER_PUSHES FOR_SUBSCRIBERS] [CONNECTION]
+        Keys::None,
         "connection" "1.0.0" "O(1)"
         "Closes the connection."
         => Run::Special(Special::Quit);
-    "reset" 1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY AFTER_PUSHES] [CONNECTION] Keys::None,
+    "reset" 1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY AFTER_PUSHES FOR_SUBSCRIBERS] [CONNECTION]
+        Keys::None,
         "connection" "6.2.0" "O(1)"
         "Resets the connection to its initial state."
         => Run::Special(Special::Reset);
@@ -55,7 +63,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "connection" "1.0.0" "O(1)"
         "Selects the database of the connection."
         syntax "index"
-        => Run::Special(Special::Select);
+        => Run::Special(Special::Select),
+        databases: DatabaseUse::Named;
     "asking" 1 [FAST] [CONNECTION] Keys::None,
         "cluster" "3.0.0" "O(1)"
         "Accepted for compatibility; has no effect."
@@ -68,7 +77,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "3.0.0" "O(1)"
         "Accepted for compatibility; has no effect."
         => Run::Local(|call| call.reply.ok());
-    "client" -2 [CONTAINER] [] Keys::None,
+    "client" -2 [CONTAINER KEEPS_CACHING] [] Keys::None,
         "connection" "2.4.0" "Depends on the subcommand"
         "Container for connection commands."
         syntax "subcommand [argument ...]"
@@ -102,7 +111,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "client|info" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "6.2.0" "O(1)"
         "Returns information about the connection."
-        => Run::Special(Special::ClientInfo);
+        => Run::Special(Special::ClientInfo),
+        tips: &[tips::VARYING_OUTPUT];
     "client|kill" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "2.4.0" "O(N) with N connections"
         "Closes connections."
@@ -112,7 +122,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "connection" "2.4.0" "O(N) with N connections"
         "Returns information about all connections."
         syntax "[ID id [id ...]] [filter value ...]"
-        => Run::Special(Special::ClientList);
+        => Run::Special(Special::ClientList),
+        tips: &[tips::VARYING_OUTPUT];
     "client|no-evict" 3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "7.0.0" "O(1)"
         "Accepted for compatibility; has no effect."
@@ -128,7 +139,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Lets the commands of all clients of this node wait for some time."
         syntax "milliseconds [WRITE | ALL]"
         => Run::Local(clients::pause);
-    "client|reply" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
+    "client|reply" 3 [NOSCRIPT LOADING STALE SETS_REPLY_MODE] [CONNECTION] Keys::None,
         "connection" "3.2.0" "O(1)"
         "Controls whether the connection gets replies."
         syntax "<ON | OFF | SKIP>"
@@ -137,12 +148,14 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "connection" "7.2.0" "O(1)"
         "Sets the name or the version of the client library, for CLIENT LIST."
         syntax "<LIB-NAME name | LIB-VER version>"
-        => Run::Local(clients::set_info);
+        => Run::Local(clients::set_info),
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "client|setname" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
         "connection" "2.6.9" "O(1)"
         "Sets the name of the connection."
         syntax "name"
-        => Run::Local(client_setname);
+        => Run::Local(client_setname),
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "client|tracking" -3 [NOSCRIPT LOADING STALE AFTER_WRITES] [CONNECTION] Keys::None,
         "connection" "6.0.0" "O(1)"
         "Controls whether the client is told when keys change that it has cached."

@@ -7,7 +7,7 @@ use super::batch::Batch;
 use super::context::{CommandCounts, NodeInfo};
 use super::execute::{Slots, slots_of};
 use super::invocation::Invocation;
-use super::spec::{Command, Keys, Run, Special};
+use super::spec::{Command, Flags, Keys, Run, Special};
 
 /// After a command was found, its keys are not examined again for this time.
 const PAUSE: Span = Span::milliseconds(1_000);
@@ -24,7 +24,7 @@ pub fn record_cross_slot(node: &NodeInfo, counts: &CommandCounts, batch: &Batch)
 fn may_have_several_keys(command: &Command) -> bool {
     match (command.keys, command.run) {
         (_, Run::Transaction | Run::Block | Run::Special(Special::Exec | Special::Once)) => true,
-        (Keys::One(_), _) => command.name == "sort_ro",
+        (Keys::One(_), _) => command.flags.has(Flags::KEY_PATTERNS),
         (keys, _) => keys != Keys::None,
     }
 }

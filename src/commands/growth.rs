@@ -10,8 +10,8 @@ use quorate_store::Store;
 
 use super::batch::Batch;
 use super::invocation::Invocation;
-use super::keyspace::{bitfields, work};
-use super::spec::Run;
+use super::keyspace::work;
+use super::spec::{Flags, Run};
 
 /// The memory for a key or an element in addition to its bytes, for each argument of a command.
 const BYTES_PER_ARGUMENT: usize = 48;
@@ -52,7 +52,7 @@ impl Growth {
 
 fn of_command(store: &Store, invocation: &Invocation<'_>) -> Growth {
     let (command, arguments) = (invocation.command, invocation.arguments());
-    let is_script = matches!(command.run, Run::Script { .. }) && !command.name.ends_with("_ro");
+    let is_script = matches!(command.run, Run::Script { is_readonly: false });
     if !is_script && !invocation.may_grow() {
         return Growth::default();
     }
@@ -61,18 +61,13 @@ fn of_command(store: &Store, invocation: &Invocation<'_>) -> Growth {
         let keys = work::keys(command, &arguments);
         keys.iter().map(|key| store.databases().memory_of(invocation.database, key)).sum()
     };
-    let offset = || arguments.integer(1).ok().and_then(|offset| usize::try_from(offset).ok()).unwrap_or(0);
-    // These commands fill a string up to the offset.
     let padding = |length: usize| length.min(store.version().value_bytes_max()).saturating_sub(key_bytes());
-    let (more_bytes, is_unpredictable) = match command.name {
-        "setrange" => (padding(offset()), false),
-        "setbit" => (padding(offset() / 8), false),
-        "bitfield" | "pfadd" | "restore" => (0, true),
-        // These commands copy values, which an earlier write in the log may still create.
-        name if matches!(name, "copy" | "bitop" | "sort" | "pfmerge") || name.ends_with("store") => {
-            (key_bytes(), true)
-        }
-        _ => (0, is_script),
+    let (more_bytes, is_unpredictable) = if is_script || command.flags.has(Flags::UNKNOWN_GROWTH) {
+        (0, true)
+    } else if command.flags.has(Flags::COPIES_VALUES) {
+        (key_bytes(), true)
+    } else {
+        (padded_length(invocation).map_or(0, padding), false)
     };
     Growth { bytes: own_bytes + more_bytes, unpredictable: usize::from(is_unpredictable) }
 }
@@ -107,14 +102,7 @@ pub fn padding_of(store: &Store, batch: &Batch) -> usize {
 
 /// Up to which byte a command fills its string.
 fn padded_length(invocation: &Invocation<'_>) -> Option<usize> {
-    let arguments = invocation.arguments();
-    let offset = || usize::try_from(arguments.integer(1).ok()?).ok();
-    match (invocation.command.name, &arguments[..]) {
-        ("setbit", [_, _, _]) => Some(offset()? / 8),
-        ("setrange", [_, _, value]) if !value.is_empty() => offset(),
-        ("bitfield", [_, operations @ ..]) => bitfields::written_length(operations),
-        _ => None,
-    }
+    invocation.command.properties.padding?(&invocation.words)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::arguments::to_option;
 use super::context::{Call, NodeInfo};
 use super::spec::{Command, Keys, Run, commands};
 use super::subcommands::{container, help};
+use crate::tips;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "hotkeys" -2 [CONTAINER VERSION_6] [] Keys::None,
@@ -21,7 +22,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "hotkeys|get" 2 [ADMIN NOSCRIPT VERSION_6] [] Keys::None,
         "server" "8.6.0" "O(N) with N counted keys"
         "Returns the busiest keys of this node."
-        => Run::Local(get);
+        => Run::Local(get),
+        tips: &[tips::VARYING_OUTPUT, tips::SPECIAL_REQUEST, tips::SPECIAL_RESPONSE];
     "hotkeys|help" 2 [LOADING STALE VERSION_6] [] Keys::None,
         "server" "8.6.1" "O(1)"
         "Lists the subcommands."
@@ -29,16 +31,19 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "hotkeys|reset" 2 [ADMIN NOSCRIPT VERSION_6] [] Keys::None,
         "server" "8.6.0" "O(N) with N counted keys"
         "Deletes the results."
-        => Run::Local(reset);
+        => Run::Local(reset),
+        tips: &[tips::SPECIAL_REQUEST];
     "hotkeys|start" -4 [ADMIN NOSCRIPT VERSION_6] [] Keys::None,
         "server" "8.6.0" "O(1)"
         "Begins to count the time and the bytes of the requests for each key."
         syntax "METRICS count [CPU] [NET] [COUNT keys] [DURATION seconds] [SAMPLE ratio]"
-        => Run::Local(start);
+        => Run::Local(start),
+        tips: &[tips::SPECIAL_REQUEST];
     "hotkeys|stop" 2 [ADMIN NOSCRIPT VERSION_6] [] Keys::None,
         "server" "8.6.0" "O(1)"
         "Ends the counting, and keeps the results."
-        => Run::Local(stop);
+        => Run::Local(stop),
+        tips: &[tips::SPECIAL_REQUEST];
 };
 
 /// When this many keys are counted, those with the lowest counts are forgotten.

@@ -20,14 +20,15 @@ use super::spec::{
 use super::subcommands::help;
 use super::syntax;
 use super::table::{COMMANDS as TABLE, find_any_arity, find_name};
-use super::tips::tips_of;
+use crate::tips;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "command" -1 [LOADING STALE CONTAINER] [CONNECTION] Keys::None,
         "server" "2.8.13" "O(N) with N commands"
         "Returns information about all commands."
         syntax "[subcommand [argument ...]]"
-        => Run::Local(all);
+        => Run::Local(all),
+        tips: &[tips::VARYING_ORDER];
     "command|count" 2 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "2.8.13" "O(1)"
         "Returns the number of commands."
@@ -36,7 +37,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "7.0.0" "O(N) with N commands asked for"
         "Returns the documentation of commands."
         syntax "[command ...]"
-        => Run::Local(docs);
+        => Run::Local(docs),
+        tips: &[tips::VARYING_ORDER];
     "command|getkeys" -3 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "2.8.13" "O(N) with N arguments"
         "Returns the keys of a command."
@@ -55,12 +57,14 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "2.8.13" "O(N) with N commands asked for"
         "Returns information about the given commands."
         syntax "[command ...]"
-        => Run::Local(info);
+        => Run::Local(info),
+        tips: &[tips::VARYING_ORDER];
     "command|list" -2 [LOADING STALE] [CONNECTION] Keys::None,
         "server" "7.0.0" "O(N) with N commands"
         "Returns the names of commands."
         syntax "[FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]"
-        => Run::Local(list);
+        => Run::Local(list),
+        tips: &[tips::VARYING_ORDER];
 };
 
 /// All commands and subcommands that clients can use.
@@ -109,19 +113,10 @@ fn info(call: &mut Call<'_, '_>) {
 /// The range of a key specification for a single key.
 const ONE_KEY: [(&str, i64); 3] = [("lastkey", 0), ("keystep", 1), ("limit", 0)];
 
-/// For GEORADIUS and GEORADIUSBYMEMBER: the first position at which the option `STORE` can be.
-fn store_option_start(command: &Command) -> Option<i64> {
-    match command.name {
-        "georadius" => Some(6),
-        "georadiusbymember" => Some(5),
-        _ => None,
-    }
-}
-
 /// Writes the element of a command in the reply to COMMAND and COMMAND INFO.
 fn write_info(command: &Command, reply: &mut ReplyWriter<'_>) {
     // GEORADIUS is executed as a read unless it has a destination. Clients must know that it can write.
-    let store_option = store_option_start(command);
+    let store_option = command.properties.store_option;
     let flags =
         store_option.map_or(command.flags, |_| Flags::WRITE.union(Flags::DENYOOM).union(Flags::MOVABLEKEYS));
     let command = &Command { flags, ..*command };
@@ -139,7 +134,7 @@ fn write_info(command: &Command, reply: &mut ReplyWriter<'_>) {
     let categories = || CATEGORY_NAMES.iter().filter(|(category, _)| command.categories().has(*category));
     reply.set(categories().count());
     categories().for_each(|(_, name)| reply.simple(&format!("@{name}")));
-    let tips = tips_of(command.name);
+    let tips = command.properties.tips.unwrap_or_default();
     reply.set(tips.len());
     tips.iter().for_each(|tip| reply.bulk(tip.as_bytes()));
     if let Some(start) = store_option {

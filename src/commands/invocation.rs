@@ -75,7 +75,7 @@ impl Invocation<'_> {
 
     /// The arguments.
     pub fn arguments(&self) -> Arguments<'_> {
-        let mut arguments = Arguments::new(self.command.name, &self.words);
+        let mut arguments = Arguments::of(self.command, &self.words);
         arguments.reply_bytes_max = self.reply_bytes_max;
         arguments.is_in_script = self.is_in_script;
         arguments

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_store::shards::ItemName;
 
 use super::invocation::Invocation;
+use super::properties::Items;
 use super::spec::{Command, Run};
 
 /// Some users, libraries and settings.
@@ -33,13 +34,13 @@ impl ItemScope {
 
     fn add(&mut self, invocation: &Invocation<'_>) {
         let words = invocation.words.iter().map(|word| Box::<str>::from(String::from_utf8_lossy(word)));
-        match invocation.command.name {
-            "acl|setuser" => self.names.extend(words.take(1).map(ItemName::User)),
-            "acl|deluser" => self.names.extend(words.map(ItemName::User)),
-            "_config" => self.names.extend(words.step_by(2).map(ItemName::Setting)),
-            "function|delete" => self.names.extend(words.map(ItemName::Library)),
-            "function|load" | "function|restore" | "function|flush" => self.has_all_libraries = true,
-            _ => {}
+        match invocation.command.properties.items {
+            Some(Items::User) => self.names.extend(words.take(1).map(ItemName::User)),
+            Some(Items::Users) => self.names.extend(words.map(ItemName::User)),
+            Some(Items::Settings) => self.names.extend(words.step_by(2).map(ItemName::Setting)),
+            Some(Items::Libraries) => self.names.extend(words.map(ItemName::Library)),
+            Some(Items::AllLibraries) => self.has_all_libraries = true,
+            None => {}
         }
     }
 

@@ -9,11 +9,12 @@
 //! is not in the last release also gets the flag of a cluster version, so that nodes of that release never
 //! receive it: see [`version`](quorate_store::version).
 //!
-//! A module uses those in its own row and above; only `etcd` also uses the last three rows.
+//! A module uses those in its own row and above; only `etcd` and the functions in rows use later ones.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `spec`, `arguments`, `invocation`, `error` | the type of a row; what its function gets and returns |
+//! | `properties` | the optional parts of a row |
 //! | `context`, `subcommands` | the state of the node and of the connection; HELP |
 //! | `syntax`, `tips` | parts of the replies to COMMAND |
 //! | `keyspace` | commands that read and change keys |
@@ -58,6 +59,7 @@ mod mark;
 mod memory_limit;
 mod migrate;
 mod monitoring;
+mod properties;
 mod pubsub;
 mod scripts;
 mod sentinel;

@@ -10,18 +10,19 @@
 //! * A command, a transaction or a script is appended as a whole, so it can exceed the limit by its size.
 //! * In a transaction, Redis rejects commands when they are queued. Here EXEC returns the error.
 
-use quorate_store::{Database, Databases, Keyspace, Value};
+use quorate_store::{Database, Databases, EventClasses, Keyspace, Value};
 
 use super::arguments::Arguments;
 use super::error::CommandError;
 use super::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 pub(super) const COMMANDS: &[Command] = commands! {
-    "_evict" -2 [WRITE INTERNAL VERSION_4] [] Keys::All(usage::RM_DELETE),
+    "_evict" -2 [WRITE INTERNAL NO_DEL_EVENT EVICTS VERSION_4] [] Keys::All(usage::RM_DELETE),
         "server" "1.0.0" "O(N) with N keys"
         "Evicts keys, because the memory limit is exceeded."
-        => Run::WriteDatabases(evict);
-    "_oom" -1 [READONLY INTERNAL VERSION_4] [] Keys::None,
+        => Run::WriteDatabases(evict),
+        event_class: EventClasses::EVICTED;
+    "_oom" -1 [READONLY INTERNAL REPLACES_WRITE VERSION_4] [] Keys::None,
         "server" "1.0.0" "O(1)"
         "Replaces a command that was rejected, because the memory limit is exceeded."
         => Run::Read(reject);

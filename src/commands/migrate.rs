@@ -6,14 +6,17 @@ use quorate_store::Key;
 use super::arguments::{to_integer, to_keys, to_option};
 use super::error::CommandError;
 use super::spec::{Command, Keys, Run, Special, commands};
+use crate::tips;
 
 pub(super) const COMMANDS: &[Command] = commands! {
-    "migrate" -6 [WRITE NOSCRIPT NO_MULTI MOVABLEKEYS VERSION_6] [KEYSPACE DANGEROUS] Keys::Migrated,
+    "migrate" -6 [WRITE NOSCRIPT NO_MULTI MOVABLEKEYS HAS_SECRETS VERSION_6] [KEYSPACE DANGEROUS]
+        Keys::Migrated,
         "generic" "2.6.0" "O(N) with N bytes"
         "Moves or copies keys to another server."
         syntax "host port key database timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] \
                 [KEYS key ...]"
-        => Run::Special(Special::Migrate);
+        => Run::Special(Special::Migrate),
+        tips: &[tips::VARYING_OUTPUT];
 };
 
 /// The position of the first option among the words of a request.

@@ -22,6 +22,7 @@ use super::context::slow_log::{LatencyEvents, Samples};
 use super::introspection;
 use super::spec::{Command, Keys, Run, commands};
 use super::subcommands::{container, help};
+use crate::tips;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "latency" -2 [CONTAINER] [] Keys::None,
@@ -32,12 +33,14 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "latency|doctor" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
         "Returns an analysis of slow events."
-        => Run::Local(latency_doctor);
+        => Run::Local(latency_doctor),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_NODES, tips::SPECIAL_RESPONSE];
     "latency|graph" 3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
         "Returns a graph of the latencies of an event."
         syntax "event"
-        => Run::Local(latency_graph);
+        => Run::Local(latency_graph),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_NODES, tips::SPECIAL_RESPONSE];
     "latency|help" 2 [LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
         "Lists the subcommands."
@@ -46,21 +49,25 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "7.0.0" "O(N) with N commands asked for"
         "Returns the latencies of commands as histograms."
         syntax "[command ...]"
-        => Run::Local(latency_histogram);
+        => Run::Local(latency_histogram),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_NODES, tips::SPECIAL_RESPONSE];
     "latency|history" 3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
         "Returns the latencies of an event."
         syntax "event"
-        => Run::Local(latency_history);
+        => Run::Local(latency_history),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_NODES, tips::SPECIAL_RESPONSE];
     "latency|latest" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
         "Returns the latest latency of each event."
-        => Run::Local(latency_latest);
+        => Run::Local(latency_latest),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_NODES, tips::SPECIAL_RESPONSE];
     "latency|reset" -2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.13" "O(1)"
         "Deletes the recorded latencies."
         syntax "[event ...]"
-        => Run::Local(latency_reset);
+        => Run::Local(latency_reset),
+        tips: &[tips::ALL_NODES, tips::AGG_SUM];
     "slowlog" -2 [CONTAINER] [] Keys::None,
         "server" "2.2.12" "Depends on the subcommand"
         "Container for slow log commands."
@@ -70,7 +77,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "2.2.12" "O(N) with N answers"
         "Returns the slow log."
         syntax "[count]"
-        => Run::Local(slowlog_get);
+        => Run::Local(slowlog_get),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_NODES];
     "slowlog|help" 2 [LOADING STALE] [] Keys::None,
         "server" "6.2.0" "O(1)"
         "Lists the subcommands."
@@ -78,11 +86,13 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "slowlog|len" 2 [ADMIN LOADING STALE] [] Keys::None,
         "server" "2.2.12" "O(1)"
         "Returns the number of entries in the slow log."
-        => Run::Local(slowlog_len);
+        => Run::Local(slowlog_len),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_NODES, tips::AGG_SUM];
     "slowlog|reset" 2 [ADMIN LOADING STALE] [] Keys::None,
         "server" "2.2.12" "O(N) with N slow commands"
         "Deletes the slow log."
-        => Run::Local(slowlog_reset);
+        => Run::Local(slowlog_reset),
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "commandlog" -2 [CONTAINER VERSION_6] [] Keys::None,
         "server" "8.1.0" "Depends on the subcommand"
         "Container for the slow log commands of Valkey."

@@ -31,18 +31,22 @@ use super::error::CommandError;
 use super::execute::{common_slot, redirection};
 use super::spec::{Command, Flags, Keys, Run, commands};
 use super::subcommands::{container, help};
+use crate::properties::{Channels, ScriptWork};
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "publish" 3 [PUBSUB LOADING STALE FAST VERSION_4] [] Keys::None,
         "pubsub" "2.0.0" "O(N+M) with N subscribers of the channel and M patterns"
         "Sends a message to the subscribers of a channel on all nodes."
         syntax "channel message"
-        => Run::Publish { is_sharded: false };
+        => Run::Publish { is_sharded: false },
+        script_work: ScriptWork::Message,
+        channels: Channels::First;
     "subscribe" -2 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N channels"
         "Subscribes to channels."
         syntax "channel [channel ...]"
-        => Run::Subscription(|call| subscribe(call, Kind::Channel));
+        => Run::Subscription(|call| subscribe(call, Kind::Channel)),
+        channels: Channels::All;
     "unsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N channels"
         "Unsubscribes from channels, or from all of them."
@@ -52,7 +56,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "pubsub" "2.0.0" "O(N) with N patterns"
         "Subscribes to the channels that match patterns."
         syntax "pattern [pattern ...]"
-        => Run::Subscription(|call| subscribe(call, Kind::Pattern));
+        => Run::Subscription(|call| subscribe(call, Kind::Pattern)),
+        channels: Channels::Patterns;
     "punsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "2.0.0" "O(N) with N patterns"
         "Unsubscribes from patterns, or from all of them."
@@ -62,12 +67,15 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "pubsub" "7.0.0" "O(N) with N subscribers of the shard channel"
         "Sends a message to the subscribers of a shard channel on all nodes."
         syntax "channel message"
-        => Run::Publish { is_sharded: true };
+        => Run::Publish { is_sharded: true },
+        script_work: ScriptWork::Message,
+        channels: Channels::First;
     "ssubscribe" -2 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Subscribes to shard channels."
         syntax "channel [channel ...]"
-        => Run::Subscription(|call| subscribe(call, Kind::ShardChannel));
+        => Run::Subscription(|call| subscribe(call, Kind::ShardChannel)),
+        channels: Channels::All;
     "sunsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Unsubscribes from shard channels, or from all of them."
@@ -111,11 +119,10 @@ pub(super) const COMMANDS: &[Command] = commands! {
 /// The channels or patterns in the arguments of a command for which the user needs a permission, and whether
 /// they are patterns.
 pub(super) fn channels<'w, 'a>(command: &Command, arguments: &'w [&'a [u8]]) -> (&'w [&'a [u8]], bool) {
-    match command.name {
-        _ if !command.flags.has(Flags::PUBSUB) => (&[], false),
-        "publish" | "spublish" => (&arguments[..1], false),
-        "subscribe" | "ssubscribe" => (arguments, false),
-        "psubscribe" => (arguments, true),
+    match command.properties.channels {
+        Some(Channels::First) => (&arguments[..1], false),
+        Some(Channels::All) => (arguments, false),
+        Some(Channels::Patterns) => (arguments, true),
         // Commands such as UNSUBSCRIBE and PUBSUB NUMSUB need no permission for a channel.
         _ => (&[], false),
     }
@@ -147,7 +154,7 @@ impl ClientState {
 fn check_in_subscription(command: &Command) -> Result<(), CommandError> {
     let changes_subscriptions =
         matches!(command.run, Run::Subscription(_)) && command.flags.has(Flags::PUBSUB);
-    if changes_subscriptions || ["ping", "quit", "reset"].contains(&command.name) {
+    if changes_subscriptions || command.flags.has(Flags::FOR_SUBSCRIBERS) {
         return Ok(());
     }
     Err(CommandError::new(&format!(

@@ -1,7 +1,7 @@
 //! The server: its time, role and databases. `settings` has CONFIG GET and CONFIG SET.
 
 use quorate_base::time::Span;
-use quorate_store::{Database, Databases, Keyspace, Value};
+use quorate_store::{Database, Databases, Keyspace, Store, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use super::arguments::{Arguments, to_integer, to_option};
@@ -9,9 +9,11 @@ use super::connection::REDIS_VERSION;
 use super::context::{Call, Member};
 use super::error::{CommandError, quote};
 use super::keyspace::collections::to_count;
-use super::spec::{Command, Keys, Outcome, Run, Special, commands};
+use super::spec::{Command, Flags, Keys, Outcome, Run, Special, commands};
 use super::subcommands::{container, help};
 use super::{info, settings};
+use crate::properties::DatabaseUse;
+use crate::tips;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "config" -2 [CONTAINER] [] Keys::None,
@@ -31,33 +33,41 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "config|resetstat" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.0.0" "O(1)"
         "Resets the statistics of INFO."
-        => Run::Local(config_resetstat);
+        => Run::Local(config_resetstat),
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "config|rewrite" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "2.8.0" "O(1)"
         "Writes the settings to the configuration file."
-        => Run::Local(config_rewrite);
-    "config|set" -4 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
+        => Run::Local(config_rewrite),
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
+    "config|set" -4 [ADMIN NOSCRIPT LOADING STALE SETS_CONFIG HAS_SECRETS] [] Keys::None,
         "server" "2.0.0" "O(N) with N settings"
         "Changes settings."
         syntax "parameter value [parameter value ...]"
-        => Run::Local(settings::set);
-    "info" -1 [LOADING STALE SHOWS_DATA] [DANGEROUS] Keys::None,
+        => Run::Local(settings::set),
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
+    "info" -1 [LOADING STALE SHOWS_DATA HAS_SECTIONS] [DANGEROUS] Keys::None,
         "server" "1.0.0" "O(1)"
         "Returns information about the server."
         syntax "[section ...]"
-        => Run::Local(info::info);
+        => Run::Local(info::info),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_SHARDS, tips::SPECIAL_RESPONSE];
     "dbsize" 1 [READONLY FAST] [KEYSPACE] Keys::None,
         "server" "1.0.0" "O(1)"
         "Returns the number of keys in the database."
-        => Run::Read(dbsize);
+        => Run::Read(dbsize),
+        tips: &[tips::ALL_SHARDS, tips::AGG_SUM];
     "time" 1 [LOADING STALE FAST] [] Keys::None,
         "server" "2.6.0" "O(1)"
         "Returns the time."
-        => Run::Local(time);
+        => Run::Local(time),
+        in_script: |store, _| time_in_script(store),
+        tips: &[tips::VARYING_OUTPUT];
     "lastsave" 1 [LOADING STALE FAST] [ADMIN DANGEROUS] Keys::None,
         "server" "1.0.0" "O(1)"
         "Returns the time of the last snapshot of this node."
-        => Run::Local(last_save);
+        => Run::Local(last_save),
+        tips: &[tips::VARYING_OUTPUT];
     "save" 1 [ADMIN NOSCRIPT NO_MULTI AFTER_WRITES] [] Keys::None,
         "server" "1.0.0" "O(1)"
         "Returns OK, because every confirmed write is on the disk. Also takes a snapshot, like BGSAVE."
@@ -83,7 +93,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "module|list" 2 [ADMIN NOSCRIPT] [] Keys::None,
         "server" "4.0.0" "O(1)"
         "Returns an empty list: there are no modules."
-        => Run::Local(|call| call.reply.array(0));
+        => Run::Local(|call| call.reply.array(0)),
+        tips: &[tips::VARYING_ORDER];
     "lolwut" -1 [READONLY FAST] [] Keys::None,
         "server" "5.0.0" "O(1)"
         "Returns the versions of Redis and of quorate."
@@ -97,12 +108,14 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "generic" "3.0.0" "O(1)"
         "Waits until this number of other nodes have the writes of the connection. Returns their number."
         syntax "numreplicas timeout"
-        => Run::Special(Special::Wait);
-    "waitaof" 4 [VERSION_6] [CONNECTION BLOCKING] Keys::None,
+        => Run::Special(Special::Wait),
+        tips: &[tips::ALL_SHARDS, tips::AGG_MIN];
+    "waitaof" 4 [WAITS_FOR_DISKS VERSION_6] [CONNECTION BLOCKING] Keys::None,
         "generic" "7.2.0" "O(1)"
         "Like WAIT, which also counts the nodes with the writes on disk. Returns 1 and their number."
         syntax "numlocal numreplicas timeout"
-        => Run::Special(Special::Wait);
+        => Run::Special(Special::Wait),
+        tips: &[tips::ALL_SHARDS, tips::AGG_MIN];
     "_replicas" -1 [READONLY INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(N) with N nodes"
         "Returns a log index, and how many other nodes have the log up to it."
@@ -121,21 +134,26 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "1.0.0" "O(N) with N keys"
         "Returns all keys and functions as an RDB file, for redis-cli --rdb, and closes the connection."
         => Run::Special(Special::Sync);
-    "flushdb" -1 [WRITE] [KEYSPACE DANGEROUS] Keys::None,
+    "flushdb" -1 [WRITE DELETES_ALL_KEYS] [KEYSPACE DANGEROUS] Keys::None,
         "server" "1.0.0" "O(N) with N keys in the database"
         "Deletes all keys of the database."
         syntax "[ASYNC | SYNC]"
-        => Run::Write(flush_database);
-    "flushall" -1 [WRITE] [KEYSPACE DANGEROUS] Keys::None,
+        => Run::Write(flush_database),
+        tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
+    "flushall" -1 [WRITE DELETES_ALL_KEYS] [KEYSPACE DANGEROUS] Keys::None,
         "server" "1.0.0" "O(N) with N keys in all databases"
         "Deletes all keys of all databases."
         syntax "[ASYNC | SYNC]"
-        => Run::WriteDatabases(flush_all);
+        => Run::WriteDatabases(flush_all),
+        databases: DatabaseUse::All,
+        tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "swapdb" 3 [WRITE FAST VERSION_4] [KEYSPACE DANGEROUS] Keys::None,
         "server" "4.0.0" "O(1)"
         "Exchanges the keys of two databases."
         syntax "index1 index2"
-        => Run::WriteDatabases(swap);
+        => Run::WriteDatabases(swap),
+        shard_refusal: |_| Some("SWAPDB is not allowed in cluster mode"),
+        databases: DatabaseUse::Named;
 };
 
 fn dbsize(store: &Keyspace, _: &Arguments<'_>) -> Outcome {
@@ -226,7 +244,7 @@ impl Wait {
     ///
     /// If they are not valid.
     pub fn parse(command: &Command, arguments: &[&[u8]]) -> Result<Wait, CommandError> {
-        let is_for_disks = command.name == "waitaof";
+        let is_for_disks = command.flags.has(Flags::WAITS_FOR_DISKS);
         if is_for_disks && !(0..=1).contains(&to_integer(arguments[0])?) {
             return Err(CommandError::new("value is out of range, value must between 0 and 1"));
         }
@@ -312,4 +330,13 @@ fn config_rewrite(call: &mut Call<'_, '_>) {
     call.reply.error(
         "ERR CONFIG REWRITE is not supported: cluster-wide settings are permanent, others last until restart",
     );
+}
+
+/// The reply to TIME: cluster time, converted to Unix time. In a log entry it is the entry's timestamp,
+/// equal on all nodes; in a read it is the present time. All databases have the same clock.
+fn time_in_script(store: &Store) -> Value {
+    let keys = store.databases().get(Database::default());
+    let milliseconds = keys.wall_offset().wall(keys.now()).0;
+    let parts = [milliseconds / 1_000, milliseconds % 1_000 * 1_000];
+    Value::Array(parts.iter().map(|part| Value::bytes(part.to_string().as_bytes())).collect())
 }

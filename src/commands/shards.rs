@@ -7,35 +7,56 @@ use quorate_wire::resp::hash_slot::hash_slot;
 
 use super::arguments::Arguments;
 use super::batch::Batch;
+use super::cluster::NODE_CHANGES;
 use super::error::CommandError;
 use super::execute::redirection;
 use super::spec::{Command, Keys, Outcome, Run, commands};
 use super::table::find_name;
 
+/// The commands of Redis that change the owners of slots.
+const SLOT_CHANGES: &[&str] = &[
+    "cluster|addslots",
+    "cluster|addslotsrange",
+    "cluster|cancelslotmigrations",
+    "cluster|delslots",
+    "cluster|delslotsrange",
+    "cluster|flushslot",
+    "cluster|flushslots",
+    "cluster|migrateslots",
+    "cluster|migration",
+    "cluster|setslot",
+    "cluster|syncslots",
+];
+
 pub(super) const COMMANDS: &[Command] = commands! {
     "shard.cancel" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Ends the moves of slots away from this shard."
-        => Run::WriteStore(|store, _| change(store, Store::cancel_moves));
+        => Run::WriteStore(|store, _| change(store, Store::cancel_moves)),
+        counterparts: &[NODE_CHANGES, SLOT_CHANGES];
     "shard.enable" 3 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Makes this cluster the first shard of a new set."
         syntax "shard set"
-        => Run::WriteStore(enable);
+        => Run::WriteStore(enable),
+        counterparts: &[NODE_CHANGES, SLOT_CHANGES];
     "shard.join" 3 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(N) with N shards"
         "Makes this empty cluster a shard beside the one that has returned this state."
         syntax "shard state"
-        => Run::WriteStore(join);
+        => Run::WriteStore(join),
+        counterparts: &[NODE_CHANGES, SLOT_CHANGES];
     "shard.leave" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(N) with N shards"
         "Removes this shard if it has no slots. The last one becomes a cluster without shards."
-        => Run::WriteStore(|store, _| change(store, Store::leave_shards));
+        => Run::WriteStore(|store, _| change(store, Store::leave_shards)),
+        counterparts: &[NODE_CHANGES, SLOT_CHANGES];
     "shard.move" 3 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Plans a move of slots, such as 0-99,512, to another shard."
         syntax "shard slots"
-        => Run::WriteStore(plan_move);
+        => Run::WriteStore(plan_move),
+        counterparts: &[NODE_CHANGES, SLOT_CHANGES, &["migrate"]];
     "shard.state" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(N) with N shards"
         "Returns the state of this shard in a binary form; nil without shards."
@@ -44,7 +65,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "1.0.0" "O(N)"
         "Executes a step of a move, or merges what other shards know."
         => Run::WriteStore(execute);
-    "_shard_store" 2 [WRITE DENYOOM INTERNAL VERSION_6] [] Keys::None,
+    "_shard_store" 2 [WRITE DENYOOM INTERNAL UNKNOWN_GROWTH VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(N)"
         "Like _shard, for keys that arrive. It fails if the memory is full."
         => Run::WriteStore(execute);

@@ -12,6 +12,7 @@ use super::arguments::Arguments;
 use super::context::Call;
 use super::error::CommandError;
 use crate::invocation::Invocation;
+use crate::properties::Properties;
 
 /// The reply of a command, or the error with which it failed.
 pub type Outcome = Result<Value, CommandError>;
@@ -42,6 +43,8 @@ pub struct Command {
     pub syntax: &'static str,
     /// How it is executed.
     pub run: Run,
+    /// What only some rows have.
+    pub(crate) properties: &'static Properties,
     /// The index of this row in the table of all commands.
     pub(super) row: usize,
 }
@@ -49,7 +52,30 @@ pub struct Command {
 impl Command {
     /// Whether its reply is stored if it has a token: it writes, or has replaced a write.
     pub(crate) fn is_remembered(&self) -> bool {
-        self.is_write() || self.name == "_oom"
+        self.is_write() || self.flags.has(Flags::REPLACES_WRITE)
+    }
+
+    /// Whether it is this special command.
+    pub fn is(&self, special: Special) -> bool {
+        matches!(self.run, Run::Special(own) if own == special)
+    }
+
+    /// The name of the command that the client has sent, also if this internal one has replaced it.
+    pub fn name_for_users(&self) -> &'static str {
+        self.properties.sent_as.unwrap_or(self.name.trim_start_matches('_'))
+    }
+
+    /// Whether it does what this command or subcommand does in Redis, so that rules which forbid that command
+    /// should forbid this one, too.
+    pub fn is_counterpart_of(&self, name: &str) -> bool {
+        self.properties.counterparts.unwrap_or_default().iter().any(|names| names.contains(&name))
+    }
+
+    /// Whether it changes keys without naming them.
+    pub fn changes_all_keys(&self) -> bool {
+        matches!(self.run, Run::WriteDatabases(_) | Run::Write(_))
+            && self.keys == Keys::None
+            && !self.flags.has(Flags::INTERNAL)
     }
 
     /// Whether the command may be slow enough to run on a background thread; see `Flags::LARGE`.
@@ -60,17 +86,14 @@ impl Command {
 
     /// Whether the command can fill a string with zeros up to an offset. Always true for a transaction.
     pub(crate) fn may_pad(&self) -> bool {
-        matches!(self.name, "setbit" | "setrange" | "bitfield") || matches!(self.run, Run::Transaction)
+        self.properties.padding.is_some() || matches!(self.run, Run::Transaction)
     }
 
     /// Whether the command nearly always changes something, so that the leader need not check that before it
     /// writes a log entry. That is true for most commands that can create a key.
     pub fn usually_changes_data(&self, arguments: &[&[u8]]) -> bool {
-        let is_often_unnecessary = || match self.name {
-            "sadd" | "zadd" | "setnx" => true,
-            "set" => arguments.iter().skip(2).any(|option| option.eq_ignore_ascii_case(b"nx")),
-            _ => false,
-        };
+        let Properties { unchanged, checks_first, .. } = self.properties;
+        let is_often_unnecessary = || unchanged.is_some() && checks_first.is_none_or(|it| it(arguments));
         matches!(self.run, Run::Write(_)) && self.flags.has(Flags::DENYOOM) && !is_often_unnecessary()
     }
 
@@ -172,7 +195,7 @@ pub enum Special {
 /// Properties of a command, as in Redis. Those about busy scripts, loading, stale data, MONITOR, the slow log
 /// and hash slots have no effect here: they are only returned by COMMAND, for client libraries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Flags(u32);
+pub struct Flags(u64);
 
 /// The flags in the order in which Redis lists them.
 pub(super) const FLAG_NAMES: [(Flags, &str); 17] = [
@@ -245,7 +268,7 @@ impl Flags {
     /// Needs cluster version 7. Not reported to clients.
     pub const VERSION_7: Flags = Flags(1 << 24);
     /// Runs on a background thread if it processes many elements; see `execute::large` for the conditions.
-    /// Not reported to clients.
+    /// Follows from the property `work`. Not reported to clients.
     pub const LARGE: Flags = Flags(1 << 22);
     /// A node answers it by itself, after it has executed all confirmed writes. Not reported to clients.
     pub const AFTER_WRITES: Flags = Flags(1 << 31);
@@ -255,6 +278,64 @@ impl Flags {
     pub const SHOWS_DATA: Flags = Flags(1 << 29);
     /// Is a subcommand. Not reported to clients.
     const SUBCOMMAND: Flags = Flags(1 << 19);
+
+    // The remaining flags are not reported to clients either.
+
+    /// Has events of its own for the keys that it removes, instead of `del`.
+    pub(crate) const NO_DEL_EVENT: Flags = Flags(1 << 32);
+    /// Writes its key and returns the old value, which counts as a hit or a miss.
+    pub(crate) const RETURNS_OLD_VALUE: Flags = Flags(1 << 33);
+    /// May need as much memory as its keys have, which an earlier write in the log can still enlarge.
+    pub(crate) const COPIES_VALUES: Flags = Flags(1 << 34);
+    /// May need much more memory than its arguments.
+    pub(crate) const UNKNOWN_GROWTH: Flags = Flags(1 << 35);
+    /// Depends on the time or the random numbers of its log entry, or on all keys. So no job prepares it.
+    pub(crate) const NEEDS_ENTRY: Flags = Flags(1 << 36);
+    /// If it is large, a [`KeyListing`](crate::KeyListing) executes it.
+    pub(crate) const LISTS_KEYS: Flags = Flags(1 << 37);
+    /// If it is large, a job only decodes its payload.
+    pub(crate) const DECODES_PAYLOAD: Flags = Flags(1 << 38);
+    /// Has the options BY and GET, whose patterns name further keys.
+    pub(crate) const KEY_PATTERNS: Flags = Flags(1 << 39);
+    /// Deletes all keys of at least one database.
+    pub(crate) const DELETES_ALL_KEYS: Flags = Flags(1 << 40);
+    /// Evicts keys, whatever their slots and their database.
+    pub(crate) const EVICTS: Flags = Flags(1 << 41);
+    /// The leader puts it in the place of a rejected write.
+    pub(crate) const REPLACES_WRITE: Flags = Flags(1 << 42);
+    /// Cannot give a blocked client anything.
+    pub(crate) const WAKES_NO_CLIENTS: Flags = Flags(1 << 43);
+    /// Scripts may only call it with [`Rule::Redis8Scripts`].
+    pub(crate) const NOSCRIPT_IN_REDIS_7: Flags = Flags(1 << 44);
+    /// A subscriber may send it with RESP2, although it is not about subscriptions.
+    pub(crate) const FOR_SUBSCRIBERS: Flags = Flags(1 << 45);
+    /// Changes users even in a shard that does not have those of its set yet.
+    pub(crate) const BEFORE_JOIN: Flags = Flags(1 << 46);
+    /// Like WAIT, with a first argument about the local disk.
+    pub(crate) const WAITS_FOR_DISKS: Flags = Flags(1 << 47);
+    /// Its arguments are a user and rules.
+    pub const SETS_USER: Flags = Flags(1 << 48);
+    /// Its arguments are settings and their new values.
+    pub const SETS_CONFIG: Flags = Flags(1 << 49);
+    /// Turns the replies of its connection on or off.
+    pub const SETS_REPLY_MODE: Flags = Flags(1 << 50);
+    /// Only checks a password.
+    pub const CHECKS_PASSWORD: Flags = Flags(1 << 51);
+    /// Its arguments are sections of INFO.
+    pub const HAS_SECTIONS: Flags = Flags(1 << 52);
+    /// Routine work of the nodes, which listings of the log leave out.
+    pub const ROUTINE: Flags = Flags(1 << 53);
+    /// Its arguments can contain passwords. Subcommands inherit it.
+    pub const HAS_SECRETS: Flags = Flags(1 << 54);
+    /// CLIENT PAUSE WRITE does not delay it. Subcommands inherit it.
+    pub const CHANGES_NO_DATA: Flags = Flags(1 << 55);
+    /// Does not end the effect of CLIENT CACHING. Subcommands inherit it.
+    pub const KEEPS_CACHING: Flags = Flags(1 << 56);
+
+    /// The flags of a container that its subcommands get, too.
+    pub(super) const fn inherited(self) -> Flags {
+        Flags(self.0 & (Flags::HAS_SECRETS.0 | Flags::CHANGES_NO_DATA.0 | Flags::KEEPS_CACHING.0))
+    }
 
     /// The flags that follow from the name of a command: `config|get` is a subcommand.
     pub(super) const fn of_name(name: &str) -> Flags {
@@ -604,7 +685,7 @@ impl Command {
     }
 
     /// Whether it is a subcommand of another command.
-    pub(super) fn is_subcommand(&self) -> bool {
+    pub(super) const fn is_subcommand(&self) -> bool {
         self.flags.has(Flags::SUBCOMMAND)
     }
 
@@ -663,12 +744,13 @@ impl Command {
     }
 }
 
-/// Defines the rows of a family. The pattern below names the parts of a row.
+/// Defines the rows of a family. The pattern below names the parts of a row. It ends with any
+/// [`Properties`], such as `, padding: written_length`.
 macro_rules! commands {
     ($(
         $name:literal $arity:literal [$($flag:ident)*] [$($category:ident)*] $keys:expr,
             $group:literal $since:literal $complexity:literal $summary:literal
-            $(syntax $syntax:literal)? => $run:expr;
+            $(syntax $syntax:literal)? => $run:expr $(, $property:ident: $value:expr)*;
     )*) => {
         &[$($crate::spec::Command {
             name: $name,
@@ -684,6 +766,10 @@ macro_rules! commands {
             summary: $summary,
             syntax: concat!($($syntax)?),
             run: $run,
+            properties: &$crate::properties::Properties {
+                $($property: Some($value),)*
+                ..$crate::properties::Properties::NONE
+            },
             // The real index is set when all rows are put into one table.
             row: 0,
         },)*]

@@ -69,15 +69,20 @@ const fn count() -> usize {
     count
 }
 
-/// The rows of all families in one table. Sets the index of each row.
+/// The rows of all families in one table. Sets the index of each row, and the flags that it implies.
 const fn concatenated() -> [Command; COUNT] {
     let mut all = [FAMILIES[0][0]; COUNT];
-    let (mut at, mut family) = (0, 0);
+    let (mut at, mut family, mut inherited) = (0, 0, Flags::NONE);
     while family < FAMILIES.len() {
         let mut row = 0;
         while row < FAMILIES[family].len() {
             all[at] = FAMILIES[family][row];
             all[at].row = at;
+            if !all[at].is_subcommand() {
+                inherited = all[at].flags.inherited();
+            }
+            let large = if all[at].properties.work.is_some() { Flags::LARGE } else { Flags::NONE };
+            all[at].flags = all[at].flags.union(inherited).union(large);
             at += 1;
             row += 1;
         }
@@ -277,6 +282,13 @@ fn is_named(full: &[u8], name: &[u8], subcommand: Option<&[u8]>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn subcommands_follow_the_container_whose_flags_they_inherit() {
+        for rows in COMMANDS.chunk_by(|_, next| next.is_subcommand()) {
+            assert_eq!(rows[0].subcommands(rows).count(), rows.len() - 1, "{}", rows[0].name);
+        }
+    }
 
     #[test]
     fn the_last_command_does_not_change_what_is_found() {

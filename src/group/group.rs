@@ -416,7 +416,7 @@ impl Group {
             return self.pending.enqueue(number, batch);
         };
         if leader != self.id && batch.is_write() {
-            // This includes EVAL_RO, if its mark asks for a log entry.
+            // This includes a script that only reads, if its mark asks for a log entry.
             return self.forward(now.monotonic, number, batch, leader, peers);
         }
         if leader != self.id {

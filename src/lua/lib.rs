@@ -48,7 +48,7 @@ mod tests;
 
 pub use error::{Error, LimitError, Thrown};
 pub use heap::{Heap, SavedTable};
-pub use machine::{Arguments, Failure, Host, LibraryFunction, Limits, Machine, Script};
+pub use machine::{Arguments, Failure, Host, LibraryFunction, Limits, Machine, Rules, Script};
 pub use names::Name;
 pub use number::{conversion_steps, format_general, format_number, parse_number, to_integer};
 pub use strings::Strings;

@@ -70,8 +70,24 @@ pub struct Machine {
     kept: Vec<Value>,
     /// The value of `json_settings` when a script begins.
     initial_json_settings: Vec<JsonSettings>,
-    /// Whether scripts get the results and the step counts of cluster version 5.
-    pub(super) is_version_5: bool,
+    pub(super) rules: Rules,
+}
+
+/// The differences between cluster versions that concern the interpreter. A new one follows all these rules.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Rules {
+    /// Scripts cannot change the metatable of the global variables. Otherwise such a change remains for later
+    /// scripts, unless it refers to an object that the script has created.
+    pub isolated_scripts: bool,
+    /// Raw comparisons and the sizes of values count as steps.
+    pub steps_follow_work: bool,
+    /// The parser and the library `bit` have the corrections of cluster version 6.
+    pub redis_8_scripts: bool,
+}
+
+impl Rules {
+    const ALL: Rules = Rules { isolated_scripts: true, steps_follow_work: true, redis_8_scripts: true };
+    const NONE: Rules = Rules { isolated_scripts: false, steps_follow_work: false, redis_8_scripts: false };
 }
 
 /// What a script may use. The values must be equal on all nodes.
@@ -159,7 +175,7 @@ impl Machine {
             random: 0,
             kept: Vec::new(),
             initial_json_settings: Vec::new(),
-            is_version_5: false,
+            rules: Rules::ALL,
         }
     }
 
@@ -173,20 +189,29 @@ impl Machine {
         self.heap.make_permanent();
     }
 
-    /// From now on, scripts get the results and the step counts of cluster version 5, in which they can
-    /// change the metatable of the global variables. Such a change remains for later scripts, unless it
-    /// refers to an object that the script has created.
-    pub fn use_version_5(&mut self) {
-        self.is_version_5 = true;
-        self.heap.writable = self.heap.tables.get(self.globals.0).metatable;
+    /// Selects the rules for all scripts. Must be called at most once, after the setup.
+    pub fn use_rules(&mut self, rules: Rules) {
+        self.rules = rules;
+        self.heap.writable =
+            self.heap.tables.get(self.globals.0).metatable.filter(|_| !rules.isolated_scripts);
         if let Some(metatable) = self.heap.writable {
             self.heap.tables.get_mut(metatable.0).is_readonly = false;
         }
     }
 
-    /// Whether [`Machine::use_version_5`] was called.
+    /// The selected rules.
+    pub fn rules(&self) -> Rules {
+        self.rules
+    }
+
+    /// Selects none of the [`Rules`], as in cluster version 5.
+    pub fn use_version_5(&mut self) {
+        self.use_rules(Rules::NONE);
+    }
+
+    /// Whether none of the [`Rules`] is selected.
     pub fn is_version_5(&self) -> bool {
-        self.is_version_5
+        self.rules == Rules::NONE
     }
 
     /// The string for a name, such as that of a field.
@@ -242,7 +267,7 @@ impl Machine {
     /// Compiles a text without making its strings permanent. So `load` and `loadstring` can call this while a
     /// script runs. `name` is the name of the text in errors.
     pub(super) fn compile_function(&mut self, name: &str, source: &[u8]) -> Result<Arc<Prototype>, String> {
-        let function = compiler::parse(&mut self.heap.strings, name, source, !self.is_version_5);
+        let function = compiler::parse(&mut self.heap.strings, name, source, self.rules.redis_8_scripts);
         self.heap.count_interned();
         compiler::compile(self.heap.strings.intern(b"?"), &name.into(), &function?)
     }
@@ -378,7 +403,7 @@ impl Machine {
     /// version 5 counts none. If that exceeds the limit, the next instruction fails.
     pub fn charge_size(&mut self, value: Value) {
         let bytes = match value {
-            _ if self.is_version_5 => 0,
+            _ if !self.rules.steps_follow_work => 0,
             Value::String(id) => self.heap.bytes_of(id).len(),
             Value::Table(id) => self.heap.table_bytes(id),
             _ => 0,

@@ -241,7 +241,7 @@ impl Machine {
 
     /// Like `charge_comparison`, for comparisons that cluster version 5 does not count.
     pub(super) fn charge_raw_comparison(&mut self, left: Value, right: Value) -> Result<(), Error> {
-        if self.is_version_5 { Ok(()) } else { self.charge_comparison(left, right) }
+        if self.rules.steps_follow_work { self.charge_comparison(left, right) } else { Ok(()) }
     }
 
     /// `left == right`

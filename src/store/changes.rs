@@ -17,8 +17,13 @@ pub enum Change {
     Key(Key, Effect),
     /// All keys were deleted, or replaced by those of another database.
     AllKeys,
-    /// The name of a keyspace notification, from a command whose events do not follow from its changes.
+    /// The name of a keyspace notification.
     Event(Key, &'static str),
+}
+
+impl Change {
+    /// The event for a hash whose expired fields were deleted.
+    pub const FIELDS_EXPIRED: &'static str = "hexpired";
 }
 
 /// What happened to a key.
@@ -80,13 +85,6 @@ impl Changes {
             }
             let expires = matches!(expiry, Expiry::At(_));
             self.add(key, Effect::Written { is_new: had_expired || old.is_none(), expires });
-        }
-    }
-
-    /// Records the name of a keyspace notification.
-    pub(super) fn add_event(&mut self, key: &Key, name: &'static str) {
-        if self.are_recorded {
-            self.list.push(Change::Event(key.clone(), name));
         }
     }
 

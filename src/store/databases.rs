@@ -99,6 +99,13 @@ impl Databases {
         result
     }
 
+    /// Like [`Keyspace::notify`], for a command that uses several databases.
+    pub fn notify(&mut self, database: Database, key: &Key, event: &'static str) {
+        if self.records_changes {
+            self.changes.push((database, Change::Event(key.clone(), event)));
+        }
+    }
+
     /// Sets the slots of other shards of which database 0 may have keys.
     pub(super) fn hide(&mut self, slots: Option<SlotSet>) {
         self.spaces[0].hidden = slots;
@@ -336,7 +343,8 @@ impl Databases {
 
     /// Evicts a key.
     pub fn evict(&mut self, database: Database, key: &Key) {
-        let evicted = self.change(database, |space| space.take(key));
+        let evicted =
+            self.change(database, |space| space.take(key).inspect(|_| space.notify(key, "evicted")));
         self.evicted += u64::from(evicted.is_some());
     }
 

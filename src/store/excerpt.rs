@@ -110,7 +110,7 @@ impl Precomputed {
     pub fn bytes(&self) -> usize {
         let written = self.writes.iter().map(|write| match write {
             Write::Put(_, value, _) | Write::Change(_, value) => value.view().sizes().counted,
-            Write::Take(_) => 0,
+            Write::Take(_) | Write::Event(..) => 0,
         });
         self.reply.size() + written.sum::<usize>()
     }
@@ -133,6 +133,7 @@ impl Precomputed {
             match write {
                 Write::Put(key, value, expiry) => space.put(key, value, expiry),
                 Write::Take(key) => drop(space.take(&key)),
+                Write::Event(key, event) => space.notify(&key, event),
                 Write::Change(key, value) => {
                     let replaced =
                         space.change(&key, |old: &mut Object| mem::replace(old, value).view().garbage());

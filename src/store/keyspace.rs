@@ -102,12 +102,13 @@ pub struct Keyspace {
     pub(super) hidden: Option<SlotSet>,
 }
 
-/// A call of [`Keyspace::put`], [`Keyspace::change`] or [`Keyspace::take`], with the new value.
+/// A call of [`Keyspace::put`], [`Keyspace::change`], [`Keyspace::take`] or [`Keyspace::notify`].
 #[derive(Clone, Debug)]
 pub(super) enum Write {
     Put(Key, Object, Expiry),
     Change(Key, Object),
     Take(Key),
+    Event(Key, &'static str),
 }
 
 /// A number of random choices. It is atomic, because commands that only read can make random choices, too.
@@ -229,8 +230,25 @@ impl Keyspace {
     }
 
     /// Records a keyspace notification; see [`Change::Event`].
+    #[inline]
     pub fn notify(&mut self, key: &Key, event: &'static str) {
-        self.changes.add_event(key, event);
+        if self.records_events() {
+            self.record_event(key, event);
+        }
+    }
+
+    /// Whether [`Keyspace::notify`] has an effect.
+    #[inline]
+    pub fn records_events(&self) -> bool {
+        self.changes.are_recorded || self.writes.is_some()
+    }
+
+    #[cold]
+    fn record_event(&mut self, key: &Key, event: &'static str) {
+        match &mut self.writes {
+            Some(writes) => writes.push(Write::Event(key.clone(), event)),
+            None => self.changes.list.push(Change::Event(key.clone(), event)),
+        }
     }
 
     /// Returns and removes the changes that were recorded since the last call.
@@ -560,7 +578,7 @@ impl Keyspace {
         if !self.is_live(entry) {
             if !entry.is_expired(clock) {
                 self.expired_fields += hash.fields().len() as u64;
-                self.changes.add(key, Effect::Written { is_new: false, expires: false });
+                self.notify(key, Change::FIELDS_EXPIRED);
             }
             self.take(key);
             return 1;
@@ -574,6 +592,7 @@ impl Keyspace {
         };
         let (named, others) = self.change(key, remove).expect("it is a hash");
         self.expired_fields += (named + others) as u64;
+        self.notify(key, Change::FIELDS_EXPIRED);
         others
     }
 
@@ -1041,7 +1060,7 @@ impl Eq for Keyspace {}
 
 impl Expiry {
     /// Whether a key with this expiry time would be expired at once.
-    fn has_passed(self, clock: ClusterTime) -> bool {
+    pub fn has_passed(self, clock: ClusterTime) -> bool {
         matches!(self, Expiry::At(expires_at) if expires_at <= clock)
     }
 

@@ -94,6 +94,18 @@ enum NextPart {
 }
 
 impl Store {
+    /// An empty store with the latest cluster version of this build. The default has the oldest one.
+    pub fn latest() -> Store {
+        Store::with_version(crate::SupportedVersions::default().latest)
+    }
+
+    /// An empty store with this cluster version.
+    pub fn with_version(version: ClusterVersion) -> Store {
+        let mut store = Store::default();
+        store.activate(version);
+        store
+    }
+
     /// The keys, with their values and expiry times.
     pub fn databases(&self) -> &Databases {
         &self.databases

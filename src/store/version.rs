@@ -23,7 +23,7 @@
 //!   scripts, it is an unknown command until then.
 //! * **A log entry** that no client has requested is an internal command, like `_expire`. Propose it only if
 //!   `Replica::version` is high enough.
-//! * **Something new in an existing command**, such as an option: `needed_version` in `commands/batch/mod.rs`
+//! * **Something new in an existing command**, such as an option: the property `version` in its row
 //!   sees the arguments, and returns the version that a command needs. It does not see the commands of
 //!   scripts, so the command must also reject the option while the version of the store is lower.
 //! * **A snapshot block**, or a new kind of value in one, must only be written if the store contains

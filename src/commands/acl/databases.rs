@@ -4,6 +4,7 @@ use quorate_store::{Database, DatabaseSet, Permissions};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::arguments::to_database;
+use crate::properties::DatabaseUse;
 use crate::spec::{Categories, Command, Keys, Run};
 
 /// The databases that a rule forbids. The rule is in lower case. `None` if it is not about databases.
@@ -49,13 +50,13 @@ pub(super) fn are_allowed(
     // A command with an invalid number fails anyway.
     let allows = |word: &&[u8]| to_database(word).ok().is_none_or(|it| permissions.allows_database(it));
     let allows_selected = selected.is_none_or(|database| permissions.allows_database(database));
-    match command.name {
-        "flushall" => false,
-        "select" | "swapdb" => arguments.iter().all(allows),
-        "move" => allows_selected && arguments.iter().skip(1).all(allows),
-        // Of its options, only the argument of DB can be a number.
-        "copy" => allows_selected && arguments.iter().skip(2).all(allows),
-        _ => {
+    match command.properties.databases {
+        Some(DatabaseUse::All) => false,
+        Some(DatabaseUse::Named) => arguments.iter().all(allows),
+        Some(DatabaseUse::SelectedAndNamedFrom(first)) => {
+            allows_selected && arguments.iter().skip(first).all(allows)
+        }
+        None => {
             let uses_keys = command.keys != Keys::None
                 || command.categories().has(Categories::KEYSPACE)
                 || matches!(command.run, Run::Read(_) | Run::Write(_));

@@ -31,7 +31,7 @@ pub(super) use permissions::{Denial, check};
 use quorate_base::hexadecimal;
 use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, Rule, Store, User, Users, Value};
 use ring::digest;
-pub(super) use rules::{to_logged_rules, version_of_rules};
+pub(super) use rules::to_logged_rules;
 
 use super::arguments::{Arguments, to_integer};
 use super::context::{Call, denials};
@@ -40,6 +40,8 @@ use super::keyspace::geo;
 use super::spec::{CATEGORY_NAMES, Command, Flags, Keys, Outcome, Run, commands};
 use super::subcommands::{container, help};
 use super::table::{COMMANDS as TABLE, find_any_arity, find_name};
+use crate::properties::Items;
+use crate::tips;
 
 /// The longest name of a user, in bytes.
 const NAME_BYTES_MAX: usize = 256;
@@ -48,7 +50,7 @@ const NAME_BYTES_MAX: usize = 256;
 const GENERATED_BITS_MAX: i64 = 4096;
 
 pub(super) const COMMANDS: &[Command] = commands! {
-    "acl" -2 [CONTAINER] [] Keys::None,
+    "acl" -2 [CONTAINER HAS_SECRETS] [] Keys::None,
         "server" "6.0.0" "Depends on the subcommand"
         "Container for commands about users."
         syntax "subcommand [argument ...]"
@@ -62,7 +64,9 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "6.0.0" "O(1)"
         "Deletes users."
         syntax "username [username ...]"
-        => Run::WriteUsers(delete);
+        => Run::WriteUsers(delete),
+        items: Items::Users,
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "acl|dryrun" -4 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "7.0.0" "O(1)"
         "Returns whether a user may execute a command, without executing it."
@@ -98,12 +102,16 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "acl|save" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
         "Returns an error: the users are stored with the other data."
-        => Run::Local(no_file);
-    "acl|setuser" -3 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
+        => Run::Local(no_file),
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
+    "acl|setuser" -3 [ADMIN NOSCRIPT LOADING STALE SETS_USER] [] Keys::None,
         "server" "6.0.0" "O(N) with N rules"
         "Creates a user or changes its rules."
         syntax "username [rule ...]"
-        => Run::WriteUsers(set);
+        => Run::WriteUsers(set),
+        version: rules::version_of_rules,
+        items: Items::User,
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "acl|users" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(N) with N users"
         "Returns the names of all users."
@@ -112,11 +120,11 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "6.0.0" "O(1)"
         "Returns the user of the connection."
         => Run::Local(whoami);
-    "_auth" -2 [INTERNAL] [] Keys::None,
+    "_auth" -2 [INTERNAL CHECKS_PASSWORD] [] Keys::None,
         "connection" "1.0.0" "O(N) with N passwords"
         "Returns the revision at which the user with this password was created."
         => Run::ReadUsers(authenticate);
-    "_password" 2 [INTERNAL] [] Keys::None,
+    "_password" 2 [INTERNAL BEFORE_JOIN] [] Keys::None,
         "server" "1.0.0" "O(1)"
         "Sets the password of the default user, unless the users were changed before."
         => Run::WriteUsers(set_first_password);

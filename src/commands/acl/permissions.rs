@@ -16,9 +16,9 @@ use super::databases;
 use crate::context::subscriptions::{Kind, Subscriptions};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::{bitfields, sort};
+use crate::keyspace::sort;
 use crate::pubsub;
-use crate::spec::{CATEGORY_NAMES, Command, Flags, KeyUse, usage};
+use crate::spec::{CATEGORY_NAMES, Command, Flags, KeyUse};
 use crate::table::find_name;
 
 /// Why a command is not executed.
@@ -137,18 +137,15 @@ pub(crate) fn check(store: &Store, invocation: &Invocation<'_>) -> Result<(), Co
 fn find_denial(store: &Store, invocation: &Invocation<'_>) -> Result<(), Denial> {
     let users = store.users();
     // An internal command needs the permissions for the commands that the client has sent.
-    let names: &[&[u8]] = match invocation.command.name {
-        "_exec" => &[b"multi", b"exec"],
-        "_revision" => &[b"watch"],
-        "_config" => &[b"config|set"],
-        "_georadiusstore" => &[b"geosearchstore"],
+    let names = match invocation.command.properties.permissions {
+        Some(names) => names,
         // The others need no permission. `_block` checks the command inside of it.
-        _ if invocation.command.flags.has(Flags::INTERNAL) => return Ok(()),
-        name => &[name.as_bytes()],
+        None if invocation.command.flags.has(Flags::INTERNAL) => return Ok(()),
+        None => &[invocation.command.name],
     };
     let user = find_user(users, invocation.user).ok_or(Denial::NotAuthenticated)?;
     for name in names {
-        let command = find_name(name).expect("it is in the table");
+        let command = find_name(name.as_bytes()).expect("it is in the table");
         check_user(user, command, &invocation.arguments(), Some(invocation.database), store.version())?;
     }
     Ok(())
@@ -371,22 +368,7 @@ impl Needs {
 /// How a request uses a key for which the row of its command has `usage`. For SET and BITFIELD, this depends
 /// on the other arguments.
 pub(crate) fn used_as(command: &Command, usage: KeyUse, arguments: &[&[u8]]) -> KeyUse {
-    match command.name {
-        "set" if !reads_value(arguments) => usage::OW_UPDATE,
-        "bitfield" if !bitfields::writes_value(arguments) => usage::RO_ACCESS,
-        "set" | "bitfield" => usage::RW_ACCESS_UPDATE,
-        _ => usage,
-    }
-}
-
-/// Whether the options of SET return the old value of the key (`GET`), or compare it (`IFEQ` and similar).
-fn reads_value(arguments: &[&[u8]]) -> bool {
-    let options = arguments.iter().skip(2);
-    let is_read = |option: &[u8]| {
-        option.eq_ignore_ascii_case(b"get")
-            || option.get(..2).is_some_and(|start| start.eq_ignore_ascii_case(b"if"))
-    };
-    options.copied().any(is_read)
+    command.properties.key_use.map_or(usage, |key_use| key_use(arguments))
 }
 
 /// Whether the rules permit a channel, or a subscription to a pattern. As in Redis, a pattern must be equal

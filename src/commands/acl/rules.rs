@@ -371,15 +371,15 @@ fn add_command(
 
 /// Checks a subject that is no command or category. `+select|0` allows SELECT if its first argument is 0.
 fn check_first_argument(subject: &str, allows: bool, version: ClusterVersion) -> Result<(), &'static str> {
-    let is_version_5 = !version.has(Rule::DatabasePermissions);
-    let parts = if is_version_5 { subject.split_once('|') } else { subject.rsplit_once('|') };
+    let is_supported = version.has(Rule::DatabasePermissions);
+    let parts = if is_supported { subject.rsplit_once('|') } else { subject.split_once('|') };
     let (command, argument) = parts.unwrap_or((subject, ""));
     let is_container = |command: &Command| command.flags.has(Flags::CONTAINER);
     let is_argument = !argument.is_empty()
         && is_command(command, version)
         && !find_name(command.as_bytes()).is_some_and(is_container);
     match is_argument {
-        true if is_version_5 => Err("rules for first arguments are not supported"),
+        true if !is_supported => Err("rules for first arguments are not supported"),
         true if allows && command.contains('|') => Err("Allowing first-arg of a subcommand is not supported"),
         true if allows => check_pattern(argument.as_bytes()).map(drop),
         _ => Err(UNKNOWN_COMMAND),

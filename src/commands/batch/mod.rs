@@ -48,7 +48,7 @@ use quorate_base::limits::{
     COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, RESP_ARGUMENTS_MAX,
     VALUE_BYTES_MAX_V3,
 };
-use quorate_store::{ClusterVersion, Database, EvictionPolicy, Origin, Rule, Setting, UserId};
+use quorate_store::{ClusterVersion, Database, Origin, Rule, UserId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use update::{Attempt, Update};
@@ -58,13 +58,12 @@ use super::arguments::Words;
 use super::error::CommandError;
 use super::invocation::Invocation;
 use super::item_scope::may_have_scope;
-use super::keyspace::blocking::BLOCK;
 use super::keyspace::geo::{
     GEORADIUS_STORE, {self},
 };
-use super::keyspace::{keys, transactions};
+use super::keyspace::transactions;
 use super::mark::Mark;
-use super::spec::{Command, Run};
+use super::spec::{Command, Flags, Run};
 use super::table::find_name;
 
 /// Precedes the user of a batch. No command has this number of words.
@@ -205,9 +204,8 @@ impl Batch {
     /// If it is too large or has too many arguments.
     pub fn push(&mut self, command: &Command, arguments: &[&[u8]]) -> Result<(), CommandError> {
         assert!(command.uses_store(), "{} is not executed by the store", command.name);
-        // Passwords must not leave this node. The first condition only avoids comparing names.
-        if let Run::WriteUsers(_) = command.run
-            && command.name == "acl|setuser"
+        // Passwords must not leave this node.
+        if command.flags.has(Flags::SETS_USER)
             && let Some(logged) = acl::to_logged_rules(arguments)
         {
             return self.push(command, &logged.iter().map(Vec::as_slice).collect::<Vec<_>>());
@@ -587,7 +585,7 @@ impl Invocation<'_> {
 
     /// The command inside of `_block`, whose client may have to wait; `None` if this is another command.
     pub fn blocking(&self) -> Option<Commands<'_>> {
-        (self.command.name.as_bytes() == BLOCK).then(|| self.inner_commands(2))
+        matches!(self.command.run, Run::Block).then(|| self.inner_commands(2))
     }
 
     /// The commands encoded in an argument. The encoding has no user and no origin: they are those of this
@@ -609,7 +607,7 @@ impl fmt::Debug for Invocation<'_> {
             return write!(formatter, " {node} {request} {:?}", commands.collect::<Vec<_>>());
         }
         if matches!(self.command.run, Run::ReadUsers(_) | Run::WriteUsers(_))
-            || self.command.name == "acl|dryrun"
+            || self.command.flags.has(Flags::HAS_SECRETS)
         {
             // The hash of a weak password is a secret, too.
             return formatter.write_str(" ...");
@@ -630,33 +628,12 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
     if arguments.len() > ARGUMENTS_MAX_V5 {
         return ClusterVersion::V6;
     }
-    let is_copy = arguments.len() > 2 && command.name == "copy";
-    let uses_databases =
-        database != Database::default() || is_copy && keys::copies_to_database(&arguments[2..]);
+    let uses_databases = database != Database::default();
     let version = match uses_databases || exceeds_version_3_limits(command, arguments) {
         true => command.version().max(ClusterVersion::V4),
         false => command.version(),
     };
-    if let Run::WriteStore(_) = command.run
-        && command.name == "_config"
-    {
-        if arguments.contains(&Setting::ONCE_BYTES_MAX.as_bytes()) {
-            return Rule::TimedTokens.since();
-        }
-        if arguments.contains(&Setting::SCRIPT_STEPS_MAX.as_bytes()) {
-            return ClusterVersion::V6;
-        }
-        let policies =
-            arguments.iter().filter_map(|word| EvictionPolicy::named(std::str::from_utf8(word).ok()?));
-        return policies.map(EvictionPolicy::version).fold(version, ClusterVersion::max);
-    }
-    // The first condition only avoids comparing names.
-    if let Run::WriteUsers(_) = command.run
-        && command.name == "acl|setuser"
-    {
-        return version.max(acl::version_of_rules(arguments));
-    }
-    version
+    command.properties.version.map_or(version, |of_options| version.max(of_options(arguments)))
 }
 
 /// The cluster version that the watched keys and the commands of a transaction need.

@@ -19,6 +19,7 @@ use super::range::{
 use super::requests::{
     DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operation, PutRequest, RangeRequest, Txn,
 };
+use crate::keyspace::events;
 
 /// The shortest and the longest duration of a lease, in seconds, as in etcd. If a request asks for less, the
 /// lease gets the shortest duration. If it asks for more, it is rejected.
@@ -293,7 +294,7 @@ fn put(space: &mut Keyspace, request: &PutRequest) -> EtcdResponse {
     let lease =
         if *keeps_lease { etcd(space).version(key).and_then(|version| version.lease) } else { *lease };
     let value = Object::String(Bytes::shared(range::new_value(space, request)));
-    space.put(Key::new(key), value, Expiry::Never);
+    events::put(space, Key::new(key), value, Expiry::Never, &["set"]);
     space.record_etcd_changes(lease);
     EtcdResponse::Put(etcd(space).revision(), old.pop())
 }

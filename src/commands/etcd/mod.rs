@@ -37,7 +37,7 @@ pub use check::{check, check_duration, check_for_version};
 pub use command::{command, execute_lease_request, renewals_command};
 pub use permissions::allows_watch;
 use quorate_base::codec;
-use quorate_store::{Database, Databases, Store, Value};
+use quorate_store::{Database, Databases, EventClasses, Store, Value};
 use range::Room;
 pub use requests::{
     Comparison, DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation,
@@ -54,7 +54,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "_etcd" 2 [WRITE INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "Depends on the request"
         "Executes a request of the etcd API."
-        => Run::WriteGuarded(write, may_grow);
+        => Run::WriteGuarded(write, may_grow),
+        event_class: EventClasses::STRING;
     "_etcd_read" 2 [READONLY INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(N) with N keys in the range"
         "Executes a request of the etcd API that only reads."
@@ -63,7 +64,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(log N) with N leases"
         "Renews a lease, or returns its remaining time."
         => Run::Lease;
-    "_renewals" 2 [WRITE INTERNAL VERSION_4] [] Keys::None,
+    "_renewals" 2 [WRITE INTERNAL ROUTINE VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(N log N) with N leases"
         "Writes renewals of leases to the log."
         => Run::WriteDatabases(log_renewals);

@@ -50,7 +50,7 @@ fn take_or_wait(
 ) -> Result<Option<Value>, CommandError> {
     check(store, invocation)?;
     let arguments = invocation.arguments();
-    let request = Request::parse(&arguments, store.version())?;
+    let request = Request::parse(invocation.command, &arguments, store.version())?;
     let database = invocation.database;
     let taken = store.databases_mut().change(database, |space| request.execute(space));
     note_ready(store, invocation);
@@ -89,11 +89,7 @@ pub(super) fn note_ready(store: &mut Store, invocation: &Invocation<'_>) {
 /// `false` for the frequent commands of consumers, after which no other consumer can read more. In cluster
 /// version 5, they still end the wait of clients that have lost their permissions.
 fn may_serve_clients(store: &Store, invocation: &Invocation<'_>) -> bool {
-    !store.version().has(Rule::SelectiveWakeUps)
-        || !matches!(
-            invocation.command.name,
-            "xack" | "xreadgroup" | "xclaim" | "xautoclaim" | "xdel" | "xtrim" | "xgroup|create"
-        )
+    !store.version().has(Rule::SelectiveWakeUps) || !invocation.command.flags.has(Flags::WAKES_NO_CLIENTS)
 }
 
 /// Called after a command, transaction or script. Executes the commands of the clients that wait for the keys
@@ -142,7 +138,8 @@ pub(super) fn find_groups(store: &mut Store) {
 
 /// The consumer group in the command of a client that waits.
 fn group_of(command: &[u8]) -> GroupName {
-    let invocation = Commands::new(command).next().filter(|it| it.command.name == "xreadgroup")?;
+    let invocation =
+        Commands::new(command).next().filter(|it| matches!(it.command.keys, Keys::Streams(..)))?;
     reading_group(&invocation.arguments()).map(Into::into)
 }
 
@@ -163,11 +160,7 @@ fn add_ready(store: &Store, invocation: &Invocation<'_>, ready: &mut VecDeque<(D
         // Internal commands, such as `_expire`, add no elements.
         Run::WriteDatabases(_) if command.flags.has(Flags::INTERNAL) => {}
         // SWAPDB can add elements to any key, and FLUSHALL deletes streams that consumers wait for.
-        Run::WriteDatabases(_) | Run::Write(_)
-            if command.keys == Keys::None && !command.flags.has(Flags::INTERNAL) =>
-        {
-            ready.extend(blocked.awaited_keys());
-        }
+        _ if command.changes_all_keys() => ready.extend(blocked.awaited_keys()),
         // COPY and MOVE can add the key to any database.
         Run::WriteDatabases(_) => Database::all().for_each(add),
         _ => add(*database),
@@ -193,8 +186,8 @@ fn serve_client(
     let bytes = bytes.clone();
     let invocation = Commands::new(&bytes).next().expect("it was checked when the client was added");
     let arguments = invocation.arguments();
-    let request =
-        Request::parse(&arguments, store.version()).expect("it was parsed when the client was added");
+    let request = Request::parse(invocation.command, &arguments, store.version())
+        .expect("it was parsed when the client was added");
     // The permissions may have changed since the client has begun to wait.
     let reply = check(store, &invocation)
         .and_then(|()| store.databases_mut().change(database, |space| request.serve(space, key)));

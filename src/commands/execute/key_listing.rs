@@ -15,7 +15,7 @@ use super::{check, reply};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::scan::too_many_keys;
-use crate::spec::Outcome;
+use crate::spec::{Flags, Outcome};
 
 /// After this many restarts, a listing visits all keys in one step. Otherwise it might never end.
 const RESTARTS_MAX: usize = 3;
@@ -52,7 +52,7 @@ fn reply_bytes(key: &Key) -> usize {
 impl KeyListing {
     /// The listing for a command. `None` if it is not KEYS.
     pub fn of(invocation: &Invocation<'_>) -> Option<KeyListing> {
-        (invocation.command.name == "keys").then(|| KeyListing {
+        (invocation.command.flags.has(Flags::LISTS_KEYS)).then(|| KeyListing {
             database: invocation.database,
             pattern: invocation.arguments()[0].into(),
             phase: Phase::Visiting(None),

@@ -5,7 +5,7 @@
 //! keys of its command have not changed. Otherwise the command is executed as usual. So the effect of a log
 //! entry is the same on all nodes, whether they have used a job or not.
 //!
-//! A command with the flag `LARGE` must use only the keys that it names, and must count as short if it reads
+//! A command whose row has `work` must use only the keys that it names, and must count as short if it reads
 //! a string. If it writes, it must not depend on the time or on random numbers of the store. KEYS is the
 //! exception: it gets a [`KeyListing`](super::KeyListing) instead of a job. So is RESTORE, whose job only
 //! decodes the payload.
@@ -126,11 +126,7 @@ impl Job {
         // these use up to a sixteenth of the room.
         let inner_limit = store.version().reply_bytes_max() / 16 * 15;
         let mut add = |invocation: &Invocation<'_>, reply_bytes_max| {
-            // These replies depend on the random numbers or the time of the log entry, or on all keys.
-            let needs_entry = matches!(
-                invocation.command.name,
-                "hrandfield" | "srandmember" | "zrandmember" | "xpending" | "xinfo|stream" | "keys"
-            );
+            let needs_entry = invocation.command.flags.has(Flags::NEEDS_ENTRY);
             // A transaction can be large although each of its commands is below the limit.
             let is_worthwhile = is_large(own_steps(store, invocation).saturating_mul(8));
             if is_worthwhile && !needs_entry && job.commands.len() < JOB_COMMANDS_MAX {
@@ -163,7 +159,7 @@ impl Job {
             let invocation = Invocation { reply_bytes_max, ..invocation };
             let result = excerpt.execute(command.as_bytes().to_vec(), reply_bytes_max, &|space| {
                 reply(match invocation.command.run {
-                    _ if invocation.command.name == "restore" => {
+                    _ if invocation.command.flags.has(Flags::DECODES_PAYLOAD) => {
                         payloads::store_decoded(space, &invocation.arguments())
                     }
                     Run::Read(run) => run(space, &invocation.arguments()),
@@ -223,7 +219,7 @@ pub(super) fn take_result(store: &mut Store, invocation: &Invocation<'_>) -> Opt
             && !result.has_hidden_fields(space)
     })?;
     let result = store.precomputed_mut().swap_remove(position);
-    if invocation.command.name == "restore" {
+    if invocation.command.flags.has(Flags::DECODES_PAYLOAD) {
         let decoded = result.into_stored().map_err(|reply| match reply {
             Value::Error(text) => CommandError(text),
             _ => unreachable!("without an error, the job has stored a value"),

@@ -7,7 +7,6 @@ use quorate_store::{Keyspace, Store, Value};
 
 use crate::arguments::Arguments;
 use crate::invocation::Invocation;
-use crate::keyspace::cluster_scan::cluster_scan;
 use crate::spec::{Flags, Keys, Outcome};
 
 /// Executes a command that reads, and counts its keys. `is_local`: it is not part of a log entry.
@@ -22,10 +21,11 @@ pub(super) fn read(
     let (hits_before, misses_before) = space.lookups();
     let mut arguments = invocation.arguments();
     arguments.is_local = is_local;
-    let outcome = match store.shard() {
-        Some(shard) if arguments.command == "clusterscan" => cluster_scan(shard, space, &arguments),
-        _ => run(space, &arguments),
-    };
+    let outcome =
+        match store.shard().and_then(|shard| Some((shard, invocation.command.properties.scan_in_shard?))) {
+            Some((shard, scan)) => scan(shard, space, &arguments),
+            _ => run(space, &arguments),
+        };
     if invocation.command.flags.has(Flags::INTERNAL) {
         return outcome;
     }
@@ -45,7 +45,7 @@ pub(super) fn read(
 
 /// Counts the key of a command that changes it and returns its old value.
 pub(super) fn count_returned(store: &Store, invocation: &Invocation<'_>, outcome: &Outcome) {
-    if matches!(invocation.command.name, "getdel" | "getex" | "getset") {
+    if invocation.command.flags.has(Flags::RETURNS_OLD_VALUE) {
         let is_found = !matches!(outcome, Ok(Value::Nil));
         store.databases().count_read(u64::from(is_found), u64::from(!is_found));
     }

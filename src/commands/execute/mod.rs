@@ -25,7 +25,7 @@ mod lookups;
 mod notifications;
 mod once;
 mod routing;
-mod scripts;
+pub(crate) mod scripts;
 mod transaction;
 mod unchanged;
 mod user_changes;
@@ -48,7 +48,7 @@ use super::batch::{Commands, Update};
 use super::error::CommandError;
 use super::invocation::Invocation;
 use super::keyspace::work;
-use super::spec::{Flags, Outcome, Run};
+use super::spec::{Categories, Flags, Outcome, Run};
 
 /// Applies an update to the store. Returns a reply for each command that was executed: all commands, unless
 /// the replies would exceed their limit (see [`apply_some`]).
@@ -300,7 +300,7 @@ pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>, mut more: u
 /// have cached, and publishes keyspace notifications. Expired keys are missing for every command.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     check(store, invocation)?;
-    if store.shard().is_some() && invocation.command.name == "_evict" {
+    if store.shard().is_some() && invocation.command.flags.has(Flags::EVICTS) {
         invocation.arguments().keys(0)?.iter().for_each(|key| store.note_eviction(key));
     }
     if store.databases().get(invocation.database).has_hidden_fields() && invocation.command.is_write() {
@@ -323,7 +323,11 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
 /// arguments of a command for hashes. The time does not depend on how many other fields have expired.
 #[cold]
 fn expire_named_fields(store: &mut Store, invocation: &Invocation<'_>) {
-    let names = if invocation.command.group == "hash" { &invocation.words[1..] } else { &[] };
+    let names = if invocation.command.explicit_categories.has(Categories::HASH) {
+        &invocation.words[1..]
+    } else {
+        &[]
+    };
     for key in work::keys(invocation.command, &invocation.words) {
         store.databases_mut().change(invocation.database, |space| space.expire_fields(&key, names, 0));
     }
@@ -341,7 +345,7 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
         Run::WriteDatabases(run) => run(store.databases_mut(), database, &invocation.arguments()),
         Run::ReadGuarded(run) => run(store, invocation),
         Run::ReadUsers(run) => run(store.users(), &invocation.arguments()),
-        Run::WriteUsers(run) => user_changes::change_users(store, &invocation.arguments(), run),
+        Run::WriteUsers(run) => user_changes::change_users(store, invocation, run),
         Run::WriteGuarded(run, _) => run(store, invocation),
         Run::Transaction => transaction::execute(store, invocation),
         Run::WriteStore(run) => run(store, &invocation.arguments()),
@@ -351,7 +355,9 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
             cached_scripts::end_in_entry(store, invocation);
             outcome
         }
-        Run::LoadScript => scripts::load(store, &invocation.arguments()),
+        Run::LoadScript => {
+            invocation.command.properties.load.expect("the row has one")(store, &invocation.arguments())
+        }
         Run::Block => blocked_clients::block(store, invocation),
         // No correct leader writes these commands to the log; see `read`.
         Run::CountReplicas | Run::Lease => Ok(Value::Nil),

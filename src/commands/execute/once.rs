@@ -15,7 +15,7 @@ use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::geo;
 use crate::mark::Mark;
-use crate::spec::{Command, Run};
+use crate::spec::{Command, Flags, Run};
 use crate::table::find_name;
 
 /// Stands for a command that the leader has replaced before its fingerprint was taken. It matches all.
@@ -103,12 +103,12 @@ pub fn fingerprint(database: Database, command: &Command, arguments: &[&[u8]]) -
         );
     }
     // The log must not contain a fast hash of a password.
-    if command.name == "acl|setuser"
+    if command.flags.has(Flags::SETS_USER)
         && let Some(rules) = crate::acl::to_logged_rules(arguments)
     {
         return fingerprint(database, command, &rules.iter().map(Vec::as_slice).collect::<Vec<_>>());
     }
-    if command.name == "_oom" {
+    if command.flags.has(Flags::REPLACES_WRITE) {
         return UNKNOWN;
     }
     let first = xxh3_64_with_seed(command.name.as_bytes(), database.number().into());

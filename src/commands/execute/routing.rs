@@ -7,7 +7,7 @@ use quorate_wire::resp::hash_slot::{hash_slot, tag};
 use crate::batch::Commands;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::spec::{Keys, Run};
+use crate::spec::{Flags, Keys, Run};
 
 /// The hash slots of the keys of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,7 +38,9 @@ impl Slots {
 pub fn slots_of(invocation: &Invocation<'_>) -> Slots {
     let (command, words) = (invocation.command, &*invocation.words);
     match (command.keys, command.run) {
-        (Keys::One(_), _) if command.name == "sort_ro" => Slots::of_key(words[0]).union(of_patterns(words)),
+        (Keys::One(_), _) if command.flags.has(Flags::KEY_PATTERNS) => {
+            Slots::of_key(words[0]).union(of_patterns(words))
+        }
         (Keys::One(_), _) | (_, Run::Publish { is_sharded: true }) => {
             words.first().map_or(Slots::None, |key| Slots::of_key(key))
         }
@@ -49,11 +51,11 @@ pub fn slots_of(invocation: &Invocation<'_>) -> Slots {
                 .chain(watched.iter().step_by(2).map(|key| Slots::of_key(key)))
                 .fold(Slots::None, Slots::union)
         }
-        (Keys::None, _) if command.name == "clusterscan" => {
+        (Keys::None, _) if command.properties.scan_in_shard.is_some() => {
             words.first().filter(|cursor| tag(cursor).is_some()).map_or(Slots::None, |it| Slots::of_key(it))
         }
         (Keys::None, _) => Slots::None,
-        _ if command.name == "_evict" => Slots::None,
+        _ if command.flags.has(Flags::EVICTS) => Slots::None,
         (keys, _) => {
             let named = command.keys_among(words).unwrap_or_default();
             let slots = named.iter().map(|(key, _)| Slots::of_key(key)).fold(Slots::None, Slots::union);
@@ -88,7 +90,7 @@ fn of_patterns(arguments: &[&[u8]]) -> Slots {
 
 /// Whether a command is FLUSHALL or FLUSHDB.
 pub(super) fn deletes_all_keys(invocation: &Invocation<'_>) -> bool {
-    matches!(invocation.command.name, "flushall" | "flushdb")
+    invocation.command.flags.has(Flags::DELETES_ALL_KEYS)
 }
 
 /// Whether one of these commands may use keys of a sealed slot. Then none is executed, and the request is
@@ -160,19 +162,11 @@ pub fn common_slot<'a>(names: impl Iterator<Item = &'a [u8]>) -> Result<Option<u
 
 /// Shards only have database 0.
 fn check_database(invocation: &Invocation<'_>) -> Result<(), CommandError> {
-    if invocation.database != Database::default() && invocation.command.name != "_evict" {
+    if invocation.database != Database::default() && !invocation.command.flags.has(Flags::EVICTS) {
         return Err(CommandError::new("shards have only database 0, and no etcd API"));
     }
-    let Run::WriteDatabases(_) = invocation.command.run else { return Ok(()) };
-    let names_other = |pair: &[&[u8]]| pair[0].eq_ignore_ascii_case(b"db") && pair[1] != b"0";
-    match invocation.command.name {
-        "move" => Err(CommandError::new("MOVE is not allowed in cluster mode")),
-        "swapdb" => Err(CommandError::new("SWAPDB is not allowed in cluster mode")),
-        "copy" if invocation.words[2..].windows(2).any(names_other) => {
-            Err(CommandError::new("Copying to another database is not allowed in cluster mode"))
-        }
-        _ => Ok(()),
-    }
+    let refusal = invocation.command.properties.shard_refusal.and_then(|refusal| refusal(&invocation.words));
+    refusal.map_or(Ok(()), |text| Err(CommandError::new(text)))
 }
 
 /// The error that sends a client to the owner of a slot.

@@ -8,7 +8,7 @@ use super::{execute_all, notifications};
 use crate::batch::Batch;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::transactions::{EXEC, WatchedKey};
+use crate::keyspace::transactions::WatchedKey;
 use crate::spec::Outcome;
 
 /// `_exec commands [key revision]...`
@@ -25,7 +25,7 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     // Only a faulty or malicious member sends an invalid transaction.
     let (commands, count) =
         invocation.transaction().zip(count).ok_or_else(|| CommandError::new("invalid transaction"))?;
-    if commands.clone().any(|inner| inner.command.name.as_bytes() == EXEC) {
+    if commands.clone().any(|inner| inner.transaction().is_some()) {
         return Err(CommandError::new("MULTI calls can not be nested"));
     }
     if !is_open(store, invocation.user)

@@ -14,7 +14,6 @@ use crate::arguments::to_key;
 use crate::batch::Batch;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::{sets, sorted_sets, strings};
 use crate::spec::{Flags, Keys, Run};
 
 /// Why a command changes nothing.
@@ -91,7 +90,6 @@ fn reply_without_change(store: &Store, empty: &mut Keyspace, invocation: &Invoca
 
 /// Why a command changes nothing. `None` if it needs a log entry.
 fn find_reason(store: &Store, invocation: &Invocation<'_>) -> Option<Reason> {
-    let (name, arguments) = (invocation.command.name, invocation.arguments());
     if invocation.command.usually_changes_data(&invocation.words) {
         return None;
     }
@@ -108,14 +106,7 @@ fn find_reason(store: &Store, invocation: &Invocation<'_>) -> Option<Reason> {
         // A log entry must first delete what has expired.
         return None;
     }
-    let reply = match name {
-        "sadd" if sets::has_members(keys, &arguments) => Value::Integer(0),
-        "zadd" if sorted_sets::has_members(keys, &arguments) => Value::Integer(0),
-        "setnx" if arguments.value(1).is_ok() => Value::Integer(0),
-        "set" if strings::needs_missing_key(keys, &arguments) => Value::Nil,
-        _ => return None,
-    };
-    Some(Reason::ExistingValue(reply))
+    invocation.command.properties.unchanged?(keys, &invocation.arguments()).map(Reason::ExistingValue)
 }
 
 /// The key of a command that reads and writes only this key. The database of the etcd API is excluded: its

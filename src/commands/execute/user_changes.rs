@@ -5,23 +5,27 @@ use quorate_store::{ClusterVersion, DEFAULT_USER, Rule, Store, Users};
 
 use crate::acl;
 use crate::arguments::Arguments;
+use crate::invocation::Invocation;
+use crate::properties::Items;
 use crate::sharing::check_joined;
-use crate::spec::Outcome;
+use crate::spec::{Flags, Outcome};
 
 /// Executes a command that changes users.
 pub(super) fn change_users(
     store: &mut Store,
-    args: &Arguments<'_>,
+    invocation: &Invocation<'_>,
     change: fn(&mut Users, ClusterVersion, &Arguments<'_>) -> Outcome,
 ) -> Outcome {
+    let (command, args) = (invocation.command, &invocation.arguments());
     // A first password protects a new shard until it has the users of the others.
-    if args.command != "_password" {
+    if !command.flags.has(Flags::BEFORE_JOIN) {
         check_joined(store)?;
     }
     let (version, revision) = (store.version(), store.users().revision());
     // Cluster clients send the command to all shards, so its change may have arrived from another one.
-    let may_repeat =
-        args.command == "acl|setuser" && store.shard().is_some() && version.has(Rule::RepeatableUserChanges);
+    let may_repeat = command.flags.has(Flags::SETS_USER)
+        && store.shard().is_some()
+        && version.has(Rule::RepeatableUserChanges);
     let receipt = may_repeat.then(|| ItemName::receipt(&String::from_utf8_lossy(args[0]), &args[1..]));
     let is_repeated = receipt.as_ref().is_some_and(|receipt| store.versions().get(receipt).is_some());
     let change = if is_repeated { acl::repetition::set_again } else { change };
@@ -29,9 +33,9 @@ pub(super) fn change_users(
     if store.shard().is_none() || store.users().revision() == revision {
         return Ok(reply);
     }
-    let names = match args.command {
-        "acl|setuser" => &args[..1],
-        "acl|deluser" => &args[..],
+    let names = match command.properties.items {
+        Some(Items::User) => &args[..1],
+        Some(Items::Users) => &args[..],
         _ => &[DEFAULT_USER.as_bytes()],
     };
     let names = || names.iter().filter_map(|name| std::str::from_utf8(name).ok());

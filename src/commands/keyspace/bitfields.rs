@@ -5,18 +5,21 @@ use quorate_base::portable::to_usize;
 use quorate_store::{Bytes, Key, Keyspace, Value};
 use quorate_wire::resp::number::parse_i64;
 
+use super::events;
 use super::strings::bytes_of;
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "bitfield" -2 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::One(usage::RW_VARIABLE),
+    "bitfield" -2 [WRITE DENYOOM UNKNOWN_GROWTH VERSION_4] [BITMAP] Keys::One(usage::RW_VARIABLE),
         "bitmap" "3.2.0" "O(N) with N operations"
         "Reads and changes integers of any width in a value."
         syntax "key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW \
                 <WRAP | SAT | FAIL> ...]"
-        => Run::Write(bitfield);
+        => Run::Write(bitfield),
+        padding: |args| written_length(&args[1..]),
+        key_use: |args| if writes_value(args) { usage::RW_ACCESS_UPDATE } else { usage::RO_ACCESS };
     "bitfield_ro" -2 [READONLY FAST VERSION_4] [BITMAP] Keys::One(usage::RO_ACCESS),
         "bitmap" "6.0.0" "O(N) with N operations"
         "Reads integers of any width in a value."
@@ -159,12 +162,12 @@ fn parse(args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
 
 /// Whether BITFIELD with these arguments needs the permission to write. As in Redis, invalid operations need
 /// it, too.
-pub(crate) fn writes_value(args: &[&[u8]]) -> bool {
+fn writes_value(args: &[&[u8]]) -> bool {
     parse(&args[1..]).map_or(true, |steps| steps.iter().any(is_write))
 }
 
 /// The length that a string has at least after these operations, in bytes.
-pub(crate) fn written_length(operations: &[&[u8]]) -> Option<usize> {
+fn written_length(operations: &[&[u8]]) -> Option<usize> {
     parse(operations).ok()?.into_iter().filter(is_write).map(|(field, ..)| field.end()).max()
 }
 
@@ -173,7 +176,8 @@ fn is_write((_, operation, _): &Step) -> bool {
 }
 
 /// Executes an operation on a string. Returns the new number for INCRBY, and the old one for SET and GET.
-fn execute((field, operation, overflow): Step, value: &mut Bytes) -> Value {
+/// Tells `on_write` whether a written number differs from the old one.
+fn execute((field, operation, overflow): Step, value: &mut Bytes, mut on_write: impl FnMut(bool)) -> Value {
     let old = field.read(value);
     let wanted = match operation {
         Operation::Get => return integer(old),
@@ -184,6 +188,7 @@ fn execute((field, operation, overflow): Step, value: &mut Bytes) -> Value {
     };
     let Some(new) = field.fit(wanted, overflow) else { return Value::Nil };
     field.write(value, new);
+    on_write(new != old);
     integer(if let Operation::Set(_) = operation { old } else { new })
 }
 
@@ -198,11 +203,17 @@ fn bitfield(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         return read_all(store, &key, steps);
     };
     let parts: Vec<_> = steps.iter().map(|(field, ..)| field.offset / 8..field.end()).collect();
+    let mut has_event = false;
     let replies = store.change_parts(key, &parts, |value| {
+        let grows = value.len() < end;
         // As in Redis, the string grows up to the last field, even if no new number fits into its field.
         value.write(end..end, |_| ());
-        steps.into_iter().map(|step| execute(step, value)).collect()
+        let mut on_write = |differs| has_event |= grows || differs;
+        steps.into_iter().map(|step| execute(step, value, &mut on_write)).collect()
     })?;
+    if has_event {
+        events::emit(store, args, "setbit");
+    }
     Ok(Value::Array(replies))
 }
 

@@ -6,10 +6,11 @@ use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::portable::to_usize;
 use quorate_store::{Expiry, Keyspace, Rule, Value};
 
-use super::searches;
 use super::strings::{bytes_of, nearest_positions, positions};
+use super::{events, searches};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
+use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
@@ -17,7 +18,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "bitmap" "2.2.0" "O(1)"
         "Sets or clears a bit of a value. Returns the old bit."
         syntax "key offset value"
-        => Run::Write(setbit);
+        => Run::Write(setbit),
+        padding: |args| Some(usize::try_from(to_integer(args.get(1)?).ok()?).ok()? / 8);
     "getbit" 3 [READONLY FAST VERSION_4] [BITMAP] Keys::One(usage::RO_ACCESS),
         "bitmap" "2.2.0" "O(1)"
         "Returns a bit of a value."
@@ -27,17 +29,21 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "bitmap" "2.6.0" "O(N) with N bytes"
         "Counts the bits of a value that are set."
         syntax "key [start end [BYTE | BIT]]"
-        => Run::Read(bitcount);
+        => Run::Read(bitcount),
+        script_work: ScriptWork::Search;
     "bitpos" -3 [READONLY VERSION_4] [BITMAP] Keys::One(usage::RO_ACCESS),
         "bitmap" "2.8.7" "O(N) with N bytes"
         "Returns the position of the first bit that is set or clear."
         syntax "key bit [start [end [BYTE | BIT]]]"
-        => Run::Read(bitpos);
-    "bitop" -4 [WRITE DENYOOM VERSION_4] [BITMAP] Keys::AfterOperation(usage::OW_UPDATE, usage::RO_ACCESS),
+        => Run::Read(bitpos),
+        script_work: ScriptWork::Search;
+    "bitop" -4 [WRITE DENYOOM COPIES_VALUES VERSION_4] [BITMAP]
+        Keys::AfterOperation(usage::OW_UPDATE, usage::RO_ACCESS),
         "bitmap" "2.6.0" "O(N) with N bytes"
         "Combines the bits of several values, and stores the result."
         syntax "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destination key [key ...]"
-        => Run::Write(bitop);
+        => Run::Write(bitop),
+        script_work: ScriptWork::Passes(1);
 };
 
 /// Parses the offset of a bit, which is the second argument. Returns the position of the byte that holds the
@@ -58,13 +64,17 @@ fn setbit(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         _ => return Err(CommandError::new("bit is not an integer or out of range")),
     };
     let byte = at..at + 1;
-    let old = store.change_parts(args.key(0)?, std::slice::from_ref(&byte), |value| {
+    let (grows, old) = store.change_parts(args.key(0)?, std::slice::from_ref(&byte), |value| {
+        let grows = value.len() <= at;
         value.write(byte.clone(), |bytes| {
             let old = bytes[0];
             bytes[0] = old & !(1 << bit) | u8::from(is_set) << bit;
-            old >> bit & 1
+            (grows, old >> bit & 1)
         })
     })?;
+    if grows || old != u8::from(is_set) {
+        events::emit(store, args, "setbit");
+    }
     Ok(Value::Integer(i64::from(old)))
 }
 
@@ -248,7 +258,7 @@ fn bitop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     if length == 0 {
         store.take(&destination);
     } else {
-        store.put(destination, result.into(), Expiry::Never);
+        events::put(store, destination, result.into(), Expiry::Never, &["set"]);
     }
     Ok(Value::count(length))
 }

@@ -25,61 +25,71 @@ use crate::spec::{Categories, Command, Flags, Keys, Outcome, Run, commands, usag
 pub(crate) const BLOCK: &[u8] = b"_block";
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "blpop" -3 [WRITE BLOCKING VERSION_4] [LIST] Keys::AllButLast(usage::RW_ACCESS_DELETE),
+    "blpop" -3 [WRITE BLOCKING NOSCRIPT_IN_REDIS_7 VERSION_4] [LIST]
+        Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "list" "2.0.0" "O(N) with N keys"
         "Removes and returns the first value of a list. Waits until one of the lists has a value."
         syntax "key [key ...] timeout"
-        => Run::Write(pop);
-    "brpop" -3 [WRITE BLOCKING VERSION_4] [LIST] Keys::AllButLast(usage::RW_ACCESS_DELETE),
+        => Run::Write(|store, args| pop(store, &Pop::left(args)?)),
+        pop: Pop::left;
+    "brpop" -3 [WRITE BLOCKING NOSCRIPT_IN_REDIS_7 VERSION_4] [LIST]
+        Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "list" "2.0.0" "O(N) with N keys"
         "Removes and returns the last value of a list. Waits until one of the lists has a value."
         syntax "key [key ...] timeout"
-        => Run::Write(pop);
-    "blmove" 6 [WRITE DENYOOM BLOCKING VERSION_4] [LIST]
+        => Run::Write(|store, args| pop(store, &Pop::right(args)?)),
+        pop: Pop::right;
+    "blmove" 6 [WRITE DENYOOM BLOCKING NOSCRIPT_IN_REDIS_7 VERSION_4] [LIST]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "6.2.0" "O(1)"
         "Moves a value from one list to another. Waits until there is one."
         syntax "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout"
-        => Run::Write(pop);
-    "brpoplpush" 4 [WRITE DENYOOM BLOCKING VERSION_4] [LIST]
+        => Run::Write(|store, args| pop(store, &Pop::moved(args)?)),
+        pop: Pop::moved;
+    "brpoplpush" 4 [WRITE DENYOOM BLOCKING NOSCRIPT_IN_REDIS_7 VERSION_4] [LIST]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "2.2.0" "O(1)"
         "Moves the last value of a list to the start of another. Waits until there is one."
         syntax "source destination timeout"
-        => Run::Write(pop);
+        => Run::Write(|store, args| pop(store, &Pop::rotated(args)?)),
+        pop: Pop::rotated;
     "blmpop" -5 [WRITE BLOCKING MOVABLEKEYS VERSION_4] [LIST]
         Keys::NumberedAfterTimeout(usage::RW_ACCESS_DELETE),
         "list" "7.0.0" "O(N+M) with N keys and M values returned"
         "Removes and returns values of a list. Waits until one of the lists has a value."
         syntax "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]"
-        => Run::Write(pop);
-    "bzpopmin" -3 [WRITE BLOCKING FAST VERSION_4] [SORTEDSET]
+        => Run::Write(|store, args| pop(store, &Pop::values(args)?)),
+        pop: Pop::values;
+    "bzpopmin" -3 [WRITE BLOCKING FAST NOSCRIPT_IN_REDIS_7 VERSION_4] [SORTEDSET]
         Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(log N) with N members"
         "Removes and returns the member with the lowest score. Waits until one of the sets has a member."
         syntax "key [key ...] timeout"
-        => Run::Write(pop);
-    "bzpopmax" -3 [WRITE BLOCKING FAST VERSION_4] [SORTEDSET]
+        => Run::Write(|store, args| pop(store, &Pop::lowest(args)?)),
+        pop: Pop::lowest;
+    "bzpopmax" -3 [WRITE BLOCKING FAST NOSCRIPT_IN_REDIS_7 VERSION_4] [SORTEDSET]
         Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(log N) with N members"
         "Removes and returns the member with the highest score. Waits until one of the sets has a member."
         syntax "key [key ...] timeout"
-        => Run::Write(pop);
+        => Run::Write(|store, args| pop(store, &Pop::highest(args)?)),
+        pop: Pop::highest;
     "bzmpop" -5 [WRITE BLOCKING MOVABLEKEYS VERSION_4] [SORTEDSET]
         Keys::NumberedAfterTimeout(usage::RW_ACCESS_DELETE),
         "sorted-set" "7.0.0" "O(K+M log N) with K keys and N members, M of them removed"
         "Removes and returns members of a sorted set. Waits until one of the sets has a member."
         syntax "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]"
-        => Run::Write(pop);
+        => Run::Write(|store, args| pop(store, &Pop::members(args)?)),
+        pop: Pop::members;
     "_block" 4 [WRITE INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "Depends on the command"
         "Executes a command, now or when one of its keys has an element."
         => Run::Block;
-    "_unblock" -2 [WRITE INTERNAL VERSION_4] [] Keys::None,
+    "_unblock" -2 [WRITE INTERNAL ROUTINE VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(N log M) with N of M clients"
         "Removes clients of a node from the queue: the given ones, or all."
         => Run::WriteStore(unblock);
-    "_claim" 1 [WRITE INTERNAL VERSION_7] [] Keys::None,
+    "_claim" 1 [WRITE INTERNAL ROUTINE VERSION_7] [] Keys::None,
         "generic" "1.0.0" "O(N) with N keys that clients wait for"
         "Gives idle entries of streams to the clients that wait with CLAIM."
         => Run::WriteStore(claims::wake_claiming_clients);
@@ -90,7 +100,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
 pub fn may_wait(command: &Command, arguments: &[&[u8]]) -> bool {
     command.flags.has(Flags::BLOCKING)
         && (!command.categories().has(Categories::STREAM)
-            || wait_time(&Arguments::new(command.name, arguments), ClusterVersion::default()).is_some())
+            || wait_time(&Arguments::of(command, arguments), ClusterVersion::default()).is_some())
 }
 
 /// The timeout of a command for which [`may_wait`] is true; `None` without a limit.
@@ -113,10 +123,10 @@ pub fn timeout_in_version(
     version: ClusterVersion,
 ) -> Result<Option<Span>, CommandError> {
     if command.categories().has(Categories::STREAM) {
-        return wait_time(&Arguments::new(command.name, arguments), version).ok_or_else(CommandError::syntax);
+        return wait_time(&Arguments::of(command, arguments), version).ok_or_else(CommandError::syntax);
     }
-    let word = match command.name {
-        "blmpop" | "bzmpop" => arguments.first(),
+    let word = match command.keys {
+        Keys::NumberedAfterTimeout(_) => arguments.first(),
         _ => arguments.last(),
     };
     to_timeout(word.ok_or_else(CommandError::syntax)?)
@@ -165,45 +175,65 @@ pub(crate) struct Pop {
     reply_bytes_max: usize,
 }
 
+/// The arguments are parsed in the order of Redis, so that a request with several errors gets the same error.
+/// The timeout is only checked: the node of the client measures the time.
 impl Pop {
-    /// Parses the arguments in the order of Redis, so that a request with several errors gets the same error.
-    /// The timeout is only checked: the node of the client measures the time.
-    fn parse(args: &Arguments<'_>) -> Result<Pop, CommandError> {
-        let reply_bytes_max = args.reply_bytes_max;
-        let (timeout, before_timeout) = args.split_last().ok_or_else(CommandError::syntax)?;
-        let take = match args.command {
-            "blpop" => Take::Value(End::Left),
-            "brpop" => Take::Value(End::Right),
-            "bzpopmin" => Take::Member { is_highest: false },
-            "bzpopmax" => Take::Member { is_highest: true },
-            "blmpop" | "bzmpop" => return Pop::parse_several(args),
-            // BRPOPLPUSH and BLMOVE.
-            name => {
-                let ends = if name == "brpoplpush" {
-                    (End::Right, End::Left)
-                } else {
-                    (End::parse(args[2])?, End::parse(args[3])?)
-                };
-                to_timeout(timeout)?;
-                let take = Take::Move(args.key(1)?, ends);
-                return Ok(Pop { keys: vec![args.key(0)?], take, reply_bytes_max });
-            }
-        };
-        to_timeout(timeout)?;
-        Ok(Pop { keys: to_keys(before_timeout)?, take, reply_bytes_max })
+    fn left(args: &Arguments<'_>) -> Result<Pop, CommandError> {
+        Pop::one(args, Take::Value(End::Left))
     }
 
-    /// `BLMPOP timeout numkeys key ... LEFT|RIGHT [COUNT count]`, and BZMPOP with `MIN` or `MAX`.
-    fn parse_several(args: &Arguments<'_>) -> Result<Pop, CommandError> {
+    fn right(args: &Arguments<'_>) -> Result<Pop, CommandError> {
+        Pop::one(args, Take::Value(End::Right))
+    }
+
+    fn lowest(args: &Arguments<'_>) -> Result<Pop, CommandError> {
+        Pop::one(args, Take::Member { is_highest: false })
+    }
+
+    fn highest(args: &Arguments<'_>) -> Result<Pop, CommandError> {
+        Pop::one(args, Take::Member { is_highest: true })
+    }
+
+    fn moved(args: &Arguments<'_>) -> Result<Pop, CommandError> {
+        Pop::between(args, (End::parse(args[2])?, End::parse(args[3])?))
+    }
+
+    fn rotated(args: &Arguments<'_>) -> Result<Pop, CommandError> {
+        Pop::between(args, (End::Right, End::Left))
+    }
+
+    fn values(args: &Arguments<'_>) -> Result<Pop, CommandError> {
+        Pop::several(args, |end, options| Ok(Take::Values(End::parse(end)?, to_pop_count(options)?)))
+    }
+
+    fn members(args: &Arguments<'_>) -> Result<Pop, CommandError> {
+        Pop::several(args, |end, options| {
+            Ok(Take::Members { is_highest: is_maximum(Some(&end))?, count: to_pop_count(options)? })
+        })
+    }
+
+    /// `key ... timeout`
+    fn one(args: &Arguments<'_>, take: Take) -> Result<Pop, CommandError> {
+        let (timeout, keys) = args.split_last().ok_or_else(CommandError::syntax)?;
+        to_timeout(timeout)?;
+        Ok(Pop { keys: to_keys(keys)?, take, reply_bytes_max: args.reply_bytes_max })
+    }
+
+    /// `source destination ... timeout`
+    fn between(args: &Arguments<'_>, ends: (End, End)) -> Result<Pop, CommandError> {
+        to_timeout(args[args.len() - 1])?;
+        let take = Take::Move(args.key(1)?, ends);
+        Ok(Pop { keys: vec![args.key(0)?], take, reply_bytes_max: args.reply_bytes_max })
+    }
+
+    /// `timeout numkeys key ... end [COUNT count]`
+    fn several(
+        args: &Arguments<'_>,
+        to_take: impl Fn(&[u8], &[&[u8]]) -> Result<Take, CommandError>,
+    ) -> Result<Pop, CommandError> {
         let (keys, rest) = numbered_keys(args, 1)?;
-        let end = rest.first().ok_or_else(CommandError::syntax)?;
-        let take = if args.command == "blmpop" {
-            let end = End::parse(end)?;
-            Take::Values(end, to_pop_count(&rest[1..])?)
-        } else {
-            let is_highest = is_maximum(Some(end))?;
-            Take::Members { is_highest, count: to_pop_count(&rest[1..])? }
-        };
+        let (end, options) = rest.split_first().ok_or_else(CommandError::syntax)?;
+        let take = to_take(end, options)?;
         to_timeout(args[0])?;
         Ok(Pop { keys, take, reply_bytes_max: args.reply_bytes_max })
     }
@@ -248,11 +278,15 @@ pub(crate) enum Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    pub(crate) fn parse(args: &Arguments<'a>, version: ClusterVersion) -> Result<Request<'a>, CommandError> {
-        match args.command {
-            "xread" => StreamRead::parse(args, version).map(Request::Read),
-            "xreadgroup" => StreamRead::parse(args, version).map(Request::ReadGroup),
-            _ => Pop::parse(args).map(Request::Pop),
+    pub(crate) fn parse(
+        command: &Command,
+        args: &Arguments<'a>,
+        version: ClusterVersion,
+    ) -> Result<Request<'a>, CommandError> {
+        match command.properties.pop {
+            Some(parse) => parse(args).map(Request::Pop),
+            None if args.is_write => StreamRead::parse(args, version).map(Request::ReadGroup),
+            None => StreamRead::parse(args, version).map(Request::Read),
         }
     }
 
@@ -307,8 +341,7 @@ pub(crate) fn can_serve(command: &Command, store: &Keyspace, key: &Key) -> bool 
 }
 
 /// Executes any blocking command without waiting, as in a transaction.
-fn pop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let pop = Pop::parse(args)?;
+fn pop(store: &mut Keyspace, pop: &Pop) -> Outcome {
     let nothing = if let Take::Move(..) = pop.take { Value::Nil } else { Value::NilArray };
     Ok(pop.take_first(store)?.unwrap_or(nothing))
 }

@@ -35,7 +35,7 @@ fn first_cursor(slot: u16) -> String {
 pub(crate) fn cluster_scan(shard: &Shard, space: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let reply =
         |cursor: String, keys| Ok(Value::Array(vec![Value::Bytes(cursor.into()), Value::Array(keys)]));
-    let (mut filter, count) = scan_options(args)?;
+    let (mut filter, count) = scan_options(args, true)?;
     let wanted = filter.slots.map(|(slot, _)| slot);
     if args[0] == b"0" {
         return reply(first_cursor(wanted.unwrap_or(0)), Vec::new());

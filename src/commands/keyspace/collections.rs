@@ -126,19 +126,24 @@ pub(super) struct Scan<'a> {
 
 impl<'a> Scan<'a> {
     /// Parses the arguments and finds the collection. As in Redis, options are ignored if the key does not
-    /// exist.
+    /// exist. `names_only` is the option that leaves out the values.
     pub(super) fn begin<'s, T: Collection>(
         store: &'s Keyspace,
         args: &Arguments<'a>,
+        names_only: Option<&str>,
     ) -> Result<Option<(Scan<'a>, T::Ref<'s>)>, CommandError> {
         let cursor = std::str::from_utf8(args[1]).ok().and_then(|text| text.parse().ok());
         let cursor = cursor.ok_or_else(|| CommandError::new("invalid cursor"))?;
         let Some(collection) = store.collection::<T>(&args.key(0)?)? else { return Ok(None) };
         let scan = Scan { cursor, count: 10, pattern: None, version: store.version(), has_values: true };
-        Ok(Some((scan.with_options(args)?, collection)))
+        Ok(Some((scan.with_options(args, names_only)?, collection)))
     }
 
-    fn with_options(mut self, args: &Arguments<'a>) -> Result<Scan<'a>, CommandError> {
+    fn with_options(
+        mut self,
+        args: &Arguments<'a>,
+        names_only: Option<&str>,
+    ) -> Result<Scan<'a>, CommandError> {
         let mut rest = args[2..].iter();
         while let Some(option) = rest.next() {
             match &*to_option(option) {
@@ -150,10 +155,10 @@ impl<'a> Scan<'a> {
                         .filter(|count| *count > 0)
                         .ok_or_else(CommandError::syntax)?;
                 }
-                "novalues" if args.command == "hscan" => self.has_values = false,
+                "novalues" if names_only == Some("novalues") => self.has_values = false,
                 _ if !self.version.has(Rule::Redis8Options) => return Err(CommandError::syntax()),
                 "novalues" => return Err(CommandError::new("NOVALUES option can only be used in HSCAN")),
-                "noscores" if args.command == "zscan" => self.has_values = false,
+                option if names_only == Some(option) => self.has_values = false,
                 _ => return Err(CommandError::syntax()),
             }
         }

@@ -6,6 +6,7 @@ use quorate_store::{EntryRef, Expiry, Keyspace, Score, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use super::decimal::{Decimal, Number};
+use super::events;
 use super::expiry::{expiry_time, time_option};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
@@ -152,8 +153,8 @@ fn increx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     if !is_deleted {
         store.notify(&key, if kind == NumberKind::Integer { "incrby" } else { "incrbyfloat" });
         match expiry {
-            Expiry::At(_) => store.notify(&key, "expire"),
-            Expiry::Never if expires => store.notify(&key, "persist"),
+            Expiry::At(_) => store.notify(&key, events::EXPIRE),
+            Expiry::Never if expires => store.notify(&key, events::PERSIST),
             Expiry::Never | Expiry::Keep => {}
         }
     }

@@ -7,9 +7,11 @@ use quorate_base::limits::EXPIRED_PER_COMMAND_MAX;
 use quorate_base::time::WallClock;
 use quorate_store::{ClusterTime, Database, Databases, Expiry, Keyspace, Value, WallOffset};
 
+use super::events;
 use crate::arguments::{Arguments, to_option};
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::tips;
 
 /// The reply of TTL and its variants for a key that does not exist.
 pub(super) const NO_KEY: i64 = -2;
@@ -71,12 +73,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(1)"
         "Returns the remaining time to live of a key in seconds."
         syntax "key"
-        => Run::Read(|store, args| ttl(store, args, Unit::Seconds, TimeBase::Now));
+        => Run::Read(|store, args| ttl(store, args, Unit::Seconds, TimeBase::Now)),
+        tips: &[tips::VARYING_OUTPUT];
     "pttl" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "2.6.0" "O(1)"
         "Returns the remaining time to live of a key in milliseconds."
         syntax "key"
-        => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Now));
+        => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Now)),
+        tips: &[tips::VARYING_OUTPUT];
     "expiretime" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "7.0.0" "O(1)"
         "Returns the expiry time of a key as Unix time in seconds."
@@ -87,11 +91,11 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the expiry time of a key as Unix time in milliseconds."
         syntax "key"
         => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Epoch));
-    "_expire" 1 [WRITE INTERNAL] [] Keys::None,
+    "_expire" 1 [WRITE INTERNAL ROUTINE] [] Keys::None,
         "generic" "1.0.0" "O(N)"
         "Deletes expired keys."
         => Run::WriteDatabases(remove_expired);
-    "_clocks" 3 [WRITE INTERNAL] [] Keys::None,
+    "_clocks" 3 [WRITE INTERNAL ROUTINE] [] Keys::None,
         "generic" "1.0.0" "O(1)"
         "Sets how many milliseconds the wall clocks are ahead of cluster time, and whether that is doubtful."
         => Run::WriteDatabases(set_wall_offset);
@@ -155,7 +159,7 @@ fn expire(store: &mut Keyspace, args: &Arguments<'_>, unit: Unit, base: TimeBase
     let Some(entry) = store.get(&key) else { return Ok(Value::flag(false)) };
     let is_met = condition.is_met(entry.expires_at(), new);
     if is_met {
-        store.set_expiry(key, Expiry::At(new));
+        events::set_expiry(store, key, Expiry::At(new));
     }
     Ok(Value::flag(is_met))
 }
@@ -219,7 +223,7 @@ fn persist(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let key = args.key(0)?;
     let has_expiry = store.get(&key).is_some_and(|entry| entry.expires_at().is_some());
     if has_expiry {
-        store.set_expiry(key, Expiry::Never);
+        events::set_expiry(store, key, Expiry::Never);
     }
     Ok(Value::flag(has_expiry))
 }

@@ -14,6 +14,7 @@ use super::field_options::{FieldOptions, to_condition_and_fields, to_time};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "hexpire" -6 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
@@ -62,12 +63,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "hash" "7.4.0" "O(N) with N fields"
         "Returns the remaining time to live of fields in seconds."
         syntax "key FIELDS numfields field [field ...]"
-        => Run::Read(|store, args| ttl(store, args, Unit::Seconds, TimeBase::Now));
+        => Run::Read(|store, args| ttl(store, args, Unit::Seconds, TimeBase::Now)),
+        tips: &[tips::VARYING_OUTPUT];
     "hpttl" -5 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "7.4.0" "O(N) with N fields"
         "Returns the remaining time to live of fields in milliseconds."
         syntax "key FIELDS numfields field [field ...]"
-        => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Now));
+        => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Now)),
+        tips: &[tips::VARYING_OUTPUT];
     "hexpiretime" -5 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "7.4.0" "O(N) with N fields"
         "Returns the expiry times of fields as Unix time in seconds."
@@ -182,7 +185,7 @@ fn expire_fields(
 
 /// `HSETEX key [option ...] FIELDS number field value ...`: sets all fields, or none.
 fn hsetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let FieldOptions { fields, expiry, fields_exist, key_exists } = FieldOptions::parse(store, args)?;
+    let FieldOptions { fields, expiry, fields_exist, key_exists } = FieldOptions::parse(store, args, true)?;
     args.check_values(1)?;
     let (key, (pairs, _)) = (args.key(0)?, fields.as_chunks::<2>());
     let (hash, names): (_, Vec<&[u8]>) =
@@ -212,7 +215,7 @@ fn hsetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `HGETEX key [option] FIELDS number field ...`
 fn hgetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     check_type(store, args)?;
-    let (key, FieldOptions { fields, expiry, .. }) = (args.key(0)?, FieldOptions::parse(store, args)?);
+    let (key, FieldOptions { fields, expiry, .. }) = (args.key(0)?, FieldOptions::parse(store, args, false)?);
     let deletes = matches!(expiry, Some(Expiry::At(time)) if time <= store.clock());
     let values = values_of(store, args, fields, deletes)?;
     match expiry {

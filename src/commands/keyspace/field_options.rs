@@ -20,9 +20,12 @@ pub(super) struct FieldOptions<'a> {
 }
 
 impl<'a> FieldOptions<'a> {
-    /// Parses the arguments after the key.
-    pub(super) fn parse(store: &Keyspace, args: &Arguments<'a>) -> Result<FieldOptions<'a>, CommandError> {
-        let sets = args.command == "hsetex";
+    /// Parses the arguments after the key. `sets`: for HSETEX, not HGETEX.
+    pub(super) fn parse(
+        store: &Keyspace,
+        args: &Arguments<'a>,
+        sets: bool,
+    ) -> Result<FieldOptions<'a>, CommandError> {
         let (without_time, its_expiry) =
             if sets { ("keepttl", Expiry::Keep) } else { ("persist", Expiry::Never) };
         let mut options = FieldOptions { fields: &[], expiry: None, fields_exist: None, key_exists: None };

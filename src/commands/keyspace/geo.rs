@@ -12,8 +12,10 @@ use quorate_store::{ClusterVersion, Keyspace, Rule, Score, SortedSet, SortedSetR
 use super::collections::reply;
 use super::geohash::{Polygon, Position, Shape};
 use super::sets::replace;
+use super::{events, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
+use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 /// The largest number of vertices of a polygon.
@@ -25,12 +27,20 @@ const EDGES_PER_DISTANCE: usize = 200;
 /// The internal command for GEORADIUS and GEORADIUSBYMEMBER that store their result.
 pub(crate) const GEORADIUS_STORE: &[u8] = b"_georadiusstore";
 
+// The positions of the first option in GEORADIUS and in GEORADIUSBYMEMBER.
+const AFTER_POSITION: i64 = 6;
+const AFTER_MEMBER: i64 = 5;
+
+/// The steps of a script to convert a position to a geohash, for each of its three arguments.
+const POSITION_STEPS: usize = 64;
+
 pub(crate) const COMMANDS: &[Command] = commands! {
     "geoadd" -5 [WRITE DENYOOM VERSION_4] [GEO] Keys::One(usage::RW_UPDATE),
         "geo" "3.2.0" "O(log(N)) for each member"
         "Adds members with positions, or changes positions."
         syntax "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]"
-        => Run::Write(add);
+        => Run::Write(add),
+        script_work: ScriptWork::PerArgument(POSITION_STEPS);
     "geodist" -4 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(1)"
         "Returns the distance between two members."
@@ -46,46 +56,58 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns positions as longitudes and latitudes."
         syntax "key [member ...]"
         => Run::Read(|store, args| of_members(store, args, coordinates, &Value::NilArray));
-    "geosearch" -7 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+    "geosearch" -7 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "6.2.0" "O(N) with N members near the area"
         "Returns the members in a circle, a box or a polygon."
         syntax "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius unit | BYBOX \
                 width height unit> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"
-        => Run::Read(search);
-    "geosearchstore" -8 [WRITE DENYOOM LARGE VERSION_5] [GEO] Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
+        => Run::Read(|store, args| search(store, args, Form::Search)),
+        work: |store, args| steps(store, args, Form::Search);
+    "geosearchstore" -8 [WRITE DENYOOM COPIES_VALUES VERSION_5] [GEO]
+        Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
         "geo" "6.2.0" "O(N) with N members near the area"
         "Stores the members in a circle or a box, with their positions or distances."
         syntax "destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius \
                 unit | BYBOX width height unit> [ASC | DESC] [COUNT count [ANY]] [STOREDIST]"
-        => Run::Write(search_and_store);
-    "_georadiusstore" -8 [WRITE DENYOOM INTERNAL LARGE VERSION_5] [GEO]
+        => Run::Write(search_and_store),
+        work: |store, args| steps(store, args, Form::Store);
+    "_georadiusstore" -8 [WRITE DENYOOM INTERNAL COPIES_VALUES VERSION_5] [GEO]
         Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
         "Stores the members in a circle; for GEORADIUS with STORE."
-        => Run::Write(search_and_store);
-    "georadius" -6 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+        => Run::Write(search_and_store),
+        work: |store, args| steps(store, args, Form::Store),
+        permissions: &["geosearchstore"],
+        sent_as: "georadius";
+    "georadius" -6 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
         "Returns or stores the members in a circle around a position."
         syntax "key longitude latitude radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] \
                 [ASC | DESC] [STORE key | STOREDIST key]"
-        => Run::Read(search);
-    "georadius_ro" -6 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| search(store, args, Form::Position { may_store: true })),
+        work: |store, args| steps(store, args, Form::Position { may_store: true }),
+        store_option: AFTER_POSITION;
+    "georadius_ro" -6 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.10" "O(N) with N members near the area"
         "Returns the members in a circle around a position."
         syntax "key longitude latitude radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] \
                 [ASC | DESC]"
-        => Run::Read(search);
-    "georadiusbymember" -5 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| search(store, args, Form::Position { may_store: false })),
+        work: |store, args| steps(store, args, Form::Position { may_store: false });
+    "georadiusbymember" -5 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
         "Returns or stores the members in a circle around a member."
         syntax "key member radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] \
                 [STORE key | STOREDIST key]"
-        => Run::Read(search);
-    "georadiusbymember_ro" -5 [READONLY LARGE VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| search(store, args, Form::Member { may_store: true })),
+        work: |store, args| steps(store, args, Form::Member { may_store: true }),
+        store_option: AFTER_MEMBER;
+    "georadiusbymember_ro" -5 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.10" "O(N) with N members near the area"
         "Returns the members in a circle around a member."
         syntax "key member radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]"
-        => Run::Read(search);
+        => Run::Read(|store, args| search(store, args, Form::Member { may_store: false })),
+        work: |store, args| steps(store, args, Form::Member { may_store: false });
 };
 
 /// The arguments of GEOSEARCH and GEORADIUS: the area, and the form of the result.
@@ -218,6 +240,7 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         let hash = to_position(longitude, latitude)?.encode();
         scores.push((*member, Score::new(hash as f64).unwrap_or_default()));
     }
+    let mut has_changed = false;
     let insert = |set: &mut SortedSet| {
         // Returns whether the reply counts the member: only new ones, or, with CH, also changed ones.
         let mut insert_member = |(member, score): &(&[u8], Score)| {
@@ -226,11 +249,16 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
                 return false;
             }
             set.insert(member, *score);
+            has_changed |= old != Some(*score);
             old.is_none() || has("ch") && old != Some(*score)
         };
         scores.iter().filter(|one| insert_member(one)).count()
     };
-    Ok(Value::count(store.change(&args.key(0)?, insert)?))
+    let count = store.change(&args.key(0)?, insert)?;
+    if has_changed {
+        events::emit(store, args, "zadd");
+    }
+    Ok(Value::count(count))
 }
 
 /// `GEODIST key member member [unit]`
@@ -280,22 +308,17 @@ fn no_member() -> CommandError {
 }
 
 impl<'a> Query<'a> {
-    /// Parses an option about the form of the result, such as WITHDIST. Returns the words after it. `command`
-    /// is the name of the command.
-    fn parse_option<'w>(
-        &mut self,
-        command: &str,
-        rest: &'w [&'a [u8]],
-    ) -> Result<&'w [&'a [u8]], CommandError> {
+    /// Parses an option about the form of the result, such as WITHDIST. Returns the words after it.
+    fn parse_option<'w>(&mut self, form: Form, rest: &'w [&'a [u8]]) -> Result<&'w [&'a [u8]], CommandError> {
         let (option, rest) = rest.split_first().ok_or_else(CommandError::syntax)?;
         match (&*to_option(option), rest) {
             (name @ ("store" | "storedist"), [key, rest @ ..])
-                if matches!(command, "georadius" | "georadiusbymember") =>
+                if matches!(form, Form::Position { may_store: true } | Form::Member { may_store: true }) =>
             {
                 (self.destination, self.stores_distances) = (Some(*key), name == "storedist");
                 return Ok(rest);
             }
-            ("storedist", _) if stores_result(command) => self.stores_distances = true,
+            ("storedist", _) if form == Form::Store => self.stores_distances = true,
             ("withdist", _) => self.with_distance = true,
             ("withhash", _) => self.with_hash = true,
             ("withcoord", _) => self.with_position = true,
@@ -316,14 +339,14 @@ impl<'a> Query<'a> {
     /// Returns the words after it.
     fn parse_search_option<'w>(
         &mut self,
-        command: &str,
+        form: Form,
         set: Option<SortedSetRef<'_>>,
         version: ClusterVersion,
         rest: &'w [&'a [u8]],
     ) -> Result<&'w [&'a [u8]], CommandError> {
         let (option, arguments) = rest.split_first().ok_or_else(CommandError::syntax)?;
         match (&*to_option(option), arguments) {
-            _ if self.polygon.is_some() => self.parse_option(command, rest),
+            _ if self.polygon.is_some() => self.parse_option(form, rest),
             ("bypolygon", [count, rest @ ..])
                 if version.has(Rule::Redis8Options) && self.center.is_none() && self.shape.is_none() =>
             {
@@ -357,7 +380,7 @@ impl<'a> Query<'a> {
                 (self.shape, self.unit) = (Some(shape), unit);
                 Ok(rest)
             }
-            _ => self.parse_option(command, rest),
+            _ => self.parse_option(form, rest),
         }
     }
 
@@ -416,36 +439,45 @@ impl<'a> Query<'a> {
     }
 }
 
-/// Whether a command stores its result in its first argument.
-fn stores_result(command: &str) -> bool {
-    matches!(command, "geosearchstore" | "_georadiusstore")
+/// The syntax of a search.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    /// GEOSEARCH.
+    Search,
+    /// GEOSEARCHSTORE, which stores its result in its first argument.
+    Store,
+    /// GEORADIUS.
+    Position { may_store: bool },
+    /// GEORADIUSBYMEMBER.
+    Member { may_store: bool },
 }
 
 /// Parses the arguments of a search. Returns the query, and the sorted set if it exists.
 fn parse<'s, 'a>(
     store: &'s Keyspace,
     args: &Arguments<'a>,
+    form: Form,
 ) -> Result<(Query<'a>, Option<SortedSetRef<'s>>), CommandError> {
     // As in Redis, a value of another type is reported before invalid arguments.
-    let key_at = usize::from(stores_result(args.command));
+    let key_at = usize::from(form == Form::Store);
     let set = store.collection::<SortedSet>(&args.key(key_at)?)?;
-    let (mut query, first) = match args.command {
-        "georadius" | "georadius_ro" => (around_position(args)?, 5),
-        "georadiusbymember" | "georadiusbymember_ro" => (around_member(set, args)?, 4),
+    let (mut query, first) = match form {
+        Form::Position { .. } => (around_position(args)?, 5),
+        Form::Member { .. } => (around_member(set, args)?, 4),
         _ => (Query::default(), key_at + 1),
     };
-    let (mut rest, is_geosearch) = (args.from(first), !args.command.starts_with("georadius"));
+    let (mut rest, is_geosearch) = (args.from(first), matches!(form, Form::Search | Form::Store));
     while !rest.is_empty() {
         rest = if is_geosearch {
-            query.parse_search_option(args.command, set, store.version(), rest)?
+            query.parse_search_option(form, set, store.version(), rest)?
         } else {
-            query.parse_option(args.command, rest)?
+            query.parse_option(form, rest)?
         };
     }
     let one_of = |names: &str| {
         CommandError::new(&format!("exactly one of {names} can be specified for {}", args.command))
     };
-    if query.shows_more() && (query.destination.is_some() || stores_result(args.command)) {
+    if query.shows_more() && (query.destination.is_some() || form == Form::Store) {
         let subject = if is_geosearch { "GEOSEARCHSTORE" } else { "STORE option in GEORADIUS" };
         let text = format!("{subject} is not compatible with WITHDIST, WITHHASH and WITHCOORD options");
         return Err(CommandError::new(&text));
@@ -462,17 +494,18 @@ fn parse<'s, 'a>(
     Ok((query, set))
 }
 
-/// The number of members whose distance a search calculates. `work` estimates from this how long the search
-/// takes.
-pub(super) fn members_near(store: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
-    let (query, set) = parse(store, args)?;
+/// The estimated steps of a search, from the number of members near its area.
+fn steps(store: &Keyspace, args: &Arguments<'_>, form: Form) -> Result<usize, CommandError> {
+    let (query, set) = parse(store, args, form)?;
     let factor = 1 + query.polygon.as_ref().map_or(0, |polygon| polygon.0.len() / EDGES_PER_DISTANCE);
-    Ok(set.map_or(0, |set| query.near(set).iter().map(Range::len).sum::<usize>().saturating_mul(factor)))
+    Ok(set.map_or(0, |set| {
+        query.near(set).iter().map(Range::len).sum::<usize>().saturating_mul(factor * work::BUILD)
+    }))
 }
 
 /// Executes a search.
-fn search(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let (query, set) = parse(store, args)?;
+fn search(store: &Keyspace, args: &Arguments<'_>, form: Form) -> Outcome {
+    let (query, set) = parse(store, args, form)?;
     let found = query.find(set);
     reply(found.into_iter().map(|found| query.show(found))).map(Value::Array)
 }
@@ -480,14 +513,14 @@ fn search(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `GEOSEARCHSTORE destination key option ...`
 fn search_and_store(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let destination = args.key(0)?;
-    let (query, set) = parse(store, args)?;
+    let (query, set) = parse(store, args, Form::Store)?;
     let found = query.find(set);
     let result = SortedSet::of_members(found.iter().map(|(member, hash, distance)| {
         let distance = Score::new(distance / query.unit).unwrap_or_default();
         (*member, if query.stores_distances { distance } else { *hash })
     }));
     let count = found.len();
-    replace(store, destination, result);
+    replace(store, destination, result, args.command.trim_start_matches('_'));
     Ok(Value::count(count))
 }
 
@@ -495,21 +528,21 @@ fn search_and_store(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// [`GEORADIUS_STORE`], which replaces them. `None` for all other commands, and if an argument is not valid:
 /// then GEORADIUS returns the error.
 pub(crate) fn storing<'a>(command: &Command, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
-    if command.group == "geo" { storing_arguments(command, arguments) } else { None }
+    storing_arguments(command.properties.store_option?, arguments)
 }
 
 /// The part of [`storing`] that is only needed for commands about positions. It is not inlined.
-fn storing_arguments<'a>(command: &Command, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
+fn storing_arguments<'a>(first_option: i64, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
     let is_store = |word: &&[u8]| matches!(&*to_option(word), "store" | "storedist");
     if !arguments.iter().any(is_store) {
         return None;
     }
-    let (center, rest) = match (command.name, arguments) {
-        ("georadius", [_, longitude, latitude, rest @ ..]) => {
+    let (center, rest) = match (first_option, arguments) {
+        (AFTER_POSITION, [_, longitude, latitude, rest @ ..]) => {
             to_position(longitude, latitude).ok()?;
             (vec![&b"fromlonlat"[..], longitude, latitude], rest)
         }
-        ("georadiusbymember", [_, member, rest @ ..]) => (vec![&b"frommember"[..], member], rest),
+        (AFTER_MEMBER, [_, member, rest @ ..]) => (vec![&b"frommember"[..], member], rest),
         _ => return None,
     };
     let [radius, unit, options @ ..] = rest else { return None };
@@ -517,7 +550,7 @@ fn storing_arguments<'a>(command: &Command, arguments: &[&'a [u8]]) -> Option<Ve
     let (mut query, mut others, mut rest) = (Query::default(), Vec::new(), options);
     while !rest.is_empty() {
         let destination = query.destination.take();
-        let next = query.parse_option(command.name, rest).ok()?;
+        let next = query.parse_option(Form::Position { may_store: true }, rest).ok()?;
         if query.destination.is_none() {
             query.destination = destination;
             others.extend_from_slice(&rest[..rest.len() - next.len()]);

@@ -5,11 +5,13 @@ use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
 
 use super::collections::{Scan, random_positions, reply, to_random_options};
 use super::decimal::Number;
-use super::field_expiry;
 use super::live_fields::LiveFields;
+use super::{events, field_expiry, work};
 use crate::arguments::Arguments;
 use crate::error::CommandError;
+use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "hset" -4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
@@ -37,21 +39,27 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the values of several fields."
         syntax "key field [field ...]"
         => Run::Read(mget);
-    "hgetall" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
+    "hgetall" 2 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields and values of a hash."
         syntax "key"
-        => Run::Read(|store, args| all(store, args, |field, value| [field, value.into()]).map(Value::Map));
-    "hkeys" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| all(store, args, |field, value| [field, value.into()]).map(Value::Map)),
+        work: |store, args| work::of_all(store, args, 2 * work::COPY),
+        tips: &[tips::VARYING_ORDER];
+    "hkeys" 2 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields of a hash."
         syntax "key"
-        => Run::Read(|store, args| all(store, args, |field, _| [field]).map(Value::Array));
-    "hvals" 2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| all(store, args, |field, _| [field]).map(Value::Array)),
+        work: |store, args| work::of_all(store, args, work::COPY),
+        tips: &[tips::VARYING_ORDER];
+    "hvals" 2 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all values of a hash."
         syntax "key"
-        => Run::Read(|store, args| all(store, args, |_, value| [value.into()]).map(Value::Array));
+        => Run::Read(|store, args| all(store, args, |_, value| [value.into()]).map(Value::Array)),
+        work: |store, args| work::of_all(store, args, work::COPY),
+        tips: &[tips::VARYING_ORDER];
     "hlen" 2 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO),
         "hash" "2.0.0" "O(1)"
         "Returns the number of fields of a hash."
@@ -82,16 +90,20 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Increments the floating-point value of a field."
         syntax "key field increment"
         => Run::Write(incrbyfloat);
-    "hrandfield" -2 [READONLY LARGE VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
+    "hrandfield" -2 [READONLY NEEDS_ENTRY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "6.2.0" "O(N) with N fields returned"
         "Returns random fields of a hash."
         syntax "key [count [WITHVALUES]]"
-        => Run::Read(random_field);
+        => Run::Read(random_field),
+        work: work::of_field_sample,
+        tips: &[tips::VARYING_OUTPUT];
     "hscan" -3 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.8.0" "O(1) for a call, O(N) for all N fields"
         "Iterates over the fields of a hash, some with each call."
         syntax "key cursor [MATCH pattern] [COUNT count] [NOVALUES]"
-        => Run::Read(scan);
+        => Run::Read(scan),
+        script_work: ScriptWork::Scan,
+        tips: &[tips::VARYING_OUTPUT];
 };
 
 /// The value of the field that the second argument names.
@@ -112,14 +124,17 @@ fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError
     let key = args.key(0)?;
     // As in Redis, a field that is set does not expire any more.
     field_expiry::persist(store, &key, pairs.iter().map(|[field, _]| *field))?;
-    Ok(store.change(&key, insert)?)
+    let count = store.change(&key, insert)?;
+    store.notify(&key, "hset");
+    Ok(count)
 }
 
 /// `HSETNX key field value`
 fn setnx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (field, value, version) = (args.value(1)?, args.value(2)?, store.version());
     let insert_new = |hash: &mut Hash| !hash.view().contains(field) && hash.insert(field, value, version);
-    Ok(Value::flag(store.change(&args.key(0)?, insert_new)?))
+    let is_new = store.change(&args.key(0)?, insert_new)?;
+    Ok(events::counted(store, args, "hset", is_new.into()))
 }
 
 /// `HGET key field`
@@ -155,7 +170,8 @@ fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let key = args.key(0)?;
     field_expiry::persist(store, &key, args[1..].iter().copied())?;
     let remove = |hash: &mut Hash| hash.remove_all(&args[1..]);
-    Ok(Value::count(store.change(&key, remove)?))
+    let count = store.change(&key, remove)?;
+    Ok(events::counted(store, args, "hdel", count))
 }
 
 /// `HINCRBY key field increment`
@@ -168,6 +184,7 @@ fn incrby(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     store.change(&args.key(0)?, |hash: &mut Hash| {
         hash.insert(field, write_i64(sum, &mut IntegerText::default()), version)
     })?;
+    events::emit(store, args, "hincrby");
     Ok(Value::Integer(sum))
 }
 
@@ -185,6 +202,7 @@ fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let sum = number.checked_add(increment);
     let sum = sum.ok_or_else(|| CommandError::new("increment would produce NaN or Infinity"))?.to_string();
     store.change(&args.key(0)?, |hash: &mut Hash| hash.insert(field, sum.as_bytes(), version))?;
+    events::emit(store, args, "hincrbyfloat");
     Ok(Value::Bytes(sum.into()))
 }
 
@@ -211,7 +229,9 @@ fn random_field(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let Some((scan, hash)) = Scan::begin::<Hash>(store, args)? else { return Scan::nothing() };
+    let Some((scan, hash)) = Scan::begin::<Hash>(store, args, Some("novalues"))? else {
+        return Scan::nothing();
+    };
     let live = LiveFields::of(store, &args.key(0)?)?.expect("it was found above");
     let value = |value: &[u8]| scan.has_values.then(|| Value::bytes(value));
     if scan.takes_all(hash.len(), LISTED_MAX, hash.bytes()) {

@@ -17,27 +17,35 @@ use std::collections::BTreeSet;
 
 use quorate_store::{Expiry, Key, Keyspace, Value};
 
+use super::events;
 use crate::arguments::Arguments;
 use crate::error::CommandError;
+use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
+/// The steps of a script to decode and encode the registers.
+const REGISTER_STEPS: usize = 5_000;
+
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "pfadd" -2 [WRITE DENYOOM FAST VERSION_4] [HYPERLOGLOG] Keys::One(usage::RW_INSERT),
+    "pfadd" -2 [WRITE DENYOOM FAST UNKNOWN_GROWTH VERSION_4] [HYPERLOGLOG] Keys::One(usage::RW_INSERT),
         "hyperloglog" "2.8.9" "O(N) with N elements"
         "Adds elements to a HyperLogLog. Returns whether its estimate may have changed."
         syntax "key [element ...]"
-        => Run::Write(add);
+        => Run::Write(add),
+        script_work: ScriptWork::Fixed(REGISTER_STEPS);
     "pfcount" -2 [READONLY VERSION_4] [HYPERLOGLOG] Keys::All(usage::RO_ACCESS),
         "hyperloglog" "2.8.9" "O(N) with N keys"
         "Estimates how many different elements were added to one or more HyperLogLogs."
         syntax "key [key ...]"
-        => Run::Read(count);
-    "pfmerge" -2 [WRITE DENYOOM VERSION_4] [HYPERLOGLOG]
+        => Run::Read(count),
+        script_work: ScriptWork::PerArgument(REGISTER_STEPS);
+    "pfmerge" -2 [WRITE DENYOOM COPIES_VALUES VERSION_4] [HYPERLOGLOG]
         Keys::DestinationAndAll(usage::RW_ACCESS_INSERT, usage::RO_ACCESS),
         "hyperloglog" "2.8.9" "O(N) with N keys"
         "Merges HyperLogLogs into the first one."
         syntax "destination [source ...]"
-        => Run::Write(merge);
+        => Run::Write(merge),
+        script_work: ScriptWork::PerArgument(REGISTER_STEPS);
 };
 
 /// The number of bits of a hash that choose a register.
@@ -115,7 +123,7 @@ impl HyperLogLog {
         // Mark the estimate as outdated.
         bytes[HEAD_BYTES - 1] = 1 << 7;
         bytes.extend(body);
-        store.put(key, bytes.into(), Expiry::Keep);
+        events::put(store, key, bytes.into(), Expiry::Keep, &["pfadd"]);
     }
 
     fn add(&mut self, element: &[u8]) {

@@ -1,14 +1,18 @@
 //! Commands for keys with values of any type: DEL, EXISTS, SCAN, RENAME, COPY and others.
 
-use quorate_store::{Database, Databases, EntryRef, Expiry, Key, Keyspace, Value};
+use quorate_store::{ClusterVersion, Database, Databases, EntryRef, Expiry, Key, Keyspace, Value};
 use quorate_wire::resp::hash_slot::SLOTS;
 
+use super::cluster_scan::cluster_scan;
 use super::scan::{
     Filter, {self},
 };
+use super::{events, work};
 use crate::arguments::{Arguments, to_database, to_integer, to_option, to_pattern};
 use crate::error::CommandError;
+use crate::properties::{DatabaseUse, ScriptWork};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::tips;
 
 /// How many keys a call of SCAN visits by default.
 const SCAN_COUNT: u64 = 10;
@@ -18,66 +22,87 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(N) with N keys"
         "Deletes keys."
         syntax "key [key ...]"
-        => Run::Write(delete);
+        => Run::Write(delete),
+        script_work: ScriptWork::Deletion,
+        tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
     "unlink" -2 [WRITE FAST] [KEYSPACE] Keys::All(usage::RM_DELETE),
         "generic" "4.0.0" "O(N) with N keys"
         "Deletes keys."
         syntax "key [key ...]"
-        => Run::Write(delete);
+        => Run::Write(delete),
+        script_work: ScriptWork::Deletion,
+        tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
     "exists" -2 [READONLY FAST] [KEYSPACE] Keys::All(usage::RO),
         "generic" "1.0.0" "O(N) with N keys"
         "Returns how many of the given keys exist."
         syntax "key [key ...]"
-        => Run::Read(exists);
+        => Run::Read(exists),
+        tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
     "touch" -2 [READONLY FAST] [KEYSPACE] Keys::All(usage::RO),
         "generic" "3.2.1" "O(N) with N keys"
         "Returns how many of the given keys exist."
         syntax "key [key ...]"
-        => Run::Read(exists);
+        => Run::Read(exists),
+        tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
     "type" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO),
         "generic" "1.0.0" "O(1)"
         "Returns the type of a value."
         syntax "key"
         => Run::Read(value_type);
-    "keys" 2 [READONLY LARGE] [KEYSPACE DANGEROUS] Keys::None,
+    "keys" 2 [READONLY NEEDS_ENTRY LISTS_KEYS] [KEYSPACE DANGEROUS] Keys::None,
         "generic" "1.0.0" "O(N) with N keys in the database"
         "Returns all keys that match a pattern."
         syntax "pattern"
-        => Run::Read(list);
+        => Run::Read(list),
+        work: work::of_key_listing,
+        script_work: ScriptWork::AllKeys,
+        tips: &[tips::ALL_SHARDS, tips::VARYING_ORDER];
     "scan" -2 [READONLY] [KEYSPACE] Keys::None,
         "generic" "2.8.0" "O(1) for a call, O(N) for all N keys"
         "Iterates over the keys, some with each call."
         syntax "cursor [MATCH pattern] [COUNT count] [TYPE type]"
-        => Run::Read(scan);
+        => Run::Read(|store, args| scan(store, args, false)),
+        script_work: ScriptWork::Scan,
+        tips: &[tips::VARYING_OUTPUT, tips::SPECIAL_REQUEST, tips::SPECIAL_RESPONSE];
     "clusterscan" -2 [READONLY VERSION_6] [KEYSPACE] Keys::None,
         "generic" "9.1.0" "O(1) for a call, O(N) for all N keys"
         "Like SCAN, for the keys of all shards; can select those of a hash slot."
         syntax "cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]"
-        => Run::Read(scan);
+        => Run::Read(|store, args| scan(store, args, true)),
+        script_work: ScriptWork::Scan,
+        scan_in_shard: cluster_scan;
     "randomkey" 1 [READONLY] [KEYSPACE] Keys::None,
         "generic" "1.0.0" "O(1)"
         "Returns a random key."
-        => Run::Read(random_key);
-    "rename" 3 [WRITE] [KEYSPACE] Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_UPDATE),
+        => Run::Read(random_key),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_SHARDS, tips::SPECIAL_RESPONSE];
+    "rename" 3 [WRITE NO_DEL_EVENT] [KEYSPACE] Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_UPDATE),
         "generic" "1.0.0" "O(1)"
         "Renames a key."
         syntax "key newkey"
         => Run::Write(rename);
-    "renamenx" 3 [WRITE FAST] [KEYSPACE] Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_INSERT),
+    "renamenx" 3 [WRITE FAST NO_DEL_EVENT] [KEYSPACE] Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_INSERT),
         "generic" "1.0.0" "O(1)"
         "Renames a key if the new name does not exist."
         syntax "key newkey"
         => Run::Write(renamenx);
-    "copy" -3 [WRITE DENYOOM] [KEYSPACE] Keys::Two(usage::RO_ACCESS, usage::OW_UPDATE),
+    "copy" -3 [WRITE DENYOOM COPIES_VALUES] [KEYSPACE] Keys::Two(usage::RO_ACCESS, usage::OW_UPDATE),
         "generic" "6.2.0" "O(1)"
         "Copies a value to another key."
         syntax "source destination [DB database] [REPLACE]"
-        => Run::WriteDatabases(copy);
-    "move" 3 [WRITE FAST VERSION_4] [KEYSPACE] Keys::One(usage::RW_ACCESS_DELETE),
+        => Run::WriteDatabases(copy),
+        // The copy of a collection shares its memory at first, so later commands do the work.
+        script_work: ScriptWork::Passes(1),
+        shard_refusal: refusal_of_copy,
+        version: version_of_copy,
+        databases: DatabaseUse::SelectedAndNamedFrom(2);
+    "move" 3 [WRITE FAST NO_DEL_EVENT VERSION_4] [KEYSPACE] Keys::One(usage::RW_ACCESS_DELETE),
         "generic" "1.0.0" "O(1)"
         "Moves a key to another database."
         syntax "key database"
-        => Run::WriteDatabases(move_to_database);
+        => Run::WriteDatabases(move_to_database),
+        shard_refusal: |_| Some("MOVE is not allowed in cluster mode"),
+        databases: DatabaseUse::SelectedAndNamedFrom(1);
 };
 
 fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
@@ -100,15 +125,18 @@ fn list(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT number] [TYPE type]`, and CLUSTERSCAN, which also has `[SLOT slot]`.
-fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
+fn scan(store: &Keyspace, args: &Arguments<'_>, has_slots: bool) -> Outcome {
     let cursor = std::str::from_utf8(args[0]).ok().and_then(|text| text.parse().ok());
     let cursor = cursor.ok_or_else(|| CommandError::new("invalid cursor"))?;
-    let (filter, count) = scan_options(args)?;
+    let (filter, count) = scan_options(args, has_slots)?;
     Ok(scan::scan(store, cursor, count, &filter))
 }
 
 /// The filter and the count in the arguments of SCAN or CLUSTERSCAN.
-pub(super) fn scan_options<'a>(args: &Arguments<'a>) -> Result<(Filter<'a>, u64), CommandError> {
+pub(super) fn scan_options<'a>(
+    args: &Arguments<'a>,
+    has_slots: bool,
+) -> Result<(Filter<'a>, u64), CommandError> {
     let (mut filter, mut count) = (Filter::default(), SCAN_COUNT);
     let mut rest = args[1..].iter();
     while let Some(option) = rest.next() {
@@ -116,7 +144,7 @@ pub(super) fn scan_options<'a>(args: &Arguments<'a>) -> Result<(Filter<'a>, u64)
         match &*to_option(option) {
             "match" => filter.pattern = Some(to_pattern(argument?)?),
             "type" => filter.value_type = Some(argument?),
-            "slot" if args.command == "clusterscan" => {
+            "slot" if has_slots => {
                 let slot = u16::try_from(to_integer(argument?)?).ok().filter(|slot| *slot < SLOTS);
                 let slot = slot.ok_or_else(|| CommandError::new("Invalid or out of range slot"))?;
                 filter.slots = Some((slot, slot));
@@ -138,10 +166,12 @@ fn random_key(store: &Keyspace, _: &Arguments<'_>) -> Outcome {
 }
 
 /// Moves a value to another key, with its expiry time.
-fn move_value(store: &mut Keyspace, from: &Key, to: Key) {
+fn move_value(store: &mut Keyspace, from: &Key, to: &Key) {
     if let Some(entry) = store.take(from) {
         let expiry = entry.expires_at().map_or(Expiry::Never, Expiry::At);
-        store.put(to, entry.into_value(), expiry);
+        events::put_new(store, to, entry.into_value(), expiry);
+        store.notify(from, "rename_from");
+        store.notify(to, "rename_to");
     }
 }
 
@@ -154,7 +184,7 @@ fn source_and_destination(store: &Keyspace, args: &Arguments<'_>) -> Result<(Key
 fn rename(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (from, to) = source_and_destination(store, args)?;
     if from != to {
-        move_value(store, &from, to);
+        move_value(store, &from, &to);
     }
     Ok(Value::Okay)
 }
@@ -163,7 +193,7 @@ fn renamenx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (from, to) = source_and_destination(store, args)?;
     let is_new = !store.contains(&to);
     if is_new {
-        move_value(store, &from, to);
+        move_value(store, &from, &to);
     }
     Ok(Value::flag(is_new))
 }
@@ -188,14 +218,26 @@ fn copy(databases: &mut Databases, database: Database, args: &Arguments<'_>) -> 
     }
     let Some(entry) = databases.get(database).get(&from) else { return Ok(Value::flag(false)) };
     let (value, expiry) = (entry.to_object(), entry.expires_at().map_or(Expiry::Never, Expiry::At));
-    databases.change(target, |store| store.put(to, value, expiry));
+    databases.change(target, |store| {
+        events::put_new(store, &to, value, expiry);
+        store.notify(&to, "copy_to");
+    });
     Ok(Value::flag(true))
 }
 
-/// Whether COPY has the option `DB`, which needs cluster version 4.
-#[cold]
-pub(crate) fn copies_to_database(options: &[&[u8]]) -> bool {
-    options.iter().any(|option| to_option(option) == "db")
+/// The option `DB` of COPY needs cluster version 4.
+fn version_of_copy(args: &[&[u8]]) -> ClusterVersion {
+    let has_database = args.iter().skip(2).any(|option| to_option(option) == "db");
+    if has_database { ClusterVersion::V4 } else { ClusterVersion::V3 }
+}
+
+/// Shards only have database 0.
+fn refusal_of_copy(args: &[&[u8]]) -> Option<&'static str> {
+    let names_other = |pair: &[&[u8]]| pair[0].eq_ignore_ascii_case(b"db") && pair[1] != b"0";
+    args[2..]
+        .windows(2)
+        .any(names_other)
+        .then_some("Copying to another database is not allowed in cluster mode")
 }
 
 /// `MOVE key database`
@@ -209,6 +251,8 @@ fn move_to_database(databases: &mut Databases, database: Database, args: &Argume
     }
     let entry = databases.change(database, |store| store.take(&key)).expect("it was found above");
     let expiry = entry.expires_at().map_or(Expiry::Never, Expiry::At);
-    databases.change(target, |store| store.put(key, entry.into_value(), expiry));
+    databases.change(target, |store| store.put(key.clone(), entry.into_value(), expiry));
+    databases.notify(database, &key, "move_from");
+    databases.notify(target, &key, "move_to");
     Ok(Value::flag(true))
 }

@@ -4,9 +4,10 @@ use quorate_base::portable::to_usize;
 use quorate_store::{Key, Keyspace, List, Removed, Value};
 
 use super::collections::{check_size, numbered_keys, positions, reply, reply_within, to_count};
-use super::searches;
+use super::{events, searches, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
+use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
@@ -30,21 +31,24 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Appends values to a list if the list exists."
         syntax "key element [element ...]"
         => Run::Write(|store, args| push(store, args, End::Right, true));
-    "lpop" -2 [WRITE FAST LARGE VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
+    "lpop" -2 [WRITE FAST VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
         "list" "1.0.0" "O(N) with N values returned"
         "Removes and returns the first values of a list."
         syntax "key [count]"
-        => Run::Write(|store, args| pop(store, args, End::Left));
-    "rpop" -2 [WRITE FAST LARGE VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
+        => Run::Write(|store, args| pop(store, args, End::Left)),
+        work: |store, args| work::of_pop(store, args, work::COPY);
+    "rpop" -2 [WRITE FAST VERSION_4] [LIST] Keys::One(usage::RW_ACCESS_DELETE),
         "list" "1.0.0" "O(N) with N values returned"
         "Removes and returns the last values of a list."
         syntax "key [count]"
-        => Run::Write(|store, args| pop(store, args, End::Right));
-    "lmpop" -4 [WRITE MOVABLEKEYS LARGE VERSION_4] [LIST] Keys::Numbered(usage::RW_ACCESS_DELETE),
+        => Run::Write(|store, args| pop(store, args, End::Right)),
+        work: |store, args| work::of_pop(store, args, work::COPY);
+    "lmpop" -4 [WRITE MOVABLEKEYS VERSION_4] [LIST] Keys::Numbered(usage::RW_ACCESS_DELETE),
         "list" "7.0.0" "O(N+M) with N keys and M values returned"
         "Removes and returns values of the first list that exists."
         syntax "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]"
-        => Run::Write(pop_from_first);
+        => Run::Write(pop_from_first),
+        work: |store, args| work::of_pop_from_first(store, args, work::COPY);
     "llen" 2 [READONLY FAST VERSION_4] [LIST] Keys::One(usage::RO),
         "list" "1.0.0" "O(1)"
         "Returns the length of a list."
@@ -55,36 +59,44 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the value at a position."
         syntax "key index"
         => Run::Read(index);
-    "lrange" 4 [READONLY LARGE VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
+    "lrange" 4 [READONLY VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
         "list" "1.0.0" "O(log N+M) with N values, M of them returned"
         "Returns a part of a list."
         syntax "key start stop"
-        => Run::Read(range);
-    "lpos" -3 [READONLY LARGE VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
+        => Run::Read(range),
+        work: work::of_list_range;
+    "lpos" -3 [READONLY VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
         "list" "6.0.6" "O(N) with N values"
         "Returns the positions of a value."
         syntax "key element [RANK rank] [COUNT count] [MAXLEN length]"
-        => Run::Read(find);
+        => Run::Read(find),
+        work: |store, args| work::of_list_search(store, args, args[1], i64::from(args.len() == 2)),
+        script_work: ScriptWork::Search;
     "lset" 4 [WRITE DENYOOM VERSION_4] [LIST] Keys::One(usage::RW_UPDATE),
         "list" "1.0.0" "O(log N) with N values"
         "Replaces the value at a position."
         syntax "key index element"
         => Run::Write(set);
-    "linsert" 5 [WRITE DENYOOM LARGE VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
+    "linsert" 5 [WRITE DENYOOM VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
         "list" "2.2.0" "O(N) with N values before the position"
         "Inserts a value before or after another one."
         syntax "key <BEFORE | AFTER> pivot element"
-        => Run::Write(insert);
-    "lrem" 4 [WRITE LARGE VERSION_4] [LIST] Keys::One(usage::RW_DELETE),
+        => Run::Write(insert),
+        work: |store, args| work::of_list_search(store, args, args[2], 1),
+        script_work: ScriptWork::Search;
+    "lrem" 4 [WRITE VERSION_4] [LIST] Keys::One(usage::RW_DELETE),
         "list" "1.0.0" "O(N) with N values"
         "Removes values that are equal to the given one."
         syntax "key count element"
-        => Run::Write(remove);
+        => Run::Write(remove),
+        work: |store, args| work::of_list_search(store, args, args[2], args.integer(1)?),
+        script_work: ScriptWork::Search;
     "ltrim" 4 [WRITE VERSION_4] [LIST] Keys::One(usage::RW_DELETE),
         "list" "1.0.0" "O(N) with N values removed"
         "Removes all values outside of a range."
         syntax "key start stop"
-        => Run::Write(trim);
+        => Run::Write(trim),
+        script_work: ScriptWork::Deletion;
     "lmove" 5 [WRITE DENYOOM VERSION_4] [LIST] Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "6.2.0" "O(1)"
         "Moves a value from one end of a list to one end of another."
@@ -117,6 +129,14 @@ impl End {
             "right" => Ok(End::Right),
             _ => Err(CommandError::syntax()),
         }
+    }
+
+    fn push_event(self) -> &'static str {
+        if self == End::Left { "lpush" } else { "rpush" }
+    }
+
+    fn pop_event(self) -> &'static str {
+        if self == End::Left { "lpop" } else { "rpop" }
     }
 
     /// Inserts a value at this end.
@@ -173,6 +193,7 @@ fn push(store: &mut Keyspace, args: &Arguments<'_>, end: End, must_exist: bool) 
         args[1..].iter().for_each(|value| end.insert(list, value));
         list.len()
     })?;
+    events::emit(store, args, end.push_event());
     Ok(Value::count(length))
 }
 
@@ -223,7 +244,8 @@ pub(super) fn pop_value(
     bytes_max: usize,
 ) -> Result<Option<Value>, CommandError> {
     // `change` passes an empty list if there is none.
-    store.change(key, |list: &mut List| (list.len() > 0).then(|| end.take(list, bytes_max)).transpose())?
+    let take = |list: &mut List| (list.len() > 0).then(|| end.take(list, bytes_max)).transpose();
+    Ok(store.change(key, take)??.inspect(|_| store.notify(key, end.pop_event())))
 }
 
 /// Removes and returns up to `count` values. `None` if the list does not exist.
@@ -238,6 +260,9 @@ fn pop_values(
     let values = end.values(list, count, bytes_max)?;
     let removed = store.change(key, |list| end.remove(list, values.len()))?;
     store.discard(removed);
+    if count > 0 {
+        store.notify(key, end.pop_event());
+    }
     Ok(Some(values))
 }
 
@@ -342,6 +367,7 @@ fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let list = store.collection::<List>(&key)?.ok_or_else(CommandError::no_such_key)?;
     let at = position(list, args.integer(1)?).ok_or_else(|| CommandError::new("index out of range"))?;
     store.change(&key, |list: &mut List| list.replace(at, value))?;
+    store.notify(&key, "lset");
     Ok(Value::Okay)
 }
 
@@ -361,6 +387,7 @@ fn insert(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         list.insert(at + usize::from(is_after), value);
         list.len()
     })?;
+    store.notify(&key, "linsert");
     Ok(Value::count(length))
 }
 
@@ -379,13 +406,17 @@ fn remove(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         searches::count_removals(found.len(), list.len(), list.average_bytes());
     }
     store.change(&key, |list: &mut List| list.remove_all(&found))?;
-    Ok(Value::count(found.len()))
+    Ok(events::counted(store, args, "lrem", found.len()))
 }
 
 /// `LTRIM key start end`
 fn trim(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (key, start, end) = (args.key(0)?, args.integer(1)?, args.integer(2)?);
-    let removed = store.change(&key, |list: &mut List| list.keep(positions(list.len(), start, end)))?;
+    let trim = |list: &mut List| (list.len() > 0, list.keep(positions(list.len(), start, end)));
+    let (exists, removed) = store.change(&key, trim)?;
+    if exists {
+        store.notify(&key, "ltrim");
+    }
     store.discard(removed);
     Ok(Value::Okay)
 }
@@ -417,5 +448,7 @@ pub(super) fn move_value(
         store.change(source, |list: &mut List| list.remove(at))?;
         store.change(destination, |list: &mut List| to.insert(list, &value))?;
     }
+    store.notify(destination, to.push_event());
+    store.notify(source, from.pop_event());
     Ok(reply)
 }

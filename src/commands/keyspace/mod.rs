@@ -12,6 +12,7 @@
 //! | `blocking` | commands that wait for an element |
 //! | `keys`, `expiry`, `objects`, `payloads`, `sort`, `transactions` | commands for all types |
 //! | `cluster_scan` | iterates over the keys of all shards |
+//! | `events` | keyspace notifications |
 //! | `work` | estimates how long a command takes |
 //! | `options`, `decimal`, `scan`, `collections` | what several commands share |
 
@@ -22,6 +23,7 @@ pub(super) mod cluster_scan;
 pub(super) mod collections;
 pub(super) mod counters;
 pub(super) mod decimal;
+pub(super) mod events;
 pub(super) mod expiry;
 pub(super) mod field_expiry;
 mod field_options;

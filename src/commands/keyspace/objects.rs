@@ -11,6 +11,7 @@ use crate::context::Call;
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::subcommands::{container, help};
+use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "object" -2 [CONTAINER] [] Keys::None,
@@ -24,12 +25,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key"
         => Run::Read(|store, args| {
             of_entry(store, args, |entry| Ok(Value::bytes(encoding(entry.value(), store.version()))))
-        });
+        }),
+        tips: &[tips::VARYING_OUTPUT];
     "object|freq" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "4.0.0" "O(1)"
         "Returns how often a key is accessed, if the eviction policy is LFU."
         syntax "key"
-        => Run::Read(frequency);
+        => Run::Read(frequency),
+        tips: &[tips::VARYING_OUTPUT];
     "object|help" 2 [LOADING STALE] [KEYSPACE] Keys::None,
         "generic" "6.2.0" "O(1)"
         "Lists the subcommands."
@@ -38,12 +41,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "2.2.3" "O(1)"
         "Returns 0: the time of the last access is not tracked."
         syntax "key"
-        => Run::Read(|store, args| of_entry(store, args, |_| Ok(Value::Integer(0))));
+        => Run::Read(|store, args| of_entry(store, args, |_| Ok(Value::Integer(0)))),
+        tips: &[tips::VARYING_OUTPUT];
     "object|refcount" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "2.2.3" "O(1)"
         "Returns 1: values are not shared between keys."
         syntax "key"
-        => Run::Read(|store, args| of_entry(store, args, |_| Ok(Value::Integer(1))));
+        => Run::Read(|store, args| of_entry(store, args, |_| Ok(Value::Integer(1)))),
+        tips: &[tips::VARYING_OUTPUT];
     "memory" -2 [CONTAINER] [] Keys::None,
         "server" "4.0.0" "Depends on the subcommand"
         "Container for commands about memory."
@@ -56,19 +61,23 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "memory|doctor" 2 [] [] Keys::None,
         "server" "4.0.0" "O(1)"
         "Returns the memory of the keys and of the process as a text."
-        => Run::Local(memory_doctor);
+        => Run::Local(memory_doctor),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_SHARDS, tips::SPECIAL_RESPONSE];
     "memory|malloc-stats" 2 [] [] Keys::None,
         "server" "4.0.0" "O(1)"
         "Returns a text that says that the allocator has no statistics."
-        => Run::Local(|call| call.reply.verbatim(*b"txt", b"Stats not supported for the current allocator"));
+        => Run::Local(|call| call.reply.verbatim(*b"txt", b"Stats not supported for the current allocator")),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_SHARDS, tips::SPECIAL_RESPONSE];
     "memory|purge" 2 [] [] Keys::None,
         "server" "4.0.0" "O(1)"
         "Accepted for compatibility; has no effect."
-        => Run::Local(|call| call.reply.ok());
+        => Run::Local(|call| call.reply.ok()),
+        tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "memory|stats" 2 [SHOWS_DATA] [] Keys::None,
         "server" "4.0.0" "O(1)"
         "Returns the memory of the keys and of the process."
-        => Run::Local(memory_stats);
+        => Run::Local(memory_stats),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_SHARDS, tips::SPECIAL_RESPONSE];
     "memory|usage" -3 [READONLY VERSION_4] [] Keys::One(usage::RO),
         "server" "4.0.0" "O(1)"
         "Returns the memory that a key and its value use, in bytes."

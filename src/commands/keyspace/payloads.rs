@@ -12,21 +12,29 @@ use quorate_store::{
 
 use super::expiry::{TimeBase, Unit, expiry_time};
 use super::streams::restore_producers;
+use super::{events, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
+use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "dump" 2 [READONLY LARGE VERSION_5] [KEYSPACE] Keys::One(usage::RO_ACCESS),
+    "dump" 2 [READONLY VERSION_5] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "2.6.0" "O(N) with N elements"
         "Returns the value of a key as a payload for RESTORE, also in Redis 7."
         syntax "key"
-        => Run::Read(dump);
-    "restore" -4 [WRITE DENYOOM LARGE VERSION_5] [KEYSPACE DANGEROUS] Keys::One(usage::OW_UPDATE),
+        => Run::Read(dump),
+        work: |store, args| work::of_all(store, args, work::COPY),
+        tips: &[tips::VARYING_OUTPUT];
+    "restore" -4 [WRITE DENYOOM UNKNOWN_GROWTH DECODES_PAYLOAD VERSION_5] [KEYSPACE DANGEROUS]
+        Keys::One(usage::OW_UPDATE),
         "generic" "2.6.0" "O(N) with N elements"
         "Creates a key from a payload of DUMP."
         syntax "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
-        => Run::Write(restore);
+        => Run::Write(restore),
+        work: restoring_steps,
+        script_work: ScriptWork::Payload;
 };
 
 /// `DUMP key`
@@ -182,7 +190,7 @@ pub(crate) fn store_decoded(store: &mut Keyspace, args: &Arguments<'_>) -> Outco
 }
 
 /// The estimated steps of RESTORE; see [`work`](super::work).
-pub(super) fn restoring_steps(store: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
+fn restoring_steps(store: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
     let is_refused = !RestoreOptions::parse(&args[3..])?.replaces && store.contains(&args.key(0)?);
     Ok(match args[2] {
         _ if is_refused => 0,
@@ -213,7 +221,7 @@ pub(crate) fn restore_with(
         _ => Expiry::At(expiry_time(args.command, ttl, Unit::Milliseconds, base, store)?.time),
     };
     let value = decode(store)?;
-    store.put(key, value, expiry);
+    events::put(store, key, value, expiry, &["restore"]);
     Ok(Value::Okay)
 }
 

@@ -16,16 +16,20 @@ use super::collections::{
     Scan, numbered_keys, random_positions, reply, reply_within, to_count, to_random_options,
 };
 use super::set_operations::{difference, intersection, union};
+use super::{events, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
+use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "sadd" -3 [WRITE DENYOOM FAST VERSION_4] [SET] Keys::One(usage::RW_INSERT),
         "set" "1.0.0" "O(N) with N members to add"
         "Adds members to a set. Returns the number of new ones."
         syntax "key member [member ...]"
-        => Run::Write(add);
+        => Run::Write(add),
+        unchanged: |store, args| has_members(store, args).then_some(Value::Integer(0));
     "srem" -3 [WRITE FAST VERSION_4] [SET] Keys::One(usage::RW_DELETE),
         "set" "1.0.0" "O(N) with N members to remove"
         "Removes members from a set."
@@ -36,21 +40,25 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Moves a member from one set to another."
         syntax "source destination member"
         => Run::Write(move_member);
-    "spop" -2 [WRITE FAST LARGE VERSION_4] [SET] Keys::One(usage::RW_ACCESS_DELETE),
+    "spop" -2 [WRITE FAST VERSION_4] [SET] Keys::One(usage::RW_ACCESS_DELETE),
         "set" "1.0.0" "O(N) with N members returned"
         "Removes and returns random members of a set."
         syntax "key [count]"
-        => Run::Write(pop);
+        => Run::Write(pop),
+        work: work::of_random_pop,
+        tips: &[tips::VARYING_OUTPUT];
     "scard" 2 [READONLY FAST VERSION_4] [SET] Keys::One(usage::RO),
         "set" "1.0.0" "O(1)"
         "Returns the number of members of a set."
         syntax "key"
         => Run::Read(|store, args| Ok(Value::count(set_of(store, args)?.map_or(0, MapRef::len))));
-    "smembers" 2 [READONLY LARGE VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
+    "smembers" 2 [READONLY VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members"
         "Returns all members of a set."
         syntax "key"
-        => Run::Read(|store, args| reply_members(set_of(store, args)?, store));
+        => Run::Read(|store, args| reply_members(set_of(store, args)?, store)),
+        work: |store, args| work::of_all(store, args, work::COPY),
+        tips: &[tips::VARYING_ORDER];
     "sismember" 3 [READONLY FAST VERSION_4] [SET] Keys::One(usage::RO),
         "set" "1.0.0" "O(1)"
         "Returns whether a set has a member."
@@ -61,54 +69,68 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns for each member whether a set has it."
         syntax "key member [member ...]"
         => Run::Read(are_members);
-    "srandmember" -2 [READONLY LARGE VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
+    "srandmember" -2 [READONLY NEEDS_ENTRY VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members returned"
         "Returns random members of a set."
         syntax "key [count]"
-        => Run::Read(random_member);
+        => Run::Read(random_member),
+        work: work::of_sample,
+        tips: &[tips::VARYING_OUTPUT];
     "sscan" -3 [READONLY VERSION_4] [SET] Keys::One(usage::RO_ACCESS),
         "set" "2.8.0" "O(1) for a call, O(N) for all N members"
         "Iterates over the members of a set, some with each call."
         syntax "key cursor [MATCH pattern] [COUNT count]"
-        => Run::Read(scan);
-    "sinter" -2 [READONLY LARGE VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
+        => Run::Read(scan),
+        script_work: ScriptWork::Scan,
+        tips: &[tips::VARYING_OUTPUT];
+    "sinter" -2 [READONLY VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the smallest with N members"
         "Returns the members that all sets have."
         syntax "key [key ...]"
-        => Run::Read(|store, args| reply_with(Combination::Intersection, store, &args.keys(0)?));
-    "sunion" -2 [READONLY LARGE VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
+        => Run::Read(|store, args| reply_with(Combination::Intersection, store, &args.keys(0)?)),
+        work: |store, args| Ok(work::Inputs::sets(store, args, 0)?.intersection()),
+        tips: &[tips::VARYING_ORDER];
+    "sunion" -2 [READONLY VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members of all sets"
         "Returns the members that any of the sets has."
         syntax "key [key ...]"
-        => Run::Read(|store, args| reply_with(Combination::Union, store, &args.keys(0)?));
-    "sdiff" -2 [READONLY LARGE VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
+        => Run::Read(|store, args| reply_with(Combination::Union, store, &args.keys(0)?)),
+        work: |store, args| Ok(work::Inputs::sets(store, args, 0)?.union()),
+        tips: &[tips::VARYING_ORDER];
+    "sdiff" -2 [READONLY VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the first with N members"
         "Returns the members that only the first set has."
         syntax "key [key ...]"
-        => Run::Read(|store, args| reply_with(Combination::Difference, store, &args.keys(0)?));
-    "sintercard" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SET] Keys::Numbered(usage::RO_ACCESS),
+        => Run::Read(|store, args| reply_with(Combination::Difference, store, &args.keys(0)?)),
+        work: |store, args| Ok(work::Inputs::sets(store, args, 0)?.difference()),
+        tips: &[tips::VARYING_ORDER];
+    "sintercard" -3 [READONLY MOVABLEKEYS VERSION_4] [SET] Keys::Numbered(usage::RO_ACCESS),
         "set" "7.0.0" "O(N*M) with M sets, the smallest with N members"
         "Returns the number of members that all sets have."
         syntax "numkeys key [key ...] [LIMIT limit]"
-        => Run::Read(intersection_count);
-    "sinterstore" -3 [WRITE DENYOOM LARGE VERSION_4] [SET]
+        => Run::Read(intersection_count),
+        work: |store, args| Ok(work::Inputs::of(store, &numbered_keys(args, 0)?.0, work::COPY).intersection());
+    "sinterstore" -3 [WRITE DENYOOM COPIES_VALUES VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the smallest with N members"
         "Stores the members that all sets have."
         syntax "destination key [key ...]"
-        => Run::Write(|store, args| store_combination(Combination::Intersection, store, args));
-    "sunionstore" -3 [WRITE DENYOOM LARGE VERSION_4] [SET]
+        => Run::Write(|store, args| store_combination(Combination::Intersection, store, args)),
+        work: |store, args| Ok(work::Inputs::sets(store, args, 1)?.intersection());
+    "sunionstore" -3 [WRITE DENYOOM COPIES_VALUES VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N) with N members of all sets"
         "Stores the members that any of the sets has."
         syntax "destination key [key ...]"
-        => Run::Write(|store, args| store_combination(Combination::Union, store, args));
-    "sdiffstore" -3 [WRITE DENYOOM LARGE VERSION_4] [SET]
+        => Run::Write(|store, args| store_combination(Combination::Union, store, args)),
+        work: |store, args| Ok(work::Inputs::sets(store, args, 1)?.stored_union());
+    "sdiffstore" -3 [WRITE DENYOOM COPIES_VALUES VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the first with N members"
         "Stores the members that only the first set has."
         syntax "destination key [key ...]"
-        => Run::Write(|store, args| store_combination(Combination::Difference, store, args));
+        => Run::Write(|store, args| store_combination(Combination::Difference, store, args)),
+        work: |store, args| Ok(work::Inputs::sets(store, args, 1)?.stored_difference());
 };
 
 /// The set whose key is the first argument; `None` if it does not exist.
@@ -138,12 +160,13 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     args.check_values(1)?;
     let version = store.version();
     let insert = |set: &mut Set| args[1..].iter().filter(|member| set.insert(member, version)).count();
-    Ok(Value::count(store.change(&args.key(0)?, insert)?))
+    let count = store.change(&args.key(0)?, insert)?;
+    Ok(events::counted(store, args, "sadd", count))
 }
 
 /// Whether a set has all members that SADD would add. Such a SADD changes nothing, so `execute::unchanged`
 /// can reply without a log entry.
-pub(crate) fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
+fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
     let set = set_of(store, args).ok().flatten();
     set.is_some_and(|set| args[1..].iter().all(|member| set.contains(member)))
 }
@@ -151,7 +174,8 @@ pub(crate) fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
 /// `SREM key member ...`
 fn remove(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let remove = |set: &mut Set| set.remove_all(&args[1..]);
-    Ok(Value::count(store.change(&args.key(0)?, remove)?))
+    let count = store.change(&args.key(0)?, remove)?;
+    Ok(events::counted(store, args, "srem", count))
 }
 
 /// `SMOVE source destination member`
@@ -164,7 +188,10 @@ fn move_member(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     if is_member && source != destination {
         let version = store.version();
         store.change(&source, |set: &mut Set| set.remove(member))?;
-        store.change(&destination, |set: &mut Set| set.insert(member, version))?;
+        store.notify(&source, "srem");
+        if store.change(&destination, |set: &mut Set| set.insert(member, version))? {
+            store.notify(&destination, "sadd");
+        }
     }
     Ok(Value::flag(is_member))
 }
@@ -195,7 +222,9 @@ fn pop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
             names.push(name);
         }
     }
-    store.change(&key, |set: &mut Set| set.remove_all(&names))?;
+    if store.change(&key, |set: &mut Set| set.remove_all(&names))? > 0 {
+        store.notify(&key, "spop");
+    }
     Ok(if count.is_some() { Value::Set(members) } else { members.into_iter().next().unwrap_or(Value::Nil) })
 }
 
@@ -239,7 +268,7 @@ fn random_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let Some((scan, set)) = Scan::begin::<Set>(store, args)? else { return Scan::nothing() };
+    let Some((scan, set)) = Scan::begin::<Set>(store, args, None)? else { return Scan::nothing() };
     if scan.takes_all(set.len(), LISTED_MAX, set.bytes()) {
         return scan.run_all(members(set, store.version()).map(|member| (member, None)));
     }
@@ -357,15 +386,15 @@ pub(super) fn to_limit(word: &[u8]) -> Result<usize, CommandError> {
 fn store_combination(how: Combination, store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let result = combine(how, store, &args.keys(1)?)?;
     let count = result.view().len();
-    replace(store, args.key(0)?, result);
+    replace(store, args.key(0)?, result, args.command);
     Ok(Value::count(count))
 }
 
 /// Sets a key to a collection, or deletes it if the collection is empty.
-pub(super) fn replace<T: Collection>(store: &mut Keyspace, key: Key, collection: T) {
+pub(super) fn replace<T: Collection>(store: &mut Keyspace, key: Key, collection: T, event: &'static str) {
     if collection == T::default() {
         store.take(&key);
     } else {
-        store.put(key, collection.into_object(), Expiry::Never);
+        events::put(store, key, collection.into_object(), Expiry::Never, &[event]);
     }
 }

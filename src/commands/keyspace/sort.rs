@@ -7,28 +7,38 @@ use std::cmp::Ordering;
 
 use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::portable::to_usize;
-use quorate_store::{Collection, EntryRef, Expiry, Keyspace, List, Name, ObjectRef, Rule, Value, WrongType};
+use quorate_store::{
+    Collection, EntryRef, EventClasses, Expiry, Keyspace, List, Name, ObjectRef, Rule, Value, WrongType,
+};
 
 use super::collections::reply_within;
 use super::live_fields::LiveFields;
 use super::sets::members;
+use super::{events, work};
 use crate::arguments::{Arguments, to_integer, to_key, to_option};
 use crate::error::CommandError;
-use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::properties::ScriptWork;
+use crate::spec::{Command, Flags, Keys, Outcome, Run, commands, usage};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "sort" -2 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SET SORTEDSET LIST DANGEROUS] Keys::Sorted,
+    "sort" -2 [WRITE DENYOOM MOVABLEKEYS COPIES_VALUES KEY_PATTERNS VERSION_4] [SET SORTEDSET LIST DANGEROUS]
+        Keys::Sorted,
         "generic" "1.0.0" "O(N*log(N)+M) with N elements, M of them returned"
         "Sorts a list, a set or a sorted set; may store the result."
         syntax "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE \
                 destination]"
-        => Run::Write(sort);
-    "sort_ro" -2 [READONLY MOVABLEKEYS LARGE VERSION_4] [SET SORTEDSET LIST DANGEROUS]
+        => Run::Write(sort),
+        event_class: EventClasses::LIST,
+        work: steps,
+        script_work: ScriptWork::Passes(4);
+    "sort_ro" -2 [READONLY MOVABLEKEYS KEY_PATTERNS VERSION_4] [SET SORTEDSET LIST DANGEROUS]
         Keys::One(usage::RO_ACCESS),
         "generic" "7.0.0" "O(N*log(N)+M) with N elements, M of them returned"
         "Sorts a list, a set or a sorted set. Faster than SORT, because it is not replicated."
         syntax "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]"
-        => Run::Read(|store, args| Ok(Value::Array(sorted(store, args, &SortOptions::parse(args)?)?)));
+        => Run::Read(|store, args| Ok(Value::Array(sorted(store, args, &SortOptions::parse(args)?)?))),
+        work: steps,
+        script_work: ScriptWork::Passes(4);
 };
 
 /// The options of SORT.
@@ -72,7 +82,7 @@ impl<'a> SortOptions<'a> {
                     options.get.push(pattern);
                     rest = more;
                 }
-                ("store", [key, more @ ..]) if args.command == "sort" => {
+                ("store", [key, more @ ..]) if args.is_write => {
                     options.destination = Some(key);
                     rest = more;
                 }
@@ -87,11 +97,17 @@ impl<'a> SortOptions<'a> {
 /// read all keys may use such a pattern, because these keys are not among the arguments. As in Redis, this
 /// also applies to `GET #`, which names no key.
 pub(crate) fn pattern_of<'a>(command: &Command, arguments: &'a [&'a [u8]]) -> Option<&'a [u8]> {
-    if !matches!(command.name, "sort" | "sort_ro") {
-        return None;
-    }
-    let options = SortOptions::parse(&Arguments::new(command.name, arguments)).ok()?;
+    command.flags.has(Flags::KEY_PATTERNS).then(|| first_pattern(&Arguments::of(command, arguments)))?
+}
+
+fn first_pattern<'a>(args: &Arguments<'a>) -> Option<&'a [u8]> {
+    let options = SortOptions::parse(args).ok()?;
     options.by.filter(|pattern| pattern.contains(&b'*')).or_else(|| options.get.first().copied())
+}
+
+/// The estimated steps. 0 with a pattern, because another thread would not have the keys that it names.
+fn steps(store: &Keyspace, args: &Arguments<'_>) -> work::Estimate {
+    if first_pattern(args).is_some() { Ok(0) } else { work::of_all(store, args, work::SORT) }
 }
 
 /// The value by which an element is sorted.
@@ -212,7 +228,7 @@ fn sort(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     if found.is_empty() {
         store.take(&destination);
     } else {
-        store.put(destination, list.into_object(), Expiry::Never);
+        events::put(store, destination, list.into_object(), Expiry::Never, &["sortstore"]);
     }
     Ok(Value::count(found.len()))
 }

@@ -11,17 +11,21 @@ use super::collections::{
 use super::lists::to_pop_count;
 use super::score_ranges::{By, Query};
 use super::sets::replace;
-use super::weighted_sets::{Combination, Combined, combine};
+use super::weighted_sets::{Combination, Combined, Output, combine};
+use super::{events, work};
 use crate::arguments::{Arguments, to_option};
 use crate::error::CommandError;
+use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "zadd" -4 [WRITE DENYOOM FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_UPDATE),
         "sorted-set" "1.2.0" "O(log N) for each member, with N members"
         "Adds members to a sorted set, or changes their scores."
         syntax "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]"
-        => Run::Write(add);
+        => Run::Write(add),
+        unchanged: |store, args| has_members(store, args).then_some(Value::Integer(0));
     "zincrby" 4 [WRITE DENYOOM FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_UPDATE),
         "sorted-set" "1.2.0" "O(log N) with N members"
         "Increments the score of a member."
@@ -67,120 +71,147 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the number of members with a name in a range."
         syntax "key min max"
         => Run::Read(|store, args| count(store, args, By::Name));
-    "zrange" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zrange" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.2.0" "O(log N+M) with N members, M of them returned"
         "Returns the members in a range of positions, scores or names."
         syntax "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]"
-        => Run::Read(|store, args| range(store, args, &Query::parse(args, 1, store.version())?));
-    "zrevrange" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| range(store, args, &Query::parse(args, 1, store.version())?)),
+        work: |store, args| work::of_range(store, args, &Query::parse(args, 1, store.version())?);
+    "zrevrange" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.2.0" "O(log N+M) with N members, M of them returned"
         "Returns the members in a range of positions, from the highest score."
         syntax "key start stop [WITHSCORES]"
-        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Position, true)?));
-    "zrangebyscore" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Position, true)?)),
+        work: |store, args| work::of_range(store, args, &Query::parse_old(args, By::Position, true)?);
+    "zrangebyscore" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.0.5" "O(log N+M) with N members, M of them returned"
         "Returns the members with a score in a range."
         syntax "key min max [WITHSCORES] [LIMIT offset count]"
-        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Score, false)?));
-    "zrevrangebyscore" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Score, false)?)),
+        work: |store, args| work::of_range(store, args, &Query::parse_old(args, By::Score, false)?);
+    "zrevrangebyscore" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.2.0" "O(log N+M) with N members, M of them returned"
         "Returns the members with a score in a range, from the highest score."
         syntax "key max min [WITHSCORES] [LIMIT offset count]"
-        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Score, true)?));
-    "zrangebylex" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Score, true)?)),
+        work: |store, args| work::of_range(store, args, &Query::parse_old(args, By::Score, true)?);
+    "zrangebylex" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.9" "O(log N+M) with N members, M of them returned"
         "Returns the members with a name in a range, if all scores are equal."
         syntax "key min max [LIMIT offset count]"
-        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Name, false)?));
-    "zrevrangebylex" -4 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Name, false)?)),
+        work: |store, args| work::of_range(store, args, &Query::parse_old(args, By::Name, false)?);
+    "zrevrangebylex" -4 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.9" "O(log N+M) with N members, M of them returned"
         "Returns the members with a name in a range, in reverse order."
         syntax "key max min [LIMIT offset count]"
-        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Name, true)?));
-    "zrangestore" -5 [WRITE DENYOOM LARGE VERSION_4] [SORTEDSET]
+        => Run::Read(|store, args| range(store, args, &Query::parse_old(args, By::Name, true)?)),
+        work: |store, args| work::of_range(store, args, &Query::parse_old(args, By::Name, true)?);
+    "zrangestore" -5 [WRITE DENYOOM COPIES_VALUES VERSION_4] [SORTEDSET]
         Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(log N+M) with N members, M of them stored"
         "Stores the members in a range of positions, scores or names."
         syntax "destination source start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count]"
-        => Run::Write(store_range);
-    "zremrangebyrank" 4 [WRITE LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+        => Run::Write(store_range),
+        work: work::of_stored_range;
+    "zremrangebyrank" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.0.0" "O(M log N) with N members, M of them removed"
         "Removes the members in a range of positions."
         syntax "key start stop"
-        => Run::Write(|store, args| remove_range(store, args, By::Position));
-    "zremrangebyscore" 4 [WRITE LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+        => Run::Write(|store, args| remove_range(store, args, By::Position)),
+        work: |store, args| work::of_removed_range(store, args, By::Position),
+        script_work: ScriptWork::Deletion;
+    "zremrangebyscore" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "1.2.0" "O(M log N) with N members, M of them removed"
         "Removes the members with a score in a range."
         syntax "key min max"
-        => Run::Write(|store, args| remove_range(store, args, By::Score));
-    "zremrangebylex" 4 [WRITE LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+        => Run::Write(|store, args| remove_range(store, args, By::Score)),
+        work: |store, args| work::of_removed_range(store, args, By::Score),
+        script_work: ScriptWork::Deletion;
+    "zremrangebylex" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.8.9" "O(M log N) with N members, M of them removed"
         "Removes the members with a name in a range, if all scores are equal."
         syntax "key min max"
-        => Run::Write(|store, args| remove_range(store, args, By::Name));
-    "zpopmin" -2 [WRITE FAST LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
+        => Run::Write(|store, args| remove_range(store, args, By::Name)),
+        work: |store, args| work::of_removed_range(store, args, By::Name),
+        script_work: ScriptWork::Deletion;
+    "zpopmin" -2 [WRITE FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(M log N) with N members, M of them removed"
         "Removes and returns the members with the lowest scores."
         syntax "key [count]"
-        => Run::Write(|store, args| pop(store, args, false));
-    "zpopmax" -2 [WRITE FAST LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
+        => Run::Write(|store, args| pop(store, args, false)),
+        work: |store, args| work::of_pop(store, args, work::BUILD);
+    "zpopmax" -2 [WRITE FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(M log N) with N members, M of them removed"
         "Removes and returns the members with the highest scores."
         syntax "key [count]"
-        => Run::Write(|store, args| pop(store, args, true));
-    "zmpop" -4 [WRITE MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RW_ACCESS_DELETE),
+        => Run::Write(|store, args| pop(store, args, true)),
+        work: |store, args| work::of_pop(store, args, work::BUILD);
+    "zmpop" -4 [WRITE MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RW_ACCESS_DELETE),
         "sorted-set" "7.0.0" "O(K+M log N) with K keys and N members, M of them removed"
         "Removes and returns members of the first sorted set that exists."
         syntax "numkeys key [key ...] <MIN | MAX> [COUNT count]"
-        => Run::Write(pop_from_first);
-    "zrandmember" -2 [READONLY LARGE VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+        => Run::Write(pop_from_first),
+        work: |store, args| work::of_pop_from_first(store, args, work::BUILD);
+    "zrandmember" -2 [READONLY NEEDS_ENTRY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N) with N members returned"
         "Returns random members of a sorted set."
         syntax "key [count [WITHSCORES]]"
-        => Run::Read(random_member);
+        => Run::Read(random_member),
+        work: work::of_sample,
+        tips: &[tips::VARYING_OUTPUT];
     "zscan" -3 [READONLY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.8.0" "O(1) for a call, O(N) for all N members"
         "Iterates over the members of a sorted set, some with each call."
         syntax "key cursor [MATCH pattern] [COUNT count] [NOSCORES]"
-        => Run::Read(scan);
-    "zunion" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
+        => Run::Read(scan),
+        script_work: ScriptWork::Scan,
+        tips: &[tips::VARYING_OUTPUT];
+    "zunion" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N log N) with N members of all sets"
         "Returns the members that any of the sorted sets has."
         syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]"
-        => Run::Read(|store, args| combined(store, args, Combination::Union));
-    "zinter" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
+        => Run::Read(|store, args| combined(store, args, Combination::Union)),
+        work: |store, args| Ok(work::Inputs::sorted(store, args, 0)?.union());
+    "zinter" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the smallest with N members, M of them returned"
         "Returns the members that all sorted sets have."
         syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]"
-        => Run::Read(|store, args| combined(store, args, Combination::Intersection));
-    "zdiff" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
+        => Run::Read(|store, args| combined(store, args, Combination::Intersection)),
+        work: |store, args| Ok(work::Inputs::sorted(store, args, 0)?.intersection());
+    "zdiff" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the first with N members, M of them returned"
         "Returns the members that only the first sorted set has."
         syntax "numkeys key [key ...] [WITHSCORES]"
-        => Run::Read(|store, args| combined(store, args, Combination::Difference));
-    "zintercard" -3 [READONLY MOVABLEKEYS LARGE VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
+        => Run::Read(|store, args| combined(store, args, Combination::Difference)),
+        work: |store, args| Ok(work::Inputs::sorted(store, args, 0)?.sorted_difference());
+    "zintercard" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "7.0.0" "O(N*K) with K sets, the smallest with N members"
         "Returns the number of members that all sorted sets have."
         syntax "numkeys key [key ...] [LIMIT limit]"
-        => Run::Read(intersection_count);
-    "zunionstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
+        => Run::Read(intersection_count),
+        work: |store, args| Ok(work::Inputs::sorted(store, args, 0)?.intersection());
+    "zunionstore" -4 [WRITE DENYOOM MOVABLEKEYS COPIES_VALUES VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(N log N) with N members of all sets"
         "Stores the members that any of the sorted sets has."
         syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]"
-        => Run::Write(|store, args| store_combined(store, args, Combination::Union));
-    "zinterstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
+        => Run::Write(|store, args| store_combined(store, args, Combination::Union)),
+        work: |store, args| Ok(work::Inputs::sorted(store, args, 1)?.union());
+    "zinterstore" -4 [WRITE DENYOOM MOVABLEKEYS COPIES_VALUES VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(N*K+M log M) with K sets, the smallest with N members, M of them stored"
         "Stores the members that all sorted sets have."
         syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]"
-        => Run::Write(|store, args| store_combined(store, args, Combination::Intersection));
-    "zdiffstore" -4 [WRITE DENYOOM MOVABLEKEYS LARGE VERSION_4] [SORTEDSET]
+        => Run::Write(|store, args| store_combined(store, args, Combination::Intersection)),
+        work: |store, args| Ok(work::Inputs::sorted(store, args, 1)?.intersection());
+    "zdiffstore" -4 [WRITE DENYOOM MOVABLEKEYS COPIES_VALUES VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the first with N members, M of them stored"
         "Stores the members that only the first sorted set has."
         syntax "destination numkeys key [key ...]"
-        => Run::Write(|store, args| store_combined(store, args, Combination::Difference));
+        => Run::Write(|store, args| store_combined(store, args, Combination::Difference)),
+        work: |store, args| Ok(work::Inputs::sorted(store, args, 1)?.sorted_difference());
 };
 
 /// The sorted set whose key is the first argument; `None` if it does not exist.
@@ -300,12 +331,15 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
             }
         }
     })?;
+    if added + changed > 0 {
+        events::emit(store, args, "zadd");
+    }
     Ok(Value::count(if options.counts_changes { added + changed } else { added }))
 }
 
 /// Whether a sorted set has all members that ZADD without options would add, with the same scores. Such a
 /// ZADD changes nothing, so `execute::unchanged` can reply without a log entry.
-pub(crate) fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
+fn has_members(store: &Keyspace, args: &Arguments<'_>) -> bool {
     let Ok(Some(set)) = set_of(store, args) else { return false };
     // With options, the first "score" is the name of an option, which is not a number.
     let (pairs, rest) = args[1..].as_chunks::<2>();
@@ -330,6 +364,9 @@ fn add_to_score(
         return Ok(Value::Nil);
     }
     store.change(&args.key(0)?, |set: &mut SortedSet| set.replace(member, old, new))?;
+    if old != Some(new) {
+        events::emit(store, args, "zincr");
+    }
     Ok(Value::Double(new))
 }
 
@@ -342,7 +379,8 @@ fn increment(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `ZREM key member ...`
 fn remove(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let remove = |set: &mut SortedSet| set.remove_all(&args[1..]);
-    Ok(Value::count(store.change(&args.key(0)?, remove)?))
+    let count = store.change(&args.key(0)?, remove)?;
+    Ok(events::counted(store, args, "zrem", count))
 }
 
 /// `ZMSCORE key member ...`
@@ -402,7 +440,7 @@ fn store_range(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let result = set.map(|set| SortedSet::of_members(set.range(query.positions(set, store.version()))));
     let result = result.unwrap_or_default();
     let count = result.view().len();
-    replace(store, args.key(0)?, result);
+    replace(store, args.key(0)?, result, args.command);
     Ok(Value::count(count))
 }
 
@@ -412,7 +450,8 @@ fn remove_range(store: &mut Keyspace, args: &Arguments<'_>, by: By) -> Outcome {
     let version = store.version();
     let remove = |set: &mut SortedSet| set.remove_range(query.positions(set.view(), version));
     let removed = store.change(&args.key(0)?, remove)?;
-    Ok(Value::count(store.discard(removed)))
+    let count = store.discard(removed);
+    Ok(events::counted(store, args, args.command, count))
 }
 
 /// Removes and returns the `count` members with the lowest scores, or, if `is_highest`, with the highest
@@ -438,6 +477,9 @@ pub(super) fn pop_members(
         members.reverse();
     }
     let removed = store.change(key, |set: &mut SortedSet| set.remove_range(positions))?;
+    if count > 0 {
+        store.notify(key, if is_highest { "zpopmax" } else { "zpopmin" });
+    }
     store.discard(removed);
     Ok(members)
 }
@@ -507,7 +549,9 @@ fn random_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let Some((scan, set)) = Scan::begin::<SortedSet>(store, args)? else { return Scan::nothing() };
+    let Some((scan, set)) = Scan::begin::<SortedSet>(store, args, Some("noscores"))? else {
+        return Scan::nothing();
+    };
     let score = |score: Score| scan.has_values.then(|| Value::Bytes(format_f64(score.get()).into()));
     if scan.takes_all(set.len(), SCANNED_AT_ONCE_MAX, set.bytes()) {
         return scan.run_all(set.iter().map(|(name, number)| (name.into(), score(number))));
@@ -519,19 +563,19 @@ fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `ZUNION numkeys key ... [option ...]`, and its variants for intersections and differences
 fn combined(store: &Keyspace, args: &Arguments<'_>, how: Combination) -> Outcome {
-    let Combined { set, with_scores } = combine(how, store, args, 0)?;
+    let Combined { set, with_scores } = combine(how, store, args, Output::Reply)?;
     to_reply(set.view().iter(), with_scores)
 }
 
 /// `ZUNIONSTORE destination numkeys key ... [option ...]`, and its variants
 fn store_combined(store: &mut Keyspace, args: &Arguments<'_>, how: Combination) -> Outcome {
-    let set = combine(how, store, args, 1)?.set;
+    let set = combine(how, store, args, Output::Stored)?.set;
     let count = set.view().len();
-    replace(store, args.key(0)?, set);
+    replace(store, args.key(0)?, set, args.command);
     Ok(Value::count(count))
 }
 
 /// `ZINTERCARD numkeys key ... [LIMIT limit]`
 fn intersection_count(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    Ok(Value::count(combine(Combination::Intersection, store, args, 0)?.set.view().len()))
+    Ok(Value::count(combine(Combination::Intersection, store, args, Output::Count)?.set.view().len()))
 }

@@ -4,16 +4,19 @@ use std::ops::Range;
 
 use quorate_base::limits::{LCS_BYTES_MAX, LCS_PAIRS_MAX_V3, REPLY_BYTES_MAX};
 use quorate_base::portable::to_usize;
-use quorate_store::{Bytes, Expiry, Key, Keyspace, Rule, Value};
+use quorate_store::{Bytes, Expiry, Key, Keyspace, Object, Rule, Value};
 use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
 
 use super::collections::check_size;
 use super::decimal::Number;
+use super::events;
 use super::expiry::{TimeBase, Unit, expiry_time};
 use super::options::{Comparison, Condition, Permitted, StringOptions};
 use crate::arguments::{Arguments, to_integer, to_option, to_pairs};
 use crate::error::CommandError;
+use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
+use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "get" 2 [READONLY FAST] [STRING] Keys::One(usage::RO_ACCESS),
@@ -26,18 +29,21 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Sets the value of a key; options add a condition or an expiry time."
         syntax "key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] [EX \
                 seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]"
-        => Run::Write(set);
-    "getex" -2 [WRITE FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
+        => Run::Write(set),
+        unchanged: |store, args| needs_missing_key(store, args).then_some(Value::Nil),
+        checks_first: |args| args.iter().skip(2).any(|option| option.eq_ignore_ascii_case(b"nx")),
+        key_use: |args| if reads_value(args) { usage::RW_ACCESS_UPDATE } else { usage::OW_UPDATE };
+    "getex" -2 [WRITE FAST RETURNS_OLD_VALUE] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "6.2.0" "O(1)"
         "Returns the value of a key and may change its expiry time."
         syntax "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]"
         => Run::Write(getex);
-    "getdel" 2 [WRITE FAST] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
+    "getdel" 2 [WRITE FAST RETURNS_OLD_VALUE] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
         "string" "6.2.0" "O(1)"
         "Returns the value of a key and deletes the key."
         syntax "key"
         => Run::Write(getdel);
-    "getset" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
+    "getset" 3 [WRITE DENYOOM FAST RETURNS_OLD_VALUE] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Sets the value of a key and returns the old value."
         syntax "key value"
@@ -46,7 +52,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "string" "1.0.0" "O(1)"
         "Sets the value of a key if the key does not exist."
         syntax "key value"
-        => Run::Write(setnx);
+        => Run::Write(setnx),
+        unchanged: |_, args| args.value(1).is_ok().then_some(Value::Integer(0));
     "setex" 4 [WRITE DENYOOM] [STRING] Keys::One(usage::OW_UPDATE),
         "string" "2.0.0" "O(1)"
         "Sets the value of a key with an expiry time in seconds."
@@ -61,12 +68,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "string" "1.0.0" "O(N) with N keys"
         "Returns the values of several keys."
         syntax "key [key ...]"
-        => Run::Read(mget);
+        => Run::Read(mget),
+        tips: &[tips::MULTI_SHARD];
     "mset" -3 [WRITE DENYOOM] [STRING] Keys::Pairs(usage::OW_UPDATE),
         "string" "1.0.1" "O(N) with N keys"
         "Sets the values of several keys."
         syntax "key value [key value ...]"
-        => Run::Write(mset);
+        => Run::Write(mset),
+        tips: &[tips::MULTI_SHARD, tips::ALL_SUCCEEDED];
     "msetnx" -3 [WRITE DENYOOM] [STRING] Keys::Pairs(usage::OW_INSERT),
         "string" "1.0.1" "O(N) with N keys"
         "Sets the values of several keys if none of them exists."
@@ -77,7 +86,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Sets the values of several keys; options add a condition or an expiry time."
         syntax "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT \
                 unix-seconds | PXAT unix-milliseconds | KEEPTTL]"
-        => Run::Write(msetex);
+        => Run::Write(msetex),
+        tips: &[tips::MULTI_SHARD, tips::ALL_SUCCEEDED];
     "incr" 2 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Increments the integer value of a key by one."
@@ -127,12 +137,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "string" "7.0.0" "O(N*M) with N and M bytes"
         "Returns the longest common subsequence of two values."
         syntax "key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]"
-        => Run::Read(lcs);
+        => Run::Read(lcs),
+        script_work: ScriptWork::Pairs;
     "setrange" 4 [WRITE DENYOOM] [STRING] Keys::One(usage::RW_UPDATE),
         "string" "2.2.0" "O(N) with N bytes"
         "Overwrites a part of a value."
         syntax "key offset value"
-        => Run::Write(setrange);
+        => Run::Write(setrange),
+        padding: |args| usize::try_from(parse_i64(args[1])?).ok().filter(|_| !args[2].is_empty());
     "delex" -2 [WRITE FAST] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
         "string" "8.4.0" "O(1)"
         "Deletes a key; options add a condition on its value."
@@ -164,6 +176,13 @@ fn get(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     value_of(store, &args.key(0)?)
 }
 
+/// Sets a key, with the events of SET.
+#[inline]
+fn put(store: &mut Keyspace, key: Key, value: Object, expiry: Expiry) {
+    let names: &[&str] = if let Expiry::At(_) = expiry { &["set", events::EXPIRE] } else { &["set"] };
+    events::put(store, key, value, expiry, names);
+}
+
 /// The options of SET.
 const SET_OPTIONS: Permitted =
     Permitted { presence: true, comparison: true, get: true, keep_ttl: true, persist: false };
@@ -173,7 +192,7 @@ const SET_OPTIONS: Permitted =
 fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     // Most requests have no options.
     if args.len() == 2 {
-        store.put(args.key(0)?, args.value(1)?.into(), Expiry::Never);
+        put(store, args.key(0)?, args.value(1)?.into(), Expiry::Never);
         return Ok(Value::Okay);
     }
     set_with_options(store, args)
@@ -189,14 +208,24 @@ fn set_with_options(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     if is_met {
         // Check the size of the old value before it is replaced: after that, the reply must not fail.
         old.iter().try_for_each(|old| check_size(old, args.reply_bytes_max))?;
-        store.put(key, value.into(), expiry);
+        put(store, key, value.into(), expiry);
     }
     Ok(old.unwrap_or(if is_met { Value::Okay } else { Value::Nil }))
 }
 
+/// Whether the options of SET return the old value of the key (`GET`), or compare it (`IFEQ` and similar).
+fn reads_value(arguments: &[&[u8]]) -> bool {
+    let options = arguments.iter().skip(2);
+    let is_read = |option: &[u8]| {
+        option.eq_ignore_ascii_case(b"get")
+            || option.get(..2).is_some_and(|start| start.eq_ignore_ascii_case(b"if"))
+    };
+    options.copied().any(is_read)
+}
+
 /// Whether this SET has the option NX, but not GET. If its key exists, it changes nothing and returns nil.
 /// `execute::unchanged` can then reply without a log entry.
-pub(crate) fn needs_missing_key(store: &Keyspace, args: &Arguments<'_>) -> bool {
+fn needs_missing_key(store: &Keyspace, args: &Arguments<'_>) -> bool {
     let options = StringOptions::parse(args, 2, SET_OPTIONS, store);
     options.is_ok_and(|options| options.condition == Condition::IfAbsent && !options.get)
         && args.value(1).is_ok()
@@ -212,7 +241,7 @@ fn getex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     if let Some(expiry) = options.expiry.filter(|expiry| *expiry != Expiry::Never || has_expiry) {
         // A time in the past deletes the key, so first check that the value can be returned.
         check_size(&value, args.reply_bytes_max)?;
-        store.set_expiry(key, expiry);
+        events::set_expiry(store, key, expiry);
     }
     Ok(value)
 }
@@ -231,7 +260,7 @@ fn getset(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (key, value) = (args.key(0)?, args.value(1)?);
     let old = value_of(store, &key)?;
     check_size(&old, args.reply_bytes_max)?;
-    store.put(key, value.into(), Expiry::Never);
+    put(store, key, value.into(), Expiry::Never);
     Ok(old)
 }
 
@@ -240,7 +269,7 @@ fn setnx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (key, value) = (args.key(0)?, args.value(1)?);
     let is_new = !store.contains(&key);
     if is_new {
-        store.put(key, value.into(), Expiry::Never);
+        put(store, key, value.into(), Expiry::Never);
     }
     Ok(Value::flag(is_new))
 }
@@ -248,7 +277,7 @@ fn setnx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `SETEX key seconds value`, `PSETEX key milliseconds value`
 fn set_with_expiry(store: &mut Keyspace, args: &Arguments<'_>, unit: Unit) -> Outcome {
     let expiry = expiry_time(args.command, args.integer(1)?, unit, TimeBase::Now, store)?;
-    store.put(args.key(0)?, args.value(2)?.into(), Expiry::At(expiry.if_positive()?));
+    put(store, args.key(0)?, args.value(2)?.into(), Expiry::At(expiry.if_positive()?));
     Ok(Value::Okay)
 }
 
@@ -278,7 +307,7 @@ fn pairs_of(store: &Keyspace, args: &Arguments<'_>) -> Result<Vec<(Key, Bytes)>,
 
 /// Sets several keys, all with the same expiry time.
 fn put_all(store: &mut Keyspace, pairs: Vec<(Key, Bytes)>, expiry: Expiry) {
-    pairs.into_iter().for_each(|(key, value)| store.put(key, value.into(), expiry));
+    pairs.into_iter().for_each(|(key, value)| put(store, key, value.into(), expiry));
 }
 
 fn mset(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
@@ -334,6 +363,7 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>, increment: i64) -> Outcome {
     let sum = number.ok_or_else(CommandError::not_an_integer)?.checked_add(increment);
     let sum = sum.ok_or_else(|| CommandError::new("increment or decrement would overflow"))?;
     store.change_string(key, |value| *value = write_i64(sum, &mut IntegerText::default()).into())?;
+    events::emit(store, args, "incrby");
     Ok(Value::Integer(sum))
 }
 
@@ -348,7 +378,7 @@ fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         .checked_add(increment)
         .ok_or_else(|| CommandError::new("increment would produce NaN or Infinity"))?;
     let text = Bytes::from(sum.to_string());
-    store.put(key, text.clone().into(), Expiry::Keep);
+    events::put(store, key, text.clone().into(), Expiry::Keep, &["incrbyfloat"]);
     Ok(Value::Bytes(text))
 }
 
@@ -363,6 +393,7 @@ fn append(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     store.change_parts(key, &[], |value| {
         value.write(old_length..length, |bytes| bytes.copy_from_slice(args[1]));
     })?;
+    events::emit(store, args, "append");
     Ok(Value::count(length))
 }
 
@@ -540,6 +571,7 @@ fn setrange(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     store.change_parts(key, std::slice::from_ref(&range), |value| {
         value.write(offset..end, |bytes| bytes.copy_from_slice(part));
     })?;
+    events::emit(store, args, "setrange");
     Ok(Value::count(old_length.max(end)))
 }
 

@@ -47,11 +47,13 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "_exec" -2 [WRITE INTERNAL] [] Keys::None,
         "transactions" "1.0.0" "O(N)"
         "Executes the commands of a transaction."
-        => Run::Transaction;
+        => Run::Transaction,
+        permissions: &["multi", "exec"];
     "_revision" 2 [READONLY INTERNAL] [] Keys::One(usage::RO),
         "transactions" "1.0.0" "O(1)"
         "Returns the revision of a key for WATCH."
-        => Run::Read(watched_revision);
+        => Run::Read(watched_revision),
+        permissions: &["watch"];
     "once" -3 [WRITE MOVABLEKEYS] [] Keys::None,
         "transactions" "1.0.0" "Depends on the command"
         "Executes a command that takes effect only once, however often it is repeated with this token."

@@ -113,22 +113,31 @@ pub(super) struct Combined {
     pub(super) with_scores: bool,
 }
 
+/// What a command does with the combined members.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Output {
+    Reply,
+    /// The first argument is the destination.
+    Stored,
+    Count,
+}
+
 /// Parses the arguments of ZUNION and similar commands, and combines the sorted sets that they name.
 ///
-/// The arguments are `numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]`. `first`
-/// is the index of `numkeys`: 1 for commands that store the result, which have no `WITHSCORES`, and 0 for all
-/// others. ZINTERCARD has only the option `[LIMIT limit]`.
+/// The arguments are `numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]`.
+/// Commands that store the result have no `WITHSCORES`. ZINTERCARD has only the option `[LIMIT limit]`.
 pub(super) fn combine(
     how: Combination,
     store: &Keyspace,
     args: &Arguments<'_>,
-    first: usize,
+    output: Output,
 ) -> Result<Combined, CommandError> {
+    let first = usize::from(output == Output::Stored);
     let count = to_usize(args.integer(first)?).filter(|count| *count > 0).ok_or_else(|| {
         CommandError::new(&format!("at least 1 input key is needed for '{}' command", args.command))
     })?;
     let (keys, options) = args.from(first + 1).split_at_checked(count).ok_or_else(CommandError::syntax)?;
-    let is_count = args.command == "zintercard";
+    let is_count = output == Output::Count;
     // Whether the command has the options WEIGHTS and AGGREGATE.
     let has_weights = how != Combination::Difference && !is_count;
     let keys = to_keys(keys)?;

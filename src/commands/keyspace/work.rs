@@ -1,4 +1,4 @@
-//! Estimates how long a command takes, if it has the flag `LARGE`. One step is about ten nanoseconds.
+//! Estimates how long a command takes, for the `work` in its row. One step is about ten nanoseconds.
 //!
 //! The estimate decides on which thread a command is executed (see `execute::large`). It need not be exact.
 //! But it must take little time, and a command that touches a few elements of a large value must not count as
@@ -10,8 +10,8 @@ use quorate_store::{Key, Keyspace, List, SortedSet};
 
 use super::collections::{numbered_keys, positions, to_count};
 use super::score_ranges::{By, Query};
-use super::{geo, payloads, sets, sort, streams};
-use crate::arguments::{Arguments, to_integer, to_key, to_keys, to_pattern};
+use super::sets;
+use crate::arguments::{Arguments, to_key, to_pattern};
 use crate::error::CommandError;
 use crate::spec::Command;
 
@@ -22,14 +22,14 @@ const COMPARE: usize = 1;
 const FILTER: usize = 4;
 
 /// The steps to copy an element into a reply or a new set.
-const COPY: usize = 10;
+pub(super) const COPY: usize = 10;
 
 /// The steps to sort an element, or to find it by its position.
-const SORT: usize = 30;
+pub(super) const SORT: usize = 30;
 
 /// The steps to insert or remove a member of a sorted set, to calculate a distance, or to return an entry of
 /// a stream.
-const BUILD: usize = 100;
+pub(super) const BUILD: usize = 100;
 
 /// One step is enough to copy this many bytes.
 const BYTES_PER_STEP: usize = 16;
@@ -73,82 +73,80 @@ impl Size {
 /// The steps of a command. 0 if it will fail because of its arguments. Also 0 if it depends on more than the
 /// keys that it names, such as SORT with a pattern: another thread cannot execute it.
 pub(crate) fn steps(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> usize {
-    estimate(space, command, args).unwrap_or(0).saturating_add(of_hidden_fields(space, args).unwrap_or(0))
+    command.properties.work.and_then(|work| work(space, args).ok()).unwrap_or(0)
 }
 
-/// If some fields of its hash have expired and are still stored, HRANDFIELD visits all to find the others.
-fn of_hidden_fields(space: &Keyspace, args: &Arguments<'_>) -> Option<usize> {
-    if !space.has_hidden_fields() || args.command != "hrandfield" {
-        return None;
+/// The steps of a command, or the error in its arguments.
+pub(super) type Estimate = Result<usize, CommandError>;
+
+/// This number of elements of a key, with `each` steps for a short one.
+pub(super) fn of_elements(space: &Keyspace, key: &Key, count: usize, each: usize) -> usize {
+    Size::of(space, key).steps(count, each)
+}
+
+/// All elements of the key in the first argument.
+pub(super) fn of_all(space: &Keyspace, args: &Arguments<'_>, each: usize) -> Estimate {
+    Ok(Size::of(space, &args.key(0)?).all(each))
+}
+
+/// Removing elements with `key [count]`.
+pub(super) fn of_pop(space: &Keyspace, args: &Arguments<'_>, each: usize) -> Estimate {
+    let Some(count) = args.get(1) else { return Ok(0) };
+    Ok(Size::of(space, &args.key(0)?).up_to(to_count(count)?, each))
+}
+
+/// The same for random members, if another thread can choose them.
+pub(super) fn of_random_pop(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
+    let is_independent = args.len() > 1 && sets::is_chosen_by_revision(space, to_count(args[1])?);
+    if is_independent { of_pop(space, args, SORT) } else { Ok(0) }
+}
+
+/// Removing elements with `numkeys key ... end [COUNT count]`.
+pub(super) fn of_pop_from_first(space: &Keyspace, args: &Arguments<'_>, each: usize) -> Estimate {
+    let (keys, options) = numbered_keys(args, 0)?;
+    let count = options.get(2).map_or(Ok(1), |count| to_count(count))?;
+    let first = keys.iter().map(|key| Size::of(space, key)).find(|size| size.elements > 0);
+    Ok(first.unwrap_or_default().up_to(count, each))
+}
+
+/// Returning random elements with `key [count]`.
+pub(super) fn of_sample(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
+    if args.len() == 1 {
+        return Ok(0);
     }
-    let hash = space.with_hidden_fields(space.peek(&args.key(0).ok()?)?)?;
-    Some(hash.fields().len().saturating_mul(SORT))
+    let (size, count) = (Size::of(space, &args.key(0)?), args.integer(1)?);
+    let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    // With a negative count, elements are repeated.
+    Ok(if count < 0 && size.elements > 0 { size.steps(wanted, BUILD) } else { size.up_to(wanted, SORT) })
 }
 
-fn estimate(space: &Keyspace, command: &Command, args: &Arguments<'_>) -> Result<usize, CommandError> {
-    let size = |index: usize| args.key(index).map(|key| Size::of(space, &key));
-    Ok(match args.command {
-        "lpop" | "rpop" | "spop" | "zpopmin" | "zpopmax" | "hrandfield" | "srandmember" | "zrandmember"
-            if args.len() == 1 =>
-        {
-            0
-        }
-        "lpop" | "rpop" => size(0)?.up_to(to_count(args[1])?, COPY),
-        "zpopmin" | "zpopmax" => size(0)?.up_to(to_count(args[1])?, BUILD),
-        "spop" if sets::is_chosen_by_revision(space, to_count(args[1])?) => {
-            size(0)?.up_to(to_count(args[1])?, SORT)
-        }
-        "lmpop" | "zmpop" => {
-            let (keys, options) = numbered_keys(args, 0)?;
-            let count = options.get(2).map_or(Ok(1), |count| to_count(count))?;
-            let first = keys.iter().map(|key| Size::of(space, key)).find(|size| size.elements > 0);
-            first.unwrap_or_default().up_to(count, if args.command == "lmpop" { COPY } else { BUILD })
-        }
-        "hrandfield" | "srandmember" | "zrandmember" => {
-            let (size, count) = (size(0)?, args.integer(1)?);
-            let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
-            // With a negative count, elements are repeated.
-            if count < 0 && size.elements > 0 { size.steps(wanted, BUILD) } else { size.up_to(wanted, SORT) }
-        }
-        "hkeys" | "hvals" | "smembers" | "dump" => size(0)?.all(COPY),
-        // With more keys, the command is refused.
-        "keys" if space.stored().0 <= KEYS_VISITED_MAX => {
-            space.see_all_keys();
-            space.stored().0 * (COPY + to_pattern(args[0])?.len() / BYTES_PER_STEP)
-        }
-        "restore" => payloads::restoring_steps(space, args)?,
-        "hgetall" => size(0)?.all(2 * COPY),
-        "sort" | "sort_ro" if sort::pattern_of(command, args).is_none() => size(0)?.all(SORT),
-        "lrange" => {
-            let size = size(0)?;
-            size.steps(positions(size.elements, args.integer(1)?, args.integer(2)?).len(), COPY)
-        }
-        "lpos" | "lrem" | "linsert" => of_list_search(space, args)?,
-        "xrange" | "xrevrange" | "xread" | "xpending" | "xinfo|stream" => {
-            let mut steps: usize = 0;
-            for (key, count) in streams::returned_entries(space, args, LARGE_COMMAND_STEPS / BUILD + 1)? {
-                steps = steps.saturating_add(Size::of(space, &key).steps(count, BUILD));
-            }
-            steps
-        }
-        _ if command.group == "geo" => geo::members_near(space, args)? * BUILD,
-        name if name.contains("range") => of_sorted_range(space, args)?,
-        name if ["union", "inter", "diff"].iter().any(|part| name.contains(part)) => {
-            of_combination(space, args)?
-        }
-        _ => 0,
-    })
+/// The same for a hash. If some fields have expired and are still stored, all are visited to find the others.
+pub(super) fn of_field_sample(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
+    let entry = if space.has_hidden_fields() { space.peek(&args.key(0)?) } else { None };
+    let visited = entry.and_then(|it| space.with_hidden_fields(it)).map_or(0, |hash| hash.fields().len());
+    Ok(of_sample(space, args).unwrap_or(0).saturating_add(visited.saturating_mul(SORT)))
+}
+
+/// Comparing all keys with a pattern. With too many keys, the command is refused.
+pub(super) fn of_key_listing(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
+    if space.stored().0 > KEYS_VISITED_MAX {
+        return Ok(0);
+    }
+    space.see_all_keys();
+    Ok(space.stored().0 * (COPY + to_pattern(args[0])?.len() / BYTES_PER_STEP))
+}
+
+/// Returning a part of a list with `key start stop`.
+pub(super) fn of_list_range(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
+    let size = Size::of(space, &args.key(0)?);
+    Ok(size.steps(positions(size.elements, args.integer(1)?, args.integer(2)?).len(), COPY))
 }
 
 /// The steps of LPOS, LREM and LINSERT, which compare elements until they have found enough. 0 if the search
 /// is known to end soon, otherwise the steps for the whole list.
-fn of_list_search(space: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
+/// `count` has the meaning that it has for LREM.
+pub(super) fn of_list_search(space: &Keyspace, args: &Arguments<'_>, element: &[u8], count: i64) -> Estimate {
     let Some(list) = space.collection::<List>(&args.key(0)?)? else { return Ok(0) };
-    let (element, count) = match args.command {
-        "lrem" => (args[2], to_integer(args[1])?),
-        "linsert" => (args[2], 1),
-        _ => (args[1], i64::from(args.len() == 2)),
-    };
     let (all, short) = (list.len() * COMPARE, lower_limits::for_work(LARGE_COMMAND_STEPS) / COMPARE);
     let Some(last) = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX).checked_sub(1) else {
         return Ok(all);
@@ -165,53 +163,76 @@ fn of_list_search(space: &Keyspace, args: &Arguments<'_>) -> Result<usize, Comma
     Ok(if ends_early { 0 } else { all })
 }
 
-/// Commands that return, store or remove a range of a sorted set.
-fn of_sorted_range(space: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
-    let key = args.key(usize::from(args.command == "zrangestore"))?;
-    let Some(set) = space.collection::<SortedSet>(&key)? else { return Ok(0) };
-    let by = match args.command {
-        name if name.ends_with("byscore") => By::Score,
-        name if name.ends_with("bylex") => By::Name,
-        _ => By::Position,
-    };
-    let is_removal = args.command.starts_with("zrem");
-    let query = match args.command {
-        "zrange" => Query::parse(args, 1, space.version())?,
-        "zrangestore" => Query::parse(args, 2, space.version())?,
-        _ if is_removal => Query::simple(by, args[1], args[2])?,
-        name => Query::parse_old(args, by, name.starts_with("zrev"))?,
-    };
-    let (size, count) = (Size::of(space, &key), query.positions(set, space.version()).len());
-    Ok(match args.command {
-        "zrangestore" => size.steps(count, BUILD),
-        // All members are removed at once.
-        _ if is_removal && count == set.len() => 0,
-        _ if is_removal => size.steps(count, BUILD).min(size.all(FILTER)),
-        _ => size.steps(count, if query.with_scores { 2 * COPY } else { COPY }),
-    })
+/// The size of a sorted set, and the number of its members in a range.
+fn in_range(space: &Keyspace, key: &Key, query: &Query<'_>) -> Result<(Size, usize), CommandError> {
+    let count = space.collection::<SortedSet>(key)?.map(|set| query.positions(set, space.version()).len());
+    Ok(count.map(|count| (Size::of(space, key), count)).unwrap_or_default())
 }
 
-/// Unions, intersections and differences of sets and sorted sets.
-fn of_combination(space: &Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError> {
-    let (name, first) = (args.command, usize::from(args.command.ends_with("store")));
-    let is_sorted = name.starts_with('z');
-    let keys = match is_sorted || name == "sintercard" {
-        true => numbered_keys(args, first)?.0,
-        false => to_keys(args.from(first))?,
-    };
-    let each = if is_sorted { BUILD } else { COPY };
-    let steps: Vec<usize> = keys.iter().map(|key| Size::of(space, key).all(each)).collect();
-    let total = steps.iter().copied().fold(0, usize::saturating_add);
-    let others_than = |one: usize| (total - one).saturating_mul(SEARCH_FACTOR);
-    Ok(match name {
-        // These change a cheap copy of one set, if the others are small.
-        "sunionstore" => total.min(others_than(steps.iter().copied().max().unwrap_or(0))),
-        "sdiffstore" => steps[0].min(others_than(steps[0])),
-        _ if name.contains("union") => total,
-        _ if name.contains("inter") => steps.iter().min().map_or(0, |min| min.saturating_mul(keys.len())),
-        _ if is_sorted => steps[0].saturating_mul(keys.len().div_ceil(BUILD / COPY)),
-        _ => steps[0].saturating_mul(keys.len()).min(total),
-    })
+/// Returning a range of a sorted set.
+pub(super) fn of_range(space: &Keyspace, args: &Arguments<'_>, query: &Query<'_>) -> Estimate {
+    let (size, count) = in_range(space, &args.key(0)?, query)?;
+    Ok(size.steps(count, if query.with_scores { 2 * COPY } else { COPY }))
+}
+
+/// Storing a range of a sorted set.
+pub(super) fn of_stored_range(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
+    let (size, count) = in_range(space, &args.key(1)?, &Query::parse(args, 2, space.version())?)?;
+    Ok(size.steps(count, BUILD))
+}
+
+/// Removing a range of a sorted set. A range with all members is removed at once.
+pub(super) fn of_removed_range(space: &Keyspace, args: &Arguments<'_>, by: By) -> Estimate {
+    let (size, count) = in_range(space, &args.key(0)?, &Query::simple(by, args[1], args[2])?)?;
+    Ok(if count == size.elements { 0 } else { size.steps(count, BUILD).min(size.all(FILTER)) })
+}
+
+/// The steps for each of the sets or sorted sets that a command combines.
+pub(super) struct Inputs(Vec<usize>);
+
+impl Inputs {
+    pub(super) fn of(space: &Keyspace, keys: &[Key], each: usize) -> Inputs {
+        Inputs(keys.iter().map(|key| Size::of(space, key).all(each)).collect())
+    }
+
+    /// The sets in the arguments from index `at` on.
+    pub(super) fn sets(space: &Keyspace, args: &Arguments<'_>, at: usize) -> Result<Inputs, CommandError> {
+        Ok(Inputs::of(space, &args.keys(at)?, COPY))
+    }
+
+    /// The sorted sets whose number is the argument at index `at`.
+    pub(super) fn sorted(space: &Keyspace, args: &Arguments<'_>, at: usize) -> Result<Inputs, CommandError> {
+        Ok(Inputs::of(space, &numbered_keys(args, at)?.0, BUILD))
+    }
+
+    pub(super) fn union(&self) -> usize {
+        self.0.iter().copied().fold(0, usize::saturating_add)
+    }
+
+    pub(super) fn intersection(&self) -> usize {
+        self.0.iter().min().map_or(0, |min| min.saturating_mul(self.0.len()))
+    }
+
+    pub(super) fn difference(&self) -> usize {
+        self.0[0].saturating_mul(self.0.len()).min(self.union())
+    }
+
+    pub(super) fn sorted_difference(&self) -> usize {
+        self.0[0].saturating_mul(self.0.len().div_ceil(BUILD / COPY))
+    }
+
+    pub(super) fn stored_union(&self) -> usize {
+        self.union().min(self.changing(self.0.iter().copied().max().unwrap_or(0)))
+    }
+
+    pub(super) fn stored_difference(&self) -> usize {
+        self.0[0].min(self.changing(self.0[0]))
+    }
+
+    /// The steps to change a cheap copy of the set with `one` steps, which is faster if the others are small.
+    fn changing(&self, one: usize) -> usize {
+        (self.union() - one).saturating_mul(SEARCH_FACTOR)
+    }
 }
 
 /// The keys that a command names, without those that are too long. Another thread that executes the command

@@ -8,10 +8,13 @@ use quorate_wire::resp::number::matches;
 use super::{NOT_BUSY, shebang};
 use crate::arguments::{Arguments, to_option};
 use crate::error::CommandError;
+use crate::execute::scripts::libraries;
+use crate::properties::Items;
 use crate::server::check_flush_mode;
 use crate::sharing::{change_libraries, was_deleted};
 use crate::spec::{Command, Keys, Outcome, Run, commands};
 use crate::subcommands::{container, help};
+use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "function" -2 [CONTAINER VERSION_5] [] Keys::None,
@@ -23,35 +26,47 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "scripting" "7.0.0" "O(N) with the length N of the library"
         "Stores a library of functions, and returns its name."
         syntax "[REPLACE] code"
-        => Run::LoadScript;
+        => Run::LoadScript,
+        items: Items::AllLibraries,
+        load: |store, args| change_libraries(store, |store| libraries::load(store, args)),
+        tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "function|delete" 3 [WRITE NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"
         "Removes a library."
         syntax "library"
-        => Run::WriteStore(|store, args| change_libraries(store, |store| delete(store, args)));
+        => Run::WriteStore(|store, args| change_libraries(store, |store| delete(store, args))),
+        items: Items::Libraries,
+        tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "function|flush" -2 [WRITE NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with N functions"
         "Removes all libraries."
         syntax "[ASYNC | SYNC]"
-        => Run::WriteStore(|store, args| change_libraries(store, |store| flush(store, args)));
+        => Run::WriteStore(|store, args| change_libraries(store, |store| flush(store, args))),
+        items: Items::AllLibraries,
+        tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "function|list" -2 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with N functions"
         "Returns the libraries and their functions."
         syntax "[LIBRARYNAME pattern] [WITHCODE]"
-        => Run::ReadStore(list);
+        => Run::ReadStore(list),
+        tips: &[tips::VARYING_ORDER];
     "function|stats" 2 [NOSCRIPT ALLOW_BUSY VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"
         "Returns the number of libraries and functions."
-        => Run::ReadStore(stats);
+        => Run::ReadStore(stats),
+        tips: &[tips::VARYING_OUTPUT, tips::ALL_SHARDS, tips::SPECIAL_RESPONSE];
     "function|dump" 2 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with N functions"
         "Returns all libraries as a payload for FUNCTION RESTORE, also in Redis 7."
         => Run::ReadStore(dump);
-    "function|restore" -3 [WRITE DENYOOM NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
+    "function|restore" -3 [WRITE DENYOOM NOSCRIPT UNKNOWN_GROWTH VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(N) with N functions"
         "Adds the libraries in a payload of FUNCTION DUMP."
         syntax "payload [FLUSH | APPEND | REPLACE]"
-        => Run::LoadScript;
+        => Run::LoadScript,
+        items: Items::AllLibraries,
+        load: |store, args| change_libraries(store, |store| libraries::restore(store, args)),
+        tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "function|help" 2 [LOADING STALE VERSION_6] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"
         "Lists the subcommands."
@@ -59,7 +74,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "function|kill" 2 [NOSCRIPT ALLOW_BUSY VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"
         "Returns an error, because no function runs while a node receives commands."
-        => Run::Local(|call| call.reply.error(NOT_BUSY));
+        => Run::Local(|call| call.reply.error(NOT_BUSY)),
+        tips: &[tips::ALL_SHARDS, tips::ONE_SUCCEEDED];
 };
 
 /// `FUNCTION DUMP`

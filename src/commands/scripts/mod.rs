@@ -13,6 +13,9 @@ use super::error::CommandError;
 use super::server::check_flush_mode;
 use super::spec::{Command, Keys, Outcome, Run, commands, usage};
 use super::subcommands::{container, help};
+use crate::execute::scripts::load_script;
+use crate::properties::ScriptSource;
+use crate::tips;
 
 /// The keys of scripts that write.
 const WRITTEN: Keys = Keys::Script(usage::RW_VARIABLE);
@@ -24,33 +27,39 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "scripting" "2.6.0" "Depends on the script"
         "Executes a Lua script."
         syntax "script numkeys [key ...] [argument ...]"
-        => Run::Script { is_readonly: false };
+        => Run::Script { is_readonly: false },
+        script: ScriptSource::Text;
     "evalsha" -3 [NOSCRIPT STALE SKIP_MONITOR MOVABLEKEYS VERSION_5] [SCRIPTING] WRITTEN,
         "scripting" "2.6.0" "Depends on the script"
         "Executes a stored script by its SHA-1 hash."
         syntax "sha1 numkeys [key ...] [argument ...]"
-        => Run::Script { is_readonly: false };
+        => Run::Script { is_readonly: false },
+        script: ScriptSource::Hash;
     "eval_ro" -3 [NOSCRIPT STALE SKIP_MONITOR READONLY MOVABLEKEYS VERSION_5] [SCRIPTING] READ,
         "scripting" "7.0.0" "Depends on the script"
         "Executes a Lua script that only reads."
         syntax "script numkeys [key ...] [argument ...]"
-        => Run::Script { is_readonly: true };
+        => Run::Script { is_readonly: true },
+        script: ScriptSource::Text;
     "evalsha_ro" -3 [NOSCRIPT STALE SKIP_MONITOR READONLY MOVABLEKEYS VERSION_5] [SCRIPTING] READ,
         "scripting" "7.0.0" "Depends on the script"
         "Executes a stored script that only reads."
         syntax "sha1 numkeys [key ...] [argument ...]"
-        => Run::Script { is_readonly: true };
+        => Run::Script { is_readonly: true },
+        script: ScriptSource::Hash;
     "fcall" -3 [NOSCRIPT STALE SKIP_MONITOR MOVABLEKEYS VERSION_5] [SCRIPTING] WRITTEN,
         "scripting" "7.0.0" "Depends on the function"
         "Calls a function."
         syntax "function numkeys [key ...] [argument ...]"
-        => Run::Script { is_readonly: false };
+        => Run::Script { is_readonly: false },
+        script: ScriptSource::Function;
     "fcall_ro" -3 [NOSCRIPT STALE SKIP_MONITOR READONLY MOVABLEKEYS VERSION_5] [SCRIPTING] READ,
         "scripting" "7.0.0" "Depends on the function"
         "Calls a function that only reads."
         syntax "function numkeys [key ...] [argument ...]"
-        => Run::Script { is_readonly: true };
-    "script" -2 [CONTAINER VERSION_5] [] Keys::None,
+        => Run::Script { is_readonly: true },
+        script: ScriptSource::Function;
+    "script" -2 [CONTAINER CHANGES_NO_DATA VERSION_5] [] Keys::None,
         "scripting" "2.6.0" "Depends on the subcommand"
         "Manages the stored scripts."
         syntax "subcommand [argument ...]"
@@ -59,17 +68,21 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "scripting" "2.6.0" "O(N) with the length N of the script"
         "Stores a script, and returns its SHA-1 hash."
         syntax "script"
-        => Run::LoadScript;
+        => Run::LoadScript,
+        load: load_script,
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "script|exists" -3 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "2.6.0" "O(N) with N hashes"
         "Returns which scripts are stored."
         syntax "sha1 [sha1 ...]"
-        => Run::ReadStore(exists);
+        => Run::ReadStore(exists),
+        tips: &[tips::ALL_SHARDS, tips::AGG_LOGICAL_AND];
     "script|flush" -2 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "2.6.0" "O(N) with N scripts"
         "Removes all stored scripts."
         syntax "[ASYNC | SYNC]"
-        => Run::WriteStore(flush);
+        => Run::WriteStore(flush),
+        tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "script|show" 3 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "8.0.0" "O(1)"
         "Returns the text of a stored script."
@@ -82,7 +95,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "script|kill" 2 [NOSCRIPT ALLOW_BUSY VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "2.6.0" "O(1)"
         "Returns an error, because no script runs while a node receives commands."
-        => Run::Local(|call| call.reply.error(NOT_BUSY));
+        => Run::Local(|call| call.reply.error(NOT_BUSY)),
+        tips: &[tips::ALL_SHARDS, tips::ONE_SUCCEEDED];
     "script|debug" 3 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "3.2.0" "O(1)"
         "Accepts NO only: there is no debugger."

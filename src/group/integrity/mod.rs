@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use quorate_base::limits::UNAPPLIED_BYTES_MAX;
 use quorate_base::time::{Instant, Now, Span};
-use quorate_commands::{Access, Condition, NodeHealth};
+use quorate_commands::{Access, Condition, Flags, NodeHealth};
 use quorate_raft::{Config, Index, NodeId};
 use quorate_replica::{AdminRequest, Incident, Repair};
 use quorate_store::{Rule, Value};
@@ -312,7 +312,10 @@ impl Group {
         let is_stuck = self.replica.condition() != Condition::Serving
             && self.replica.status().leader.is_some_and(|leader| !self.is_serving(leader));
         let commands = || batch.request.batch.commands();
-        let is_login = || !batch.request.batch.is_empty() && commands().all(|it| it.command.name == "_auth");
+        let is_login = || {
+            !batch.request.batch.is_empty()
+                && commands().all(|it| it.command.flags.has(Flags::CHECKS_PASSWORD))
+        };
         let read = |invocation| quorate_commands::read(self.replica.store(), &invocation);
         (is_stuck && is_login()).then(|| commands().map(read).collect())
     }

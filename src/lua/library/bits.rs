@@ -32,7 +32,8 @@ fn bits_argument(machine: &Machine, arguments: Arguments, index: usize) -> Resul
     const ALIGNMENT: f64 = 6_755_399_441_055_744.0;
     let number = machine.number_argument(arguments, index)?;
     // Processors differ in which bits of a NaN they pass on.
-    let [low, _] = halves(if number.is_nan() && !machine.is_version_5 { 0.0 } else { number + ALIGNMENT });
+    let [low, _] =
+        halves(if number.is_nan() && machine.rules.redis_8_scripts { 0.0 } else { number + ALIGNMENT });
     Ok(low)
 }
 

@@ -8,7 +8,7 @@ use quorate_base::codec;
 use quorate_base::escape::is_printable;
 use quorate_base::time::WallClock;
 use quorate_commands::etcd::{EtcdRequest, Operation};
-use quorate_commands::{Commands, Invocation, Update};
+use quorate_commands::{Command, Commands, Flags, Invocation, Run, Update};
 use quorate_console::arguments::{option, value};
 use quorate_console::{Failure, show_bytes};
 use quorate_store::DEFAULT_USER;
@@ -26,9 +26,6 @@ const AROUND_POSITIONS: u64 = 20;
 /// The number of keys that are shown for a command, and the number of bytes for a key.
 const KEYS_SHOWN_MAX: usize = 8;
 const KEY_BYTES_SHOWN_MAX: usize = 200;
-
-/// Commands that change keys without naming them.
-const FOR_ALL_KEYS: [&str; 3] = ["flushall", "flushdb", "swapdb"];
 
 const HEADING: &str = "position    time                           user        db  command and keys\n";
 
@@ -152,7 +149,8 @@ impl Listing {
     fn is_wanted(&self, Change { name, keys }: &Change) -> bool {
         let has_name = |wanted: &String| name == wanted || name.split(' ').next() == Some(wanted);
         let has_key = |key: &String| {
-            FOR_ALL_KEYS.contains(&&**name) || keys.iter().any(|range| range.contains(key.as_bytes()))
+            quorate_commands::find_name(name.as_bytes()).is_some_and(Command::changes_all_keys)
+                || keys.iter().any(|range| range.contains(key.as_bytes()))
         };
         self.command.as_ref().is_none_or(has_name) && self.key.as_ref().is_none_or(has_key)
     }
@@ -192,21 +190,15 @@ fn word(name: &[u8]) -> String {
 /// What a command may change. Nothing for reads, and for the routine work of the nodes.
 fn changes(invocation: &Invocation<'_>) -> Vec<Change> {
     let (command, arguments) = (invocation.command, invocation.arguments());
-    let name = match command.name {
-        "_etcd" => {
-            return arguments.first().and_then(|it| codec::decode(it).ok()).map_or(Vec::new(), of_etcd);
-        }
-        "_claim" | "_clocks" | "_expire" | "_identify" | "_renewals" | "_unblock" | "_version" => {
-            return Vec::new();
-        }
-        _ if !command.is_write() => return Vec::new(),
-        "_config" => "config set",
-        "_georadiusstore" => "georadius",
-        name => name.trim_start_matches('_'),
-    };
+    if !command.is_write() || command.flags.has(Flags::ROUTINE) {
+        return Vec::new();
+    }
+    if let Run::WriteGuarded(..) = command.run {
+        return arguments.first().and_then(|it| codec::decode(it).ok()).map_or(Vec::new(), of_etcd);
+    }
     let keys = command.keys_among(&arguments).unwrap_or_default().into_iter();
     let keys = keys.map(|(key, _)| KeyRange::single(key.into())).collect();
-    vec![Change { name: name.replace('|', " "), keys }]
+    vec![Change { name: command.name_for_users().replace('|', " "), keys }]
 }
 
 /// What a request of the etcd API may change. For a transaction, these are the operations of both branches.

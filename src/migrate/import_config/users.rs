@@ -22,24 +22,9 @@ const NEWER_COMMANDS: &str = "@array arcount ardel ardelrange arget argetrange a
 /// among their data, or moving slots.
 fn counterpart_denials(command: &[u8]) -> Vec<Rule> {
     let command = String::from_utf8_lossy(command).to_ascii_lowercase();
-    let prefixes: &[&str] = match command.split_once('|').unwrap_or((&command, "")) {
-        ("sync" | "psync", "") => return vec![b"-raft.backup".to_vec()],
-        ("failover", "") | ("cluster", "failover") => &["raft.transfer"],
-        ("replicaof" | "slaveof", "") | ("cluster", "replicate") => &["raft."],
-        ("cluster", "" | "meet" | "forget" | "reset") => &["raft.", "shard."],
-        ("migrate", "") => &["shard.move"],
-        ("cluster", subcommand) if SLOT_CHANGES.split(' ').any(|name| name == subcommand) => &["shard."],
-        _ => &[],
-    };
-    let names = quorate_commands::COMMANDS.iter().map(|command| command.name);
-    let changes = names.filter(|name| !["raft.backup", "raft.members", "shard.state"].contains(name));
-    let denied = changes.filter(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
-    denied.map(|name| format!("-{name}").into_bytes()).collect()
+    let denied = quorate_commands::COMMANDS.iter().filter(|row| row.is_counterpart_of(&command));
+    denied.map(|row| format!("-{}", row.name).into_bytes()).collect()
 }
-
-/// The subcommands of CLUSTER that change the owners of slots.
-const SLOT_CHANGES: &str = "addslots addslotsrange cancelslotmigrations delslots delslotsrange flushslot \
-    flushslots migrateslots migration setslot syncslots";
 
 /// Converts the rules of users.
 struct UserConverter<'a> {

@@ -13,7 +13,7 @@ use quorate_base::limits::{
 };
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{
-    ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand, Statistics, Words,
+    ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand, Special, Statistics, Words,
 };
 use quorate_group::{Buffers, ClientBatch, End, Outcome, Received, RequestNumber};
 use quorate_store::Value;
@@ -726,11 +726,8 @@ impl Client {
         let mut words: Vec<Vec<u8>> =
             first.iter().flat_map(|command| command.name.split('|')).map(Into::into).collect();
         // Passwords are arguments of these commands.
-        let has_password = |command: &Command| {
-            command.flags.has(Flags::NO_AUTH)
-                || command.name.starts_with("acl|")
-                || matches!(command.name, "config|set" | "migrate")
-        };
+        let has_password =
+            |command: &Command| command.flags.has(Flags::NO_AUTH) || command.flags.has(Flags::HAS_SECRETS);
         let is_secret = first.is_none_or(has_password);
         let input = start.filter(|_| !is_secret && self.bytes_to_discard.is_none());
         let input = input.map(|start| self.buffers.parsed_since(start)).unwrap_or_default();
@@ -739,7 +736,7 @@ impl Client {
             // `ONCE token command ...` contains another command, which may have a password or be unknown.
             let is_inner_secret =
                 || quorate_commands::find(&Words::new(request.iter().skip(2))).ok().is_none_or(has_password);
-            let is_once = first.is_some_and(|command| command.name == "once");
+            let is_once = first.is_some_and(|command| command.is(Special::Once));
             if !(is_once && is_inner_secret()) {
                 words = SlowCommand::shorten(request.iter());
             }

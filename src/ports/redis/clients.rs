@@ -11,7 +11,7 @@ use quorate_base::id_map::IdMap;
 use quorate_base::limits::{REQUEST_ROOM_BYTES, UNREAD_BYTES_MAX};
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{
-    AuthenticatedUser, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions,
+    AuthenticatedUser, Flags, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions,
     SharedTracking, Tracking,
 };
 use quorate_group::{
@@ -465,7 +465,7 @@ impl Clients {
         {
             self.no_password_at = self.no_password_at.max(client.began_at());
             // If this client has set the password, its next commands must not wait until this node knows it.
-            if client.session.last_command().is_some_and(|command| command.name == "acl|setuser") {
+            if client.session.last_command().is_some_and(|command| command.flags.has(Flags::SETS_USER)) {
                 client.session.keep_default_user(&Users::default());
             }
         }

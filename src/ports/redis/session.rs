@@ -268,7 +268,7 @@ impl Session {
                 let reply = self.call(run, words, node);
                 self.write(reply, output);
             }
-            Run::WriteUsers(_) if command.name == "acl|setuser" && self.transaction.is_none() => {
+            Run::WriteUsers(_) if command.flags.has(Flags::SETS_USER) && self.transaction.is_none() => {
                 self.set_user(command, words, node, batch, output);
             }
             Run::Publish { is_sharded } if self.transaction.is_none() => {
@@ -344,7 +344,7 @@ impl Session {
         let mut tracking = node.tracking.borrow_mut();
         // CLIENT CACHING applies only to the next command or transaction. After `CLIENT CACHING YES` and
         // `GET a`, it ends before `GET b`. Subcommands of CLIENT do not count as the next command.
-        if self.transaction.is_none() && previous.is_none_or(|it| !it.name.starts_with("client|")) {
+        if self.transaction.is_none() && previous.is_none_or(|it| !it.flags.has(Flags::KEEPS_CACHING)) {
             tracking.end_caching(self.state.id);
         }
         // With the option NOLOOP, a client is not told of its own changes. So the log entry has to identify
@@ -778,6 +778,6 @@ fn count_receivers(node: &NodeInfo, is_sharded: bool, channel: &[u8]) -> usize {
 
 /// Whether a command is `CONFIG SET requirepass password`.
 fn sets_password(command: &Command, words: &[&[u8]]) -> bool {
-    command.name == "config|set"
+    command.flags.has(Flags::SETS_CONFIG)
         && matches!(words, [_, _, name, _] if name.eq_ignore_ascii_case(b"requirepass"))
 }

@@ -6,7 +6,7 @@ use quorate_base::hexadecimal;
 use quorate_base::limits::COMMAND_BYTES_MAX;
 use quorate_lua as lua;
 use quorate_lua::{Arguments, Error, Host, Machine, Name, format_general};
-use quorate_store::{Database, Rule, Store, Value};
+use quorate_store::{ClusterVersion, Database, Rule, Store, Value};
 use smallvec::SmallVec;
 
 use super::registry::{Registered, Registry};
@@ -22,10 +22,10 @@ use crate::keyspace::geo::{
     GEORADIUS_STORE, {self},
 };
 use crate::keyspace::searches;
-use crate::keyspace::streams::waits_in_version_5;
+use crate::keyspace::streams::has_block_option;
 use crate::scripts::shebang::ALLOW_OOM;
 use crate::server::Wait;
-use crate::spec::{Command, Flags, Outcome};
+use crate::spec::{Command, Flags, Outcome, Special};
 use crate::table::{find_any_arity, find_name};
 
 /// The version of Redis that scripts find. A change needs a new cluster version.
@@ -36,10 +36,6 @@ const REDIS_VERSION_5: (u8, u8, u8) = (7, 0, 15);
 
 /// `os.clock` counts this time for each step, so that it is equal on all nodes.
 const STEP_SECONDS: f64 = 1e-8;
-
-/// The commands that scripts cannot call in cluster version 5, although they have no flag `NOSCRIPT`.
-const BLOCKING_WITHOUT_SCRIPTS: [&str; 6] =
-    ["blpop", "brpop", "blmove", "brpoplpush", "bzpopmin", "bzpopmax"];
 
 /// How a script uses the store.
 pub(super) enum Access<'a> {
@@ -97,7 +93,7 @@ impl HostFunction {
 }
 
 /// Adds the table `redis`, which is also called `server`, and from cluster version 6 on the table `os`.
-pub(super) fn add_redis(machine: &mut Machine, is_version_5: bool) {
+pub(super) fn add_redis(machine: &mut Machine, cluster: ClusterVersion) {
     let (globals, redis) = (machine.globals(), machine.heap.table(0, 32));
     let functions = [
         ("call", HostFunction::Call),
@@ -115,7 +111,8 @@ pub(super) fn add_redis(machine: &mut Machine, is_version_5: bool) {
         ("register_function", HostFunction::RegisterFunction),
     ];
     machine.add_host_functions(redis, &functions.map(|(name, function)| (name, function as u16)));
-    let (major, minor, patch) = if is_version_5 { REDIS_VERSION_5 } else { REDIS_VERSION };
+    let (major, minor, patch) =
+        if cluster.has(Rule::Redis8Scripts) { REDIS_VERSION } else { REDIS_VERSION_5 };
     let number = f64::from(u32::from_be_bytes([0, major, minor, patch]));
     for (name, value) in [
         ("LOG_DEBUG", 0.0),
@@ -135,7 +132,7 @@ pub(super) fn add_redis(machine: &mut Machine, is_version_5: bool) {
     machine.set_field(redis, "REDIS_VERSION", version);
     machine.set_field(globals, "redis", lua::Value::Table(redis));
     machine.set_field(globals, "server", lua::Value::Table(redis));
-    if !is_version_5 {
+    if cluster.has(Rule::Redis8Scripts) {
         let os = machine.add_library("os", &[]);
         machine.add_host_functions(os, &[("clock", HostFunction::Clock as u16)]);
     }
@@ -202,34 +199,30 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             Some(arguments) => (find_name(GEORADIUS_STORE).expect("it is in the table"), &**arguments),
             None => (command, arguments),
         };
-        let is_version_5 = !self.access.store().version().has(Rule::Redis8Scripts);
-        match command.name {
+        if let Some(reply) = command.properties.in_script {
+            return Ok(reply(self.access.store(), arguments));
+        }
+        let version = self.access.store().version();
+        let has_all_commands = version.has(Rule::Redis8Scripts);
+        if command.is(Special::Wait) && has_all_commands {
             // No node has the writes of the script before it ends.
-            "wait" | "waitaof" if !is_version_5 => {
-                return Wait::parse(command, arguments).map(|wait| wait.reply(false, 0));
+            return Wait::parse(command, arguments).map(|wait| wait.reply(false, 0));
+        }
+        if command.is(Special::Select) {
+            // A rule such as `+select|0` restricts a user to some databases.
+            if version.has(Rule::DatabasePermissions) {
+                let invocation = Invocation::in_script(self.script, command, self.database, arguments);
+                check_permission(self.access.store(), &invocation)?;
             }
-            "time" => return Ok(self.time()),
-            "echo" => return Ok(Value::bytes(arguments[0])),
-            "ping" => {
-                return Ok(arguments.first().map_or(Value::Text("PONG".into()), |text| Value::bytes(text)));
-            }
-            "select" => {
-                // A rule such as `+select|0` restricts a user to some databases.
-                if !is_version_5 {
-                    let invocation = Invocation::in_script(self.script, command, self.database, arguments);
-                    check_permission(self.access.store(), &invocation)?;
-                }
-                self.database = to_database(arguments[0])?;
-                return Ok(Value::Okay);
-            }
-            _ => {}
+            self.database = to_database(arguments[0])?;
+            return Ok(Value::Okay);
         }
         // Commands such as BLPOP do not wait in a script. Cluster version 5 rejects most of them.
-        let was_forbidden = is_version_5 && BLOCKING_WITHOUT_SCRIPTS.contains(&command.name);
+        let was_forbidden = !has_all_commands && command.flags.has(Flags::NOSCRIPT_IN_REDIS_7);
         if command.flags.has(Flags::NOSCRIPT) || was_forbidden || !command.uses_store() {
             return Err(not_allowed());
         }
-        if is_version_5 && waits_in_version_5(command, arguments) {
+        if !has_all_commands && has_block_option(command, arguments, version) {
             let name = String::from_utf8_lossy(words[0]);
             let text = format!("{name} command is not allowed with BLOCK option from scripts");
             return Err(CommandError::new(&text));
@@ -285,15 +278,6 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         lua::Value::Number(self.clock_start.get_or_insert(steps).saturating_sub(steps) as f64 * STEP_SECONDS)
     }
 
-    /// The reply to TIME: cluster time, converted to Unix time. In a log entry it is the entry's timestamp,
-    /// equal on all nodes; in a read it is the present time. All databases have the same clock.
-    fn time(&self) -> Value {
-        let keys = self.access.store().databases().get(Database::default());
-        let milliseconds = keys.wall_offset().wall(keys.now()).0;
-        let parts = [milliseconds / 1_000, milliseconds % 1_000 * 1_000];
-        Value::Array(parts.iter().map(|part| Value::bytes(part.to_string().as_bytes())).collect())
-    }
-
     /// `redis.call(command, ...)`
     fn call_command(&mut self, machine: &mut Machine, arguments: Arguments) -> Result<lua::Value, Error> {
         let string = |index| match machine.argument(arguments, index) {
@@ -310,7 +294,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
                     machine.charge(lua::conversion_steps(number))?;
                 }
             }
-            let converted = words(machine, arguments);
+            let converted = words(machine, arguments, self.access.store().version());
             match converted
                 .map(|words| self.execute(&Words::new(words.iter().map(|word| &**word)), machine.steps()))
             {
@@ -327,13 +311,13 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
 
     /// `redis.acl_check_cmd(command, ...)`
     fn check_permission(&self, machine: &Machine, arguments: Arguments) -> Result<bool, Error> {
-        let words = words(machine, arguments)
+        let words = words(machine, arguments, self.access.store().version())
             .map_err(|CommandError(error)| Error::new(error.strip_prefix("ERR ").unwrap_or(&error)))?;
         let words = Words::new(words.iter().map(|word| &**word));
         let command = find_active(self.access.store(), &words);
         let command = command.map_err(|_| Error::new("Invalid command passed to redis.acl_check_cmd()"))?;
         let is_checked =
-            command.name == "select" && self.access.store().version().has(Rule::DatabasePermissions);
+            command.is(Special::Select) && self.access.store().version().has(Rule::DatabasePermissions);
         if !command.uses_store() && !is_checked {
             return Ok(true);
         }
@@ -374,7 +358,11 @@ fn not_allowed() -> CommandError {
 }
 
 /// The words of a command. In cluster version 5, numbers are converted with 17 digits.
-fn words(machine: &Machine, arguments: Arguments) -> Result<SmallVec<[Cow<'_, [u8]>; 4]>, CommandError> {
+fn words(
+    machine: &Machine,
+    arguments: Arguments,
+    version: ClusterVersion,
+) -> Result<SmallVec<[Cow<'_, [u8]>; 4]>, CommandError> {
     if arguments.is_empty() {
         return Err(CommandError::new("Please specify at least one argument for this redis lib call"));
     }
@@ -382,7 +370,7 @@ fn words(machine: &Machine, arguments: Arguments) -> Result<SmallVec<[Cow<'_, [u
     for index in 0..arguments.len() {
         words.push(match machine.argument(arguments, index) {
             lua::Value::String(id) => Cow::Borrowed(machine.heap.bytes_of(id)),
-            lua::Value::Number(number) if machine.is_version_5() || !number.is_finite() => {
+            lua::Value::Number(number) if !version.has(Rule::Redis8Scripts) || !number.is_finite() => {
                 Cow::Owned(format_general(number, 17, false).into_bytes())
             }
             lua::Value::Number(number) => Cow::Owned(to_argument(number).into_bytes()),
@@ -496,7 +484,7 @@ impl ScriptHost<'_, '_> {
         let registered = Registered::parse(machine, arguments)?;
         // In Redis, this function is missing otherwise.
         let missing = Error::Operand { operand: 0, attempt: "call", found: "nil" };
-        self.registry.as_mut().ok_or(missing)?.add(machine, registered)?;
+        self.registry.as_mut().ok_or(missing)?.add(machine, registered, self.access.store().version())?;
         Ok(0)
     }
 }

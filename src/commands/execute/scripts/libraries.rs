@@ -97,7 +97,7 @@ pub(super) fn call_function(
 }
 
 /// `FUNCTION LOAD [REPLACE] code`
-pub(super) fn load(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+pub(crate) fn load(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let (code, options) = args.split_last().expect("the arity was checked");
     let mut replaces = false;
     for option in options {
@@ -132,10 +132,10 @@ fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, Command
 }
 
 /// `FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]`. If a library cannot be added, nothing changes.
-pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+pub(crate) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let policy = args.get(1).map_or("append".to_owned(), |policy| to_option(policy));
-    let is_version_5 = !store.version().has(Rule::Redis8Scripts);
-    if args.len() > 2 && !is_version_5 {
+    let has_all_checks = store.version().has(Rule::Redis8Scripts);
+    if args.len() > 2 && has_all_checks {
         return Err(CommandError::subcommand_syntax("FUNCTION", b"restore"));
     }
     if args.len() > 2 || !["flush", "append", "replace"].contains(&&*policy) {
@@ -159,7 +159,7 @@ pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
             let is_function = reader.byte().is_ok_and(|opcode| opcode == OPCODE_FUNCTION);
             let code = reader.string(SCRIPT_BYTES_MAX).ok().flatten().filter(|_| is_function);
             let code = code.ok_or_else(|| CommandError::new("given type is not a function"))?;
-            if !is_version_5
+            if has_all_checks
                 && policy != "replace"
                 && let Ok(name) = shebang::library_name(&code, store.version())
                 && is_name_taken(store, &name, &code)
@@ -197,14 +197,14 @@ fn registered_functions(
     let mut access = Access::Read(store);
     let mut host = ScriptHost::new(&mut access, &invocation, true, None);
     host.registry = Some(Registry::default());
-    let is_version_5 = machine.is_version_5();
+    let is_isolated = store.version().has(Rule::IsolatedScripts);
     let steps =
-        if is_version_5 { LIBRARY_STEPS_MAX } else { store.script_steps_left().min(LIBRARY_STEPS_MAX) };
+        if is_isolated { store.script_steps_left().min(LIBRARY_STEPS_MAX) } else { LIBRARY_STEPS_MAX };
     machine.begin(machine::limits(steps), LOADING_SEED);
     machine::set_arguments(machine, [quorate_lua::Value::Nil; 2]);
     let outcome = machine.run(&mut host, library);
     let refusal = |text: &str| CommandError::new(&format!("Error registering functions: {text}"));
-    if !is_version_5 {
+    if is_isolated {
         store.interpreter().count_steps(steps - machine.steps());
         // Every node executes the library again, and must find the same functions. Redis refuses these, too.
         let has_used_random = machine.replace_seed(LOADING_SEED) != LOADING_SEED;
@@ -222,7 +222,7 @@ fn registered_functions(
         Ok(_) if functions.is_empty() => Err(CommandError::new("No functions registered")),
         Ok(_) => Ok(functions),
         Err(Failure::Limit(_)) => Err(too_slow()),
-        Err(Failure::Thrown(thrown)) => Err(refusal(&machine::error_text(machine, thrown.value))),
+        Err(Failure::Thrown(thrown)) => Err(refusal(&machine::error_text(store, machine, thrown.value))),
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_base::limits::{SCRIPT_ERROR_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX};
 use quorate_lua as lua;
 use quorate_lua::{Failure, LimitError, Limits, Machine, Name, Thrown};
 use quorate_store::scripts::{CompiledScripts, KnownScript, ScriptHash};
-use quorate_store::{Database, Rule, Setting, Store, Value};
+use quorate_store::{ClusterVersion, Database, Rule, Setting, Store, Value};
 
 use super::host::{Access, HostFunction, ScriptHost};
 use super::{check_text, reply, values};
@@ -67,27 +67,34 @@ impl From<CommandError> for ScriptError {
     }
 }
 
+/// The rules of a cluster version that the interpreter itself follows.
+fn rules_of(version: ClusterVersion) -> lua::Rules {
+    lua::Rules {
+        isolated_scripts: version.has(Rule::IsolatedScripts),
+        steps_follow_work: version.has(Rule::StepsFollowWork),
+        redis_8_scripts: version.has(Rule::Redis8Scripts),
+    }
+}
+
 /// A new interpreter with the functions for scripts.
-fn new_machine(is_version_5: bool) -> Machine {
+fn new_machine(version: ClusterVersion) -> Machine {
     let mut machine = Machine::with_libraries();
     let globals = machine.globals();
-    super::host::add_redis(&mut machine, is_version_5);
+    super::host::add_redis(&mut machine, version);
     set_arguments(&mut machine, [lua::Value::Nil; 2]);
     let metatable = machine.heap.table(0, 1);
     machine.add_host_functions(metatable, &[("__index", HostFunction::MissingGlobal as u16)]);
     machine.protect(globals, Some(metatable));
     machine.protect_libraries();
     machine.finish_setup();
-    if is_version_5 {
-        machine.use_version_5();
-    }
+    machine.use_rules(rules_of(version));
     machine
 }
 
 /// A new interpreter that works like that of the store.
 pub(super) fn new_like(store: &Store) -> Machine {
     let compiled = take(store);
-    let mut machine = new_machine(compiled.machine.is_version_5());
+    let mut machine = new_machine(store.version());
     if compiled.machine.heap.is_eager() {
         machine.heap.collect_eagerly();
     }
@@ -108,14 +115,13 @@ pub(super) fn set_arguments(machine: &mut Machine, values: [lua::Value; 2]) {
 /// Creates a new one if there is none for the active cluster version, or if it has too many scripts that are
 /// not stored.
 pub(super) fn take(store: &Store) -> Box<CompiledScripts> {
-    let is_version_5 = !store.version().has(Rule::IsolatedScripts);
     let taken = store.interpreter().take().filter(|compiled| {
         compiled.bytes <= store.scripts().bytes() + OUTDATED_BYTES_MAX
-            && compiled.machine.is_version_5() == is_version_5
+            && compiled.machine.rules() == rules_of(store.version())
     });
     taken.unwrap_or_else(|| {
         Box::new(CompiledScripts {
-            machine: new_machine(is_version_5),
+            machine: new_machine(store.version()),
             scripts: BTreeMap::new(),
             libraries: BTreeMap::new(),
             bytes: 0,
@@ -225,7 +231,7 @@ pub(super) fn run_in(
     let saved = if let Access::Read(_) = access { machine.heap.save_writable() } else { None };
     let result = run(machine, &mut ScriptHost::new(access, invocation, is_readonly, flags));
     let (outcome, reply_steps) = match result {
-        Ok(value) => reply::of_result(machine, value, invocation.reply_bytes_max),
+        Ok(value) => reply::of_result(machine, access.store().version(), value, invocation.reply_bytes_max),
         Err(failure) => (Err(explain(access.store(), machine, failure, &call.source)), 0),
     };
     // The reply cannot stop this script, but leaves fewer steps for the later ones of a transaction.
@@ -280,20 +286,21 @@ pub(super) fn explain(
                     ("it needs too much memory", format!(" (more than {SCRIPT_MEMORY_BYTES_MAX} bytes)"))
                 }
             };
-            let limit = if machine.is_version_5() { "" } else { &limit };
+            let limit = if store.version().has(Rule::ScriptStepsSetting) { &limit } else { "" };
             let text = format!(
                 "ERR nothing was done: the script was stopped, because {reason}{limit}. script: {shown}."
             );
             return ScriptError { error: CommandError(text.into()), undoes: true };
         }
     };
-    let text = error_text(machine, value);
+    let text = error_text(store, machine, value);
     CommandError(format!("{text} script: {shown}, on {place}:{line}.").into()).into()
 }
 
 /// The text of an error that a script has not caught. It is cut off after `SCRIPT_ERROR_BYTES_MAX`.
-pub(super) fn error_text(machine: &Machine, value: lua::Value) -> String {
-    let bytes_max = if machine.is_version_5() { usize::MAX } else { SCRIPT_ERROR_BYTES_MAX };
+pub(super) fn error_text(store: &Store, machine: &Machine, value: lua::Value) -> String {
+    let bytes_max =
+        if store.version().has(Rule::StorableReplies) { SCRIPT_ERROR_BYTES_MAX } else { usize::MAX };
     let to_line = |text: Vec<u8>| values::to_line(&text[..text.len().min(bytes_max)]);
     match value {
         lua::Value::Table(table) => {

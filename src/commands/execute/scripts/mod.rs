@@ -28,7 +28,7 @@
 //! | `registry` | the functions that a library registers |
 
 mod host;
-mod libraries;
+pub(crate) mod libraries;
 mod loaded;
 mod machine;
 mod registry;
@@ -48,9 +48,9 @@ use ring::digest;
 use crate::arguments::{Arguments, to_integer};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
+use crate::properties::ScriptSource;
 use crate::scripts::missing_script;
-use crate::sharing::change_libraries;
-use crate::spec::{Outcome, Run};
+use crate::spec::{Command, Outcome, Run};
 
 /// The hash by which clients call a script.
 fn hash_of(text: &[u8]) -> ScriptHash {
@@ -62,8 +62,11 @@ fn hash_of(text: &[u8]) -> ScriptHash {
 type ScriptWords<'a> = &'a [&'a [u8]];
 
 /// The keys and the other arguments of a script. The number of keys is the second argument.
-fn split_arguments<'a>(args: &Arguments<'a>) -> Result<(ScriptWords<'a>, ScriptWords<'a>), CommandError> {
-    let is_function = args.command.starts_with("fcall");
+fn split_arguments<'a>(
+    command: &Command,
+    args: &Arguments<'a>,
+) -> Result<(ScriptWords<'a>, ScriptWords<'a>), CommandError> {
+    let is_function = command.properties.script == Some(ScriptSource::Function);
     let count = to_integer(args[1]).map_err(|error| {
         if is_function { CommandError::new("Bad number of keys provided") } else { error }
     })?;
@@ -74,10 +77,14 @@ fn split_arguments<'a>(args: &Arguments<'a>) -> Result<(ScriptWords<'a>, ScriptW
 }
 
 /// Finds what a command executes.
-fn find_source<'a>(store: &Store, args: &Arguments<'a>) -> Result<Source<'a>, CommandError> {
-    Ok(match args.command {
-        "fcall" | "fcall_ro" => Source::Function(libraries::find(store, args[0])?),
-        "eval" | "eval_ro" => Source::Script { hash: hash_of(args[0]), text: Some(args[0]) },
+fn find_source<'a>(
+    store: &Store,
+    command: &Command,
+    args: &Arguments<'a>,
+) -> Result<Source<'a>, CommandError> {
+    Ok(match command.properties.script {
+        Some(ScriptSource::Function) => Source::Function(libraries::find(store, args[0])?),
+        Some(ScriptSource::Text) => Source::Script { hash: hash_of(args[0]), text: Some(args[0]) },
         _ => {
             let hash = hexadecimal::decode(args[0]).filter(|hash| store.scripts().get(hash).is_some());
             Source::Script { hash: hash.ok_or_else(missing_script)?, text: None }
@@ -106,8 +113,8 @@ fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), 
 /// Executes a script or a function, as part of a log entry.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     let args = invocation.arguments();
-    let (keys, values) = split_arguments(&args)?;
-    let source = find_source(store, &args)?;
+    let (keys, values) = split_arguments(invocation.command, &args)?;
+    let source = find_source(store, invocation.command, &args)?;
     if let Source::Script { hash, text } = source {
         keep(store, hash, text)?;
     }
@@ -138,8 +145,8 @@ fn is_readonly(invocation: &Invocation<'_>) -> bool {
 /// Executes a script or a function that only reads, on the leader.
 pub(super) fn read(store: &Store, invocation: &Invocation<'_>) -> Outcome {
     let args = invocation.arguments();
-    let (keys, values) = split_arguments(&args)?;
-    let source = find_source(store, &args)?;
+    let (keys, values) = split_arguments(invocation.command, &args)?;
+    let source = find_source(store, invocation.command, &args)?;
     let call = Call { source, keys, values, is_readonly: true };
     machine::run(&mut Access::Read(store), invocation, &call).map_err(|error| error.error)
 }
@@ -149,9 +156,11 @@ pub(super) fn read(store: &Store, invocation: &Invocation<'_>) -> Outcome {
 /// the script is stored.
 pub(super) fn may_only_read(store: &Store, invocation: &Invocation<'_>) -> bool {
     let args = invocation.arguments();
-    let hash = match invocation.command.name {
-        "eval" => Some(hash_of(args[0])).filter(|hash| store.scripts().get(hash).is_some()),
-        "evalsha" => hexadecimal::decode(args[0]).filter(|hash| store.scripts().is_shared(hash)),
+    let hash = match invocation.command.properties.script.filter(|_| !is_readonly(invocation)) {
+        Some(ScriptSource::Text) => Some(hash_of(args[0])).filter(|hash| store.scripts().get(hash).is_some()),
+        Some(ScriptSource::Hash) => {
+            hexadecimal::decode(args[0]).filter(|hash| store.scripts().is_shared(hash))
+        }
         _ => None,
     };
     hash.is_some_and(|hash| !store.interpreter().has_written(&hash))
@@ -168,20 +177,11 @@ pub(super) fn try_read(store: &Store, invocation: &Invocation<'_>) -> Option<Val
 }
 
 /// `SCRIPT LOAD text`
-fn load_script(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+pub(crate) fn load_script(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let hash = hash_of(args[0]);
     machine::compile(store, hash, args[0])?;
     store.scripts_mut().add(hash, args[0], true);
     Ok(Value::bytes(hexadecimal::encode(&hash).as_bytes()))
-}
-
-/// Executes SCRIPT LOAD, FUNCTION LOAD and FUNCTION RESTORE.
-pub(super) fn load(store: &mut Store, args: &Arguments<'_>) -> Outcome {
-    match args.command {
-        "script|load" => load_script(store, args),
-        "function|load" => change_libraries(store, |store| libraries::load(store, args)),
-        _ => change_libraries(store, |store| libraries::restore(store, args)),
-    }
 }
 
 /// Checks the length and the encoding of a script or a library.

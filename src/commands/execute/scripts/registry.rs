@@ -6,6 +6,7 @@ use quorate_base::limits::FUNCTIONS_BYTES_MAX;
 use quorate_lua as lua;
 use quorate_lua::{Error, Machine};
 use quorate_store::scripts::LibraryFunction;
+use quorate_store::{ClusterVersion, Rule};
 
 use crate::scripts::shebang;
 
@@ -29,13 +30,18 @@ pub(super) struct Registered {
 
 impl Registry {
     /// Adds a function, unless its name is taken.
-    pub(super) fn add(&mut self, machine: &mut Machine, registered: Registered) -> Result<(), Error> {
+    pub(super) fn add(
+        &mut self,
+        machine: &mut Machine,
+        registered: Registered,
+        version: ClusterVersion,
+    ) -> Result<(), Error> {
         let Registered { name, callback, description, flags } = registered;
         if self.callbacks.contains_key(&name) {
             return Err(Error::new("Function already exists in the library"));
         }
         self.callbacks.insert(name.clone(), callback);
-        if !machine.is_version_5() {
+        if version.has(Rule::IsolatedScripts) {
             machine.keep(callback);
         }
         // Many functions can have the same long description. Beyond the limit, the library is rejected.

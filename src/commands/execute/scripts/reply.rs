@@ -6,7 +6,7 @@
 use quorate_base::limits::{FRAME_BYTES_MAX, REPLY_DEPTH_MAX, SCRIPT_MEMORY_BYTES_MAX};
 use quorate_lua as lua;
 use quorate_lua::{Heap, Machine, Name, TableId, format_general, to_integer};
-use quorate_store::{Score, Value};
+use quorate_store::{ClusterVersion, Rule, Score, Value};
 use smallvec::SmallVec;
 
 use super::machine::ScriptError;
@@ -31,25 +31,33 @@ const UNCOUNTED_BYTES_MAX: u64 = 1 << 30;
 /// `bytes_max` or is nested too deeply. Then the changes of the script are undone.
 pub(super) fn of_result(
     machine: &Machine,
+    version: ClusterVersion,
     value: lua::Value,
     bytes_max: usize,
 ) -> (Result<Value, ScriptError>, usize) {
     let path = SmallVec::new();
-    let mut converter =
-        Converter { machine, room: bytes_max, values: 0, uncounted_bytes: 0, searched_bytes: 0, path };
+    let mut converter = Converter {
+        machine,
+        version,
+        room: bytes_max,
+        values: 0,
+        uncounted_bytes: 0,
+        searched_bytes: 0,
+        path,
+    };
     let outcome = match converter.convert(value) {
         // This error says that nothing was done, so the node may execute the script again. That must also be
         // true if the script returns the error itself, for example from `redis.pcall`.
-        Ok(reply) if !machine.is_version_5() && super::super::is_too_long(&reply) => {
+        Ok(reply) if version.has(Rule::StorableReplies) && super::super::is_too_long(&reply) => {
             Err(CommandError::reply_too_long())
         }
         outcome => outcome,
     };
-    let steps = if machine.is_version_5() {
-        0
-    } else {
+    let steps = if version.has(Rule::StepsFollowWork) {
         VALUE_STEPS * converter.values
             + (bytes_max - converter.room + converter.searched_bytes) / BYTES_PER_STEP
+    } else {
+        0
     };
     (outcome.map_err(|error| ScriptError { error, undoes: true }), steps)
 }
@@ -101,6 +109,7 @@ impl<'a> Typed<'a> {
 
 struct Converter<'a> {
     machine: &'a Machine,
+    version: ClusterVersion,
     /// How many more bytes the reply may have.
     room: usize,
     /// The number of values that have taken room.
@@ -120,7 +129,7 @@ impl Converter<'_> {
             lua::Value::Number(number) => Value::Integer(to_integer(number)),
             lua::Value::Boolean(true) => Value::Integer(1),
             lua::Value::Table(table) => match Typed::of(&self.machine.heap, table) {
-                Some(typed) if self.machine.is_version_5() => {
+                Some(typed) if !self.version.has(Rule::StorableReplies) => {
                     let reply = if self.is_unstorable() { Value::Nil } else { typed.to_reply() };
                     self.uncounted_bytes += reply.size() as u64;
                     return Ok(reply);
@@ -133,7 +142,7 @@ impl Converter<'_> {
                     return reply;
                 }
                 // As in Redis, the reply for a table that contains itself ends with an error.
-                None if self.path.contains(&table) && !self.machine.is_version_5() => {
+                None if self.path.contains(&table) && self.version.has(Rule::Redis8Scripts) => {
                     CommandError::new("reached lua stack limit").into()
                 }
                 None => return Err(CommandError::new("the reply of the script has too many levels")),
@@ -175,7 +184,7 @@ impl Converter<'_> {
 
     fn fields(&mut self, table: TableId) -> Result<Vec<(lua::Value, lua::Value)>, CommandError> {
         self.searched_bytes = self.searched_bytes.saturating_add(self.machine.heap.table_bytes(table));
-        if self.searched_bytes > SEARCHED_BYTES_MAX && !self.machine.is_version_5() {
+        if self.searched_bytes > SEARCHED_BYTES_MAX && self.version.has(Rule::StorableReplies) {
             return Err(CommandError::reply_too_long());
         }
         Ok(self.machine.fields(table))

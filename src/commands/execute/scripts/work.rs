@@ -13,7 +13,8 @@ use quorate_wire::resp::number::parse_i64;
 
 use crate::invocation::Invocation;
 use crate::keyspace::work;
-use crate::spec::Flags;
+use crate::properties::ScriptWork;
+use crate::spec::Categories;
 
 /// The steps of a command that touches few elements.
 const COMMAND: usize = 100;
@@ -23,12 +24,6 @@ const ELEMENT: usize = 8;
 
 /// The steps for an argument, such as a member that a command adds.
 const ARGUMENT: usize = 16;
-
-/// The steps to convert a position to a geohash, for each of its three arguments.
-const POSITION: usize = 64;
-
-/// The steps to decode and encode the registers of a HyperLogLog.
-const HYPERLOGLOG: usize = 5_000;
 
 /// One step is enough to copy this many bytes.
 const BYTES: usize = 32;
@@ -56,30 +51,24 @@ pub(super) fn of_command(store: &Store, invocation: &Invocation<'_>) -> usize {
         entries.map(size).fold(0, usize::saturating_add).min(SCRIPT_STEPS_MAX_V5)
     };
     let own = COMMAND + ARGUMENT * arguments.len() + argument_bytes / BYTES;
-    let is_version_5 = !store.version().has(Rule::StepsFollowWork);
-    let visited = match invocation.command.name {
-        "bitcount" | "bitpos" | "lpos" | "lrem" | "linsert" if !is_version_5 => return own,
-        "del" | "unlink" | "zremrangebyrank" | "zremrangebyscore" | "zremrangebylex" if !is_version_5 => 0,
-        "ltrim" if !is_version_5 => 0,
-        "publish" | "spublish" if !is_version_5 => of_storing(argument_bytes),
-        "restore" if is_version_5 => return own,
-        "keys" => ELEMENT * keys.stored().0,
-        "scan" | "clusterscan" | "hscan" | "sscan" | "zscan" => ELEMENT * scanned(&arguments),
-        "bitcount" | "bitop" | "bitpos" | "lpos" | "lrem" | "linsert" => ELEMENT * content(),
-        "pfadd" => HYPERLOGLOG,
-        "pfcount" | "pfmerge" => HYPERLOGLOG * arguments.len(),
-        "geoadd" => POSITION * arguments.len(),
-        "sort" | "sort_ro" => 4 * ELEMENT * content(),
+    let follows_work = store.version().has(Rule::StepsFollowWork);
+    let visited = match invocation.command.properties.script_work.unwrap_or(ScriptWork::Fixed(0)) {
+        ScriptWork::Search if follows_work => return own,
+        ScriptWork::Search => ELEMENT * content(),
+        ScriptWork::Deletion if !follows_work => content(),
+        ScriptWork::Message if follows_work => of_storing(argument_bytes),
+        ScriptWork::Payload if !follows_work => return own,
+        ScriptWork::Deletion | ScriptWork::Message | ScriptWork::Payload => 0,
+        ScriptWork::AllKeys => ELEMENT * keys.stored().0,
+        ScriptWork::Scan => ELEMENT * scanned(&arguments),
+        ScriptWork::Passes(passes) => passes * ELEMENT * content(),
         // Each pair of bytes takes a bit of a table.
-        "lcs" => usize::try_from((content() as u64).pow(2) / 256).unwrap_or(usize::MAX),
-        // The copy of a collection shares its memory at first, so later commands do the work.
-        "copy" => ELEMENT * content(),
-        // These free the memory of the elements.
-        "del" | "unlink" | "ltrim" | "zremrangebyrank" | "zremrangebyscore" | "zremrangebylex" => content(),
-        _ => 0,
+        ScriptWork::Pairs => usize::try_from((content() as u64).pow(2) / 256).unwrap_or(usize::MAX),
+        ScriptWork::Fixed(steps) => steps,
+        ScriptWork::PerArgument(steps) => steps * arguments.len(),
     };
     // Reads of streams count by the size of their replies, which is more exact.
-    let has_estimate = invocation.command.flags.has(Flags::LARGE) && invocation.command.group != "stream";
+    let has_estimate = !invocation.command.explicit_categories.has(Categories::STREAM);
     let estimate = if has_estimate { work::steps(keys, invocation.command, &arguments) } else { 0 };
     own.saturating_add(visited.max(estimate))
 }

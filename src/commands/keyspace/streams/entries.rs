@@ -11,7 +11,7 @@ use super::{stream_of, wall_time};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::keyspace::collections::reply;
-use crate::keyspace::searches;
+use crate::keyspace::{events, searches};
 use crate::spec::Outcome;
 
 /// `MAXLEN ~` and `MINID ~` remove at most this number of entries, unless `LIMIT` says otherwise.
@@ -47,10 +47,14 @@ struct TrimOptions<'a> {
 }
 
 impl<'a> TrimOptions<'a> {
-    /// Parses the options after the key, in the order of Redis.
-    fn parse(args: &Arguments<'a>, version: ClusterVersion) -> Result<TrimOptions<'a>, CommandError> {
+    /// Parses the options after the key, in the order of Redis. `is_add`: for XADD, not XTRIM.
+    fn parse(
+        args: &Arguments<'a>,
+        version: ClusterVersion,
+        is_add: bool,
+    ) -> Result<TrimOptions<'a>, CommandError> {
         let (mut references, mut producer, has_new_options) = (None, None, version.has(Rule::Redis8Options));
-        let (is_add, mut creates_no_stream) = (args.command == "xadd", false);
+        let mut creates_no_stream = false;
         let (mut excess, mut is_approximate, mut limit) = (None, false, None);
         let mut at = 1;
         while at < args.len() {
@@ -190,7 +194,8 @@ impl NewId {
 
 /// `XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value ...`
 pub(super) fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let TrimOptions { trim, producer, creates_no_stream, end } = TrimOptions::parse(args, store.version())?;
+    let TrimOptions { trim, producer, creates_no_stream, end } =
+        TrimOptions::parse(args, store.version(), true)?;
     let (id, fields) = match args.from(end) {
         [id, fields @ ..] if !fields.is_empty() && fields.len().is_multiple_of(2) => {
             (NewId::parse(id)?, fields)
@@ -234,12 +239,13 @@ pub(super) fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`
 pub(super) fn trim(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let trim = TrimOptions::parse(args, store.version())?.trim.ok_or_else(CommandError::syntax)?;
+    let trim = TrimOptions::parse(args, store.version(), false)?.trim.ok_or_else(CommandError::syntax)?;
     let key = args.key(0)?;
     if store.collection::<Stream>(&key)?.is_none() {
         return Ok(Value::Integer(0));
     }
-    Ok(Value::count(trim.apply(store, &key)?))
+    let count = trim.apply(store, &key)?;
+    Ok(events::counted(store, args, "xtrim", count))
 }
 
 /// `XDEL key id ...`
@@ -249,7 +255,8 @@ pub(super) fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     }
     let ids = args[1..].iter().map(|word| to_id(word, 0)).collect::<Result<Vec<_>, _>>()?;
     let delete = |stream: &mut Stream| ids.iter().filter(|id| stream.remove(**id)).count();
-    Ok(Value::count(store.change(&args.key(0)?, delete)?))
+    let count = store.change(&args.key(0)?, delete)?;
+    Ok(events::counted(store, args, "xdel", count))
 }
 
 /// The reply for an entry: its id and its fields.
@@ -330,5 +337,6 @@ pub(super) fn set_last_id(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome
         return Err(CommandError::new(text));
     }
     store.change(&args.key(0)?, |stream: &mut Stream| stream.set_last_id(last_id, added, max_deleted_id))?;
+    events::emit(store, args, "xsetid");
     Ok(Value::Okay)
 }

@@ -15,6 +15,7 @@ use super::{add_consumer, group_of, no_group, see_idle_consumer, stream_of, wall
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::keyspace::collections::{reply, reply_within};
+use crate::keyspace::events;
 use crate::spec::Outcome;
 
 /// The number of entries that XAUTOCLAIM claims without `COUNT`.
@@ -81,6 +82,7 @@ pub(super) fn create(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let start = to_group_start(store, args, to_id)?;
     let create = |stream: &mut Stream| stream.create_group(args[1], start, entries_read);
     if store.change(&args.key(0)?, create)? {
+        events::emit(store, args, "xgroup-create");
         Ok(Value::Okay)
     } else {
         Err(CommandError("BUSYGROUP Consumer Group name already exists".into()))
@@ -114,6 +116,7 @@ pub(super) fn set_id(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         group.group.last_id = start;
         group.group.entries_read = entries_read;
     })?;
+    events::emit(store, args, "xgroup-setid");
     Ok(Value::Okay)
 }
 
@@ -123,6 +126,7 @@ pub(super) fn destroy(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let removed = store.change(&args.key(0)?, |stream: &mut Stream| stream.destroy_group(args[1]))?;
     let Some(removed) = removed else { return Ok(Value::flag(false)) };
     store.discard(removed);
+    events::emit(store, args, "xgroup-destroy");
     Ok(Value::flag(true))
 }
 
@@ -136,6 +140,9 @@ pub(super) fn create_consumer(store: &mut Keyspace, args: &Arguments<'_>) -> Out
 pub(super) fn delete_consumer(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     check_group(store, args)?;
     let pending = change_group(store, args, |group| group.delete_consumer(args[2]))?;
+    if pending.is_some() {
+        events::emit(store, args, "xgroup-delconsumer");
+    }
     Ok(Value::count(pending.unwrap_or(0)))
 }
 

@@ -20,6 +20,7 @@ use crate::arguments::Arguments;
 use crate::error::CommandError;
 use crate::spec::{Command, Keys, Run, commands, usage};
 use crate::subcommands::{container, help};
+use crate::tips;
 
 pub(crate) mod claims;
 mod entries;
@@ -33,8 +34,7 @@ mod work;
 
 pub use producers::message_of_fields;
 pub(super) use producers::restore_producers;
-pub(crate) use read::{StreamRead, reading_group, wait_time, waits_in_version_5};
-pub(super) use work::returned_entries;
+pub(crate) use read::{StreamRead, has_block_option, reading_group, wait_time};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "xadd" -5 [WRITE DENYOOM FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
@@ -42,23 +42,26 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Appends an entry to a stream. Returns its id."
         syntax "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer | IDMP producer message] \
                 [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]"
-        => Run::Write(entries::add);
+        => Run::Write(entries::add),
+        tips: &[tips::VARYING_OUTPUT];
     "xlen" 2 [READONLY FAST VERSION_5] [STREAM] Keys::One(usage::RO),
         "stream" "5.0.0" "O(1)"
         "Returns the number of entries."
         syntax "key"
         => Run::Read(|store, args| Ok(Value::count(stream_of(store, args)?.map_or(0, Stream::len))));
-    "xrange" -4 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
+    "xrange" -4 [READONLY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N entries, M of them returned"
         "Returns the entries between two ids."
         syntax "key start end [COUNT count]"
-        => Run::Read(|store, args| entries::range(store, args, false));
-    "xrevrange" -4 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
+        => Run::Read(|store, args| entries::range(store, args, false)),
+        work: |store, args| work::of_range(store, args, false);
+    "xrevrange" -4 [READONLY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N entries, M of them returned"
         "Returns the entries between two ids, in reverse order."
         syntax "key end start [COUNT count]"
-        => Run::Read(|store, args| entries::range(store, args, true));
-    "xdel" -3 [WRITE FAST VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
+        => Run::Read(|store, args| entries::range(store, args, true)),
+        work: |store, args| work::of_range(store, args, true);
+    "xdel" -3 [WRITE FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(M log N) with N entries, M of them deleted"
         "Deletes entries. Returns their number."
         syntax "key id [id ...]"
@@ -78,27 +81,29 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Remembers the message of a producer for an existing entry."
         syntax "key producer message id"
         => Run::Write(producers::record);
-    "xtrim" -4 [WRITE VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
+    "xtrim" -4 [WRITE WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(N) with N entries removed"
         "Removes the oldest entries. Returns their number."
         syntax "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]"
-        => Run::Write(entries::trim);
+        => Run::Write(entries::trim),
+        tips: &[tips::VARYING_OUTPUT];
     "xsetid" -3 [WRITE DENYOOM FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(1)"
         "Sets the last id. New entries must have a higher one."
         syntax "key last-id [ENTRIESADDED count] [MAXDELETEDID id]"
         => Run::Write(entries::set_last_id);
-    "xread" -4 [READONLY BLOCKING MOVABLEKEYS LARGE VERSION_5] [STREAM] Keys::Streams(usage::RO_ACCESS, 1),
+    "xread" -4 [READONLY BLOCKING MOVABLEKEYS VERSION_5] [STREAM] Keys::Streams(usage::RO_ACCESS, 1),
         "stream" "5.0.0" "O(log N+M) with N entries, M of them returned"
         "Returns the entries of streams after an id. Can wait until there are some."
         syntax "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"
-        => Run::Read(read::read);
+        => Run::Read(read::read),
+        work: work::of_read;
     "xgroup" -2 [CONTAINER] [] Keys::None,
         "stream" "5.0.0" "Depends on the subcommand"
         "Container for commands about consumer groups."
         syntax "subcommand [argument ...]"
         => Run::Local(container);
-    "xgroup|create" -5 [WRITE DENYOOM VERSION_5] [STREAM] Keys::One(usage::RW_INSERT),
+    "xgroup|create" -5 [WRITE DENYOOM WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_INSERT),
         "stream" "5.0.0" "O(log N) with N groups"
         "Creates a consumer group."
         syntax "key group <id | $> [MKSTREAM] [ENTRIESREAD count]"
@@ -127,13 +132,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Sets the id after which a group reads."
         syntax "key group <id | $> [ENTRIESREAD count]"
         => Run::Write(groups::set_id);
-    "xreadgroup" -7 [WRITE BLOCKING MOVABLEKEYS VERSION_5] [STREAM] Keys::Streams(usage::RO_ACCESS, 4),
+    "xreadgroup" -7 [WRITE BLOCKING MOVABLEKEYS WAKES_NO_CLIENTS VERSION_5] [STREAM]
+        Keys::Streams(usage::RO_ACCESS, 4),
         "stream" "5.0.0" "O(M log N) with N entries, M of them returned"
         "Delivers entries of streams to a consumer of a group. Can wait until there are some."
         syntax "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] \
                 STREAMS key [key ...] id [id ...]"
         => Run::Write(read::read_group);
-    "xack" -4 [WRITE FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
+    "xack" -4 [WRITE FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(M log N) with N pending entries, M of them acknowledged"
         "Acknowledges entries. Returns how many of them were pending."
         syntax "key group id [id ...]"
@@ -148,22 +154,26 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Releases pending entries, so that any consumer can claim them at once."
         syntax "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]"
         => Run::Write(references::release);
-    "xpending" -3 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
+    "xpending" -3 [READONLY NEEDS_ENTRY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N pending entries, M of them returned"
         "Returns the entries that a group has not acknowledged."
         syntax "key group [[IDLE milliseconds] start end count [consumer]]"
-        => Run::Read(groups::pending);
-    "xclaim" -6 [WRITE FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
+        => Run::Read(groups::pending),
+        work: work::of_pending,
+        tips: &[tips::VARYING_OUTPUT];
+    "xclaim" -6 [WRITE FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(M log N) with N pending entries, M of them claimed"
         "Delivers pending entries to another consumer."
         syntax "key group consumer min-idle-time id [id ...] [IDLE milliseconds] [TIME unix-milliseconds] \
                 [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]"
-        => Run::Write(groups::claim);
-    "xautoclaim" -6 [WRITE FAST VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
+        => Run::Write(groups::claim),
+        tips: &[tips::VARYING_OUTPUT];
+    "xautoclaim" -6 [WRITE FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "6.2.0" "O(M log N) with N pending entries and M claims"
         "Delivers pending entries that are old enough to another consumer."
         syntax "key group consumer min-idle-time start [COUNT count] [JUSTID]"
-        => Run::Write(groups::claim_next);
+        => Run::Write(groups::claim_next),
+        tips: &[tips::VARYING_OUTPUT];
     "xinfo" -2 [CONTAINER] [] Keys::None,
         "stream" "5.0.0" "Depends on the subcommand"
         "Container for commands that describe streams."
@@ -173,7 +183,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "stream" "5.0.0" "O(N) with N consumers"
         "Returns the consumers of a group."
         syntax "key group"
-        => Run::Read(info::consumers);
+        => Run::Read(info::consumers),
+        tips: &[tips::VARYING_OUTPUT];
     "xinfo|groups" 3 [READONLY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(N) with N groups"
         "Returns the consumer groups of a stream."
@@ -183,11 +194,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "stream" "5.0.0" "O(1)"
         "Lists the subcommands."
         => Run::Local(|call| help(call, COMMANDS));
-    "xinfo|stream" -3 [READONLY LARGE VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
+    "xinfo|stream" -3 [READONLY NEEDS_ENTRY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(1), or O(N) for N entries with FULL"
         "Returns the properties of a stream."
         syntax "key [FULL [COUNT count]]"
-        => Run::Read(info::stream);
+        => Run::Read(info::stream),
+        work: work::of_info;
 };
 
 /// The stream whose key is the first argument; `None` if it does not exist.

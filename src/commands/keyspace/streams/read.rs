@@ -16,7 +16,7 @@ use crate::arguments::{Arguments, to_integer, to_key, to_option};
 use crate::error::CommandError;
 use crate::keyspace::collections::reply_within;
 use crate::keyspace::searches;
-use crate::spec::{Command, Outcome};
+use crate::spec::{Command, Keys, Outcome};
 
 /// A client that has waited without `COUNT` gets at most this number of entries.
 const SERVED_MAX: usize = 1_000;
@@ -65,7 +65,7 @@ impl<'a> StreamRead<'a> {
         version: ClusterVersion,
     ) -> Result<StreamRead<'a>, CommandError> {
         let mut min_idle = None;
-        let is_group_read = args.command == "xreadgroup";
+        let is_group_read = args.is_write;
         let (mut block, mut count, mut reader, mut needs_acknowledgement) = (None, None, None, true);
         let only_for_groups = |option: &str| {
             let text =
@@ -339,10 +339,10 @@ pub(crate) fn wait_time(args: &Arguments<'_>, version: ClusterVersion) -> Option
     Some(timeout.into_iter().chain(until_idle).min().map(|time| Span::milliseconds(1).times(time)))
 }
 
-/// Whether a command is XREAD or XREADGROUP with `BLOCK`, and valid in cluster version 5.
-pub(crate) fn waits_in_version_5(command: &Command, arguments: &[&[u8]]) -> bool {
-    matches!(command.name, "xread" | "xreadgroup")
-        && StreamRead::parse(&Arguments::new(command.name, arguments), ClusterVersion::V5)
+/// Whether a command is XREAD or XREADGROUP with `BLOCK`, and valid in this cluster version.
+pub(crate) fn has_block_option(command: &Command, arguments: &[&[u8]], version: ClusterVersion) -> bool {
+    matches!(command.keys, Keys::Streams(..))
+        && StreamRead::parse(&Arguments::of(command, arguments), version)
             .is_ok_and(|read| read.block.is_some())
 }
 

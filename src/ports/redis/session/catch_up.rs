@@ -75,7 +75,7 @@ impl Session {
             Some(CatchUp::Complete)
         } else if !flags.has(Flags::SHOWS_DATA) {
             None
-        } else if command.name == "info" && words.len() > 1 {
+        } else if command.flags.has(Flags::HAS_SECTIONS) && words.len() > 1 {
             words[1..].iter().filter_map(|section| needed_for_section(section)).max()
         } else {
             Some(CatchUp::Brief)

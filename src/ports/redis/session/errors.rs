@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ptr;
 
-use quorate_commands::Command;
+use quorate_commands::{Command, Special};
 use quorate_store::Value;
 
 /// The error replies since they were last added to the statistics.
@@ -41,7 +41,7 @@ impl Errors {
     pub(super) fn note(&mut self, command: Option<&'static Command>, value: &Value) {
         match value {
             Value::Error(error) => self.replies.push((command, error.clone())),
-            Value::Array(values) if command.is_some_and(|command| command.name == "exec") => {
+            Value::Array(values) if command.is_some_and(|command| command.is(Special::Exec)) => {
                 values.iter().for_each(|value| self.note(None, value));
             }
             _ => {}

@@ -2,7 +2,7 @@
 
 use quorate_base::time::{Instant, Span};
 use quorate_commands as commands;
-use quorate_commands::{ClientState, Command, Flags, Modes, NodeInfo, Pause, ReplyMode, Run, Words};
+use quorate_commands::{ClientState, Command, Flags, Modes, NodeInfo, Pause, ReplyMode, Run, Special, Words};
 use quorate_group::ClientBatch;
 use quorate_wire::resp::Request;
 
@@ -33,7 +33,7 @@ impl Session {
         let command = commands::find(&words).ok();
         let pause = node.modes.pause.get();
         if command.zip(pause).is_some_and(|(command, pause)| {
-            let ends_writes = command.name == "exec" && self.has_queued_writes();
+            let ends_writes = command.is(Special::Exec) && self.has_queued_writes();
             delays(pause, node.now, command, &words, ends_writes)
         }) {
             return Handled::Deferred;
@@ -76,7 +76,7 @@ impl Session {
 
     /// Whether the command is CLIENT REPLY ON, and replies are already on.
     pub(super) fn keeps_replies_on(&self, command: &Command, words: &[&[u8]]) -> bool {
-        command.name == "client|reply"
+        command.flags.has(Flags::SETS_REPLY_MODE)
             && words[2].eq_ignore_ascii_case(b"on")
             && self.state.reply_mode == ReplyMode::On
     }
@@ -131,8 +131,10 @@ impl Session {
 /// those whose replies have the form of messages.
 fn always_replies(command: &Command, words: &[&[u8]]) -> bool {
     match command.run {
-        _ if command.name == "reset" => true,
-        Run::Subscription(_) if command.name == "client|reply" => words[2].eq_ignore_ascii_case(b"on"),
+        _ if command.is(Special::Reset) => true,
+        Run::Subscription(_) if command.flags.has(Flags::SETS_REPLY_MODE) => {
+            words[2].eq_ignore_ascii_case(b"on")
+        }
         Run::Subscription(_) => command.flags.has(Flags::PUBSUB),
         _ => false,
     }
@@ -143,11 +145,11 @@ fn always_replies(command: &Command, words: &[&[u8]]) -> bool {
 fn delays(pause: Pause, now: Instant, command: &Command, words: &[&[u8]], writes_at_end: bool) -> bool {
     // As in Redis, users and stored scripts do not count as data.
     let is_write = |command: &Command| {
-        (command.is_write() || command.name == "migrate")
+        (command.is_write() || command.is(Special::Migrate))
             && !matches!(command.run, Run::WriteUsers(_))
-            && !command.name.starts_with("script|")
+            && !command.flags.has(Flags::CHANGES_NO_DATA)
     };
-    let is_once = || command.name == "once" && commands::find(&words[2..]).is_ok_and(is_write);
+    let is_once = || command.is(Special::Once) && commands::find(&words[2..]).is_ok_and(is_write);
     now < pause.until && (!pause.is_for_writes || is_write(command) || writes_at_end || is_once())
 }
 
@@ -159,13 +161,15 @@ fn delays(pause: Pause, now: Instant, command: &Command, words: &[&[u8]], writes
 fn show(words: &[&[u8]], client: &ClientState, node: &NodeInfo) {
     let mut lines = node.modes.lines.borrow_mut();
     let Ok(command) = commands::find(words) else { return };
-    let inner = if command.name == "once" { commands::find(&words[2..]).ok() } else { Some(command) };
+    let inner = if command.is(Special::Once) { commands::find(&words[2..]).ok() } else { Some(command) };
     let is_shown = |it: &&Command| !it.flags.has(Flags::ADMIN) && lines.len() <= node.modes.bytes_max;
     let Some(inner) = inner.filter(is_shown) else { return };
-    let first_secret = match inner.name {
-        "auth" => Some(1),
-        "migrate" => commands::first_migrate_secret(words),
-        "hello" => words.iter().position(|word| word.eq_ignore_ascii_case(b"auth")).map(|at| at + 1),
+    let first_secret = match inner.run {
+        Run::Special(Special::Auth) => Some(1),
+        Run::Special(Special::Migrate) => commands::first_migrate_secret(words),
+        Run::Special(Special::Hello) => {
+            words.iter().position(|word| word.eq_ignore_ascii_case(b"auth")).map(|at| at + 1)
+        }
         _ => None,
     };
     let address = match client.address.strip_suffix(":0") {

@@ -6,7 +6,7 @@ use quorate_base::limits::{
     COMMAND_BYTES_MAX, KEYS_PER_COMMAND_MAX, TRANSACTION_COMMANDS_MAX, TRANSACTION_WORDS_MAX,
 };
 use quorate_commands as commands;
-use quorate_commands::{Command, CommandError, Mark, NodeInfo, Run, Special, WatchedKey, Words};
+use quorate_commands::{Command, CommandError, Flags, Mark, NodeInfo, Run, Special, WatchedKey, Words};
 use quorate_group::ClientBatch;
 use quorate_store::{Database, Key, Revision, Value};
 use quorate_wire::resp::number::parse_i64;
@@ -175,7 +175,7 @@ impl Session {
         batch.request.batch.push_marked(mark, command, arguments)?;
         // A command that visits all keys can take long, so it is the last one of its batch. After ACL SETUSER
         // has set the first password, the client keeps its permissions only from the next batch on.
-        batch.is_complete |= command.visits_all_keys() || command.name == "acl|setuser";
+        batch.is_complete |= command.visits_all_keys() || command.flags.has(Flags::SETS_USER);
         Ok(())
     }
 

@@ -5,7 +5,7 @@
 
 use super::{Group, Stream, StreamId, Totals};
 use crate::Rule;
-use crate::version::ClusterVersion;
+use crate::version::{ClusterVersion, SupportedVersions};
 
 /// What is known about the entries of a stream.
 #[derive(Clone, Copy, Debug)]
@@ -13,8 +13,8 @@ pub struct EntryCounter {
     totals: Totals,
     /// The id of the first entry; 0-0 if there is none.
     first_id: StreamId,
-    /// Whether the rules of Redis 7.0 apply, which count wrongly after unread entries were trimmed.
-    is_version_5: bool,
+    /// Without [`Rule::Redis8GroupCounters`], the count is wrong after unread entries were trimmed.
+    version: ClusterVersion,
 }
 
 impl Stream {
@@ -24,7 +24,7 @@ impl Stream {
         EntryCounter {
             totals: self.totals,
             first_id: self.first_id().unwrap_or_default(),
-            is_version_5: false,
+            version: SupportedVersions::default().latest,
         }
     }
 }
@@ -33,13 +33,13 @@ impl EntryCounter {
     /// The counter with the rules of this cluster version.
     #[must_use]
     pub fn in_version(self, version: ClusterVersion) -> EntryCounter {
-        EntryCounter { is_version_5: !version.has(Rule::Redis8GroupCounters), ..self }
+        EntryCounter { version, ..self }
     }
 
     /// Whether an entry with this id or a higher one was deleted from the middle of the stream.
     fn has_deleted_from(&self, id: StreamId) -> bool {
         let Totals { max_deleted_id, .. } = self.totals;
-        let id = if self.is_version_5 { id.max(self.first_id) } else { id };
+        let id = if self.version.has(Rule::Redis8GroupCounters) { id } else { id.max(self.first_id) };
         max_deleted_id != StreamId::MIN && max_deleted_id >= id && self.totals.len > 0
     }
 
@@ -52,7 +52,9 @@ impl EntryCounter {
         if len == 0 && id <= last_id {
             return Some(added);
         }
-        if id > last_id || !self.is_version_5 && id != StreamId::MIN && id < max_deleted_id {
+        if id > last_id
+            || self.version.has(Rule::Redis8GroupCounters) && id != StreamId::MIN && id < max_deleted_id
+        {
             return None;
         }
         if id == last_id {
@@ -67,9 +69,9 @@ impl EntryCounter {
 
     /// Records that a group has read an entry with a higher id than all before.
     pub fn advance(&self, group: &mut Group, id: StreamId) {
-        let has_missed_none = match self.is_version_5 {
-            true => !self.has_deleted_from(id),
-            false => group.last_id >= self.first_id && !self.has_deleted_from(group.last_id),
+        let has_missed_none = match self.version.has(Rule::Redis8GroupCounters) {
+            false => !self.has_deleted_from(id),
+            true => group.last_id >= self.first_id && !self.has_deleted_from(group.last_id),
         };
         group.entries_read = match group.entries_read {
             Some(read) if has_missed_none => Some(read + 1),
@@ -86,7 +88,7 @@ impl EntryCounter {
             return Some(0);
         }
         let is_before_all = group.last_id.max(self.totals.max_deleted_id) < self.first_id;
-        if !self.is_version_5 && (self.totals.len == 0 || is_before_all) {
+        if self.version.has(Rule::Redis8GroupCounters) && (self.totals.len == 0 || is_before_all) {
             return Some(self.totals.len.cast_signed());
         }
         let read = match group.entries_read {

@@ -1,0 +1,146 @@
+//! The optional parts of a row in the command table.
+//!
+//! Code that treats some commands differently asks their rows for a flag or for one of these properties, and
+//! has no list of names. So a new command needs changes only in the file of its family.
+
+use quorate_store::shards::Shard;
+use quorate_store::{ClusterVersion, EventClasses, Keyspace, Store, Value};
+
+use crate::arguments::Arguments;
+use crate::error::CommandError;
+use crate::keyspace::blocking::Pop;
+use crate::spec::{KeyUse, Outcome};
+
+/// A function of the arguments of a request.
+type OfWords<T> = fn(&[&[u8]]) -> T;
+
+/// A function of the database of a request, and of its arguments.
+type OfKeys<T> = fn(&Keyspace, &Arguments<'_>) -> T;
+
+macro_rules! properties {
+    ($($(#[$description:meta])+ $name:ident: $type:ty,)+) => {
+        /// What only some rows have.
+        #[derive(Debug)]
+        #[allow(clippy::type_complexity, reason = "each signature is used once")]
+        pub(crate) struct Properties {
+            $($(#[$description])+ pub(crate) $name: Option<$type>,)+
+        }
+
+        impl Properties {
+            pub(crate) const NONE: Properties = Properties { $($name: None,)+ };
+        }
+    };
+}
+
+properties! {
+    /// The estimated steps, if they grow with the size of a value; see `keyspace::work`.
+    work: OfKeys<Result<usize, CommandError>>,
+    /// What it costs in a script, if `work`, its arguments and its reply do not show that.
+    script_work: ScriptWork,
+    /// Up to which byte it fills the string in its first argument with zeros.
+    padding: OfWords<Option<usize>>,
+    /// Its reply if it would not change its existing key, so that it needs no log entry.
+    unchanged: OfKeys<Option<Value>>,
+    /// Whether it is worthwhile to ask `unchanged`. Without this property, it always is.
+    checks_first: OfWords<bool>,
+    /// The class of its keyspace notifications, if that does not follow from its category.
+    event_class: EventClasses,
+    /// The cluster version that its options need.
+    version: OfWords<ClusterVersion>,
+    /// Parses a command that waits for an element of a list or a sorted set.
+    pop: fn(&Arguments<'_>) -> Result<Pop, CommandError>,
+    /// The first position of an option `STORE` that turns a search for positions into a write.
+    store_option: i64,
+    /// How it uses its key, if that depends on its options.
+    key_use: OfWords<KeyUse>,
+    /// The databases that it uses, if it is not limited to the selected one.
+    databases: DatabaseUse,
+    /// The arguments that need a permission for channels.
+    channels: Channels,
+    /// The commands whose permissions an internal command needs.
+    permissions: &'static [&'static str],
+    /// The command of clients that an internal command replaces.
+    sent_as: &'static str,
+    /// Groups of commands that have its purpose in Redis.
+    counterparts: &'static [&'static [&'static str]],
+    /// The tips in COMMAND INFO; see `tips`.
+    tips: &'static [&'static str],
+    /// Executes it in a shard. Its first argument is a cursor, whose hash tag selects the shard.
+    scan_in_shard: fn(&Shard, &Keyspace, &Arguments<'_>) -> Outcome,
+    /// The error with which a shard refuses it.
+    shard_refusal: OfWords<Option<&'static str>>,
+    /// What it changes of the items that all shards have in common.
+    items: Items,
+    /// What its first argument is, for `Run::Script`.
+    script: ScriptSource,
+    /// The function for `Run::LoadScript`.
+    load: fn(&mut Store, &Arguments<'_>) -> Outcome,
+    /// Its reply in a script, for `Run::Local`. Without this property, scripts cannot call such a command.
+    in_script: fn(&Store, &[&[u8]]) -> Value,
+}
+
+/// How `execute::scripts::work` counts the steps of a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ScriptWork {
+    /// It counts what it has compared, with `keyspace::searches`.
+    Search,
+    /// By the memory that it frees.
+    Deletion,
+    /// It stores its arguments as a message.
+    Message,
+    /// By `work`, but only with `Rule::StepsFollowWork`.
+    Payload,
+    /// It visits all keys.
+    AllKeys,
+    /// It visits as many elements as its option COUNT says.
+    Scan,
+    /// It visits each element of its keys this many times.
+    Passes(usize),
+    /// It compares all pairs of bytes in its keys.
+    Pairs,
+    /// This many steps.
+    Fixed(usize),
+    /// This many steps for each argument.
+    PerArgument(usize),
+}
+
+/// The databases that a command uses.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DatabaseUse {
+    All,
+    /// Those in its arguments.
+    Named,
+    /// The selected one, and the numbers among its arguments from this index on.
+    SelectedAndNamedFrom(usize),
+}
+
+/// Which arguments are channels.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Channels {
+    First,
+    All,
+    /// All are patterns of channels.
+    Patterns,
+}
+
+/// The users, settings or libraries that a command changes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Items {
+    /// The user in the first argument.
+    User,
+    /// Each argument is a user.
+    Users,
+    /// Every second argument is a setting.
+    Settings,
+    /// Each argument is a library.
+    Libraries,
+    AllLibraries,
+}
+
+/// How a command names the code that it executes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ScriptSource {
+    Text,
+    Hash,
+    Function,
+}

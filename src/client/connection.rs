@@ -6,7 +6,7 @@
 use std::env::VarError;
 use std::fmt;
 use std::io::{
-    BufRead, BufReader, ErrorKind, Read, Write, {self},
+    BufRead, BufReader, Read, Write, {self},
 };
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
@@ -15,6 +15,7 @@ use std::time::Duration;
 use quorate_base::limits::LIST_DEPTH_MAX;
 use quorate_console::CONNECT_VARIABLE;
 use quorate_net::{Address, TlsConnector};
+use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use crate::login::DEFAULT_USER;
@@ -109,15 +110,14 @@ impl Client {
     /// Sends `AUTH` and returns the last reply, which can be an error. After `WRONGPASS`, tries again without
     /// the spaces or byte order mark that an editor may have added to the password.
     pub fn authenticate(&mut self, login: &Login) -> io::Result<Reply> {
-        let is_error =
-            |reply: &Reply, start: &[u8]| matches!(reply, Reply::Error(error) if error.starts_with(start));
+        let is_error = |reply: &Reply, kind| reply.error().and_then(ErrorKind::of) == Some(kind);
         let reply = self.request(&login.command())?;
         // Redis before version 6 has no users. Its command AUTH accepts only a password.
-        if login.user == DEFAULT_USER && is_error(&reply, b"ERR wrong number of arguments") {
+        if login.user == DEFAULT_USER && is_error(&reply, ErrorKind::WrongArity) {
             return self.request(&[&b"AUTH"[..], &login.password.0[..]]);
         }
         match login.trimmed() {
-            Some(trimmed) if is_error(&reply, b"WRONGPASS") => self.request(&trimmed.command()),
+            Some(trimmed) if is_error(&reply, ErrorKind::WrongPassword) => self.request(&trimmed.command()),
             _ => Ok(reply),
         }
     }
@@ -137,7 +137,7 @@ impl Client {
                 let mut stream = tls.connect(stream, endpoint.host())?;
                 // The socket blocks, so an incomplete handshake means that its timeout has expired.
                 if !stream.handshake()? {
-                    return Err(ErrorKind::TimedOut.into());
+                    return Err(io::ErrorKind::TimedOut.into());
                 }
                 Box::new(stream)
             }
@@ -268,7 +268,7 @@ pub(crate) fn read_line(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     stream.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
     if line.is_empty() {
-        return Err(io::Error::new(ErrorKind::UnexpectedEof, "the node has closed the connection"));
+        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the node has closed the connection"));
     }
     match line.strip_suffix(b"\r\n") {
         Some(line) => Ok(line.to_vec()),
@@ -294,7 +294,7 @@ pub(crate) fn number(text: &[u8]) -> io::Result<i64> {
 
 /// The error after an invalid reply. `what` describes the reply.
 pub(crate) fn invalid(what: &'static str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, InvalidReply(what))
+    io::Error::new(io::ErrorKind::InvalidData, InvalidReply(what))
 }
 
 #[cfg(test)]

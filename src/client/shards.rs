@@ -9,6 +9,7 @@ use std::time::Duration;
 use quorate_base::codec;
 use quorate_net::{Address, Url};
 use quorate_store::shards::{Directory, SetId, Shard, ShardId, ShardNode};
+use quorate_wire::resp::errors::ErrorKind;
 
 use crate::{Access, Client, Reply};
 
@@ -30,12 +31,12 @@ pub enum RequestError {
 impl RequestError {
     /// Whether another attempt may succeed. The first one may have been executed.
     pub fn is_temporary(&self) -> bool {
-        self.has_code(&["TRYAGAIN", "CLUSTERDOWN", "LOADING", "UNCERTAIN"])
+        self.kind().is_some_and(|kind| kind.is_temporary() || kind == ErrorKind::Uncertain)
             || matches!(self, RequestError::Connection(_))
     }
 
-    fn has_code(&self, codes: &[&str]) -> bool {
-        matches!(self, RequestError::Reply(text) if codes.iter().any(|code| text.starts_with(code)))
+    fn kind(&self) -> Option<ErrorKind> {
+        if let RequestError::Reply(text) = self { ErrorKind::of(text) } else { None }
     }
 }
 
@@ -103,7 +104,10 @@ impl ShardClient {
         self.connect()?;
         match self.send(words) {
             // The users have changed since the login, as they do when a cluster becomes a shard.
-            Err(error) if was_connected && error.has_code(&["NOAUTH", "NOPERM", "WRONGPASS"]) => {
+            Err(error)
+                if was_connected
+                    && error.kind().is_some_and(|it| it.is_denial() && it != ErrorKind::ProtectedMode) =>
+            {
                 self.client = None;
                 self.connect().and_then(|()| self.send(words))
             }
@@ -164,13 +168,15 @@ impl ShardClient {
     fn send<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, RequestError> {
         let error = match self.client.as_mut().expect("it is connected").request(words) {
             Ok(Reply::Error(error)) => match &self.rejected_login {
-                Some(cause) if error.starts_with(b"NOAUTH") => RequestError::Reply(cause.clone()),
+                Some(cause) if ErrorKind::NotAuthenticated.matches(&error) => {
+                    RequestError::Reply(cause.clone())
+                }
                 _ => RequestError::Reply(text_of(&error)),
             },
             Ok(reply) => return Ok(reply),
             Err(error) => RequestError::Connection(format!("no reply from {}: {error}", self.addresses[0])),
         };
-        if error.is_temporary() || error.has_code(&["DENIED"]) {
+        if error.is_temporary() || error.kind() == Some(ErrorKind::ProtectedMode) {
             self.try_next_node();
         }
         Err(error)

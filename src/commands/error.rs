@@ -1,13 +1,11 @@
 //! The error replies of commands. If Redis has the same error, the text is that of Redis.
 
 use quorate_store::{Value, WrongType};
+use quorate_wire::resp::errors::ErrorKind;
 
 /// The text of an error reply: a code, a space, and a sentence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommandError(pub Box<str>);
-
-/// The start of the error of XGROUP for a key that does not exist.
-const NO_STREAM_START: &str = "ERR The XGROUP subcommand requires the key to exist.";
 
 impl CommandError {
     /// An error with the code `ERR`.
@@ -15,22 +13,25 @@ impl CommandError {
         CommandError(format!("ERR {text}").into())
     }
 
+    /// The kind of the error, if it has one.
+    pub fn kind(&self) -> Option<ErrorKind> {
+        ErrorKind::of(&*self.0)
+    }
+
     /// Options that do not exist or exclude each other.
     pub fn syntax() -> CommandError {
-        CommandError::new("syntax error")
+        CommandError::from(ErrorKind::Syntax)
     }
 
     /// A key that must exist.
     pub fn no_such_key() -> CommandError {
-        CommandError::new("no such key")
+        CommandError::from(ErrorKind::NoSuchKey)
     }
 
     /// Whether the command can succeed later with the same arguments, because only a key or a consumer group
     /// was missing.
     pub fn is_about_missing_key(&self) -> bool {
-        *self == CommandError::no_such_key()
-            || self.0.starts_with("NOGROUP")
-            || self.0.starts_with(NO_STREAM_START)
+        matches!(self.kind(), Some(ErrorKind::NoSuchKey | ErrorKind::NoGroup | ErrorKind::NoStream))
     }
 
     /// An argument or a value that is not a 64-bit integer.
@@ -50,19 +51,19 @@ impl CommandError {
 
     /// A reply above the size limit.
     pub fn reply_too_long() -> CommandError {
-        CommandError::new("answer exceeds maximum allowed size")
+        CommandError::from(ErrorKind::ReplyTooLong)
     }
 
     /// More keys than a command may have.
     pub fn too_many_keys() -> CommandError {
-        CommandError::new("too many keys in one command")
+        CommandError::from(ErrorKind::TooManyKeys)
     }
 
     /// XGROUP for a key that does not exist.
     pub fn no_stream() -> CommandError {
         let advice = "Note that for CREATE you may want to use the MKSTREAM option to create an empty stream \
                       automatically.";
-        CommandError(format!("{NO_STREAM_START} {advice}").into())
+        CommandError(format!("{} {advice}", ErrorKind::NoStream.text()).into())
     }
 
     /// Arguments that do not fit a subcommand. `container` is a name such as `ACL`.
@@ -75,7 +76,7 @@ impl CommandError {
 
     /// Too few or too many arguments.
     pub fn wrong_arity(name: &str) -> CommandError {
-        CommandError::new(&format!("wrong number of arguments for '{name}' command"))
+        CommandError(format!("{} for '{name}' command", ErrorKind::WrongArity.text()).into())
     }
 }
 
@@ -89,6 +90,12 @@ pub(crate) fn quote(word: &[u8]) -> String {
 impl From<CommandError> for Value {
     fn from(error: CommandError) -> Value {
         Value::Error(error.0)
+    }
+}
+
+impl From<ErrorKind> for CommandError {
+    fn from(kind: ErrorKind) -> CommandError {
+        CommandError(kind.text().into())
     }
 }
 

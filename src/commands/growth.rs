@@ -107,15 +107,14 @@ fn padded_length(invocation: &Invocation<'_>) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_store::{ClusterTime, SupportedVersions};
+    use quorate_store::ClusterTime;
 
     use super::*;
     use crate::{Batch, Update, apply, transaction};
 
     #[test]
     fn short_commands_that_need_much_memory_are_recognized() {
-        let mut store = Store::default();
-        store.activate(SupportedVersions::default().latest);
+        let mut store = Store::latest();
         let entry = Update::encode(ClusterTime(0), None, &Batch::one(&["set", "long", &"x".repeat(50_000)]));
         apply(&mut store, &Update::decode(&entry).unwrap());
         let mut all = Batch::default();

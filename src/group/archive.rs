@@ -164,7 +164,7 @@ mod tests {
 
     fn replica() -> Replica {
         let config = Config::new(NodeId(1), vec![NodeId(1)]);
-        Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1)
+        Replica::new(config, Recovered::default(), Store::latest(), Instant(0), 1)
     }
 
     #[test]

@@ -358,7 +358,7 @@ mod tests {
             ..Recovered::default()
         };
         let config = Config::new(NodeId(1), vec![NodeId(1)]);
-        let mut replica = Replica::new(config, recovered, Store::default(), Instant(0), 1);
+        let mut replica = Replica::new(config, recovered, Store::latest(), Instant(0), 1);
         let mut schedule = SnapshotSchedule::new(u64::MAX, id.bytes, 0);
         let now = Now { monotonic: Instant(0), wall: WallClock(0) };
         let mut read = |bytes, schedule: &mut SnapshotSchedule| {

@@ -81,7 +81,7 @@ pub struct Rules {
     pub isolated_scripts: bool,
     /// Raw comparisons and the sizes of values count as steps.
     pub steps_follow_work: bool,
-    /// The parser and the library `bit` have the corrections of cluster version 6.
+    /// Functions with `...` have the variable `arg`, and the library `bit` takes NaN for 0.
     pub redis_8_scripts: bool,
 }
 

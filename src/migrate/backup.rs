@@ -24,7 +24,7 @@ use quorate_net::Address;
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::shards::Shard;
-use quorate_wire::resp::errors::REMOVED;
+use quorate_wire::resp::errors::{ErrorKind, REMOVED};
 
 use crate::{archive, shards, snapshot};
 
@@ -96,9 +96,6 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a request is repeated if it is rejected temporarily. An election usually takes less time.
 const RETRY_TIME_MAX: Span = Span::milliseconds(10_000);
-
-/// The codes of errors after which a request is repeated: nothing was done, and another attempt may succeed.
-const TEMPORARY_ERRORS: [&[u8]; 3] = [b"TRYAGAIN", b"CLUSTERDOWN", b"LOADING"];
 
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
@@ -308,7 +305,7 @@ impl Read for Download {
 fn may_repeat(now: Instant, error: &[u8]) -> bool {
     // The error of a removed node also begins with CLUSTERDOWN, but it is permanent.
     let is_removed = error == REMOVED.as_bytes();
-    let is_temporary = !is_removed && TEMPORARY_ERRORS.iter().any(|code| error.starts_with(code));
+    let is_temporary = !is_removed && ErrorKind::of(error).is_some_and(ErrorKind::is_temporary);
     is_temporary && now < Instant(0) + RETRY_TIME_MAX
 }
 

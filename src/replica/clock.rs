@@ -405,7 +405,7 @@ mod tests {
     fn a_leader_without_agreeing_wall_clocks_allows_no_writes_until_the_store_says_so() {
         let mut clock = clock(false);
         let (raft, elected) = elect(&mut clock, ClockReading::default());
-        let mut store = Store::default();
+        let mut store = Store::latest();
         store.advance(ClusterTime(1_000));
         let check = |clock: &mut ClusterClock, store: &Store, after| {
             let now = Now { monotonic: elected + after, wall: WallClock(1 << 40) };
@@ -427,7 +427,7 @@ mod tests {
         let (mut raft, elected) = elect(&mut clock, ClockReading::default());
         let now = Now { monotonic: elected + AGREEMENT_TIMEOUT, wall: WallClock(1 << 40) };
         for now in [Now { monotonic: elected, ..now }, now] {
-            clock.check(now, &raft, Some(&Store::default()), false);
+            clock.check(now, &raft, Some(&Store::latest()), false);
         }
         assert!(clock.is_known());
         let term = raft.status().term.0 + 1;

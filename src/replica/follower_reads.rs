@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn a_read_waits_for_its_read_index_but_not_forever() {
         let (start, config) = (Instant(0), Config::new(NodeId(1), vec![NodeId(1), NodeId(2)]));
-        let mut replica = Replica::new(config, Recovered::default(), Store::default(), start, 1);
+        let mut replica = Replica::new(config, Recovered::default(), Store::latest(), start, 1);
         let mut read = |number, index, until| {
             let batch = Batch::one(&["get", "k"]);
             replica.read_at(Index(index), Instant(until), RequestNumber(number), Request::new(batch));

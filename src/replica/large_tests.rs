@@ -16,7 +16,7 @@ struct Leader {
 impl Leader {
     /// A leader with the sorted set `z`, which has 6,000 members. Combining it is a large command.
     fn new() -> Leader {
-        Leader::with_version(ClusterVersion::V5)
+        Leader::with_version(quorate_store::SupportedVersions::default().latest)
     }
 
     fn with_version(version: ClusterVersion) -> Leader {

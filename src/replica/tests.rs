@@ -9,8 +9,12 @@ use super::*;
 
 /// A replica that is the only member of its cluster.
 fn replica() -> Replica {
+    replica_with(Store::latest())
+}
+
+fn replica_with(store: Store) -> Replica {
     let config = Config::new(NodeId(1), vec![NodeId(1)]);
-    Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1)
+    Replica::new(config, Recovered::default(), store, Instant(0), 1)
 }
 
 #[test]
@@ -45,7 +49,7 @@ fn work(replica: &mut Replica, milliseconds: std::ops::Range<u64>) -> Vec<Respon
 
 #[test]
 fn a_command_that_is_too_new_for_the_cluster_is_rejected_until_its_version_is_active() {
-    let mut replica = replica();
+    let mut replica = replica_with(Store::with_version(ClusterVersion::V3));
     work(&mut replica, 0..1_000);
     let set = commands::find_name(b"set").expect("a command");
     let mut newer = *set;
@@ -149,7 +153,6 @@ fn a_lease_can_be_renewed_without_a_log_entry() {
     let mut replica = replica();
     work(&mut replica, 0..1_000);
     let now = |at| Now { monotonic: Instant(at * 1_000), wall: WallClock(at) };
-    replica.activate(now(1_000), ClusterVersion::V4);
     let (id, mut end) = (LeaseId(7), 1_000);
     // Returns the response, and the number of log entries that the request needed.
     let mut execute = |request: &EtcdRequest, at: u64| {

@@ -995,6 +995,11 @@ impl Keyspace {
         Keyspace { now: self.now, choices, writes: Some(Vec::new()), ..self.without_keys() }
     }
 
+    /// An empty keyspace with the latest cluster version of this build. The default has the oldest one.
+    pub fn latest() -> Keyspace {
+        Keyspace { version: crate::SupportedVersions::default().latest, ..Keyspace::default() }
+    }
+
     /// An empty keyspace with these clocks and this revision.
     pub(super) fn with_clock(clock: ClusterTime, wall_offset: WallOffset, revision: Revision) -> Keyspace {
         Keyspace { clock, now: clock, wall_offset, revision, ..Keyspace::default() }
@@ -1135,7 +1140,7 @@ mod tests {
     /// Compares the incrementally updated digest and expiry index with newly computed ones.
     #[test]
     fn digest_and_expiry_index_stay_consistent() {
-        let mut space = Keyspace::default();
+        let mut space = Keyspace::latest();
         let mut prng = quorate_base::prng::Prng::new(1);
         let mut keys = twins();
         assert!(keys.len() >= 4);
@@ -1166,7 +1171,7 @@ mod tests {
 
     #[test]
     fn a_key_exists_until_its_expiry_time() {
-        let mut space = Keyspace::default();
+        let mut space = Keyspace::latest();
         let key = Key::from("k");
         space.put(key.clone(), Object::from("v"), Expiry::At(ClusterTime(10)));
         space.advance(ClusterTime(9));
@@ -1179,7 +1184,7 @@ mod tests {
 
     #[test]
     fn a_new_key_does_not_inherit_the_expiry_time_of_an_expired_one() {
-        let mut space = Keyspace::default();
+        let mut space = Keyspace::latest();
         space.put(Key::from("k"), Object::from("v"), Expiry::At(ClusterTime(10)));
         space.advance(ClusterTime(10));
         space.put(Key::from("k"), Object::from("w"), Expiry::Keep);
@@ -1188,7 +1193,7 @@ mod tests {
 
     #[test]
     fn a_string_that_grows_in_place_has_the_digest_of_a_new_one() {
-        let (mut space, key) = (Keyspace::default(), Key::from("k"));
+        let (mut space, key) = (Keyspace::latest(), Key::from("k"));
         // Longer strings than `VALUE_BYTES_MAX_V3` have another kind of digest.
         let mut plain = vec![1; VALUE_BYTES_MAX_V3 - 3];
         space.put(key.clone(), plain.clone().into(), Expiry::At(ClusterTime(9)));
@@ -1207,7 +1212,7 @@ mod tests {
 
     #[test]
     fn strings_that_are_hashed_later_count_in_the_digest() {
-        let (mut space, mut prng) = (Keyspace::default(), Prng::new(1));
+        let (mut space, mut prng) = (Keyspace::latest(), Prng::new(1));
         for _ in 0..1_500 {
             let (key, at) = (Key::new(&prng.below(2 * UNHASHED_MAX as u64).to_le_bytes()), prng.place(9_000));
             match prng.below(20) {
@@ -1236,7 +1241,7 @@ mod tests {
             ("k", "v", Expiry::At(ClusterTime(1))),
             ("k", "v", Expiry::At(ClusterTime(2))),
         ] {
-            let mut space = Keyspace::default();
+            let mut space = Keyspace::latest();
             space.put(Key::from(key), value.into(), expiry);
             assert!(digests.insert(space.digest()));
         }

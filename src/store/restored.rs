@@ -84,7 +84,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ClusterVersion, Expiry, Key, Keyspace};
+    use crate::{Expiry, Key, Keyspace};
 
     const NOW: WallClock = WallClock(1_800_000_000_000);
 
@@ -101,8 +101,7 @@ mod tests {
     #[test]
     fn each_restore_of_the_same_data_continues_above_the_one_before() {
         for has_used_etcd in [true, false] {
-            let mut backup = Store::default();
-            backup.activate(ClusterVersion::V6);
+            let mut backup = Store::latest();
             if has_used_etcd {
                 write(&mut backup);
             }

@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_long_string_is_only_copied_when_its_saved_parts_would_be_larger() {
-        let (mut space, key) = (Keyspace::default(), Key::from("k"));
+        let (mut space, key) = (Keyspace::latest(), Key::from("k"));
         space.put(key.clone(), vec![0; 100_000].into(), Expiry::Never);
         space.old_entries.begin();
         space.set_expiry(key.clone(), Expiry::At(ClusterTime(9)));

@@ -9,6 +9,7 @@ use quorate_client::{AccessOptions, Client, Reply};
 use quorate_console::arguments::{self, operand, parse_number, required, switch};
 use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
 use quorate_net::{Address, Url, quote_address};
+use quorate_wire::resp::errors::ErrorKind;
 use serde_json::json;
 
 use crate::options::{addresses, connect, seconds};
@@ -218,9 +219,8 @@ impl Connection {
     /// Sends a change, and repeats it after errors which say that nothing was done.
     fn change(&mut self, words: &[&str]) -> Result<(), Failure> {
         let deadline = Instant::now() + RETRY_TIME_MAX;
-        let is_temporary = |failure: &Failure| {
-            ["TRYAGAIN", "CLUSTERDOWN", "LOADING"].iter().any(|code| failure.message.starts_with(code))
-        };
+        let is_temporary =
+            |failure: &Failure| ErrorKind::of(&failure.message).is_some_and(ErrorKind::is_temporary);
         loop {
             match self.request(words) {
                 Err(failure) if is_temporary(&failure) && Instant::now() < deadline => {

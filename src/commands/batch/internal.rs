@@ -207,7 +207,7 @@ mod tests {
         }
         let rejected = without_growth(&Batch::one(&["set", "a", "1"]));
         assert!(rejected.is_read_only(), "it needs no log entry");
-        let reply = crate::read(&Store::default(), &rejected.commands().next().expect("one command"));
+        let reply = crate::read(&Store::latest(), &rejected.commands().next().expect("one command"));
         assert_eq!(reply, Value::Error(OUT_OF_MEMORY.into()));
     }
 
@@ -236,7 +236,7 @@ mod tests {
         let other = Database::new(2).expect("it exists");
         let victims =
             [(Database::default(), Key::from("a")), (other, Key::from("a")), (other, Key::from("b"))];
-        let mut store = Store::default();
+        let mut store = Store::latest();
         for (database, name) in [(0, "a"), (0, "b"), (2, "a"), (2, "b"), (2, "c")] {
             let database = Database::new(database).expect("it exists");
             let put =

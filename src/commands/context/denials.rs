@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_base::time::WallClock;
 use quorate_wire::resp::ReplyWriter;
+use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::number::parse_i64;
 
 use super::call::{Call, ClientState};
@@ -98,8 +99,8 @@ impl Denied {
             None => ("toplevel", line),
         };
         let (reason, object) = match key_or_channel {
-            _ if line.starts_with("WRONGPASS") => ("auth", "AUTH"),
-            _ if !line.starts_with("NOPERM") && context != "lua" => return None,
+            _ if ErrorKind::WrongPassword.matches(line.as_bytes()) => ("auth", "AUTH"),
+            _ if !ErrorKind::NoPermission.matches(line.as_bytes()) && context != "lua" => return None,
             // The error contains the name of the command in quotes.
             None if line.ends_with("' command") => ("command", line.rsplit('\'').nth(1).unwrap_or_default()),
             None if line.contains("to access database") => ("database", ""),

@@ -13,6 +13,7 @@ use quorate_base::histogram::{FineHistogram, Histogram};
 use quorate_base::time::{Instant, Span, WallClock};
 use quorate_raft::{NodeId, Term};
 use quorate_store::Databases;
+use quorate_wire::resp::errors::ErrorKind;
 use smallvec::SmallVec;
 
 use super::slow_log::{LatencyEvents, SlowLog};
@@ -121,9 +122,15 @@ const ERROR_CODES_MAX: usize = 128;
 
 /// Whether an error means that the command was not executed.
 fn is_rejection(error: &str) -> bool {
-    let codes = ["NOAUTH", "NOPERM", "OOM", "MISCONF", "CLUSTERDOWN", "TRYAGAIN", "LOADING"];
-    let starts = ["ERR wrong number of arguments", "ERR Command not allowed", "ERR Can't execute"];
-    codes.contains(&code_of(error)) || starts.iter().any(|start| error.starts_with(start))
+    use ErrorKind::{
+        DiskFull, NoPermission, NotAuthenticated, NotForSubscribers, NotInTransaction, OutOfMemory,
+        WrongArity,
+    };
+    ErrorKind::of(error).is_some_and(|kind| {
+        kind.is_temporary()
+            || matches!(kind, NotAuthenticated | NoPermission | OutOfMemory | DiskFull)
+            || matches!(kind, WrongArity | NotInTransaction | NotForSubscribers)
+    })
 }
 
 /// The first word of an error.
@@ -181,14 +188,14 @@ impl Rejection {
 
     /// The reason that an error reply gives with its first word.
     pub fn of(error: &str) -> Rejection {
-        match error.split(' ').next().unwrap_or_default() {
-            "NOAUTH" => Rejection::NotAuthenticated,
-            "WRONGPASS" => Rejection::WrongPassword,
-            "NOPERM" => Rejection::NoPermission,
-            "CLUSTERDOWN" => Rejection::NoLeader,
-            "TRYAGAIN" | "LOADING" => Rejection::TryAgain,
-            "MISCONF" => Rejection::DiskFull,
-            "UNCERTAIN" => Rejection::Uncertain,
+        match ErrorKind::of(error) {
+            Some(ErrorKind::NotAuthenticated) => Rejection::NotAuthenticated,
+            Some(ErrorKind::WrongPassword) => Rejection::WrongPassword,
+            Some(ErrorKind::NoPermission) => Rejection::NoPermission,
+            Some(ErrorKind::ClusterDown) => Rejection::NoLeader,
+            Some(ErrorKind::TryAgain | ErrorKind::Loading) => Rejection::TryAgain,
+            Some(ErrorKind::DiskFull) => Rejection::DiskFull,
+            Some(ErrorKind::Uncertain) => Rejection::Uncertain,
             _ => Rejection::Other,
         }
     }

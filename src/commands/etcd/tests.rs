@@ -10,13 +10,20 @@ use super::*;
 use crate::{Batch, Update, apply, read as execute_read};
 
 /// A store, and the timestamp for its next log entry.
-#[derive(Default)]
 struct Cluster {
     store: Store,
     time: u64,
 }
 
 impl Cluster {
+    fn new() -> Cluster {
+        Cluster { store: Store::latest(), time: 0 }
+    }
+
+    fn with_version(version: ClusterVersion) -> Cluster {
+        Cluster { store: Store::with_version(version), time: 0 }
+    }
+
     fn apply(&mut self, batch: &Batch) -> Vec<Value> {
         let entry = Update::encode(ClusterTime(self.time), None, batch);
         apply(&mut self.store, &Update::decode(&entry).expect("it was just encoded"))
@@ -124,7 +131,7 @@ fn range(start: &str, end: RangeEnd) -> RangeRequest {
 
 #[test]
 fn a_lease_ends_exactly_after_its_duration_and_its_keys_are_deleted() {
-    let mut cluster = Cluster { time: 1_000, ..Cluster::default() };
+    let mut cluster = Cluster { time: 1_000, ..Cluster::new() };
     assert_eq!(cluster.put("a", "1", Some(LEASE)), Err(EtcdError::LeaseNotFound));
     cluster.request(&EtcdRequest::Grant(Some(LEASE), 10)).expect("a lease");
     for key in ["b", "a", "c"] {
@@ -150,7 +157,7 @@ fn a_lease_ends_exactly_after_its_duration_and_its_keys_are_deleted() {
 
 #[test]
 fn redis_clients_change_the_same_keys() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::new();
     cluster.redis(&["set", "old", "1"]);
     cluster.redis(&["rpush", "list", "1"]);
     assert!(cluster.space().etcd().is_none(), "nothing is recorded before the first request");
@@ -178,7 +185,7 @@ fn redis_clients_change_the_same_keys() {
 
 #[test]
 fn the_history_is_limited_and_earlier_revisions_in_it_can_be_read() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::with_version(ClusterVersion::V4);
     for number in 0..ETCD_HISTORY_CHANGES_MAX + 10 {
         cluster.put(&format!("k{}", number % 3), &number.to_string(), None).expect("a put");
     }
@@ -203,7 +210,7 @@ fn the_history_is_limited_and_earlier_revisions_in_it_can_be_read() {
 
 #[test]
 fn a_snapshot_contains_revisions_leases_and_history() {
-    let (mut cluster, mut prng) = (Cluster::default(), Prng::new(3));
+    let (mut cluster, mut prng) = (Cluster::new(), Prng::new(3));
     for step in 0..3_000 {
         cluster.time += prng.below(20);
         let (key, lease) = (format!("key-{}", prng.below(200)), LeaseId(1 + prng.below(5).cast_signed()));
@@ -227,7 +234,7 @@ fn a_snapshot_contains_revisions_leases_and_history() {
 /// Changes that are made while a snapshot is taken do not affect it.
 #[test]
 fn a_snapshot_contains_the_state_at_its_beginning() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::new();
     (0..100).for_each(|number| drop(cluster.put(&format!("k{number}"), "before", None)));
     let before = cluster.store.digest();
     let mut restorer = Restorer::new();
@@ -242,7 +249,7 @@ fn a_snapshot_contains_the_state_at_its_beginning() {
 
 #[test]
 fn a_user_needs_a_pattern_for_the_whole_range() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::new();
     cluster.request(&EtcdRequest::Leases).expect("a list");
     let rules = ["acl|setuser", "u", "on", ">x", "+get", "+set", "~a/*", "%R~b"];
     cluster.apply(&Batch::one(&rules));
@@ -269,7 +276,7 @@ fn a_user_needs_a_pattern_for_the_whole_range() {
 
 #[test]
 fn a_user_needs_the_permission_for_all_keys_of_a_lease() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::new();
     cluster.request(&EtcdRequest::Grant(Some(LEASE), 10)).expect("a lease");
     for (name, pattern) in [("patroni", "~service/*"), ("other", "~other/*")] {
         let rules = ["acl|setuser", name, "on", ">x", "+get", "+set", "+del", pattern];
@@ -286,7 +293,7 @@ fn a_user_needs_the_permission_for_all_keys_of_a_lease() {
 
 #[test]
 fn the_size_of_a_transaction_and_of_the_keys_of_a_lease_is_limited() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::new();
     let reads = |count| vec![Operation::Range(range("a", RangeEnd::Single)); count];
     let txn = |success| Operation::Txn(Txn { success, ..Txn::default() });
     let request = |inner| EtcdRequest::Keys(txn(vec![txn(reads(100)); inner]));
@@ -307,7 +314,7 @@ fn the_size_of_a_transaction_and_of_the_keys_of_a_lease_is_limited() {
 
 #[test]
 fn reads_after_a_deletion_visit_the_deleted_keys() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::new();
     let keys: String = (0..3_000).map(|number| format!(" a{number} 1")).collect();
     cluster.redis(&format!("mset{keys}").split(' ').collect::<Vec<_>>());
     cluster.request(&EtcdRequest::Leases).expect("a list");
@@ -329,7 +336,7 @@ fn reads_after_a_deletion_visit_the_deleted_keys() {
 
 #[test]
 fn a_request_whose_response_is_too_large_changes_nothing() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::new();
     (0..9).for_each(|number| drop(cluster.put(&format!("a{number}"), "small", None)));
     (0..5).for_each(|number| drop(cluster.put(&format!("b{number}"), &"x".repeat(1 << 20), None)));
     let before = cluster.keys();
@@ -361,8 +368,7 @@ fn a_request_whose_response_is_too_large_changes_nothing() {
 #[test]
 fn no_lease_is_greater_than_a_negative_one_from_version_6_on() {
     for (version, is_greater) in [(ClusterVersion::V5, false), (ClusterVersion::V6, true)] {
-        let mut cluster = Cluster::default();
-        cluster.store.activate(version);
+        let mut cluster = Cluster::with_version(version);
         let (range, operand) = (KeyRange::single("a".into()), Operand::Lease(Some(LeaseId(-1))));
         let compare = vec![Comparison { range, allowed: [false, false, true], operand }];
         let response = cluster.request(&EtcdRequest::Keys(Operation::Txn(Txn { compare, ..Txn::default() })));
@@ -375,8 +381,7 @@ fn a_negative_revision_in_a_transaction_is_compacted_from_version_6_on() {
     let errors =
         [(ClusterVersion::V5, EtcdError::FutureRevision), (ClusterVersion::V6, EtcdError::Compacted)];
     for (version, error) in errors {
-        let mut cluster = Cluster::default();
-        cluster.store.activate(version);
+        let mut cluster = Cluster::with_version(version);
         let read = RangeRequest { revision: (-2_i64).cast_unsigned(), ..range("a", RangeEnd::Single) };
         let txn = Txn { success: vec![Operation::Range(read)], ..Txn::default() };
         assert_eq!(cluster.request(&EtcdRequest::Keys(Operation::Txn(txn))), Err(error), "{version}");
@@ -411,7 +416,7 @@ fn select(
 
 #[test]
 fn a_complete_selection_holds_only_the_old_values_of_its_own_keys() {
-    let (mut cluster, value) = (Cluster::default(), "v".repeat(10_000));
+    let (mut cluster, value) = (Cluster::new(), "v".repeat(10_000));
     let rewrite = |cluster: &mut Cluster| {
         (10..60).for_each(|key| drop(cluster.put(&key.to_string(), &value, None).expect("no lease")));
         cluster.space().etcd().expect("it was enabled").revision()
@@ -431,7 +436,7 @@ fn a_complete_selection_holds_only_the_old_values_of_its_own_keys() {
 
 #[test]
 fn a_selection_in_steps_has_the_result_of_a_read_although_the_keys_change() {
-    let (mut cluster, mut prng, mut changes) = (Cluster::default(), Prng::new(1), Prng::new(2));
+    let (mut cluster, mut prng, mut changes) = (Cluster::new(), Prng::new(1), Prng::new(2));
     cluster.put("a", "", None).expect("no lease");
     let mut change = |cluster: &mut Cluster| {
         let (key, value) = (changes.below(20).to_string(), changes.below(5).to_string());
@@ -482,8 +487,7 @@ fn revision_0_can_be_compacted_from_version_6_on() {
     for (version, result) in
         [(ClusterVersion::V5, Err(EtcdError::Compacted)), (ClusterVersion::V6, Ok(EtcdResponse::Done))]
     {
-        let mut cluster = Cluster::default();
-        cluster.store.activate(version);
+        let mut cluster = Cluster::with_version(version);
         assert_eq!(cluster.request(&EtcdRequest::Compact(0)), result);
         assert_eq!(cluster.request(&EtcdRequest::Compact(1)), Ok(EtcdResponse::Done));
         assert_eq!(cluster.request(&EtcdRequest::Compact(0)), Err(EtcdError::Compacted));
@@ -492,7 +496,7 @@ fn revision_0_can_be_compacted_from_version_6_on() {
 
 #[test]
 fn a_put_on_a_lease_does_not_check_each_of_its_keys() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::new();
     cluster.request(&EtcdRequest::Grant(Some(LEASE), 10)).expect("a lease");
     cluster.apply(&Batch::one(&["acl|setuser", "u", "on", ">x", "+set", "~a/*", "~c/*", "~?", "%R~*"]));
     let mut visits = Vec::new();
@@ -511,7 +515,7 @@ fn a_put_on_a_lease_does_not_check_each_of_its_keys() {
 
 #[test]
 fn the_history_shares_values_with_the_store_and_counts_for_its_size() {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster::new();
     (0..3).for_each(|digit| drop(cluster.put("a", &digit.to_string().repeat(10_000), None)));
     let address = |found: &Option<KeyValue>| found.as_ref().map(|found| found.value.as_ptr());
     let changes = cluster.changes();
@@ -527,7 +531,7 @@ fn the_history_shares_values_with_the_store_and_counts_for_its_size() {
 
 #[test]
 fn a_read_of_an_old_revision_returns_what_a_read_returned_then() {
-    let (mut cluster, mut prng, mut earlier) = (Cluster::default(), Prng::new(1), Vec::new());
+    let (mut cluster, mut prng, mut earlier) = (Cluster::new(), Prng::new(1), Vec::new());
     let read = |cluster: &mut Cluster, request: RangeRequest| match cluster
         .request(&EtcdRequest::Keys(Operation::Range(request)))
     {
@@ -559,8 +563,7 @@ fn a_read_of_an_old_revision_returns_what_a_read_returned_then() {
 #[test]
 fn a_page_at_an_old_revision_does_not_visit_all_keys_or_later_changes() {
     let visits = [4, 40].map(|thousands| {
-        let mut cluster = Cluster::default();
-        cluster.store.activate(ClusterVersion::V6);
+        let mut cluster = Cluster::new();
         cluster.request(&EtcdRequest::Leases).expect("a list");
         let mut set = |suffix: &str| {
             for thousand in 0..thousands {

@@ -41,6 +41,7 @@ use quorate_base::limits::{
     SCRIPT_STEPS_PER_ENTRY, STORABLE_REPLY_BYTES_MAX,
 };
 use quorate_store::{Database, Key, RequestId, Rule, Store, Value};
+use quorate_wire::resp::errors::ErrorKind;
 pub use routing::{Slots, common_slot, must_wait, redirection, slots_of};
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
@@ -259,7 +260,7 @@ const LONG_REPLIES_MAX: usize = 8;
 
 /// Whether a command returned the error for a reply that would be too long. Then it has changed nothing.
 fn is_too_long(reply: &Value) -> bool {
-    matches!(reply, Value::Error(_)) && *reply == Value::from(CommandError::reply_too_long())
+    matches!(reply, Value::Error(error) if ErrorKind::ReplyTooLong.matches(&**error))
 }
 
 /// Executes all commands, such as those of a transaction. Their replies have a common size limit. A reply
@@ -382,7 +383,7 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
 
 /// Adds the limit to the error for too many keys. Earlier cluster versions keep their reply.
 fn name_limit(store: &Store, error: CommandError) -> CommandError {
-    if !store.version().has(Rule::ManyKeys) || error != CommandError::too_many_keys() {
+    if !store.version().has(Rule::ManyKeys) || !ErrorKind::TooManyKeys.matches(&*error.0) {
         return error;
     }
     CommandError(format!("{}: the limit for this command is {KEYS_PER_COMMAND_MAX}", error.0).into())

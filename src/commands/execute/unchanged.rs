@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn commands_that_change_nothing_need_no_log_entry() {
-        let mut store = Store::default();
+        let mut store = Store::latest();
         execute(&mut store, 1, &["set", "lock", "a", "px", "100"]);
         execute(&mut store, 1, &["sadd", "set", "a"]);
         execute(&mut store, 1, &["zadd", "sorted", "1", "a"]);
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_lock_can_be_taken_when_it_has_expired() {
-        let mut store = Store::default();
+        let mut store = Store::latest();
         execute(&mut store, 1, &["set", "lock", "a", "px", "100"]);
         // The entry that deletes the key is not in the log yet.
         store.set_now(ClusterTime(101));
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_batch_needs_a_log_entry_if_one_of_its_commands_does() {
-        let store = Store::default();
+        let store = Store::latest();
         let changes_nothing = |lines: &[&[&str]]| {
             let mut batch = Batch::default();
             lines.iter().for_each(|words| batch.add(words));
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn only_commands_with_the_flag_denyoom_can_create_a_key() {
-        let store = Store::default();
+        let store = Store::latest();
         for command in COMMANDS {
             let is_one_key = matches!(command.keys, Keys::One(_)) && matches!(command.run, Run::Write(_));
             if !is_one_key || command.flags.has(Flags::DENYOOM) {

@@ -46,7 +46,7 @@ pub(crate) fn put(store: &mut Keyspace, key: Key, value: Object, expiry: Expiry,
 
 /// Sets the value of a key that counts as new even if it exists, because Redis deletes it first.
 pub(super) fn put_new(store: &mut Keyspace, key: &Key, value: Object, expiry: Expiry) {
-    if store.records_events() && store.peek(key).is_some() {
+    if store.records_events() && !expiry.has_passed(store.clock()) && store.peek(key).is_some() {
         store.notify(key, NEW);
     }
     store.put(key.clone(), value, expiry);

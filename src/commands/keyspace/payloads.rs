@@ -221,7 +221,10 @@ pub(crate) fn restore_with(
         _ => Expiry::At(expiry_time(args.command, ttl, Unit::Milliseconds, base, store)?.time),
     };
     let value = decode(store)?;
-    events::put(store, key, value, expiry, &["restore"]);
+    events::put_new(store, &key, value, expiry);
+    if !expiry.has_passed(store.clock()) {
+        store.notify(&key, "restore");
+    }
     Ok(Value::Okay)
 }
 

@@ -143,7 +143,7 @@ mod tests {
     fn a_key_that_exists_during_the_whole_iteration_is_returned_once() {
         for seed in 0..20 {
             let mut prng = quorate_base::prng::Prng::new(seed);
-            let mut space = Keyspace::default();
+            let mut space = Keyspace::latest();
             for number in 0..300 {
                 put(&mut space, &format!("stays:{number}"));
                 put(&mut space, &format!("goes:{number}"));
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_call_visits_as_many_keys_as_requested() {
-        let mut space = Keyspace::default();
+        let mut space = Keyspace::latest();
         for number in 0..100 {
             put(&mut space, &number.to_string());
         }
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn keys_with_equal_hashes_are_returned_by_the_same_call() {
         let (one, other) = names_with_equal_hashes();
-        let mut space = Keyspace::default();
+        let mut space = Keyspace::latest();
         put(&mut space, &one);
         put(&mut space, &other);
         put(&mut space, "a third");
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_random_key_exists_and_has_not_expired() {
-        let mut space = Keyspace::default();
+        let mut space = Keyspace::latest();
         assert_eq!(random_key(&space), Value::Nil);
         let mut seen = BTreeSet::new();
         for number in 0..10 {

@@ -109,7 +109,9 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the number of members that all sets have."
         syntax "numkeys key [key ...] [LIMIT limit]"
         => Run::Read(intersection_count),
-        work: |store, args| Ok(work::Inputs::of(store, &numbered_keys(args, 0)?.0, work::COPY).intersection());
+        work: |store, args| {
+            Ok(work::Inputs::of(store, &numbered_keys(args, 0)?.0, work::COPY).intersection())
+        };
     "sinterstore" -3 [WRITE DENYOOM COPIES_VALUES VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),
         "set" "1.0.0" "O(N*M) with M sets, the smallest with N members"

@@ -307,7 +307,9 @@ fn pairs_of(store: &Keyspace, args: &Arguments<'_>) -> Result<Vec<(Key, Bytes)>,
 
 /// Sets several keys, all with the same expiry time.
 fn put_all(store: &mut Keyspace, pairs: Vec<(Key, Bytes)>, expiry: Expiry) {
-    pairs.into_iter().for_each(|(key, value)| put(store, key, value.into(), expiry));
+    // In Redis, the order of these events differs from that of SET.
+    let names: &[&str] = if let Expiry::At(_) = expiry { &[events::EXPIRE, "set"] } else { &["set"] };
+    pairs.into_iter().for_each(|(key, value)| events::put(store, key, value.into(), expiry, names));
 }
 
 fn mset(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {

@@ -3,6 +3,7 @@
 use quorate_rdb::{OPCODE_FUNCTION, encoding};
 use quorate_store::scripts::LibraryFunction;
 use quorate_store::{Rule, Store, Value};
+use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::number::matches;
 
 use super::{NOT_BUSY, shebang};
@@ -92,7 +93,7 @@ fn dump(store: &Store, _: &Arguments<'_>) -> Outcome {
 fn delete(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let name = String::from_utf8_lossy(args[0]);
     if !store.scripts().libraries().contains_key(&*name) && !was_deleted(store, &name) {
-        return Err(CommandError::new("Library not found"));
+        return Err(CommandError::from(ErrorKind::NoLibrary));
     }
     store.scripts_mut().set_library(&name, None).expect("it gets smaller");
     Ok(Value::Okay)

@@ -14,12 +14,12 @@ fn execute_as(shell: &mut Shell, name: &str, command: &str) -> String {
     format_reply(&shell.execute_batch(&batch)).lines().next().expect("a reply").to_owned()
 }
 
-const NO_KEY: &str = "-NOPERM this user has no permissions to access one of the keys used as arguments";
+const NO_KEY: &str = "-NOPERM No permissions to access a key";
 
 #[test]
 fn rules_are_shown_as_they_can_be_set() {
     let hash = "30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4";
-    let mut shell = Shell::new();
+    let mut shell = Shell::with_version(ClusterVersion::V5);
     shell.run_script(&[
         ("acl list", "[\"user default on nopass ~* &* +@all\"]"),
         ("acl setuser alice on >pw ~a:* %R~b* &ch* +@read +set", "OK"),
@@ -63,7 +63,7 @@ fn a_new_rule_replaces_older_ones_for_the_same_commands() {
 
 #[test]
 fn all_rules_of_a_command_take_effect_or_none() {
-    let mut shell = Shell::new();
+    let mut shell = Shell::with_version(ClusterVersion::V4);
     let error = |rule: &str, reason: &str| format!("-ERR Error in ACL SETUSER modifier '{rule}': {reason}");
     shell.run_script(&[
         ("acl setuser a on foo", &error("foo", "Syntax error")),
@@ -85,8 +85,7 @@ fn all_rules_of_a_command_take_effect_or_none() {
 
 #[test]
 fn selectors_are_shown_as_in_redis() {
-    let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V5);
+    let mut shell = Shell::with_version(ClusterVersion::V5);
     let unmatched = "-ERR Unmatched parenthesis in acl selector starting at '(+get'.";
     let error = |rule: &str, reason: &str| format!("-ERR Error in ACL SETUSER modifier '{rule}': {reason}");
     shell.run_script(&[
@@ -125,12 +124,11 @@ fn selectors_are_shown_as_in_redis() {
 #[test]
 fn one_selector_has_to_permit_the_whole_command() {
     let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V5);
     shell.run_script(&[
         ("mset a 1 b 1", "OK"),
         ("acl setuser u on nopass +set ~a (+get ~b) (+mget %R~a %R~b) (+publish &ch)", "OK"),
     ]);
-    let no_set = "-NOPERM this user has no permissions to run the 'del' command";
+    let no_set = "-NOPERM User u has no permissions to run the 'del' command";
     for (command, reply) in [
         ("set a 2", "OK"),
         ("get b", "\"1\""),
@@ -147,7 +145,7 @@ fn one_selector_has_to_permit_the_whole_command() {
 
 #[test]
 fn rules_can_name_commands_that_only_redis_has() {
-    let mut shell = Shell::new();
+    let mut shell = Shell::with_version(ClusterVersion::V4);
     let unknown = "-ERR Error in ACL SETUSER modifier '-debug': Unknown command or category name in ACL";
     let rules = "acl setuser a +@all -debug -script|flush +xadd -cluster|failover";
     // A leader would not log the command, because earlier releases reject it.
@@ -164,11 +162,11 @@ fn rules_can_name_commands_that_only_redis_has() {
 #[test]
 fn passwords_and_patterns_keep_their_order() {
     let [a, b] = ["a", "b"].map(|digit| digit.repeat(64));
-    let rules = format!("user u off #{a} #{b} ~b ~a ~c resetchannels &b &a -@all");
+    let rules = format!("user u off sanitize-payload #{a} #{b} ~b ~a ~c resetchannels &b &a -@all");
     Shell::check(&[
         (&format!("acl setuser u #{b} #{a} ~b %R~a &b"), "OK"),
         (&format!("acl setuser u #{a} !{b} #{b} ~b %W~a ~c &a &b"), "OK"),
-        ("acl list", &format!("[\"user default on nopass ~* &* +@all\" \"{rules}\"]")),
+        ("acl list", &format!("[\"user default on nopass sanitize-payload ~* &* +@all\" \"{rules}\"]")),
     ]);
 }
 
@@ -215,7 +213,7 @@ fn keys_are_protected_by_what_a_command_does_with_them() {
         ("bitfield r GET u8 0", "[49]"),
         ("bitfield r GET u8 0 SET u8 0 1", NO_KEY),
         ("bitfield w SET u8 0 1", NO_KEY),
-        ("sort b BY w_*", NO_KEY),
+        ("sort b BY w_*", "-ERR BY option of SORT denied due to insufficient ACL permissions."),
     ] {
         assert_eq!(execute_as(&mut shell, "a", command), reply, "{command}");
     }
@@ -224,8 +222,7 @@ fn keys_are_protected_by_what_a_command_does_with_them() {
 #[test]
 fn a_consumer_with_the_name_of_the_option_does_not_hide_the_stream() {
     for (version, reply) in [(ClusterVersion::V5, "-NOGROUP"), (ClusterVersion::V6, "-NOPERM")] {
-        let mut shell = Shell::new();
-        shell.store.activate(version);
+        let mut shell = Shell::with_version(version);
         shell.run_script(&[("acl setuser a on nopass +@all ~s*", "OK")]);
         let found = execute_as(&mut shell, "a", "xreadgroup count 1 group g streams streams other >");
         assert!(found.starts_with(reply), "{found}");
@@ -257,7 +254,7 @@ fn a_user_may_lose_a_permission_within_a_batch() {
     }
     let replies = apply_entry(&mut shell.store, &Update::encode(ClusterTime(1), None, &batch));
     let replies: Vec<String> = replies.iter().map(format_reply).collect();
-    assert_eq!(replies, ["OK", "OK", "-NOPERM this user has no permissions to run the 'set' command"]);
+    assert_eq!(replies, ["OK", "OK", "-NOPERM User a has no permissions to run the 'set' command"]);
     assert_eq!(batch.without_first(2).user(), batch.user());
     assert_eq!(Batch::try_from(batch.as_bytes().to_vec()), Ok(batch));
 }
@@ -267,8 +264,8 @@ fn a_dry_run_executes_nothing() {
     Shell::check(&[
         ("acl setuser a ~a +get", "OK"),
         ("acl dryrun a get a", "OK"),
-        ("acl dryrun a get b", "\"This user has no permissions to access the \\'b\\' key\""),
-        ("acl dryrun a set a 1", "\"This user has no permissions to run the \\'set\\' command\""),
+        ("acl dryrun a get b", "\"User a has no permissions to access the \\'b\\' key\""),
+        ("acl dryrun a set a 1", "\"User a has no permissions to run the \\'set\\' command\""),
         ("acl dryrun b get a", "-ERR User 'b' not found"),
         ("acl dryrun a nosuch", "-ERR Command 'nosuch' not found"),
         ("acl dryrun a get", "-ERR wrong number of arguments for 'get' command"),
@@ -303,7 +300,7 @@ fn a_reset_gives_the_default_user_a_password_and_all_permissions() {
 #[test]
 fn a_user_can_be_restricted_to_some_databases() {
     const DENIED: &str = "-NOPERM No permissions to access database";
-    let mut shell = Shell::new();
+    let mut shell = Shell::with_version(ClusterVersion::V5);
     shell.run_script(&[("acl setuser a db=1", "-ERR Error in ACL SETUSER modifier 'db=1': Syntax error")]);
     shell.run_script(&[("acl dryrun default hotkeys get", "-ERR Command 'hotkeys' not found")]);
     shell.apply(&crate::new_version(quorate_store::ClusterVersion::V6));
@@ -348,7 +345,6 @@ fn a_user_can_be_restricted_to_some_databases() {
 #[test]
 fn a_dry_run_checks_the_destination_of_georadius() {
     let mut shell = Shell::new();
-    shell.apply(&crate::new_version(quorate_store::ClusterVersion::V6));
     shell.run_script(&[
         ("acl setuser a +@all %R~r* %W~w*", "OK"),
         ("acl dryrun a georadius r 0 0 1 m store w", "OK"),
@@ -357,4 +353,13 @@ fn a_dry_run_checks_the_destination_of_georadius() {
             r#""User a has no permissions to access the \'r2\' key""#,
         ),
     ]);
+}
+
+#[test]
+fn the_rules_of_all_users_are_limited() {
+    let passwords: String = (0..60_000).map(|number| format!(" #{number:064x}")).collect();
+    Shell::check(&[(
+        &format!("acl setuser a{passwords}"),
+        "-ERR nothing was done: the users have too many rules",
+    )]);
 }

@@ -70,7 +70,6 @@ fn values_of_different_lengths_are_combined() {
 fn a_small_write_does_not_copy_a_long_value() {
     const BYTES: usize = 16 << 20;
     let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V4);
     let address = |shell: &Shell| {
         let value = shell.store.databases().get(Database::default()).string(&Key::from("k"));
         value.expect("a string").expect("it exists").as_ptr()

@@ -98,7 +98,7 @@ fn clients_are_served_in_the_order_of_their_arrival() {
 
 #[test]
 fn after_a_transaction_clients_get_elements_in_the_order_in_which_keys_were_written() {
-    let mut shell = Shell::new();
+    let mut shell = Shell::with_version(ClusterVersion::V5);
     shell.send(1, "blpop a b 0");
     shell.send(2, "blpop a 0");
     assert_eq!(shell.transact(&["rpush b 1", "rpush a 2 3"]), r#"1: ["b" "1"], 2: ["a" "2"]"#);
@@ -229,7 +229,10 @@ fn an_entry_goes_to_all_readers_and_to_one_consumer_of_each_group() {
     assert_eq!(shell.run("xadd s 1-0 f v"), first);
     assert_eq!(shell.run("xadd s 2-0 f v"), served(3, "2-0"));
     assert_eq!(shell.send(6, "xreadgroup GROUP g one BLOCK 0 STREAMS s >"), "6 waits");
-    assert_eq!(shell.run("del s"), "6: -UNBLOCKED the stream key no longer exists");
+    assert_eq!(
+        shell.run("del s"),
+        "6: -NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option"
+    );
 }
 
 /// How often a command looks for a key while this many clients wait. `waiting` returns the command of each.

@@ -200,3 +200,33 @@ fn the_result_of_a_search_by_position_is_stored() {
     assert!(reads.is_read_only() && reads.version() == ClusterVersion::V4);
     assert!(!writes.is_read_only() && writes.version() == ClusterVersion::V5);
 }
+
+#[test]
+fn repeated_keys_count_in_the_result() {
+    Shell::check(&[
+        ("zadd z 1 m", "1"),
+        ("zadd y 2 m", "1"),
+        ("zunionstore d 4 z y z y", "1"),
+        ("zscore d m", "6"),
+        ("zinterstore d 4 z y z y AGGREGATE MAX", "1"),
+        ("zscore d m", "2"),
+        ("zdiffstore d 2 z z", "0"),
+        ("setbit b 9 1", "0"),
+        ("bitop xor d b b none", "2"),
+        ("bitcount d", "0"),
+        ("bitop xor d b b b", "2"),
+        ("bitcount d", "1"),
+    ]);
+}
+
+#[test]
+fn a_repeated_set_is_not_read_again() {
+    let mut shell = Shell::new();
+    shell.execute("sadd s a b");
+    let hits = |shell: &Shell| shell.store.databases().get(quorate_store::Database::default()).lookups().0;
+    for command in ["sinter", "sunion", "sdiff", "zintercard 100", "zdiff 100"] {
+        let before = hits(&shell);
+        shell.read(&format!("{command}{}", " s".repeat(100)));
+        assert_eq!(hits(&shell) - before, 2, "{command}");
+    }
+}

@@ -33,7 +33,6 @@ fn databases_have_separate_keys() {
 #[test]
 fn a_random_choice_does_not_depend_on_whether_an_empty_database_exists() {
     let [mut one, mut other] = [Shell::new(), Shell::new()];
-    [&mut one, &mut other].iter_mut().for_each(|shell| shell.store.activate(ClusterVersion::V4));
     one.run_script(&[("3> del a", "0")]);
     let mut batch = Batch::default();
     for command in ["3> randomkey", "3> sadd s a b c d e f g h i j", "3> spop s 5"] {

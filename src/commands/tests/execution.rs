@@ -21,8 +21,7 @@ fn execute_as_alice(store: &mut Store, is_memory_full: bool, command: &str) -> S
 
 /// A store of this version, in which `alice` may use the keys that begin with `a`.
 fn shell(version: ClusterVersion) -> Shell {
-    let mut shell = Shell::new();
-    shell.store.activate(version);
+    let mut shell = Shell::with_version(version);
     shell.run_script(&[("acl setuser alice on nopass ~a* +@all", "OK")]);
     shell
 }

@@ -93,7 +93,7 @@ fn arguments_are_checked() {
     let fields = "-ERR Mandatory argument FIELDS is missing or not at the right position";
     let mismatch = "-ERR The `numfields` parameter must match the number of arguments";
     let count = "-ERR Parameter `numFields` should be greater than 0";
-    Shell::check(&[
+    Shell::with_version(ClusterVersion::V5).run_script(&[
         ("hexpire h 1 FIELDS 2 a b", "[-2 -2]"),
         ("hexpire h -1 FIELDS 1 a", "-ERR invalid expire time, must be >= 0"),
         ("hexpire h x FIELDS 1 a", "-ERR value is not an integer or out of range"),

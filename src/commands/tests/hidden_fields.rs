@@ -7,8 +7,7 @@ use super::*;
 /// The replies to commands after some fields have expired, if a log entry deletes up to this many.
 fn replies(version: ClusterVersion, deleted_max: usize, lines: &str) -> Vec<String> {
     lower_limits::set_expired_fields(Some(deleted_max));
-    let mut shell = Shell::new();
-    shell.store.activate(version);
+    let mut shell = Shell::with_version(version);
     for line in "hset some a 1 b 2 c 3|hpexpire some 5 FIELDS 2 a b|hsetex all PX 5 FIELDS 2 a 1 b 2|\
                  pexpire all 900|rpush list some all"
         .split('|')
@@ -47,7 +46,6 @@ fn log_entries_of_version_6_keep_their_results() {
 fn dbsize_counts_the_keys_that_exist_after_any_changes() {
     lower_limits::set_expired_fields(Some(0));
     let (mut shell, mut prng) = (Shell::new(), quorate_base::prng::Prng::new(1));
-    shell.store.activate(ClusterVersion::V7);
     let changes = "hsetex @ PX # FIELDS 1 f v|hsetex @ PX # FIELDS 2 f v g v|hpexpire @ # FIELDS 2 f g|\
         pexpire @ #|pexpire @ 1#|persist @|hset @ g v|hdel @ g|del @|rename @ a|copy @ b REPLACE|set a v";
     let changes: Vec<&str> = changes.split('|').collect();

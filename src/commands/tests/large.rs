@@ -115,7 +115,6 @@ fn fill(shell: &mut Shell, first: &str, count: usize, words: impl Fn(usize) -> S
 /// A store with large values, which publishes all keyspace notifications.
 fn filled() -> Shell {
     let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V5);
     fill(&mut shell, "rpush list", ELEMENTS, |number| number.to_string());
     fill(&mut shell, "rpush long", 10 * ELEMENTS, |_| "e".into());
     fill(&mut shell, "hset hash", ELEMENTS, |number| format!("{number} v"));

@@ -10,7 +10,6 @@ mod blocking;
 mod collections;
 mod counters;
 mod databases;
-mod durations;
 mod execution;
 mod expiry;
 mod field_expiry;
@@ -39,7 +38,6 @@ use quorate_wire::resp::number::format_f64;
 use super::*;
 
 /// A store that executes commands in text form.
-#[derive(Default)]
 struct Shell {
     store: Store,
     /// The timestamp of the next log entry, in milliseconds.
@@ -47,9 +45,14 @@ struct Shell {
 }
 
 impl Shell {
-    /// An empty store. The clock does not start at 0, so that a test can also use earlier times.
+    /// An empty store with the latest cluster version.
     fn new() -> Shell {
-        Shell { store: Store::default(), clock: 1_000_000 }
+        Shell::with_version(quorate_store::SupportedVersions::default().latest)
+    }
+
+    /// The clock does not start at 0, so that a test can also use earlier times.
+    fn with_version(version: ClusterVersion) -> Shell {
+        Shell { store: Store::with_version(version), clock: 1_000_000 }
     }
 
     /// Runs a script with a new store.

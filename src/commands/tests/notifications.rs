@@ -113,7 +113,7 @@ fn an_expired_destination_has_the_first_event() {
 #[test]
 fn the_setting_is_part_of_the_state() {
     let mut shell = shell("KEx");
-    assert_ne!(shell.store.digest(), Store::default().digest());
+    assert_ne!(shell.store.digest(), Store::latest().digest());
     shell.store.begin_snapshot(100);
     let mut restorer = Restorer::new();
     while let Some(block) = shell.store.next_snapshot_block() {
@@ -122,4 +122,55 @@ fn the_setting_is_part_of_the_state() {
     let restored = restorer.finish().expect("a complete snapshot");
     assert_eq!(Some(restored.events()), EventClasses::parse(b"KEx"));
     assert_eq!(restored, shell.store);
+}
+
+#[test]
+fn events_follow_what_a_command_does_and_not_the_final_value() {
+    for (fill, command, events) in [
+        ("zadd k 1 m", "zadd k 3 m 1 m", "zadd=k"),
+        ("zadd k 1 m", "zadd k 1 m", ""),
+        ("zadd k 1 m", "zincrby k 0 m", ""),
+        ("geoadd k 1 1 m", "geoadd k 2 2 m 1 1 m", "zadd=k"),
+        ("setbit k 1 1", "setbit k 1 1", ""),
+        ("setbit k 1 1", "setbit k 99 0", "setbit=k"),
+        ("set k a", "bitfield k SET u8 0 97", ""),
+        ("set k a", "bitfield k SET u8 0 1 SET u8 0 97", "setbit=k"),
+        ("rpush k a", "lmove k k LEFT RIGHT", "rpush=k lpop=k"),
+        ("rpush k a", "ltrim k 1 0", "ltrim=k del=k"),
+        ("rpush k a", "lpop k 0", ""),
+        ("set k a", "msetex 1 k b EX 9", "expire=k set=k"),
+    ] {
+        let mut shell = shell("EAn");
+        shell.execute(fill);
+        shell.published();
+        shell.execute(command);
+        assert_eq!(shell.published().replace("event:", ""), events, "{command}");
+    }
+}
+
+/// Finds a new command that forgets its event. As in Redis, most changes of consumer groups have none.
+#[test]
+fn every_command_that_changes_a_key_has_events() {
+    let (mut shell, mut prng) = (shell("EA"), quorate_base::prng::Prng::new(1));
+    let mut commands = generator::store_commands(shell.store.version());
+    commands.retain(|it| {
+        it.flags.has(Flags::WRITE) && it.keys != Keys::None && !it.categories().has(Categories::STREAM)
+    });
+    let mut has_events = std::collections::BTreeMap::new();
+    for _ in 0..5_000 {
+        let command = prng.pick(&commands);
+        let words = generator::request(command, &shell.store, &mut prng);
+        let revision =
+            |shell: &Shell| shell.store.databases().get(quorate_store::Database::default()).revision();
+        let before = revision(&shell);
+        shell.apply(&Batch::one(&words));
+        let published = shell.published();
+        // The store has the event `del` by itself.
+        if revision(&shell) != before && !published.starts_with("event:del=") {
+            *has_events.entry(command.name).or_insert(false) |= !published.is_empty();
+        }
+    }
+    assert!(has_events.len() > 50, "{has_events:?}");
+    has_events.retain(|_, has_events| !*has_events);
+    assert!(has_events.is_empty(), "{has_events:?}");
 }

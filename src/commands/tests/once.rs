@@ -17,20 +17,19 @@ fn get(store: &Store, key: &str) -> Value {
 
 #[test]
 fn a_repeated_request_takes_effect_once_and_gets_the_same_reply() {
-    let mut store = Store::default();
+    let mut store = Store::latest();
     assert_eq!(run(&mut store, "a", 1, "incr k"), [Value::Integer(1)]);
     assert_eq!(run(&mut store, "b", 2, "incr k"), [Value::Integer(2)]);
     let before = store.digest();
     assert_eq!(run(&mut store, "a", 2, "incr k"), [Value::Integer(1)]);
     assert_eq!(store.digest(), before, "nothing has changed");
-    assert_eq!(store.recorded_replies(&request_id("a")), Some(&[Value::Integer(1)][..]));
-    assert_eq!(store.recorded_replies(&request_id("c")), None);
+    assert!(is_remembered(&store, &request_id("a")) && !is_remembered(&store, &request_id("c")));
     assert_eq!(get(&store, "k"), Value::bytes(b"2"));
 }
 
 #[test]
 fn a_repeated_request_still_advances_the_clock() {
-    let mut store = Store::default();
+    let mut store = Store::latest();
     run(&mut store, "a", 1, "set k v PX 10");
     run(&mut store, "a", 11, "set k v PX 10");
     assert_eq!(store.clock(), ClusterTime(11));
@@ -39,7 +38,7 @@ fn a_repeated_request_still_advances_the_clock() {
 
 #[test]
 fn errors_are_stored_like_other_replies() {
-    let mut store = Store::default();
+    let mut store = Store::latest();
     run(&mut store, "a", 1, "set k x");
     let first = run(&mut store, "b", 1, "incr k");
     assert!(matches!(first[..], [Value::Error(_)]));
@@ -50,8 +49,7 @@ fn errors_are_stored_like_other_replies() {
 /// The client has got the error, so the request must not take effect when the log contains it again.
 #[test]
 fn errors_about_missing_keys_are_stored() {
-    let mut store = Store::default();
-    store.activate(ClusterVersion::V5);
+    let mut store = Store::latest();
     for (token, command) in ["lset l 0 x", "rename a b", "xgroup destroy s g"].iter().enumerate() {
         let token = token.to_string();
         let first = run(&mut store, &token, 1, command);
@@ -67,15 +65,13 @@ fn errors_about_missing_keys_are_stored() {
 #[test]
 fn a_corrected_request_is_executed() {
     for (version, expected) in [(ClusterVersion::V4, "nil"), (ClusterVersion::V5, "5")] {
-        let mut store = Store::default();
-        store.activate(version);
+        let mut store = Store::with_version(version);
         assert!(matches!(run(&mut store, "a", 1, "incrby k x")[..], [Value::Error(_)]));
         run(&mut store, "a", 1, "incrby k 5");
         let value = get(&store, "k");
         assert_eq!(if let Value::Bytes(value) = &value { &value[..] } else { b"nil" }, expected.as_bytes());
     }
-    let mut store = Store::default();
-    store.activate(ClusterVersion::V5);
+    let mut store = Store::with_version(ClusterVersion::V5);
     let mut evaluate = |script: &str| {
         let batch = Batch::one(&["eval", script, "0"]);
         apply_entry(&mut store, &Update::encode(ClusterTime(1), Some(&request_id("b")), &batch)).remove(0)
@@ -87,9 +83,9 @@ fn a_corrected_request_is_executed() {
 
 #[test]
 fn stored_replies_are_part_of_the_digest() {
-    let mut stores = [Store::default(), Store::default()];
-    run(&mut stores[0], "a", 1, "get k");
-    run(&mut stores[1], "b", 1, "get k");
+    let mut stores = [Store::latest(), Store::latest()];
+    run(&mut stores[0], "a", 1, "del k");
+    run(&mut stores[1], "b", 1, "del k");
     assert_ne!(stores[0].digest(), stores[1].digest());
 }
 
@@ -105,7 +101,7 @@ fn run_marked(store: &mut Store, token: &str, stamp: u64, text: &str, alter: fn(
 
 #[test]
 fn a_token_is_found_in_both_forms_after_an_upgrade_and_while_the_memory_is_full() {
-    let mut store = Store::default();
+    let mut store = Store::with_version(ClusterVersion::V6);
     for (version, token) in [(ClusterVersion::V6, "old"), (ClusterVersion::V7, "new")] {
         store.activate(version);
         let id = RequestId { client: ClientId(0), token: Token(token.into()) };
@@ -121,8 +117,7 @@ fn a_token_is_found_in_both_forms_after_an_upgrade_and_while_the_memory_is_full(
 
 #[test]
 fn a_full_table_refuses_new_tokens_for_a_minute() {
-    let mut shell = Shell { store: Store::default(), clock: 0 };
-    shell.store.activate(ClusterVersion::V7);
+    let mut shell = Shell { store: Store::latest(), clock: 0 };
     shell.apply(&Batch::one(&["_config", "once-bytes-max", "1048576"]));
     shell.execute("setrange large 1048576 x");
     let mut once = |token, stamp, text| run_marked(&mut shell.store, token, stamp, text, Batch::clone);

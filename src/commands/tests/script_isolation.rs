@@ -15,12 +15,6 @@ use crate::etcd::{
 const STOP: &str = "table.insert({}, -2000000000, 1)";
 
 impl Shell {
-    fn with_version(version: ClusterVersion) -> Shell {
-        let mut shell = Shell::new();
-        shell.store.activate(version);
-        shell
-    }
-
     fn eval(&mut self, script: &str) -> String {
         self.log(&["eval", script, "0"])
     }

@@ -8,7 +8,6 @@ use super::*;
 impl Shell {
     pub(super) fn with_scripts() -> Shell {
         let mut shell = Shell::new();
-        shell.store.activate(quorate_store::SupportedVersions::default().latest);
         // With the default, endless loops would take long.
         assert_eq!(shell.log_setting("20000000"), "OK");
         shell
@@ -265,9 +264,9 @@ fn commands_do_not_wait_in_scripts_and_cluster_version_5_refuses_them() {
         ("'WAIT', 1, 0", "0", "-ERR This Redis command is not allowed from script"),
         ("'WAITAOF', 0, 1, 0", "[0 0]", "-ERR Unknown Redis command called from script"),
     ] {
-        let (script, mut old) = (format!("return redis.call({call})"), Shell::new());
+        let (script, mut old) =
+            (format!("return redis.call({call})"), Shell::with_version(ClusterVersion::V5));
         assert_eq!(Shell::with_scripts().log(&["eval", &script, "0"]), reply);
-        old.store.activate(ClusterVersion::V5);
         assert!(old.log(&["eval", &script, "0"]).starts_with(old_error), "{call}");
     }
 }

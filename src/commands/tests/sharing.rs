@@ -7,12 +7,6 @@ use quorate_store::shards::{Exchange, ItemName, Items, Operation, RelayPosition,
 
 use super::*;
 
-fn new_cluster() -> Shell {
-    let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V6);
-    shell
-}
-
 fn operate(shell: &mut Shell, operation: &Operation) -> Value {
     shell.apply(&shard_operation(operation).expect("it is small"))
 }
@@ -23,7 +17,7 @@ fn join(shell: &mut Shell, id: u32, first: &Shell) {
 
 /// Shards that have the same items.
 fn shards<const COUNT: usize>() -> [Shell; COUNT] {
-    let mut shells = [(); COUNT].map(|()| new_cluster());
+    let mut shells = [(); COUNT].map(|()| Shell::new());
     let (first, others) = shells.split_first_mut().expect("there is one");
     first.store.enable_shards(ShardId(0), SetId(1)).expect("it is new");
     for (id, other) in (1..).zip(others) {
@@ -99,7 +93,7 @@ fn changes_merge_in_any_order() {
 
 #[test]
 fn a_new_shard_gets_slots_only_after_the_items_of_the_set_have_replaced_its_own() {
-    let ([mut first], mut new) = (shards(), new_cluster());
+    let ([mut first], mut new) = (shards(), Shell::new());
     first.execute("acl setuser ours on");
     new.wait(1_000_000);
     new.execute("acl setuser own on");

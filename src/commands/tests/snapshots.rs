@@ -41,7 +41,7 @@ fn request_id(client: u64, token: u64) -> RequestId {
 /// A release that cannot decode a snapshot finds out from its first block which version it needs.
 #[test]
 fn a_snapshot_begins_with_the_version_of_the_cluster() {
-    let mut store = Store::default();
+    let mut store = Store::with_version(ClusterVersion::V3);
     run(&mut store, 1, "set a 1");
     assert_eq!(snapshot(&mut store, 100).len(), 2, "the first version is omitted, as in earlier builds");
     let before = store.digest();
@@ -65,7 +65,7 @@ proptest! {
         blocks_between in vec(0usize..3, 60),
     ) {
         let cut = cut.min(log.len());
-        let mut store = Store::default();
+        let mut store = Store::latest();
         log[..cut].iter().for_each(|entry| drop(entry.apply(&mut store)));
         let mut expected = store.clone();
         store.begin_snapshot(bytes);
@@ -92,7 +92,8 @@ proptest! {
 
     #[test]
     fn a_damaged_snapshot_is_rejected(log in log(), bytes in 1usize..300, seed in any::<u64>()) {
-        let mut store = Store::default();
+        let is_latest = seed.is_multiple_of(2);
+        let mut store = if is_latest { Store::latest() } else { Store::with_version(ClusterVersion::V3) };
         log.iter().for_each(|entry| drop(entry.apply(&mut store)));
         let mut blocks = snapshot(&mut store, bytes);
         let mut prng = Prng::new(seed);
@@ -104,7 +105,9 @@ proptest! {
             2 => blocks.insert(block, blocks[block].clone()),
             _ => blocks[block][place] ^= 1 << prng.below(8),
         }
-        prop_assert_eq!(restore(&blocks).map(|changed| changed == store), Err(DecodeError));
+        // Tokens that are repeated are ignored, so a block of them may occur twice.
+        let is_equal = restore(&blocks).map(|changed| changed == store);
+        prop_assert!(is_equal.is_err() || is_latest && is_equal == Ok(true));
     }
 
     #[test]
@@ -118,7 +121,7 @@ proptest! {
 fn a_snapshot_is_correct_however_fast_the_keys_change() {
     for seed in 0..60 {
         let mut prng = Prng::new(seed);
-        let mut store = Store::default();
+        let mut store = Store::latest();
         let mut clock = 0;
         for _ in 0..800 {
             change(&mut store, &mut prng, &mut clock, false);
@@ -183,7 +186,7 @@ fn change(store: &mut Store, prng: &mut Prng, clock: &mut u64, has_flushes: bool
 
 #[test]
 fn replies_that_are_removed_meanwhile_are_in_the_snapshot() {
-    let mut store = Store::default();
+    let mut store = Store::with_version(ClusterVersion::V3);
     // The store remembers at most two replies of this size for a client.
     let half = "x".repeat(REPLY_BYTES_PER_CLIENT_MAX / 6);
     run(&mut store, 0, &format!("set k {half}"));
@@ -210,7 +213,7 @@ fn replies_that_are_removed_meanwhile_are_in_the_snapshot() {
 
 #[test]
 fn all_types_of_replies_are_restored() {
-    let mut store = Store::default();
+    let mut store = Store::latest();
     let script = ["set k 7", "get k", "get none", "incr k", "type k", "scan 0", "mget k none"];
     for (token, text) in (0..).zip(script) {
         run_once(&mut store, 1, token, text);
@@ -232,7 +235,7 @@ fn all_types_of_replies_are_restored() {
 fn the_depth_of_nested_lists_in_a_reply_is_limited() {
     // Deeper than the reply of any command. The deepest is that of `SCAN` in a transaction.
     const { assert!(REPLY_DEPTH_MAX > 3) };
-    let header = snapshot(&mut Store::default(), 1).remove(0);
+    let header = snapshot(&mut Store::with_version(ClusterVersion::V3), 1).remove(0);
     // The reply to a request: a million nested arrays with one element each.
     let array = [6, 1, 0, 0, 0];
     let reply = [&[3][..], &[1; 16], &[0; 4], &[1, 0, 0, 0], &array.repeat(1_000_000), &[0]].concat();
@@ -244,7 +247,7 @@ fn the_depth_of_nested_lists_in_a_reply_is_limited() {
 
 #[test]
 fn a_cancelled_snapshot_does_not_affect_the_next_one() {
-    let mut store = Store::default();
+    let mut store = Store::latest();
     (0..50).for_each(|number| run(&mut store, 0, &format!("set {number} v")));
     store.begin_snapshot(50);
     store.next_snapshot_block();
@@ -258,24 +261,24 @@ fn a_cancelled_snapshot_does_not_affect_the_next_one() {
 
 #[test]
 fn blocks_have_about_the_requested_size() {
-    let mut store = Store::default();
+    let mut store = Store::latest();
     (0..1_000).for_each(|number| run(&mut store, 0, &format!("set key:{number} value")));
     let blocks = snapshot(&mut store, 1_000);
-    let (last, others) = blocks[1..].split_last().expect("many blocks");
+    let (last, others) = blocks[2..].split_last().expect("many blocks");
     assert!(others.iter().all(|block| (1_000..1_050).contains(&block.len())) && last.len() < 1_050);
 }
 
 #[test]
 #[should_panic(expected = "only one snapshot at a time")]
 fn only_one_snapshot_can_be_in_progress() {
-    let mut store = Store::default();
+    let mut store = Store::latest();
     store.begin_snapshot(50);
     store.begin_snapshot(50);
 }
 
 #[test]
 fn users_are_part_of_a_snapshot() {
-    let mut store = Store::default();
+    let mut store = Store::latest();
     run(&mut store, 1, "set k v");
     assert!(
         snapshot(&mut store, 100).iter().all(|block| block[0] != 4),

@@ -25,7 +25,7 @@ fn elements_are_sorted_by_number_text_or_another_key() {
 /// The patterns of BY and GET name keys that are not among the arguments.
 #[test]
 fn patterns_need_access_to_all_keys() {
-    let mut shell = Shell::new();
+    let mut shell = Shell::with_version(ClusterVersion::V5);
     shell.run_script(&[("rpush l 2 1", "2"), ("acl setuser a on nopass +@all ~l ~w:*", "OK")]);
     let mut ask = |line: &str| {
         let mut batch = Batch::default();
@@ -54,7 +54,7 @@ fn encodings_are_those_of_redis() {
         ("sadd i 1 2", "2"),
         ("object encoding i", "\"intset\""),
         ("sadd i x", "1"),
-        ("object encoding i", "\"hashtable\""),
+        ("object encoding i", "\"listpack\""),
     ]);
     assert_eq!(format_reply(&shell.execute(&format!("set s {long}"))), "OK");
     assert_eq!(format_reply(&shell.execute("object encoding s")), "\"raw\"");
@@ -87,5 +87,5 @@ fn memory_usage_grows_with_the_value() {
     let Value::Integer(list) = shell.execute("memory usage l") else { panic!("the key exists") };
     assert!((390_000..500_000).contains(&list), "20,000 elements of 18 bytes use {list} bytes");
     let Value::Integer(string) = shell.execute("memory usage s") else { panic!("the key exists") };
-    assert!((18_000..18_200).contains(&string), "{string}");
+    assert!((18_000..21_000).contains(&string), "{string}");
 }

@@ -89,7 +89,6 @@ fn commands_need_cluster_version_5() {
 /// A shell with the latest cluster version, and a stream `s` with the entries 1-0 to 4-0 and the group `g`.
 fn with_group() -> Shell {
     let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V6);
     (1..=4).for_each(|id| drop(shell.execute(&format!("xadd s {id} f v"))));
     shell.run_script(&[("xgroup create s g 0", "OK")]);
     shell
@@ -150,8 +149,7 @@ fn a_message_of_a_producer_is_remembered_for_a_limited_time_and_number() {
 
 #[test]
 fn cluster_version_5_has_none_of_the_newer_options() {
-    let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V5);
+    let mut shell = Shell::with_version(ClusterVersion::V5);
     let invalid_id = "-ERR Invalid stream ID specified as stream command argument";
     shell.run_script(&[
         ("xgroup create s g 0 MKSTREAM", "OK"),

@@ -223,8 +223,7 @@ fn changing_a_value_keeps_its_expiry_time() {
 fn sizes_are_limited() {
     let too_long = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     for version in [ClusterVersion::V3, ClusterVersion::V4] {
-        let (mut shell, max) = (Shell::new(), version.value_bytes_max());
-        shell.store.activate(version);
+        let (mut shell, max) = (Shell::with_version(version), version.value_bytes_max());
         shell.run_script(&[
             (&format!("setrange k {} x", max - 1), &max.to_string()),
             ("append k x", too_long),
@@ -271,17 +270,16 @@ fn the_longest_common_subsequence() {
         ("mset a ohmytext b mynewtext", "OK"),
         ("lcs a b", "\"mytext\""),
         ("lcs a b LEN", "6"),
-        ("lcs a b IDX", "[\"matches\" [[[4 7] [5 8]] [[2 3] [0 1]]] \"len\" 6]"),
-        ("lcs a b IDX MINMATCHLEN 4 WITHMATCHLEN", "[\"matches\" [[[4 7] [5 8] 4]] \"len\" 6]"),
+        ("lcs a b IDX", "{\"matches\" [[[4 7] [5 8]] [[2 3] [0 1]]] \"len\" 6}"),
+        ("lcs a b IDX MINMATCHLEN 4 WITHMATCHLEN", "{\"matches\" [[[4 7] [5 8] 4]] \"len\" 6}"),
         ("lcs a none", "\"\""),
-        ("lcs a none IDX", "[\"matches\" [] \"len\" 0]"),
+        ("lcs a none IDX", "{\"matches\" [] \"len\" 0}"),
         ("lcs a b IDX LEN", "-ERR If you want both the length and indexes, please just use IDX."),
         ("lcs a b FOO", SYNTAX),
     ]);
     let too_long = "-ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len";
     for (version, length_max) in [(ClusterVersion::V3, 511), (ClusterVersion::V4, 11_584)] {
-        let mut shell = Shell::new();
-        shell.store.activate(version);
+        let mut shell = Shell::with_version(version);
         let longest = "x".repeat(length_max);
         shell.run_script(&[
             (&format!("mset a {longest} b {longest}"), "OK"),

@@ -45,7 +45,6 @@ fn transactions_cannot_be_nested() {
 #[test]
 fn replies_that_are_too_long_are_replaced_by_errors() {
     let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V4);
     let value = "v".repeat(VALUE_BYTES);
     let swap = format!("getset k {value}");
     shell.execute(&swap);
@@ -61,7 +60,6 @@ fn replies_that_are_too_long_are_replaced_by_errors() {
 #[test]
 fn a_value_is_not_removed_if_there_is_no_room_to_return_it() {
     let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V4);
     let value = "v".repeat(VALUE_BYTES);
     for command in ["set k", "set s", "rpush l", "rpush m", "sadd t", "zadd z 1"] {
         shell.execute(&format!("{command} {value}"));
@@ -94,7 +92,6 @@ fn a_value_is_not_removed_if_there_is_no_room_to_return_it() {
 #[test]
 fn replies_fit_into_one_message() {
     let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V4);
     let value = "v".repeat(15 * VALUE_BYTES);
     // HSCAN returns these fields together, because their hashes are equal.
     for field in "SDDdvqma 2mUnYmsd 1ispKuHE ynJrf3Yj Lvh6SS1u lWccmIhh Ijf90Pf7".split(' ') {
@@ -166,7 +163,6 @@ fn a_watched_missing_key_that_was_created_and_deleted_has_changed() {
         (&["swapdb 0 1", "swapdb 0 1"], false),
     ] {
         let mut shell = Shell::new();
-        shell.store.activate(ClusterVersion::V4);
         ["set k v", "del k"].iter().for_each(|command| drop(shell.execute(command)));
         let seen = revision(&mut shell, "k");
         commands.iter().for_each(|command| drop(shell.execute(command)));
@@ -183,7 +179,6 @@ fn a_watched_missing_key_that_was_created_and_deleted_has_changed() {
 #[test]
 fn a_missing_key_is_watched_in_a_database_that_was_never_used() {
     let mut shell = Shell::new();
-    shell.store.activate(ClusterVersion::V4);
     let database = Database::new(5).expect("it exists");
     let mut batch = Batch::default();
     batch.select(database);
@@ -198,7 +193,7 @@ fn a_missing_key_is_watched_in_a_database_that_was_never_used() {
 
 #[test]
 fn before_version_4_a_missing_key_has_no_revision() {
-    let mut shell = Shell::new();
+    let mut shell = Shell::with_version(ClusterVersion::V3);
     assert_eq!(revision(&mut shell, "k"), Revision(0));
     shell.run_script(&[("set k v", "OK"), ("del k", "1")]);
     assert_eq!(transact(&mut shell, &[("k".into(), Revision(0))], &["incr n"]), "[1]");

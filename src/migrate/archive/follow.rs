@@ -15,6 +15,7 @@ use quorate_client::{Access, Client};
 use quorate_console::{Failure, start_log};
 use quorate_net::Address;
 use quorate_runtime::Clock;
+use quorate_wire::resp::errors::ErrorKind;
 
 use super::origin::{Origin, Relation};
 use super::records::Problem;
@@ -63,7 +64,7 @@ impl From<Failure> for Stop {
 impl From<io::Error> for Stop {
     fn from(error: io::Error) -> Stop {
         let text = error.to_string();
-        let is_denied = ["NOAUTH", "NOPERM", "WRONGPASS", "DENIED"].iter().any(|code| text.starts_with(code));
+        let is_denied = ErrorKind::of(&text).is_some_and(ErrorKind::is_denial);
         match is_denied || error.kind() == io::ErrorKind::Unsupported {
             true => Stop::Refused(text),
             false => Stop::Unavailable(text),

@@ -9,6 +9,7 @@ use quorate_client::{Client, Reply};
 use quorate_console::{Failure, show_progress};
 use quorate_raft::Position;
 use quorate_store::{ClusterTime, UniqueId};
+use quorate_wire::resp::errors::ErrorKind;
 
 use super::format::{Record, count_entries};
 use crate::backup::{
@@ -31,7 +32,7 @@ pub(super) fn entries(client: &mut Client, first: u64) -> io::Result<Option<Entr
         Ok(Reply::Nil) => return Ok(None),
         Ok(Reply::Array(values)) => <[Reply; 5]>::try_from(values),
         Ok(_) => return Err(invalid_reply()),
-        Err(error) if error.to_string().starts_with("ERR syntax error") => {
+        Err(error) if ErrorKind::Syntax.matches(error.to_string().as_bytes()) => {
             return Err(io::Error::new(io::ErrorKind::Unsupported, "the node needs release 0.4.0 or later"));
         }
         Err(error) => return Err(error),
@@ -61,7 +62,7 @@ pub(super) fn unique_id(client: &mut Client) -> io::Result<Option<UniqueId>> {
         Ok(Reply::Nil) => Ok(None),
         Ok(Reply::Bulk(bytes)) => UniqueId::decode(&bytes).map(Some).ok_or_else(invalid_reply),
         Ok(_) => Err(invalid_reply()),
-        Err(error) if error.to_string().starts_with("ERR syntax error") => Ok(None),
+        Err(error) if ErrorKind::Syntax.matches(error.to_string().as_bytes()) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -75,7 +76,7 @@ pub(super) fn clock_of_snapshot(client: &mut Client, last: Position) -> io::Resu
             Ok(header.ok().and_then(|header| header.clock()))
         }
         Ok(_) => Err(invalid_reply()),
-        Err(error) if error.to_string().starts_with("ERR this node no longer has") => Ok(None),
+        Err(error) if ErrorKind::NoSnapshot.matches(error.to_string().as_bytes()) => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -38,7 +38,7 @@ fn append(writer: &mut Writer, last: u64) {
 }
 
 fn add_base(writer: &mut Writer, index: u64) {
-    let (mut store, folder) = (Store::default(), TempDir::new().unwrap());
+    let (mut store, folder) = (Store::latest(), TempDir::new().unwrap());
     for entry in (1..=index).map(entry) {
         quorate_commands::apply(&mut store, &Update::decode(&entry).unwrap());
     }

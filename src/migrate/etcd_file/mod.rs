@@ -14,9 +14,7 @@ use bolt::{Bolt, invalid};
 use quorate_base::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_console::Failure;
 use quorate_store::etcd::{KeyVersion, LeaseId};
-use quorate_store::{
-    Bytes, ClusterTime, Database, Expiry, Key, Keyspace, Revision, Store, SupportedVersions,
-};
+use quorate_store::{Bytes, ClusterTime, Database, Expiry, Key, Keyspace, Revision, Store};
 use quorate_wire::protobuf::{Message, Value};
 use ring::digest;
 
@@ -112,8 +110,7 @@ fn read(bolt: &mut Bolt, now: ClusterTime) -> io::Result<(Store, Report)> {
         report.omit(&format!("the user {name:?} of etcd; create users with ACL SETUSER"));
         Ok(())
     })?;
-    let mut store = Store::default();
-    store.activate(SupportedVersions::default().latest);
+    let mut store = Store::latest();
     store.advance(now);
     store.databases_mut().change(Database::ETCD, |space| {
         let versions = put_all(space, keys, &mut report);

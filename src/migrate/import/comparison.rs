@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use quorate_client::{Reply, parse_database};
 use quorate_console::{Failure, show_progress};
 use quorate_store::Database;
+use quorate_wire::resp::errors::ErrorKind;
 
 use super::connection::{Server, library_codes};
 use super::content::{Content, has_expired, is_same_expiry};
@@ -116,7 +117,7 @@ impl Comparison<'_> {
             Err(Stop::Failed(failure)) => Err(failure),
             Err(Stop::Refused(error)) => {
                 let error = String::from_utf8_lossy(&error);
-                self.report.add_not_compared(&if error.starts_with("NOPERM") {
+                self.report.add_not_compared(&if ErrorKind::NoPermission.matches(error.as_bytes()) {
                     format!("the user of the source needs the ACL rules '{ACL_RULES}': {error}")
                 } else {
                     format!("the source has replied: {error}")
@@ -362,7 +363,8 @@ impl Comparison<'_> {
     fn remove_existing(&mut self, keys: &mut Words) -> Result<(), Stop> {
         let replies = self.source().run(&for_each(&[b"EXISTS"], keys))?;
         // In a Redis Cluster, the other masters redirect.
-        if let Some(error) = replies.iter().filter_map(Reply::error).find(|it| !it.starts_with(b"MOVED ")) {
+        if let Some(error) = replies.iter().filter_map(Reply::error).find(|it| !ErrorKind::Moved.matches(it))
+        {
             return Err(Stop::Refused(error.to_vec()));
         }
         let mut replies = replies.into_iter();

@@ -5,6 +5,7 @@ use std::thread;
 use quorate_client::{Access, Client, Reply, encode};
 use quorate_console::Failure;
 use quorate_net::Address;
+use quorate_wire::resp::errors::ErrorKind;
 
 use super::nodes::Nodes;
 use super::report::{Report, short_name};
@@ -88,9 +89,9 @@ impl Server {
     /// Adds the search indexes of this server to the report. They are no keys.
     pub(super) fn report_search_indexes(&mut self, report: &mut Report) -> Result<(), Failure> {
         match self.request(&[b"FT._LIST"])? {
-            Reply::Error(error) if error.starts_with(b"ERR unknown command") => {}
+            Reply::Error(error) if ErrorKind::UnknownCommand.matches(&error) => {}
             Reply::Error(error)
-                if error.starts_with(b"NOPERM") && self.count_search_indexes()? == Some(0) => {}
+                if ErrorKind::NoPermission.matches(&error) && self.count_search_indexes()? == Some(0) => {}
             Reply::Error(error) => {
                 report.omit(&format!("search indexes: {}", String::from_utf8_lossy(&error)));
             }

@@ -10,7 +10,7 @@ use quorate_commands::{Batch, CommandError, ObjectBuilder, Update, visit};
 use quorate_console::Failure;
 use quorate_rdb::Part;
 use quorate_runtime::Clock;
-use quorate_store::{ClusterTime, Database, Expiry, Key, Store, SupportedVersions, Value};
+use quorate_store::{ClusterTime, Database, Expiry, Key, Store, Value};
 
 use super::Report;
 use super::expiry::Expiries;
@@ -38,8 +38,7 @@ pub(super) struct Dataset {
 
 impl Dataset {
     pub(super) fn new(now: u64) -> Dataset {
-        let mut store = Store::default();
-        store.activate(SupportedVersions::default().latest);
+        let mut store = Store::latest();
         store.advance(ClusterTime(now - 1));
         let (database, transaction, parts) = (0, None, Vec::new());
         Dataset {

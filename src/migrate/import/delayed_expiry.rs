@@ -5,6 +5,7 @@
 use quorate_client::Reply;
 use quorate_console::Failure;
 use quorate_store::Database;
+use quorate_wire::resp::errors::ErrorKind;
 
 use super::expiry::{DELAY, DELAYED_END};
 use super::requests::{ATTEMPTS_MAX, Words, scan_page, words};
@@ -110,7 +111,7 @@ fn restore_keys(target: &mut Target, database: u8, keys: &[Vec<u8>]) -> Result<(
 /// Removes the delay from the expiry times of all fields of these hashes.
 fn restore_fields(target: &mut Target, database: u8, hashes: &[Vec<u8>]) -> Result<(), Failure> {
     // A client has replaced the hash.
-    let is_replaced = |reply: &Reply| reply.error().is_some_and(|error| error.starts_with(b"WRONGTYPE"));
+    let is_replaced = |reply: &Reply| reply.error().is_some_and(|error| ErrorKind::WrongType.matches(error));
     let mut cursors: Vec<(&[u8], Vec<u8>)> = hashes.iter().map(|hash| (&hash[..], b"0".to_vec())).collect();
     while !cursors.is_empty() {
         let scan =

@@ -15,7 +15,7 @@
 
 use std::fs::File;
 use std::io::{
-    ErrorKind, Write, {self},
+    Write, {self},
 };
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,6 +26,7 @@ use quorate_client::{Access, Reply, encode};
 use quorate_console::{EXIT_FAILED, Failure, show_progress};
 use quorate_net::Address;
 use quorate_runtime::{Clock, arbitrary_seed};
+use quorate_wire::resp::errors::ErrorKind;
 
 use super::changes::{Change, Changes, transaction_length};
 use super::connection::Server;
@@ -314,13 +315,17 @@ impl Follower {
     /// attempt; `Err` ends the import.
     fn connection_failure(&self, address: &Address, error: &io::Error) -> Result<String, Failure> {
         let text = error.to_string();
-        let is_reply = error.kind() == ErrorKind::Other;
-        let is_temporary =
-            ["NOMASTERLINK", "LOADING", "MASTERDOWN"].iter().any(|code| text.starts_with(code));
+        let is_reply = error.kind() == io::ErrorKind::Other;
+        let is_temporary = matches!(
+            ErrorKind::of(text.as_bytes()),
+            Some(ErrorKind::NoPrimaryLink | ErrorKind::Loading | ErrorKind::PrimaryDown)
+        );
         if is_temporary || self.was_connected && !is_reply {
             return Ok(text);
         }
-        let hint = if text.starts_with("ERR unknown command") || text.starts_with("NOPERM") {
+        let hint = if ErrorKind::UnknownCommand.matches(text.as_bytes())
+            || ErrorKind::NoPermission.matches(text.as_bytes())
+        {
             ". This server does not permit replication; omit --follow to copy it with ordinary commands"
         } else {
             ""
@@ -703,7 +708,7 @@ impl Follower {
         for ((origin, _), reply) in commands.iter().zip(replies) {
             // Clients delete a library of functions on each master.
             let is_repeated =
-                |error: &&[u8]| self.topology.is_sharded() && *error == b"ERR Library not found";
+                |error: &&[u8]| self.topology.is_sharded() && ErrorKind::NoLibrary.matches(error);
             if let Some(error) = reply.error().filter(|error| !is_repeated(error)) {
                 self.note_loss(origin, &String::from_utf8_lossy(error));
             }

@@ -21,6 +21,7 @@ use quorate_client::{Reply, encode};
 use quorate_console::Failure;
 use quorate_rdb::{Consumer, Part, Reader, read_command};
 use quorate_runtime::arbitrary_seed;
+use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::Report;
@@ -128,7 +129,7 @@ impl Batch {
                         }
                     }
                     Reply::Nil => report.kept += 1,
-                    Reply::Error(error) if error.starts_with(b"BUSYKEY") => report.kept += 1,
+                    Reply::Error(error) if ErrorKind::KeyExists.matches(&error[..]) => report.kept += 1,
                     Reply::Error(error) => {
                         let reason = String::from_utf8_lossy(&error);
                         report.skip(&reason, 1, Some(&self.requests[key.name]));

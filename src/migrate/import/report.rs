@@ -8,6 +8,7 @@ use quorate_base::time::Instant;
 use quorate_client::Reply;
 use quorate_console::{Failure, show_progress};
 use quorate_runtime::Clock;
+use quorate_wire::resp::errors::ErrorKind;
 use serde::{Deserialize, Serialize};
 
 use super::syntax::{field, is_one_of};
@@ -187,7 +188,7 @@ impl Report {
     /// `keeps_existing`, a library that already exists is not an error.
     pub(super) fn add_function(&mut self, reply: &Reply, keeps_existing: bool) {
         match reply.error() {
-            Some(error) if !keeps_existing || !error.ends_with(b"already exists") => {
+            Some(error) if !keeps_existing || !ErrorKind::NameTaken.matches(error) => {
                 self.omit(&format!("functions: {}", String::from_utf8_lossy(error)));
             }
             _ => {}

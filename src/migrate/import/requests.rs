@@ -8,6 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use quorate_client::Reply;
 use quorate_console::Failure;
 use quorate_net::Address;
+use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::hash_slot::{SLOTS, hash_slot};
 use ring::digest;
 
@@ -25,12 +26,8 @@ pub(super) const ATTEMPTS_MAX: u32 = 300;
 /// The time between two attempts.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The errors after which the writes of a key are repeated. That is safe, because they replace the whole key.
-const TEMPORARY_ERRORS: [&[u8]; 6] =
-    [b"TRYAGAIN", b"CLUSTERDOWN", b"LOADING", b"MISCONF", b"UNCERTAIN", NO_SUCH_KEY];
-
 /// The reply to RENAME if the temporary key has expired or was evicted.
-pub(super) const NO_SUCH_KEY: &[u8] = b"ERR no such key";
+pub(super) const NO_SUCH_KEY: &[u8] = ErrorKind::NoSuchKey.text().as_bytes();
 
 /// The command whose reply contains the number of evicted keys.
 pub(super) const STATISTICS: &[&[u8]] = &[b"INFO", b"stats"];
@@ -45,7 +42,11 @@ pub(super) fn unexpected(address: &Address, reply: &Reply, option: &str) -> Fail
         return Failure::io(format!("{address} has sent an invalid reply; is it a Redis server?"));
     };
     let error = String::from_utf8_lossy(error);
-    let hint = if error.starts_with("NOAUTH") { format!(" Use {option}") } else { String::new() };
+    let hint = if ErrorKind::NotAuthenticated.matches(error.as_bytes()) {
+        format!(" Use {option}")
+    } else {
+        String::new()
+    };
     Failure::io(format!("{address} has replied: {error}{hint}"))
 }
 
@@ -107,7 +108,11 @@ pub(super) fn may_repeat(reply: &Reply) -> bool {
 }
 
 pub(super) fn is_temporary(error: &[u8]) -> bool {
-    TEMPORARY_ERRORS.iter().any(|code| error.starts_with(code))
+    // Repeating the writes of a key is safe, because they replace the whole key.
+    ErrorKind::of(error).is_some_and(|kind| {
+        kind.is_temporary()
+            || matches!(kind, ErrorKind::DiskFull | ErrorKind::Uncertain | ErrorKind::NoSuchKey)
+    })
 }
 
 /// The failure after too many attempts to write a group of keys.

@@ -13,6 +13,7 @@ use quorate_client::Reply;
 use quorate_console::Failure;
 use quorate_net::Address;
 use quorate_store::shards::{Directory, SetId, Shard, ShardId};
+use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::hash_slot::hash_slot;
 
 use super::nodes::Nodes;
@@ -158,7 +159,7 @@ impl Router {
         let (mut all, mut redirecting) = (vec![Reply::Nil; count], BTreeSet::new());
         for (id, replies, positions) in results {
             for (mut reply, position) in replies?.into_iter().zip(positions) {
-                if reply.error().is_some_and(|error| error.starts_with(b"MOVED ")) {
+                if reply.error().is_some_and(|error| ErrorKind::Moved.matches(error)) {
                     redirecting.insert(id);
                     reply = Reply::Error(HAS_MOVED.to_vec());
                 }

@@ -17,6 +17,7 @@ use quorate_console::{Failure, show_progress};
 use quorate_net::Address;
 use quorate_rdb::read_payload;
 use quorate_runtime::Clock;
+use quorate_wire::resp::errors::ErrorKind;
 
 use super::connection::Server;
 use super::loader::{KeySink, Loader};
@@ -384,8 +385,8 @@ fn field_expiries<'a, 'b>(
         let read_at = clock.now();
         for (reply, (key, fields)) in source.run(requests)?.into_iter().zip(&mut requested) {
             match reply {
-                Reply::Error(error) if error.starts_with(b"ERR unknown command") => {}
-                Reply::Error(error) if error.starts_with(b"NOPERM") => {
+                Reply::Error(error) if ErrorKind::UnknownCommand.matches(&error) => {}
+                Reply::Error(error) if ErrorKind::NoPermission.matches(&error) => {
                     return Err(source.unexpected(&Reply::Error(error)));
                 }
                 Reply::Error(error) => drop(expiries.insert(key, Err(error))),

@@ -3,7 +3,7 @@
 use quorate_base::hexadecimal;
 use quorate_commands::{Batch, Update, hash_password};
 use quorate_console::Failure;
-use quorate_store::{ClusterTime, DEFAULT_USER, Database, Store, SupportedVersions, Value};
+use quorate_store::{ClusterTime, DEFAULT_USER, Database, Store, Value};
 use quorate_wire::resp::words_of;
 
 use super::output::Output;
@@ -41,7 +41,7 @@ struct UserConverter<'a> {
 pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<bool, Failure> {
     let channels = source.take_choice("acl-pubsub-default", &["resetchannels", "allchannels"])?;
     let (has_all_channels, renamed) = (channels == Some("allchannels"), forbid_renamed(source, output)?);
-    let mut converter = UserConverter { has_all_channels, renamed, store: empty_store(), output };
+    let mut converter = UserConverter { has_all_channels, renamed, store: Store::latest(), output };
     let is_default = |user: &&Directive| user.arguments[0] == DEFAULT_USER.as_bytes();
     for user in source.users.iter().filter(|user| !is_default(user)) {
         converter.convert(user, Vec::new());
@@ -223,7 +223,8 @@ fn has_white_space(word: &[u8]) -> bool {
 
 /// Checks a rule on its own.
 fn check_rule(rule: &[u8]) -> Result<(), String> {
-    let is_valid = !has_white_space(rule) && execute(&mut empty_store(), &set_user(b"user", &[rule])).is_ok();
+    let is_valid =
+        !has_white_space(rule) && execute(&mut Store::latest(), &set_user(b"user", &[rule])).is_ok();
     // A misplaced quote or separator can make a password a part of another rule.
     let may_be_secret = rule.starts_with(b"#") || rule.iter().any(|byte| b"<>\"'".contains(byte));
     match is_valid {
@@ -235,12 +236,6 @@ fn check_rule(rule: &[u8]) -> Result<(), String> {
 
 fn set_user<'a>(name: &'a [u8], rules: &'a [impl AsRef<[u8]>]) -> Vec<&'a [u8]> {
     [b"ACL", &b"SETUSER"[..], name].into_iter().chain(rules.iter().map(AsRef::as_ref)).collect()
-}
-
-fn empty_store() -> Store {
-    let mut store = Store::default();
-    store.activate(SupportedVersions::default().latest);
-    store
 }
 
 /// Executes a command, and returns its error.

@@ -80,7 +80,7 @@ mod tests {
         let outdated = |states: &[&Shard]| {
             Agreement::of(states.iter().copied()).outdated.into_iter().map(|id| id.0).collect::<Vec<_>>()
         };
-        let (mut one, mut two) = (Store::default(), Store::default());
+        let (mut one, mut two) = (Store::latest(), Store::latest());
         one.enable_shards(ShardId(1), SetId(7)).unwrap();
         two.join_shards(ShardId(2), &state(&one)).unwrap();
         two.execute_on_shard(Operation::Share(Exchange::Complete)).unwrap();

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 
 use quorate_commands::etcd::EtcdError;
 use quorate_wire::http::Status;
+use quorate_wire::resp::errors::ErrorKind;
 use serde_json::{Value, json};
 
 // The status codes of gRPC.
@@ -48,15 +49,16 @@ impl Failure {
 
     /// Translates an error of the Redis protocol, with which the cluster has replied to a command.
     pub(super) fn of_reply(error: &str) -> Failure {
-        let (kind, _) = error.split_once(' ').unwrap_or((error, ""));
-        let (code, text) = match kind {
-            "NOAUTH" => (INVALID_ARGUMENT, "etcdserver: user name is empty"),
-            "NOPERM" => return Failure::permission_denied(),
+        let (code, text) = match ErrorKind::of(error) {
+            Some(ErrorKind::NotAuthenticated) => (INVALID_ARGUMENT, "etcdserver: user name is empty"),
+            Some(ErrorKind::NoPermission) => return Failure::permission_denied(),
             // It is not known whether the request was executed.
-            "UNCERTAIN" => (UNAVAILABLE, "etcdserver: request timed out"),
-            "CLUSTERDOWN" => (UNAVAILABLE, "etcdserver: no leader"),
-            "MISCONF" | "OOM" => (RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded"),
-            "TRYAGAIN" => (UNAVAILABLE, "etcdserver: leader changed"),
+            Some(ErrorKind::Uncertain) => (UNAVAILABLE, "etcdserver: request timed out"),
+            Some(ErrorKind::ClusterDown) => (UNAVAILABLE, "etcdserver: no leader"),
+            Some(ErrorKind::DiskFull | ErrorKind::OutOfMemory) => {
+                (RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
+            }
+            Some(ErrorKind::TryAgain) => (UNAVAILABLE, "etcdserver: leader changed"),
             _ => return Failure::new(UNAVAILABLE, format!("etcdserver: {error}")),
         };
         Failure::new(code, text)
@@ -108,7 +110,7 @@ mod tests {
         let mut batch = Batch::default();
         command(&EtcdRequest::Keys(Operation::Put(put)), true, &mut batch).expect("it is short");
         let rejected = without_growth(&batch);
-        let reply = read(&Store::default(), &rejected.commands().next().expect("one command"));
+        let reply = read(&Store::latest(), &rejected.commands().next().expect("one command"));
         let quorate_store::Value::Error(error) = reply else { panic!("{reply:?}") };
         let failure = Failure::of_reply(&error);
         assert_eq!(failure, Failure::new(RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded"));

@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn the_file_has_all_keys_of_one_revision_although_they_change() {
-        let mut store = Store::default();
+        let mut store = Store::latest();
         (0..KEY_COUNT).for_each(|number| put(&mut store, number, number % 7 * 500));
         request(&mut store, "/lease/grant", &json!({"ID": 7, "TTL": 50}));
         request(&mut store, "/kv/deleterange", &json!({"key": BASE64_STANDARD.encode("key5")}));

@@ -379,7 +379,7 @@ pub(super) mod tests {
     use quorate_commands::etcd::{EtcdRequest, command};
     use quorate_commands::{Batch, Update, apply};
     use quorate_group::ConnectionId;
-    use quorate_store::{Bytes, ClusterTime, ClusterVersion, Database, Store};
+    use quorate_store::{Bytes, ClusterTime, Database, Store};
     use serde_json::{Value, json};
 
     use super::*;
@@ -513,7 +513,6 @@ pub(super) mod tests {
             let entry = Update::encode(ClusterTime(0), None, &batch);
             apply(&mut store, &Update::decode(&entry).expect("it was just encoded"));
         }
-        store.activate(ClusterVersion::V5);
         request(&mut store, "/kv/deleterange", &json!({"key": "YQ==", "range_end": "Yg=="}));
         let etcd = store.databases().get(Database::ETCD).etcd().expect("it was enabled");
         for (prev_kv, events) in [(false, 48), (true, 0)] {

@@ -19,6 +19,7 @@ use quorate_commands::{
 use quorate_group::{AdminRequest, Administration, ClientBatch};
 use quorate_store::shards::SlotSet;
 use quorate_store::{DEFAULT_USER, Database, Key, RequestId, Rule, Token, Users, Value};
+use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{ReplyWriter, Request};
 
@@ -248,7 +249,7 @@ impl Session {
         }
         match command.run {
             _ if self.transaction.is_some() && command.flags.has(Flags::NO_MULTI) => {
-                self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
+                self.reject(&CommandError::from(ErrorKind::NotInTransaction), output);
             }
             // Unlike the other modes, ON cannot remove a part of the reply to EXEC.
             Run::Subscription(_) if self.transaction.is_some() && self.keeps_replies_on(command, words) => {
@@ -396,7 +397,7 @@ impl Session {
         output: &mut Vec<u8>,
     ) -> Handled {
         if self.transaction.is_some() {
-            self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
+            self.reject(&CommandError::from(ErrorKind::NotInTransaction), output);
         } else if !self.queue.is_empty() {
             return Handled::Deferred;
         } else {
@@ -454,7 +455,7 @@ impl Session {
         output: &mut Vec<u8>,
     ) -> Handled {
         if self.transaction.is_some() {
-            self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
+            self.reject(&CommandError::from(ErrorKind::NotInTransaction), output);
             return Handled::Done;
         }
         if !self.queue.is_empty() {
@@ -678,7 +679,7 @@ impl Session {
         output: &mut Vec<u8>,
     ) -> Handled {
         if self.transaction.is_some() {
-            self.reject(&CommandError::new("Command not allowed inside a transaction"), output);
+            self.reject(&CommandError::from(ErrorKind::NotInTransaction), output);
         } else if !self.queue.is_empty() {
             return Handled::Deferred;
         } else {

@@ -8,7 +8,7 @@ use quorate_base::time::{Span, WallClock};
 use quorate_commands::{Link, Member, NodeInfo, ProcessInfo, Update};
 use quorate_group::ClientBatch;
 use quorate_raft::{Index, MemberRole, NodeId, Position, Status, Term};
-use quorate_store::{ClusterTime, ClusterVersion, Store, Value};
+use quorate_store::{ClusterTime, Store, Value};
 use quorate_wire::resp::OwnedRequest;
 
 use super::session::{Handled, Session};
@@ -36,8 +36,9 @@ impl TestClient {
         let mut node = NodeInfo { id: NodeId(2), members: members.collect(), status, ..NodeInfo::default() };
         (node.clients.connected, node.clients.connected_max) = (5, 100);
         node.clock.time = WallClock(1_000);
+        node.version = quorate_store::SupportedVersions::default().latest;
         node.process.info = || ProcessInfo { resident: 1, ..ProcessInfo::default() };
-        TestClient { session: Session::new(7, ""), node, store: Store::default() }
+        TestClient { session: Session::new(7, ""), node, store: Store::latest() }
     }
 
     /// Replaces the links to the other nodes: only these nodes respond.
@@ -258,17 +259,17 @@ fn a_subscriber_that_uses_resp3_can_use_all_commands() {
 #[test]
 fn channels_need_permission() {
     let mut client = TestClient::new(Some(2));
-    let denied = "-NOPERM this user has no permissions to access one of the channels used as arguments";
+    let denied = "-NOPERM No permissions to access a channel";
     client.check(&[
         ("ACL SETUSER alice on nopass resetchannels &a* +@pubsub +@transaction", "+OK"),
-        ("ACL DRYRUN alice PUBLISH b 1", "$54 This user has no permissions to access the 'b' channel"),
+        ("ACL DRYRUN alice PUBLISH b 1", "$55 User alice has no permissions to access the 'b' channel"),
         ("AUTH alice any", "+OK"),
         ("PUBLISH ab 1", ":0"),
         ("PUBLISH b 1", denied),
         ("SPUBLISH b 1", denied),
         ("MULTI", "+OK"),
-        ("PUBLISH b 1", "+QUEUED"),
-        ("EXEC", &denied.replace("NOPERM", "EXECABORT Transaction discarded because of: NOPERM")),
+        ("PUBLISH b 1", denied),
+        ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
         ("SUBSCRIBE ab b", "-NOPERM No permissions to access a channel"),
         ("PSUBSCRIBE ab*", "-NOPERM No permissions to access a channel"),
         ("SSUBSCRIBE b", "-NOPERM No permissions to access a channel"),
@@ -630,8 +631,8 @@ fn a_client_becomes_a_user_with_its_password() {
         ("AUTH alice pw", "+OK"),
         ("ACL WHOAMI", "$5 alice"),
         ("SET a 1", "+OK"),
-        ("GET b", "-NOPERM this user has no permissions to access one of the keys used as arguments"),
-        ("DEL a", "-NOPERM this user has no permissions to run the 'del' command"),
+        ("GET b", "-NOPERM No permissions to access a key"),
+        ("DEL a", "-NOPERM User alice has no permissions to run the 'del' command"),
         ("INFO", "-NOPERM User alice has no permissions to run the 'info' command"),
         ("AUTH alice wrong", WRONG_PASSWORD),
         ("ACL WHOAMI", "$5 alice"),
@@ -641,12 +642,7 @@ fn a_client_becomes_a_user_with_its_password() {
     assert!(client.ask("HELLO 3 AUTH alice pw SETNAME me").starts_with("%7 $6 server "));
     assert_eq!(client.ask("GET a"), "$1 1 ");
     assert_eq!(client.ask("HELLO 2 AUTH alice wrong"), format!("{WRONG_PASSWORD} "));
-    assert_eq!(
-        client.ask("GET none"),
-        "-NOPERM this user has no permissions to access one of the keys used as \
-        arguments "
-            .replace("  ", "")
-    );
+    assert_eq!(client.ask("GET none"), "-NOPERM No permissions to access a key ");
 }
 
 #[test]
@@ -697,17 +693,13 @@ fn each_command_of_a_transaction_needs_permission() {
         ("AUTH alice any", "+OK"),
         ("MULTI", "+OK"),
         ("SET a 1", "+QUEUED"),
-        ("SET b 1", "+QUEUED"),
-        (
-            "EXEC",
-            "-EXECABORT Transaction discarded because of: NOPERM this user has no permissions to access one \
-             of the keys used as arguments",
-        ),
+        ("SET b 1", "-NOPERM No permissions to access a key"),
+        ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
         ("GET a", "$-1"),
         ("MULTI", "+OK"),
         ("INFO", "-NOPERM User alice has no permissions to run the 'info' command"),
         ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
-        ("WATCH b", "-NOPERM this user has no permissions to access one of the keys used as arguments"),
+        ("WATCH b", "-NOPERM No permissions to access a key"),
         ("WATCH a", "+OK"),
         ("MULTI", "+OK"),
         ("AUTH default x", "-ERR Command not allowed inside a transaction"),
@@ -725,10 +717,7 @@ fn users_do_not_get_the_recorded_replies_of_others() {
         ("ONCE t GETDEL secret", "$1 1"),
         ("AUTH alice any", "+OK"),
         ("ONCE t GET a", "$-1"),
-        (
-            "ONCE u GET secret",
-            "-NOPERM this user has no permissions to access one of the keys used as arguments",
-        ),
+        ("ONCE u GET secret", "-NOPERM No permissions to access a key"),
     ]);
 }
 
@@ -763,20 +752,10 @@ fn generated_passwords_have_the_wanted_length() {
     ]);
 }
 
-impl TestClient {
-    /// A client of node 2 in a cluster with version 6.
-    fn of_version_6(leader: u16) -> TestClient {
-        let mut client = TestClient::new(Some(leader));
-        client.store.activate(ClusterVersion::V6);
-        client.node.version = ClusterVersion::V6;
-        client
-    }
-}
-
 #[test]
 fn only_the_leader_rejects_a_forbidden_command_when_it_is_queued() {
     let denial = "NOPERM User default has no permissions to run the 'incr' command";
-    let mut leader = TestClient::of_version_6(2);
+    let mut leader = TestClient::new(Some(2));
     leader.check(&[
         ("ACL SETUSER default -incr", "+OK"),
         ("MULTI", "+OK"),
@@ -786,14 +765,14 @@ fn only_the_leader_rejects_a_forbidden_command_when_it_is_queued() {
     let log = leader.ask("ACL LOG");
     assert!(log.contains("context $5 multi") && log.contains(" cmd=incr"), "{log}");
     assert!(leader.ask("INFO stats").contains("acl_access_denied_cmd:1 "));
-    let mut follower = TestClient::of_version_6(1);
+    let mut follower = TestClient::new(Some(1));
     follower.check(&[("ACL SETUSER default -incr", "+OK"), ("MULTI", "+OK"), ("INCR a", "+QUEUED")]);
     follower.check(&[("EXEC", &format!("-EXECABORT Transaction discarded because of: {denial}"))]);
 }
 
 #[test]
 fn a_rule_for_a_first_argument_restricts_select_also_in_scripts() {
-    let mut client = TestClient::of_version_6(1);
+    let mut client = TestClient::new(Some(1));
     client.check(&[("ACL SETUSER default -select +select|1", "+OK"), ("SELECT 1", "+OK")]);
     assert!(client.ask("SELECT 10").starts_with("-NOPERM"));
     client.check(&[("EVAL return(redis.call('select',1)) 0", "+OK")]);
@@ -803,7 +782,7 @@ fn a_rule_for_a_first_argument_restricts_select_also_in_scripts() {
 
 #[test]
 fn publish_in_a_transaction_counts_the_subscribers_of_the_node() {
-    let mut client = TestClient::of_version_6(1);
+    let mut client = TestClient::new(Some(1));
     client.ask("HELLO 3");
     client.ask("SUBSCRIBE a");
     let replies = client.ask_together(&["MULTI", "PUBLISH b x", "PING", "DEL a", "PUBLISH a x", "EXEC"]);
@@ -812,7 +791,7 @@ fn publish_in_a_transaction_counts_the_subscribers_of_the_node() {
 
 #[test]
 fn the_commands_of_valkey_select_a_hash_slot_and_the_slow_log() {
-    TestClient::of_version_6(1).check(&[
+    TestClient::new(Some(1)).check(&[
         ("MSET foo 1 bar 2", "+OK"),
         ("CLUSTERSCAN 0 SLOT 12182", "*2 $1 0 *1 $3 foo"),
         ("CLUSTERSCAN 0 SLOT 16384", "-ERR Invalid or out of range slot"),
@@ -827,7 +806,7 @@ fn the_commands_of_valkey_select_a_hash_slot_and_the_slow_log() {
 
 #[test]
 fn maxmemory_clients_lowers_the_limit_for_clients_that_do_not_read() {
-    let mut client = TestClient::of_version_6(1);
+    let mut client = TestClient::new(Some(1));
     client.node.modes.memory_bytes_max.set(100 << 20);
     client.check(&[("CONFIG SET client-query-buffer-limit 8mb maxmemory-clients 5%", "+OK")]);
     client.check(&[("CONFIG GET maxmemory-clients", "*2 $17 maxmemory-clients $2 5%")]);

@@ -9,6 +9,7 @@ use quorate_commands::Batch;
 use quorate_group::{Buffers, ClientBatch, ClusterView, ConnectionId, Outcome, Read, Received, Requester};
 use quorate_store::Value;
 use quorate_store::shards::{Operation, ShardId};
+use quorate_wire::resp::errors::ErrorKind;
 
 use crate::changes::LockQueue;
 use crate::link::{Hello, Link, Message, Side, UNEXPECTED, WRONG_PROOF, reply_of};
@@ -85,7 +86,9 @@ impl Callers {
     pub(crate) fn answer(&mut self, id: ConnectionId, outcome: Outcome) {
         let Some(caller) = self.0.get_mut(&id) else { return };
         caller.state = match (std::mem::replace(&mut caller.state, State::New), reply_of(outcome)) {
-            (State::Executing(shard, request), Err(error)) if error.starts_with("TRYAGAIN") => {
+            (State::Executing(shard, request), Err(error))
+                if ErrorKind::TryAgain.matches(error.as_bytes()) =>
+            {
                 State::Postponed(shard, request)
             }
             (State::Executing(shard, _), reply) => State::Executed(shard, reply),

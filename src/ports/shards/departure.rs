@@ -8,6 +8,7 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_group::{ClusterView, Notice};
 use quorate_store::shards::{Departure, Directory, Operation, Shard, ShardId, SlotCopy};
 use quorate_store::{Key, Value};
+use quorate_wire::resp::errors::ErrorKind;
 
 use crate::announcements::directory_in;
 use crate::contacts::{Contacts, Purpose};
@@ -129,7 +130,8 @@ impl Departures {
             (step, reply, _) => {
                 if let (Step::Copying(copying), Some(Value::Error(error))) = (&step, reply) {
                     self.refusals += 1;
-                    let is_full = error.starts_with("OOM") || error.contains("exceeds maximum allowed size");
+                    let is_full = ErrorKind::OutOfMemory.matches(error.as_bytes())
+                        || ErrorKind::TooLarge.matches(error.as_bytes());
                     let to = copying.departure.to;
                     if is_full {
                         self.failure = Some(format!("the shard {to} cannot store the keys: {error}"));

@@ -81,7 +81,7 @@ mod tests {
 
     /// Two shards in a move that is sealed, and the operation that completes it.
     fn sealed_move() -> (Store, Store, Operation) {
-        let (mut one, mut other) = (Store::default(), Store::default());
+        let (mut one, mut other) = (Store::latest(), Store::latest());
         for key in ["foo", "bar"] {
             let put = |space: &mut Keyspace| space.put(Key::from(key), vec![1].into(), Expiry::Never);
             one.databases_mut().change(Database::default(), put);
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn a_shard_without_the_users_of_the_others_takes_no_slots_of_a_lost_one() {
         let mut state = (**sealed_move().0.shard().unwrap()).clone();
-        let mut new = Store::default();
+        let mut new = Store::latest();
         new.join_shards(ShardId(3), &state).unwrap();
         state.directory.reassign(&SlotSet::all(), ShardId(3));
         assert!(new.join_shards(ShardId(3), &state).is_err());

@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn the_digests_of_earlier_builds_are_accepted() {
-        let mut store = Store::default();
+        let mut store = Store::with_version(ClusterVersion::V3);
         let long = vec![1; VALUE_BYTES_MAX_V3 + 1];
         let put = |space: &mut Keyspace| space.put(Key::from("k"), long.into(), Expiry::Never);
         store.databases_mut().change(Database::default(), put);

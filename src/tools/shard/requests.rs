@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_client::{RequestError, ShardClient};
 use quorate_console::{EXIT_FAILED, Failure};
 use quorate_store::shards::Shard;
+use quorate_wire::resp::errors::ErrorKind;
 
 /// The interval between two attempts, and between two checks whether a change is complete.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -36,7 +37,7 @@ pub(super) fn repeat<T>(
             Ok(result) => return Ok(result),
             Err(error) => error,
         };
-        let is_early = error.to_string().contains("later cluster version");
+        let is_early = ErrorKind::NeedsUpgrade.matches(error.to_string().as_bytes());
         let limit = if is_early { timeout.min(ACTIVATION_TIME_MAX) } else { timeout };
         if !(is_early || error.is_temporary()) || start.elapsed() >= limit {
             return Err(error);

@@ -15,6 +15,7 @@ use quorate_client::{Access, AccessOptions, is_same_cluster, parse_database};
 use quorate_console::arguments::{self, option, switch, value};
 use quorate_console::{EXIT_FAILED, Failure, show_bytes, stdout_has_colors, stdout_is_terminal};
 use quorate_net::Address;
+use quorate_wire::resp::errors::ErrorKind;
 use serde_json::json;
 use shards::ShardList;
 
@@ -225,7 +226,7 @@ fn node_without_leader(rows: &[Row]) -> Option<&Address> {
         }
         // LOADING: the node needs a leader to set the first password of the cluster, or to learn that it is
         // set.
-        Err(Problem::Rejected(error)) => error.starts_with("LOADING"),
+        Err(Problem::Rejected(error)) => ErrorKind::Loading.matches(error.as_bytes()),
         Err(problem) => *problem == Problem::NoLeader,
     };
     rows.iter().find(|(_, report)| lacks_leader(report)).map(|(address, _)| address)

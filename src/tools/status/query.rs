@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
-use std::io::{
-    ErrorKind, {self},
-};
+use std::io;
 use std::time::Duration;
 
 use quorate_client::{Access, Client, InvalidReply, Reply, parse_info};
 use quorate_net::{Address, TlsConnector};
-use quorate_wire::resp::errors::NO_LEADER;
+use quorate_wire::resp::errors::{ErrorKind, NO_LEADER};
 
 /// How long `quorate status` waits for a reply. A node that knows no leader takes up to 8 seconds to reply to
 /// AUTH.
@@ -34,12 +32,12 @@ pub(super) enum Problem {
 impl Problem {
     fn of_connection(error: &io::Error, timeout: Duration) -> Problem {
         match error.kind() {
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => {
+            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
                 Problem::Unreachable(format!("no reply within {} seconds", timeout.as_secs()))
             }
-            ErrorKind::InvalidData if is_invalid_reply(error) => Problem::NotQuorate,
+            io::ErrorKind::InvalidData if is_invalid_reply(error) => Problem::NotQuorate,
             // An error of TLS, such as a missing certificate.
-            ErrorKind::InvalidData => Problem::AccessDenied(error.to_string()),
+            io::ErrorKind::InvalidData => Problem::AccessDenied(error.to_string()),
             _ => Problem::Unreachable(error.to_string()),
         }
     }
@@ -51,8 +49,8 @@ impl Problem {
         if text.split(';').next() == NO_LEADER.split(';').next() {
             return Problem::NoLeader;
         }
-        match text.split(' ').next() {
-            Some("NOAUTH" | "WRONGPASS" | "NOPERM" | "DENIED") => Problem::AccessDenied(text),
+        match ErrorKind::of(&text) {
+            Some(kind) if kind.is_denial() => Problem::AccessDenied(text),
             _ => Problem::Rejected(text),
         }
     }
@@ -75,7 +73,9 @@ impl fmt::Display for Problem {
 pub(super) fn probe(address: &Address, tls: &TlsConnector, timeout: Duration) -> Result<(), Problem> {
     let reply = Client::open(address, tls, Some(timeout)).and_then(|mut client| client.request(&["PING"]));
     match reply.map_err(|error| Problem::of_connection(&error, timeout))? {
-        Reply::Error(error) if !error.starts_with(b"NOAUTH") && !error.starts_with(b"NOPERM") => {
+        Reply::Error(error)
+            if !ErrorKind::NotAuthenticated.matches(&error) && !ErrorKind::NoPermission.matches(&error) =>
+        {
             Err(Problem::of_reply(&error))
         }
         _ => Ok(()),
@@ -117,7 +117,7 @@ mod tests {
     fn a_reply_of_another_protocol_does_not_mean_that_access_is_denied() {
         let error = read_reply(&mut &b"HTTP/1.1 400 Bad Request\r\n"[..]).unwrap_err();
         assert_eq!(Problem::of_connection(&error, TIMEOUT), Problem::NotQuorate);
-        let error = io::Error::new(ErrorKind::InvalidData, "the other side requires a certificate");
+        let error = io::Error::new(io::ErrorKind::InvalidData, "the other side requires a certificate");
         let shown = Problem::of_connection(&error, TIMEOUT).to_string();
         assert_eq!(shown, "access denied: the other side requires a certificate");
     }
@@ -131,7 +131,7 @@ mod tests {
         ] {
             assert_eq!(Problem::of_reply(error.as_bytes()).to_string(), shown);
         }
-        let slow = Problem::of_connection(&ErrorKind::WouldBlock.into(), TIMEOUT);
+        let slow = Problem::of_connection(&io::ErrorKind::WouldBlock.into(), TIMEOUT);
         assert_eq!(slow.to_string(), "unreachable: no reply within 10 seconds");
     }
 }

@@ -81,7 +81,7 @@ fn send(patcher: &mut Patcher, key: &Key, from: &Keyspace, to: &mut Keyspace) ->
 
 #[test]
 fn patches_keep_a_copy_equal_and_are_as_large_as_the_changes() {
-    let (mut from, mut to, mut prng) = (Keyspace::default(), Keyspace::default(), Prng::new(1));
+    let (mut from, mut to, mut prng) = (Keyspace::latest(), Keyspace::latest(), Prng::new(1));
     let mut patcher = Patcher::default();
     for (round, changes) in [8_000, 1, 0, 700, 3, 3_000, 1].into_iter().enumerate() {
         (0..changes).for_each(|_| change_all(&mut from, &mut prng, round == 0));
@@ -95,7 +95,7 @@ fn patches_keep_a_copy_equal_and_are_as_large_as_the_changes() {
 
 #[test]
 fn a_patch_for_another_version_is_rejected() {
-    let (mut from, mut to, mut prng) = (Keyspace::default(), Keyspace::default(), Prng::new(2));
+    let (mut from, mut to, mut prng) = (Keyspace::latest(), Keyspace::latest(), Prng::new(2));
     let (mut patcher, key) = (Patcher::default(), Key::from("hash"));
     (0..2_000).for_each(|_| change_all(&mut from, &mut prng, true));
     send(&mut patcher, &key, &from, &mut to);
@@ -107,7 +107,7 @@ fn a_patch_for_another_version_is_rejected() {
 
 #[test]
 fn few_large_fields_are_sent_by_their_edits() {
-    let (mut from, mut to) = (Keyspace::default(), Keyspace::default());
+    let (mut from, mut to) = (Keyspace::latest(), Keyspace::latest());
     let (mut patcher, key) = (Patcher::default(), Key::from("hash"));
     for fields in [0..100u8, 100..101] {
         let fill =
@@ -133,7 +133,7 @@ fn a_long_list_is_only_searched_where_it_has_changed() {
 
 #[test]
 fn a_stream_that_was_replaced_is_valid_after_each_patch() {
-    let (mut from, mut to) = (Keyspace::default(), Keyspace::default());
+    let (mut from, mut to) = (Keyspace::latest(), Keyspace::latest());
     let (mut patcher, key) = (Patcher::default(), Key::from("stream"));
     for (first, step, count) in [(5, 1, 900), (1, 7, 500), (9_000, 2, 300), (2, 1, 250), (2, 3, 700)] {
         let mut stream = Stream::default();
@@ -148,7 +148,7 @@ fn a_stream_that_was_replaced_is_valid_after_each_patch() {
 
 #[test]
 fn a_field_whose_copy_has_expired_returns_with_its_new_time() {
-    let (mut from, mut to) = (Keyspace::default(), Keyspace::default());
+    let (mut from, mut to) = (Keyspace::latest(), Keyspace::latest());
     let (mut patcher, key, mut hash) = (Patcher::default(), Key::from("hash"), ExpiringHash::default());
     for number in 0..600u16 {
         let edit = Edit::ExpiringField(number.to_be_bytes()[..].into(), "value".into(), ClusterTime(5));

@@ -9,7 +9,6 @@ use quorate_store::{Bytes, ClusterVersion, Database, Key, Rule};
 use quorate_wire::resp::number::parse_i64;
 
 use super::error::CommandError;
-use super::spec::{Command, Flags};
 
 /// Up to this number of words are stored without an allocation. Most requests have no more.
 const INLINE_WORDS: usize = 4;
@@ -66,24 +65,10 @@ pub struct Arguments<'a> {
 }
 
 impl<'a> Arguments<'a> {
-    /// The arguments of the command with this name. The caller has checked their number.
-    pub fn new(command: &'static str, words: &'a [&'a [u8]]) -> Arguments<'a> {
-        Arguments::with_flags(
-            command,
-            crate::find_name(command.as_bytes()).map_or(Flags::NONE, |it| it.flags),
-            words,
-        )
-    }
-
-    /// The same for the command in this row.
+    /// The arguments of a command outside of a script, with all room for the reply.
     #[inline]
-    pub(super) fn of(command: &Command, words: &'a [&'a [u8]]) -> Arguments<'a> {
-        Arguments::with_flags(command.name, command.flags, words)
-    }
-
-    #[inline]
-    fn with_flags(command: &'static str, flags: Flags, words: &'a [&'a [u8]]) -> Arguments<'a> {
-        let (reply_bytes_max, is_write) = (REPLY_BYTES_MAX, flags.has(Flags::WRITE));
+    pub(super) fn named(command: &'static str, is_write: bool, words: &'a [&'a [u8]]) -> Arguments<'a> {
+        let reply_bytes_max = REPLY_BYTES_MAX;
         Arguments { command, reply_bytes_max, is_in_script: false, is_local: false, is_write, words }
     }
 

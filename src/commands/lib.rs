@@ -9,7 +9,7 @@
 //! is not in the last release also gets the flag of a cluster version, so that nodes of that release never
 //! receive it: see [`version`](quorate_store::version).
 //!
-//! A module uses those in its own row and above; only `etcd` and the functions in rows use later ones.
+//! A module uses those in its own row and above; only `etcd` also uses the last three rows.
 //!
 //! | module | contents |
 //! |---|---|

@@ -8,7 +8,6 @@ use quorate_store::{ClusterVersion, EventClasses, Keyspace, Store, Value};
 
 use crate::arguments::Arguments;
 use crate::error::CommandError;
-use crate::keyspace::blocking::Pop;
 use crate::spec::{KeyUse, Outcome};
 
 /// A function of the arguments of a request.
@@ -47,8 +46,8 @@ properties! {
     event_class: EventClasses,
     /// The cluster version that its options need.
     version: OfWords<ClusterVersion>,
-    /// Parses a command that waits for an element of a list or a sorted set.
-    pop: fn(&Arguments<'_>) -> Result<Pop, CommandError>,
+    /// What it waits for in a list or a sorted set.
+    pop: PopKind,
     /// The first position of an option `STORE` that turns a search for positions into a write.
     store_option: i64,
     /// How it uses its key, if that depends on its options.
@@ -73,8 +72,8 @@ properties! {
     items: Items,
     /// What its first argument is, for `Run::Script`.
     script: ScriptSource,
-    /// The function for `Run::LoadScript`.
-    load: fn(&mut Store, &Arguments<'_>) -> Outcome,
+    /// What it stores, for `Run::LoadScript`.
+    loads: Code,
     /// Its reply in a script, for `Run::Local`. Without this property, scripts cannot call such a command.
     in_script: fn(&Store, &[&[u8]]) -> Value,
 }
@@ -143,4 +142,30 @@ pub(crate) enum ScriptSource {
     Text,
     Hash,
     Function,
+}
+
+/// The code in the arguments of a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Code {
+    Script,
+    Library,
+    /// The payload of FUNCTION DUMP.
+    Dump,
+}
+
+/// What a blocking command takes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PopKind {
+    Left,
+    Right,
+    Lowest,
+    Highest,
+    /// A value that it moves between the ends in its arguments.
+    Moved,
+    /// A value that it moves from the right end to the left one.
+    Rotated,
+    /// Several values of a list.
+    Values,
+    /// Several members of a sorted set.
+    Members,
 }

@@ -106,6 +106,14 @@ impl Command {
     }
 }
 
+impl<'a> Arguments<'a> {
+    /// The arguments of the command in this row. The caller has checked their number.
+    #[inline]
+    pub(crate) fn of(command: &Command, words: &'a [&'a [u8]]) -> Arguments<'a> {
+        Arguments::named(command.name, command.flags.has(Flags::WRITE), words)
+    }
+}
+
 /// How a command is executed.
 #[derive(Clone, Copy, Debug)]
 pub enum Run {

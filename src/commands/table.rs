@@ -3,6 +3,7 @@
 //! A command is found by the hash of its name, in an index that is built when the crate is compiled. The
 //! search ignores case, and needs no allocation and no copy of the name.
 
+use super::arguments::Arguments;
 use super::error::CommandError;
 use super::keyspace::{
     bitfields, bitmaps, blocking, counters, expiry, field_expiry, geo, hashes, hyperloglog, keys, lists,
@@ -183,6 +184,14 @@ pub(super) enum NotFound {
 /// The command with this name, which may be `container|subcommand`.
 pub fn find_name(name: &[u8]) -> Option<&'static Command> {
     find_row(name, None)
+}
+
+impl<'a> Arguments<'a> {
+    /// The arguments of the command with this name. The caller has checked their number.
+    pub fn new(command: &'static str, words: &'a [&'a [u8]]) -> Arguments<'a> {
+        let is_write = find_name(command.as_bytes()).is_some_and(|row| row.flags.has(Flags::WRITE));
+        Arguments::named(command, is_write, words)
+    }
 }
 
 /// More than twice the number of commands, so that few of them collide.

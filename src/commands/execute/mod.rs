@@ -25,7 +25,7 @@ mod lookups;
 mod notifications;
 mod once;
 mod routing;
-pub(crate) mod scripts;
+mod scripts;
 mod transaction;
 mod unchanged;
 mod user_changes;
@@ -356,9 +356,7 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
             cached_scripts::end_in_entry(store, invocation);
             outcome
         }
-        Run::LoadScript => {
-            invocation.command.properties.load.expect("the row has one")(store, &invocation.arguments())
-        }
+        Run::LoadScript => scripts::load(store, invocation),
         Run::Block => blocked_clients::block(store, invocation),
         // No correct leader writes these commands to the log; see `read`.
         Run::CountReplicas | Run::Lease => Ok(Value::Nil),

@@ -19,6 +19,7 @@ use super::sorted_sets::{
 use super::streams::{StreamRead, claims, wait_time};
 use crate::arguments::{Arguments, to_keys};
 use crate::error::CommandError;
+use crate::properties::PopKind;
 use crate::spec::{Categories, Command, Flags, Keys, Outcome, Run, commands, usage};
 
 /// The internal command that contains a blocking command.
@@ -30,57 +31,57 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "list" "2.0.0" "O(N) with N keys"
         "Removes and returns the first value of a list. Waits until one of the lists has a value."
         syntax "key [key ...] timeout"
-        => Run::Write(|store, args| pop(store, &Pop::left(args)?)),
-        pop: Pop::left;
+        => Run::Write(|store, args| pop(store, args, PopKind::Left)),
+        pop: PopKind::Left;
     "brpop" -3 [WRITE BLOCKING NOSCRIPT_IN_REDIS_7 VERSION_4] [LIST]
         Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "list" "2.0.0" "O(N) with N keys"
         "Removes and returns the last value of a list. Waits until one of the lists has a value."
         syntax "key [key ...] timeout"
-        => Run::Write(|store, args| pop(store, &Pop::right(args)?)),
-        pop: Pop::right;
+        => Run::Write(|store, args| pop(store, args, PopKind::Right)),
+        pop: PopKind::Right;
     "blmove" 6 [WRITE DENYOOM BLOCKING NOSCRIPT_IN_REDIS_7 VERSION_4] [LIST]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "6.2.0" "O(1)"
         "Moves a value from one list to another. Waits until there is one."
         syntax "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout"
-        => Run::Write(|store, args| pop(store, &Pop::moved(args)?)),
-        pop: Pop::moved;
+        => Run::Write(|store, args| pop(store, args, PopKind::Moved)),
+        pop: PopKind::Moved;
     "brpoplpush" 4 [WRITE DENYOOM BLOCKING NOSCRIPT_IN_REDIS_7 VERSION_4] [LIST]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "2.2.0" "O(1)"
         "Moves the last value of a list to the start of another. Waits until there is one."
         syntax "source destination timeout"
-        => Run::Write(|store, args| pop(store, &Pop::rotated(args)?)),
-        pop: Pop::rotated;
+        => Run::Write(|store, args| pop(store, args, PopKind::Rotated)),
+        pop: PopKind::Rotated;
     "blmpop" -5 [WRITE BLOCKING MOVABLEKEYS VERSION_4] [LIST]
         Keys::NumberedAfterTimeout(usage::RW_ACCESS_DELETE),
         "list" "7.0.0" "O(N+M) with N keys and M values returned"
         "Removes and returns values of a list. Waits until one of the lists has a value."
         syntax "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]"
-        => Run::Write(|store, args| pop(store, &Pop::values(args)?)),
-        pop: Pop::values;
+        => Run::Write(|store, args| pop(store, args, PopKind::Values)),
+        pop: PopKind::Values;
     "bzpopmin" -3 [WRITE BLOCKING FAST NOSCRIPT_IN_REDIS_7 VERSION_4] [SORTEDSET]
         Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(log N) with N members"
         "Removes and returns the member with the lowest score. Waits until one of the sets has a member."
         syntax "key [key ...] timeout"
-        => Run::Write(|store, args| pop(store, &Pop::lowest(args)?)),
-        pop: Pop::lowest;
+        => Run::Write(|store, args| pop(store, args, PopKind::Lowest)),
+        pop: PopKind::Lowest;
     "bzpopmax" -3 [WRITE BLOCKING FAST NOSCRIPT_IN_REDIS_7 VERSION_4] [SORTEDSET]
         Keys::AllButLast(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(log N) with N members"
         "Removes and returns the member with the highest score. Waits until one of the sets has a member."
         syntax "key [key ...] timeout"
-        => Run::Write(|store, args| pop(store, &Pop::highest(args)?)),
-        pop: Pop::highest;
+        => Run::Write(|store, args| pop(store, args, PopKind::Highest)),
+        pop: PopKind::Highest;
     "bzmpop" -5 [WRITE BLOCKING MOVABLEKEYS VERSION_4] [SORTEDSET]
         Keys::NumberedAfterTimeout(usage::RW_ACCESS_DELETE),
         "sorted-set" "7.0.0" "O(K+M log N) with K keys and N members, M of them removed"
         "Removes and returns members of a sorted set. Waits until one of the sets has a member."
         syntax "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]"
-        => Run::Write(|store, args| pop(store, &Pop::members(args)?)),
-        pop: Pop::members;
+        => Run::Write(|store, args| pop(store, args, PopKind::Members)),
+        pop: PopKind::Members;
     "_block" 4 [WRITE INTERNAL VERSION_4] [] Keys::None,
         "generic" "1.0.0" "Depends on the command"
         "Executes a command, now or when one of its keys has an element."
@@ -175,65 +176,44 @@ pub(crate) struct Pop {
     reply_bytes_max: usize,
 }
 
-/// The arguments are parsed in the order of Redis, so that a request with several errors gets the same error.
-/// The timeout is only checked: the node of the client measures the time.
 impl Pop {
-    fn left(args: &Arguments<'_>) -> Result<Pop, CommandError> {
-        Pop::one(args, Take::Value(End::Left))
-    }
-
-    fn right(args: &Arguments<'_>) -> Result<Pop, CommandError> {
-        Pop::one(args, Take::Value(End::Right))
-    }
-
-    fn lowest(args: &Arguments<'_>) -> Result<Pop, CommandError> {
-        Pop::one(args, Take::Member { is_highest: false })
-    }
-
-    fn highest(args: &Arguments<'_>) -> Result<Pop, CommandError> {
-        Pop::one(args, Take::Member { is_highest: true })
-    }
-
-    fn moved(args: &Arguments<'_>) -> Result<Pop, CommandError> {
-        Pop::between(args, (End::parse(args[2])?, End::parse(args[3])?))
-    }
-
-    fn rotated(args: &Arguments<'_>) -> Result<Pop, CommandError> {
-        Pop::between(args, (End::Right, End::Left))
-    }
-
-    fn values(args: &Arguments<'_>) -> Result<Pop, CommandError> {
-        Pop::several(args, |end, options| Ok(Take::Values(End::parse(end)?, to_pop_count(options)?)))
-    }
-
-    fn members(args: &Arguments<'_>) -> Result<Pop, CommandError> {
-        Pop::several(args, |end, options| {
-            Ok(Take::Members { is_highest: is_maximum(Some(&end))?, count: to_pop_count(options)? })
-        })
-    }
-
-    /// `key ... timeout`
-    fn one(args: &Arguments<'_>, take: Take) -> Result<Pop, CommandError> {
-        let (timeout, keys) = args.split_last().ok_or_else(CommandError::syntax)?;
+    /// Parses the arguments in the order of Redis, so that a request with several errors gets the same error.
+    /// The timeout is only checked: the node of the client measures the time.
+    fn parse(args: &Arguments<'_>, kind: PopKind) -> Result<Pop, CommandError> {
+        let reply_bytes_max = args.reply_bytes_max;
+        let (timeout, before_timeout) = args.split_last().ok_or_else(CommandError::syntax)?;
+        let take = match kind {
+            PopKind::Left => Take::Value(End::Left),
+            PopKind::Right => Take::Value(End::Right),
+            PopKind::Lowest => Take::Member { is_highest: false },
+            PopKind::Highest => Take::Member { is_highest: true },
+            PopKind::Values | PopKind::Members => return Pop::parse_several(args, kind),
+            PopKind::Moved | PopKind::Rotated => {
+                let ends = if kind == PopKind::Rotated {
+                    (End::Right, End::Left)
+                } else {
+                    (End::parse(args[2])?, End::parse(args[3])?)
+                };
+                to_timeout(timeout)?;
+                let take = Take::Move(args.key(1)?, ends);
+                return Ok(Pop { keys: vec![args.key(0)?], take, reply_bytes_max });
+            }
+        };
         to_timeout(timeout)?;
-        Ok(Pop { keys: to_keys(keys)?, take, reply_bytes_max: args.reply_bytes_max })
+        Ok(Pop { keys: to_keys(before_timeout)?, take, reply_bytes_max })
     }
 
-    /// `source destination ... timeout`
-    fn between(args: &Arguments<'_>, ends: (End, End)) -> Result<Pop, CommandError> {
-        to_timeout(args[args.len() - 1])?;
-        let take = Take::Move(args.key(1)?, ends);
-        Ok(Pop { keys: vec![args.key(0)?], take, reply_bytes_max: args.reply_bytes_max })
-    }
-
-    /// `timeout numkeys key ... end [COUNT count]`
-    fn several(
-        args: &Arguments<'_>,
-        to_take: impl Fn(&[u8], &[&[u8]]) -> Result<Take, CommandError>,
-    ) -> Result<Pop, CommandError> {
+    /// `BLMPOP timeout numkeys key ... LEFT|RIGHT [COUNT count]`, and BZMPOP with `MIN` or `MAX`.
+    fn parse_several(args: &Arguments<'_>, kind: PopKind) -> Result<Pop, CommandError> {
         let (keys, rest) = numbered_keys(args, 1)?;
-        let (end, options) = rest.split_first().ok_or_else(CommandError::syntax)?;
-        let take = to_take(end, options)?;
+        let end = rest.first().ok_or_else(CommandError::syntax)?;
+        let take = if kind == PopKind::Values {
+            let end = End::parse(end)?;
+            Take::Values(end, to_pop_count(&rest[1..])?)
+        } else {
+            let is_highest = is_maximum(Some(end))?;
+            Take::Members { is_highest, count: to_pop_count(&rest[1..])? }
+        };
         to_timeout(args[0])?;
         Ok(Pop { keys, take, reply_bytes_max: args.reply_bytes_max })
     }
@@ -284,7 +264,7 @@ impl<'a> Request<'a> {
         version: ClusterVersion,
     ) -> Result<Request<'a>, CommandError> {
         match command.properties.pop {
-            Some(parse) => parse(args).map(Request::Pop),
+            Some(kind) => Pop::parse(args, kind).map(Request::Pop),
             None if args.is_write => StreamRead::parse(args, version).map(Request::ReadGroup),
             None => StreamRead::parse(args, version).map(Request::Read),
         }
@@ -341,7 +321,8 @@ pub(crate) fn can_serve(command: &Command, store: &Keyspace, key: &Key) -> bool 
 }
 
 /// Executes any blocking command without waiting, as in a transaction.
-fn pop(store: &mut Keyspace, pop: &Pop) -> Outcome {
+fn pop(store: &mut Keyspace, args: &Arguments<'_>, kind: PopKind) -> Outcome {
+    let pop = Pop::parse(args, kind)?;
     let nothing = if let Take::Move(..) = pop.take { Value::Nil } else { Value::NilArray };
     Ok(pop.take_first(store)?.unwrap_or(nothing))
 }

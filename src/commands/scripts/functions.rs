@@ -9,8 +9,7 @@ use quorate_wire::resp::number::matches;
 use super::{NOT_BUSY, shebang};
 use crate::arguments::{Arguments, to_option};
 use crate::error::CommandError;
-use crate::execute::scripts::libraries;
-use crate::properties::Items;
+use crate::properties::{Code, Items};
 use crate::server::check_flush_mode;
 use crate::sharing::{change_libraries, was_deleted};
 use crate::spec::{Command, Keys, Outcome, Run, commands};
@@ -29,7 +28,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "[REPLACE] code"
         => Run::LoadScript,
         items: Items::AllLibraries,
-        load: |store, args| change_libraries(store, |store| libraries::load(store, args)),
+        loads: Code::Library,
         tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "function|delete" 3 [WRITE NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"
@@ -66,7 +65,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "payload [FLUSH | APPEND | REPLACE]"
         => Run::LoadScript,
         items: Items::AllLibraries,
-        load: |store, args| change_libraries(store, |store| libraries::restore(store, args)),
+        loads: Code::Dump,
         tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "function|help" 2 [LOADING STALE VERSION_6] [SCRIPTING] Keys::None,
         "scripting" "7.0.0" "O(1)"

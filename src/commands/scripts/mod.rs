@@ -13,8 +13,7 @@ use super::error::CommandError;
 use super::server::check_flush_mode;
 use super::spec::{Command, Keys, Outcome, Run, commands, usage};
 use super::subcommands::{container, help};
-use crate::execute::scripts::load_script;
-use crate::properties::ScriptSource;
+use crate::properties::{Code, ScriptSource};
 use crate::tips;
 
 /// The keys of scripts that write.
@@ -69,7 +68,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Stores a script, and returns its SHA-1 hash."
         syntax "script"
         => Run::LoadScript,
-        load: load_script,
+        loads: Code::Script,
         tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "script|exists" -3 [NOSCRIPT VERSION_5] [SCRIPTING] Keys::None,
         "scripting" "2.6.0" "O(N) with N hashes"

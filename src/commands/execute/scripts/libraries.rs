@@ -97,7 +97,7 @@ pub(super) fn call_function(
 }
 
 /// `FUNCTION LOAD [REPLACE] code`
-pub(crate) fn load(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+pub(super) fn load(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let (code, options) = args.split_last().expect("the arity was checked");
     let mut replaces = false;
     for option in options {
@@ -132,7 +132,7 @@ fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, Command
 }
 
 /// `FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]`. If a library cannot be added, nothing changes.
-pub(crate) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+pub(super) fn restore(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let policy = args.get(1).map_or("append".to_owned(), |policy| to_option(policy));
     let has_all_checks = store.version().has(Rule::Redis8Scripts);
     if args.len() > 2 && has_all_checks {

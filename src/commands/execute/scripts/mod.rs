@@ -28,7 +28,7 @@
 //! | `registry` | the functions that a library registers |
 
 mod host;
-pub(crate) mod libraries;
+mod libraries;
 mod loaded;
 mod machine;
 mod registry;
@@ -48,8 +48,9 @@ use ring::digest;
 use crate::arguments::{Arguments, to_integer};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::properties::ScriptSource;
+use crate::properties::{Code, ScriptSource};
 use crate::scripts::missing_script;
+use crate::sharing::change_libraries;
 use crate::spec::{Command, Outcome, Run};
 
 /// The hash by which clients call a script.
@@ -177,11 +178,21 @@ pub(super) fn try_read(store: &Store, invocation: &Invocation<'_>) -> Option<Val
 }
 
 /// `SCRIPT LOAD text`
-pub(crate) fn load_script(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+fn load_script(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let hash = hash_of(args[0]);
     machine::compile(store, hash, args[0])?;
     store.scripts_mut().add(hash, args[0], true);
     Ok(Value::bytes(hexadecimal::encode(&hash).as_bytes()))
+}
+
+/// Executes SCRIPT LOAD, FUNCTION LOAD and FUNCTION RESTORE.
+pub(super) fn load(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
+    let args = &invocation.arguments();
+    match invocation.command.properties.loads.expect("the row says what it loads") {
+        Code::Script => load_script(store, args),
+        Code::Library => change_libraries(store, |store| libraries::load(store, args)),
+        Code::Dump => change_libraries(store, |store| libraries::restore(store, args)),
+    }
 }
 
 /// Checks the length and the encoding of a script or a library.

@@ -48,11 +48,7 @@ struct TrimOptions<'a> {
 
 impl<'a> TrimOptions<'a> {
     /// Parses the options after the key, in the order of Redis. `is_add`: for XADD, not XTRIM.
-    fn parse(
-        args: &Arguments<'a>,
-        version: ClusterVersion,
-        is_add: bool,
-    ) -> Result<TrimOptions<'a>, CommandError> {
+    fn parse(args: &Arguments<'a>, version: ClusterVersion, is_add: bool) -> Result<Self, CommandError> {
         let (mut references, mut producer, has_new_options) = (None, None, version.has(Rule::Redis8Options));
         let mut creates_no_stream = false;
         let (mut excess, mut is_approximate, mut limit) = (None, false, None);

@@ -243,7 +243,7 @@ fn sizes_are_limited() {
         (&format!("get {key}k"), "-ERR key exceeds maximum allowed size"),
     ]);
     let keys = " k".repeat(KEYS_PER_COMMAND_MAX);
-    Shell::check(&[
+    Shell::with_version(ClusterVersion::V5).run_script(&[
         (&format!("del{keys}"), "0"),
         (&format!("del{keys} k"), "-ERR too many keys in one command"),
     ]);

@@ -428,7 +428,7 @@ pub(super) mod tests {
 
     /// A store in which key `a` has the revisions 2, 3 and so on, with long values.
     fn store(puts: usize) -> Store {
-        let mut store = Store::default();
+        let mut store = Store::latest();
         let value = "YWJj".repeat(10_000);
         (0..puts).for_each(|_| request(&mut store, "/kv/put", &json!({"key": "YQ==", "value": value})));
         store

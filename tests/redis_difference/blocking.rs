@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
-use quorate::commands::{self, Batch, Update};
-use quorate::store::{BlockedId, BlockingEvent, Database, Store, Value};
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
+use quorate_commands::{Batch, Update};
+use quorate_store::{BlockedId, BlockingEvent, Database, Store, Value};
 
 use super::servers::{Server, with_each_server};
 use super::{Connection, Redis, now, setting, words};
@@ -87,7 +87,7 @@ fn command(prng: &mut Prng, choices: &[&str]) -> Vec<String> {
 /// A batch of one command.
 fn batch(text: &[String]) -> Batch {
     let words: Vec<&[u8]> = text.iter().map(String::as_bytes).collect();
-    let command = commands::find(&words).expect("a valid command");
+    let command = quorate_commands::find(&words).expect("a valid command");
     let mut batch = Batch::default();
     batch.push(command, command.arguments(&words)).expect("it is short");
     batch
@@ -100,7 +100,8 @@ impl Ours {
     /// Executes a log entry. Returns its reply, and those of clients that were served; `None` if one waits.
     fn apply(&mut self, batch: &Batch) -> (Value, Vec<(u64, Option<Value>)>) {
         let entry = Update::encode(now(), None, batch);
-        let mut replies = commands::apply(&mut self.0, &Update::decode(&entry).expect("it was just encoded"));
+        let mut replies =
+            quorate_commands::apply(&mut self.0, &Update::decode(&entry).expect("it was just encoded"));
         let reply = replies.remove(0);
         let events = self.0.blocked_mut().take_events().into_iter().map(|(id, event)| match event {
             BlockingEvent::Executed => (id.request, Some(reply.clone())),
@@ -160,7 +161,7 @@ fn compare_with(server: Server) {
             connections.get_mut(&client).expect("it exists").send(&words(&text));
             waiting.insert(client, text.clone());
             let id = BlockedId { node: 1, request: client };
-            let (_, events) = store.apply(&commands::blocking(id, &batch(&text)));
+            let (_, events) = store.apply(&quorate_commands::blocking(id, &batch(&text)));
             (None, events)
         } else if let all = [(); 3].map(|()| command(&mut prng, &filling))
             && prng.chance(500)
@@ -172,7 +173,8 @@ fn compare_with(server: Server) {
             redis.ask(&words(&["multi"]));
             all.iter().for_each(|text| drop(redis.ask(&words(text))));
             let theirs = redis.ask(&words(&["exec"]));
-            let (ours, events) = store.apply(&commands::transaction(&[], &inner).expect("it is short"));
+            let (ours, events) =
+                store.apply(&quorate_commands::transaction(&[], &inner).expect("it is short"));
             (Some((theirs, ours)), events)
         } else {
             let text = command(&mut prng, &filling);

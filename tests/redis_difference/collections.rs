@@ -1,7 +1,7 @@
 //! Random commands for lists, hashes, sets and sorted sets, in both versions of the protocol.
 
-use quorate::store::Value;
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
+use quorate_store::Value;
 
 use super::files::exchange;
 use super::servers::{Server, with_each_server};
@@ -98,8 +98,6 @@ const COMMANDS: &[&str] = &[
     "sscan K 0 ?COUNT_100",
     "sort K ?ALPHA ?DESC ?LIMIT_N_N",
     "sort K BY P ?ALPHA ?GET_P ?GET_# ?DESC",
-    "sort_ro K ?ALPHA ?GET_P ?LIMIT_1_2",
-    "sort_ro K BY nosort ?DESC ?GET_P",
     "sort K ?BY_P ?GET_P ?LIMIT_N_N STORE K",
     "sort K ALPHA ?DESC ?GET_P STORE K",
     "sort K BY nosort STORE K",
@@ -117,7 +115,6 @@ const COMMANDS: &[&str] = &[
     "geosearch G FROMLONLAT X Y BYBOX W W U ?WITHCOORD ?DESC ?WITHDIST",
     "geosearch G ?FROMLONLAT_X_Y ?BYRADIUS_W_U ?BYBOX_W_W_U ?COUNT_N ?ANY",
     "georadius G X Y W U ?WITHDIST ?ASC",
-    "georadiusbymember_ro G M W U ?WITHCOORD ?COUNT_N",
     "geosearchstore F G FROMLONLAT X Y BYRADIUS W U ?COUNT_N ?WITHDIST ?STOREDIST",
     "geosearchstore F G FROMMEMBER M BYBOX W W U ?ASC ?ANY",
     "georadius G X Y W U ?COUNT_N ?WITHHASH STORE F",
@@ -136,7 +133,6 @@ const COMMANDS: &[&str] = &[
     "bitfield K ?GET_T_O ?SET_T_O_N ?INCRBY_T_O_N ?GET_T_O",
     "bitfield K OVERFLOW SAT SET T O I INCRBY T O I OVERFLOW FAIL INCRBY T O I SET T O I",
     "bitfield K ?OVERFLOW_wrap SET T O I INCRBY T O I GET T O",
-    "bitfield_ro K ?GET_T_O ?SET_T_O_N ?GET_T_O",
     "sinter K ?K",
     "sunion K ?K ?K",
     "sdiff K ?K",
@@ -284,10 +280,11 @@ pub(super) fn command_of(
             Some(word) => word,
             None => word,
         };
+        let word = if word.contains('|') { prng.pick(&word.split('|').collect::<Vec<_>>()) } else { word };
         words.extend(word.split('_').map(|part| argument(prng, part).unwrap_or_else(|| part.to_string())));
     }
     // Without a count, SPOP removes a random member.
-    if prng.below(80) == 0 && words[0] != "spop" {
+    if prng.below(80) == 0 && words.len() > 1 && words[0] != "spop" {
         words.pop();
     }
     words

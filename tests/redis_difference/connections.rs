@@ -3,7 +3,7 @@
 
 use std::process::Command as Process;
 
-use quorate::store::Value;
+use quorate_store::Value;
 
 use super::servers::{Server, with_each_server};
 use super::{Connection, Redis, words};

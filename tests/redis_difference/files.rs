@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use quorate::rdb::{FileReader, Record};
-use quorate::store::Value;
+use quorate_rdb::{FileReader, Record};
+use quorate_store::Value;
 use quorate_test_support::redis_files;
 use serde_json::json;
 

@@ -4,7 +4,9 @@
 //! compares with each server in `servers` that is installed. `REDIS_DIFFERENCE_STEPS` sets the number of
 //! commands for each, `REDIS_DIFFERENCE_SEED` the seed.
 //!
-//! Known differences, which the test avoids or ignores:
+//! `generated` covers every command of the store, also without a server. The other modules have templates for
+//! what it lacks: invalid syntax, deeper states, RESP2, Redis 7.0 and Valkey. They avoid or ignore these
+//! known differences:
 //!
 //! * limits: values of 1 MiB instead of 512 MiB, keys per command, large offsets of SETRANGE;
 //! * INCRBYFLOAT is exact here. Redis uses 64-bit floating-point numbers. Numbers above 10^21 and hexadecimal
@@ -28,12 +30,15 @@ mod blocking;
 mod collections;
 mod connections;
 mod files;
+mod generated;
+mod known_differences;
 mod notifications;
 mod order;
 mod scripts;
 mod servers;
 mod settings;
 mod streams;
+mod strings;
 
 use std::env;
 use std::io::{self, ErrorKind};
@@ -41,19 +46,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorate::commands::{self, Batch, CommandError, Update};
-use quorate::store::{ClusterTime, Database, Score, Store, Value};
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
+use quorate_commands::{Batch, CommandError, Update};
+use quorate_store::{ClusterTime, Database, Score, Store, Value};
 use quorate_test_support::client;
 
 use client::Reply;
 use servers::{Server, with_each_server};
-
-/// Maximum difference between two clocks that are read one after the other, in milliseconds.
-const TOLERANCE: i64 = 10_000;
-
-/// Short and long keys, few enough to be used repeatedly.
-const KEYS: &[&str] = &["a", "b", "c", "d", "user:1", "user:22", "a-key-that-does-not-fit-a-node", ""];
 
 /// A Redis server, which is stopped at the end of the test.
 struct Redis {
@@ -179,13 +178,18 @@ impl Ours {
 
     /// The reply to a command, which is encoded and decoded as for the log.
     fn ask(&mut self, words: &[Vec<u8>]) -> Value {
+        self.ask_at(now(), words)
+    }
+
+    /// Like `ask`, at a certain time.
+    fn ask_at(&mut self, now: ClusterTime, words: &[Vec<u8>]) -> Value {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-        let command = match commands::find(&words) {
+        let command = match quorate_commands::find(&words) {
             Ok(command) => command,
             Err(CommandError(error)) => return Value::Error(error),
         };
         if command.name == "select" {
-            return match commands::to_database(words[1]) {
+            return match quorate_commands::to_database(words[1]) {
                 Ok(database) => {
                     self.database = database;
                     Value::Okay
@@ -194,19 +198,19 @@ impl Ours {
             };
         }
         if command.name == "acl|setuser"
-            && let Err(error) = commands::check_rules(self.store.users(), self.store.version(), &words[2..])
+            && let Err(error) =
+                quorate_commands::check_rules(self.store.users(), self.store.version(), &words[2..])
         {
             return error.into();
         }
         let mut batch = Batch::default();
         batch.select(self.database);
         batch.push(command, command.arguments(&words)).expect("it is short");
-        let now = now();
         self.apply(now, &Batch::one(&["_expire"]));
         if batch.is_read_only() {
-            return commands::read(&self.store, &batch.commands().next().expect("one command"));
+            return quorate_commands::read(&self.store, &batch.commands().next().expect("one command"));
         }
-        let unlogged = commands::replies_without_change(&self.store, &batch).pop();
+        let unlogged = quorate_commands::replies_without_change(&self.store, &batch).pop();
         let reply = self.apply(now, &batch);
         assert!(unlogged.is_none_or(|unlogged| unlogged == reply), "without a log entry, {batch:?} differs");
         reply
@@ -215,300 +219,8 @@ impl Ours {
     /// Applies a log entry with one command, and returns the reply.
     fn apply(&mut self, now: ClusterTime, batch: &Batch) -> Value {
         let entry = Update::encode(now, None, batch);
-        commands::apply(&mut self.store, &Update::decode(&entry).expect("it was just encoded")).remove(0)
-    }
-}
-
-/// Generates random commands, many of them invalid.
-struct Client {
-    prng: Prng,
-    /// Absolute times are relative to this, so that they are equal for both servers.
-    start: u64,
-}
-
-impl Client {
-    fn below(&mut self, bound: usize) -> usize {
-        self.prng.place(bound)
-    }
-
-    fn one_of(&mut self, choices: &[&str]) -> String {
-        let place = self.below(choices.len());
-        choices[place].to_string()
-    }
-
-    fn key(&mut self) -> String {
-        self.one_of(KEYS)
-    }
-
-    fn value(&mut self) -> String {
-        let texts = ["", "x", "hello world", "0", "7", "-3", "9223372036854775807", "-9223372036854775808"];
-        let others = ["1.5", "-0.25", "2e2", "007", " 1", "text\r\nwith\0anything", "inf"];
-        if self.below(3) == 0 { self.one_of(&others) } else { self.one_of(&texts) }
-    }
-
-    fn number(&mut self) -> String {
-        let usual = ["0", "1", "2", "-1", "3", "10", "-5"];
-        let odd =
-            ["9223372036854775807", "-9223372036854775808", "9223372036854775808", "01", "+5", "abc", ""];
-        if self.below(4) == 0 { self.one_of(&odd) } else { self.one_of(&usual) }
-    }
-
-    /// A duration that is much longer than the tolerance, is rejected, or is invalid.
-    fn span(&mut self, unit: u64) -> String {
-        match self.below(8) {
-            0 => self.one_of(&["0", "-1", "abc", "", "9223372036854775807", "-9223372036854775808", "1.5"]),
-            _ => ((100_000 + self.prng.below(1 << 30)) * 10 * unit / 1000).to_string(),
-        }
-    }
-
-    /// A time in the distant future or past, or an invalid one.
-    fn moment(&mut self, unit: u64) -> String {
-        match self.below(8) {
-            0 => self.one_of(&["0", "-1", "abc", "1", "9223372036854775807", "-9223372036854775808"]),
-            _ => {
-                let seconds = self.start / 1000 + 1_000 * (1 + self.prng.below(20));
-                (seconds * unit).to_string()
-            }
-        }
-    }
-
-    fn lifetime(&mut self, words: &mut Vec<String>) {
-        let word = self.one_of(&["EX", "PX", "EXAT", "PXAT", "KEEPTTL", "PERSIST", "ex", "FOO"]);
-        let argument = match &*word {
-            "EX" | "ex" => self.span(1),
-            "PX" => self.span(1000),
-            "EXAT" => self.moment(1),
-            "PXAT" => self.moment(1000),
-            _ => return words.push(word),
-        };
-        words.push(word);
-        if self.below(12) > 0 {
-            words.push(argument);
-        }
-    }
-
-    fn set_options(&mut self, words: &mut Vec<String>) {
-        for _ in 0..self.below(4) {
-            match self.below(5) {
-                0 => words.push("GET".into()),
-                1 => words.push("NX".into()),
-                2 => words.push("XX".into()),
-                _ => self.lifetime(words),
-            }
-        }
-    }
-
-    fn command(&mut self) -> Vec<String> {
-        let names = [
-            "set",
-            "set",
-            "set",
-            "get",
-            "getex",
-            "getdel",
-            "getset",
-            "setnx",
-            "setex",
-            "psetex",
-            "mget",
-            "mset",
-            "msetnx",
-            "del",
-            "unlink",
-            "exists",
-            "touch",
-            "incr",
-            "decr",
-            "incrby",
-            "decrby",
-            "incrbyfloat",
-            "append",
-            "strlen",
-            "getrange",
-            "substr",
-            "setrange",
-            "setbit",
-            "getbit",
-            "bitcount",
-            "lcs",
-            "expire",
-            "pexpire",
-            "expireat",
-            "pexpireat",
-            "ttl",
-            "pttl",
-            "expiretime",
-            "pexpiretime",
-            "persist",
-            "type",
-            "keys",
-            "scan",
-            "randomkey",
-            "rename",
-            "renamenx",
-            "copy",
-            "move",
-            "select",
-            "swapdb",
-            "flushdb",
-            "flushall",
-            "dbsize",
-        ];
-        let name = self.one_of(&names);
-        let mut words = vec![name.clone()];
-        self.arguments(&name, &mut words);
-        // Sometimes one argument is missing or added.
-        match self.below(60) {
-            0 => words.push(self.value()),
-            1 if words.len() > 1 => drop(words.pop()),
-            _ => {}
-        }
-        words
-    }
-
-    fn arguments(&mut self, name: &str, words: &mut Vec<String>) {
-        match name {
-            "set" => {
-                words.extend([self.key(), self.value()]);
-                self.set_options(words);
-            }
-            "getex" => {
-                words.push(self.key());
-                for _ in 0..self.below(3) {
-                    self.lifetime(words);
-                }
-            }
-            "getset" | "setnx" | "append" => words.extend([self.key(), self.value()]),
-            "setex" => words.extend([self.key(), self.span(1), self.value()]),
-            "psetex" => words.extend([self.key(), self.span(1000), self.value()]),
-            "mget" | "del" | "unlink" | "exists" | "touch" => {
-                (0..1 + self.below(3)).for_each(|_| words.push(self.key()));
-            }
-            "mset" | "msetnx" => {
-                (0..1 + self.below(3)).for_each(|_| words.extend([self.key(), self.value()]));
-            }
-            "incrby" | "decrby" => words.extend([self.key(), self.number()]),
-            "incrbyfloat" => {
-                let delta = self.one_of(&["0.5", "-1.25", "3", "1e2", "abc", "", "inf", "nan", " 1", "-0"]);
-                words.extend([self.key(), delta]);
-            }
-            "getrange" | "substr" => words.extend([self.key(), self.number(), self.number()]),
-            "setrange" => {
-                let offset =
-                    self.one_of(&["0", "1", "5", "20", "-1", "abc", "600000000", "9223372036854775807"]);
-                words.extend([self.key(), offset, self.value()]);
-            }
-            "setbit" | "getbit" => {
-                let offset = self.one_of(&["0", "1", "7", "12", "40", "-1", "abc", "4294967296"]);
-                words.extend([self.key(), offset]);
-                if name == "setbit" {
-                    words.push(self.one_of(&["0", "1", "1", "2", "x"]));
-                }
-            }
-            "bitcount" => {
-                words.push(self.key());
-                let range = self.one_of(&["", "0 1", "1 -1", "-20 2", "5 9 BIT", "0 -2 byte", "-9 -3 bit"]);
-                words.extend(range.split_whitespace().map(String::from));
-            }
-            "lcs" => {
-                words.extend([self.key(), self.key()]);
-                words.extend(self.some_of(&["LEN", "IDX", "WITHMATCHLEN", "MINMATCHLEN 2", "MINMATCHLEN x"]));
-            }
-            "expire" | "pexpire" | "expireat" | "pexpireat" => self.expire_arguments(name, words),
-            "keys" => words.push(self.pattern()),
-            "scan" => self.scan_options(words),
-            "rename" | "renamenx" => words.extend([self.key(), self.key()]),
-            "copy" => {
-                words.extend([self.key(), self.key()]);
-                let options = ["REPLACE", "DB 0", "replace db 1", "DB 2", "DB", "DB x", "FOO", "DB 99"];
-                if self.below(2) == 0 {
-                    let chosen = self.one_of(&options);
-                    words.extend(chosen.split(' ').map(String::from));
-                }
-            }
-            "move" => words.extend([self.key(), self.database()]),
-            "select" => words.push(self.database()),
-            "swapdb" => words.extend([self.database(), self.database()]),
-            // Only sometimes, so that some keys live longer.
-            "flushdb" | "flushall" => words.push(self.one_of(&["bad", "bad", "bad", "bad", "async", "SYNC"])),
-            "randomkey" | "dbsize" => {}
-            _ => words.push(self.key()),
-        }
-    }
-
-    fn database(&mut self) -> String {
-        let odd = ["15", "16", "-1", "x", "4294967296", "+1"];
-        if self.below(8) == 0 { self.one_of(&odd) } else { self.one_of(&["0", "1", "2"]) }
-    }
-
-    /// Up to two of `options`, split into words.
-    fn some_of(&mut self, options: &[&str]) -> Vec<String> {
-        let chosen: Vec<String> = (0..self.below(3)).map(|_| self.one_of(options)).collect();
-        chosen.iter().flat_map(|option| option.split(' ')).map(String::from).collect()
-    }
-
-    fn expire_arguments(&mut self, name: &str, words: &mut Vec<String>) {
-        let unit = if name.starts_with('p') { 1000 } else { 1 };
-        let number = if name.ends_with("at") { self.moment(unit) } else { self.span(unit) };
-        words.extend([self.key(), number]);
-        for _ in 0..self.below(3) {
-            words.push(self.one_of(&["NX", "XX", "GT", "LT", "gt", "FOO"]));
-        }
-    }
-
-    fn pattern(&mut self) -> String {
-        let patterns =
-            ["*", "?", "user:*", "[ab]", "[^a]", "[a-c]", "*2*2", "\\a", "u*r:?", "", "[c-", "a-*"];
-        let made =
-            (0..self.below(5)).map(|_| self.one_of(&["*", "?", "[", "]", "a", "-", "^", "\\", "b", "c"]));
-        // In Redis, two stars do not match the empty key, although one does.
-        let made = made.collect::<String>().replace("**", "*").replace("**", "*");
-        if self.below(3) == 0 { self.one_of(&patterns) } else { made }
-    }
-
-    /// One call for all keys, because the number of keys per call may differ.
-    fn scan_options(&mut self, words: &mut Vec<String>) {
-        words.push(self.one_of(&["0", "0", "0", "0", "abc", "18446744073709551616"]));
-        words.extend(["COUNT".into(), self.one_of(&["1000", "1000", "1000", "0", "-1", "x"])]);
-        match self.below(4) {
-            0 => words.extend(["MATCH".into(), self.pattern()]),
-            1 => words.extend(["TYPE".into(), self.one_of(&["string", "STRING", "hash", "nonsense"])]),
-            2 => words.push(self.one_of(&["MATCH", "FOO", "TYPE"])),
-            _ => {}
-        }
-    }
-}
-
-/// Removes differences that are allowed: the order of unordered replies, and random choices.
-fn comparable(name: &str, mut value: Value) -> Value {
-    let sorted = |values: &mut Vec<Value>| values.sort_by_key(|value| format!("{value:?}"));
-    match (name, &mut value) {
-        ("keys", Value::Array(keys)) => sorted(keys),
-        ("scan", Value::Array(parts)) => {
-            if let Some(Value::Array(keys)) = parts.last_mut() {
-                sorted(keys);
-            }
-        }
-        ("lcs", Value::Map(fields)) => return Value::Array(std::mem::take(fields)),
-        ("randomkey", Value::Bytes(_)) => return Value::Text("some key".into()),
-        _ => {}
-    }
-    value
-}
-
-fn agree(server: Server, name: &str, words: &[String], theirs: &Value, ours: &Value) -> bool {
-    match (name, theirs, ours) {
-        ("ttl" | "pttl" | "expiretime" | "pexpiretime", Value::Integer(theirs), Value::Integer(ours)) => {
-            let tolerance = if name.starts_with('p') { TOLERANCE } else { TOLERANCE / 1_000 };
-            (*theirs < 0) == (*ours < 0) && theirs.abs_diff(*ours) <= tolerance.unsigned_abs()
-        }
-        ("getex", Value::Nil, Value::Error(_)) => words.len() > 2,
-        // Valkey accepts a start without an end, and rejects unknown types.
-        ("bitcount", Value::Integer(_), Value::Error(_)) => server == Server::Valkey91 && words.len() == 3,
-        ("scan", Value::Error(text), _) if server == Server::Valkey91 => text.contains("unknown type name"),
-        // The reply is infinity, and the key has a number beyond our range.
-        ("incrbyfloat", Value::Error(_), Value::Error(_)) => true,
-        _ => theirs == ours,
+        quorate_commands::apply(&mut self.store, &Update::decode(&entry).expect("it was just encoded"))
+            .remove(0)
     }
 }
 
@@ -535,40 +247,6 @@ fn delete_result(sort: &[String]) -> Vec<Vec<u8>> {
 
 fn setting(name: &str, default: u64) -> u64 {
     env::var(name).map_or(default, |text| text.parse().expect("a number"))
-}
-
-#[test]
-fn replies_equal_those_of_redis() {
-    with_each_server(compare_replies);
-}
-
-fn compare_replies(server: Server) {
-    let mut redis = Redis::start(server, "replies");
-    let seed = setting("REDIS_DIFFERENCE_SEED", 1);
-    let mut store = Ours::like(server);
-    let mut client = Client { prng: Prng::new(seed), start: now().0 };
-    let mut differences = Vec::new();
-    let words_of = |text: &[String]| text.iter().map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
-    for step in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) {
-        let text = client.command();
-        let words = words_of(&text);
-        if text[0] == "dbsize" {
-            // Redis counts expired keys until they are accessed.
-            KEYS.iter().for_each(|key| drop(redis.ask(&words_of(&["get".into(), key.to_string()]))));
-        }
-        let theirs = comparable(&text[0], redis.ask(&words));
-        let ours = comparable(&text[0], store.ask(&words));
-        if is_beyond_us(&text[0], &theirs, &ours) {
-            let reset = words_of(&["set".into(), text[1].clone(), "0".into()]);
-            assert_eq!(redis.ask(&reset), store.ask(&reset));
-        } else if !server.agrees(&theirs, &ours) && !agree(server, &text[0], &text, &theirs, &ours) {
-            differences.push(format!("step {step}: {text:?}\n   redis {theirs:?}\n   store {ours:?}"));
-        }
-        if differences.len() >= 20 {
-            break;
-        }
-    }
-    assert!(differences.is_empty(), "seed {seed}\n{}", differences.join("\n"));
 }
 
 /// Rules for a user: valid ones, and some that are refused.

@@ -3,13 +3,13 @@
 //! Known differences: an expiry time in the past, which the test avoids, and SETBIT and BITFIELD without an
 //! effect. See `commands::notifications`. Keys expire at slightly different times.
 
-use quorate::store::{Message, Value};
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
+use quorate_store::{Message, Value};
 
 use super::servers::{Server, with_each_server};
 use super::{
-    Client, Connection, Ours, Redis, collections, delete_result, has_failed_to_sort, is_beyond_us, now,
-    setting, streams, words,
+    Connection, Ours, Redis, collections, delete_result, has_failed_to_sort, is_beyond_us, setting, streams,
+    strings, words,
 };
 
 /// The last message that a command causes.
@@ -63,11 +63,11 @@ fn compare_with(server: Server) {
     settings.set("notify-keyspace-events", "KEAn").expect("valid classes");
     ours.store.change_settings(settings);
     ours.store.set_recorded(true, false);
-    let (mut prng, mut client) = (Prng::new(seed), Client { prng: Prng::new(seed), start: now().0 });
+    let mut prng = Prng::new(seed);
     let (mut differences, mut count) = (Vec::new(), 0);
     for step in 0..setting("REDIS_DIFFERENCE_STEPS", 8_000) {
         let text = match prng.below(4) {
-            0 | 1 => client.command(),
+            0 | 1 => strings::command(server, &mut prng),
             2 => collections::command(server, &mut prng),
             _ => streams::command(server, &mut prng),
         };

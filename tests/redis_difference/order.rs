@@ -9,11 +9,11 @@
 //! * In Redis, the replies of SUNION, SDIFF and SPOP only have an order if the sets have nothing but
 //!   integers.
 
-use quorate::store::{Restorer, Value};
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
+use quorate_store::{Restorer, Value};
 
 use super::collections::{command_of, simplified};
-use super::servers::{Server, with_each_server};
+use super::servers::{Server, with_server};
 use super::{Ours, Redis, setting, words};
 
 /// The commands; see `argument`.
@@ -69,11 +69,7 @@ fn argument(prng: &mut Prng, kind: &str) -> Option<String> {
 
 #[test]
 fn small_collections_have_the_order_of_redis() {
-    with_each_server(|server| {
-        if server == Server::Redis88 {
-            compare_with(server);
-        }
-    });
+    with_server(Server::Redis88, compare_with);
 }
 
 fn compare_with(server: Server) {

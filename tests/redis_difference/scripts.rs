@@ -5,10 +5,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use quorate::store::Value;
+use quorate_base::prng::Prng;
+use quorate_store::Value;
 
 use super::servers::{Server, with_each_server};
-use super::{Client, Ours, Redis, setting};
+use super::{Ours, Redis, setting};
 
 /// Values and variables.
 const ATOMS: &[&str] = &[
@@ -223,7 +224,10 @@ const STATEMENTS: &[&str] = &[
     "math.randomseed(7) a = math.random(1, 100)",
 ];
 
-impl Client {
+/// Generates random scripts.
+struct Scripts(Prng);
+
+impl Scripts {
     /// Replaces the parts of a template by random ones.
     fn fill(&mut self, template: &str, depth: usize) -> String {
         let mut text = String::new();
@@ -235,7 +239,7 @@ impl Client {
                 && is_part(at.checked_sub(1).and_then(|at| characters.get(at)));
             match character {
                 'E' if is_alone => text += &self.expression(depth),
-                'P' if is_alone => text += &self.one_of(PATTERNS),
+                'P' if is_alone => text += self.0.pick(PATTERNS),
                 'S' if is_alone => text += &self.statements(depth),
                 other => text.push(*other),
             }
@@ -244,18 +248,18 @@ impl Client {
     }
 
     fn expression(&mut self, depth: usize) -> String {
-        if depth == 0 || self.below(3) == 0 {
-            return self.one_of(ATOMS);
+        if depth == 0 || self.0.place(3) == 0 {
+            return self.0.pick(ATOMS).into();
         }
-        let template = self.one_of(EXPRESSIONS);
-        self.fill(&template, depth - 1)
+        let template = self.0.pick(EXPRESSIONS);
+        self.fill(template, depth - 1)
     }
 
     fn statements(&mut self, depth: usize) -> String {
-        let count = if depth == 0 { 0 } else { self.below(3) };
+        let count = if depth == 0 { 0 } else { self.0.place(3) };
         let statements = (0..count).map(|_| {
-            let template = self.one_of(STATEMENTS);
-            let statement = self.fill(&template, depth - 1);
+            let template = self.0.pick(STATEMENTS);
+            let statement = self.fill(template, depth - 1);
             // `return` must be the last statement of a block.
             format!("do {statement} end ")
         });
@@ -297,12 +301,12 @@ fn scripts_have_the_replies_of_redis() {
 fn compare_with(server: Server) {
     let mut redis = Redis::start(server, "scripts");
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
-    let mut client = Client { prng: quorate::util::prng::Prng::new(seed), start: 0 };
+    let mut scripts = Scripts(Prng::new(seed));
     let mut store = Ours::like(server);
     let (mut differences, mut successes, mut documented) = (Vec::new(), 0, 0);
     let steps = setting("REDIS_DIFFERENCE_SCRIPTS", 2_000);
     for step in 0..steps {
-        let script = client.script();
+        let script = scripts.script();
         let words: Vec<Vec<u8>> = ["eval", &script, "2", "k1", "k2", "10", "v"]
             .iter()
             .map(|word| word.as_bytes().to_vec())

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command as Process;
 
-use quorate::store::{ClusterVersion, SupportedVersions, Value};
+use quorate_store::{ClusterVersion, SupportedVersions, Value};
 
 /// A release of Redis or Valkey.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,17 +17,21 @@ pub(super) enum Server {
 /// Calls `compare` for each server that is installed. `REDIS_DIFFERENCE_SERVER`, such as `Redis88`, selects
 /// one of them.
 pub(super) fn with_each_server(mut compare: impl FnMut(Server)) {
-    let selected = std::env::var("REDIS_DIFFERENCE_SERVER").ok();
     for server in [Server::Redis88, Server::Valkey91, Server::Redis70] {
-        if selected.as_ref().is_some_and(|name| *name != format!("{server:?}")) {
-            continue;
-        }
-        if server.is_installed() {
-            println!("comparing with {server:?}");
-            compare(server);
-        } else {
-            println!("skipped: {server:?} is not installed");
-        }
+        with_server(server, &mut compare);
+    }
+}
+
+/// Like `with_each_server`, for one of them.
+pub(super) fn with_server(server: Server, compare: impl FnOnce(Server)) {
+    if std::env::var("REDIS_DIFFERENCE_SERVER").is_ok_and(|name| name != format!("{server:?}")) {
+        return;
+    }
+    if server.is_installed() {
+        println!("comparing with {server:?}");
+        compare(server);
+    } else {
+        println!("skipped: {server:?} is not installed");
     }
 }
 

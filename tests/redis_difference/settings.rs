@@ -1,8 +1,8 @@
 //! CONFIG SET and CONFIG GET: the same settings accept the same values, and return them in the same form.
 
-use quorate::commands::{self, Call, ClientState, CommandError, NodeInfo, Run};
-use quorate::resp::ReplyWriter;
-use quorate::store::Value;
+use quorate_commands::{Call, ClientState, CommandError, NodeInfo, Run};
+use quorate_store::Value;
+use quorate_wire::resp::ReplyWriter;
 
 use super::client::read_reply;
 use super::servers::{Server, with_each_server};
@@ -72,7 +72,7 @@ const VALUES: &[&str] =
 /// The reply of a node to a command that needs no store.
 fn ask_node(client: &mut ClientState, node: &NodeInfo, request: &[&str]) -> Value {
     let words: Vec<&[u8]> = request.iter().map(|word| word.as_bytes()).collect();
-    let run = match commands::find(&words).map(|command| command.run) {
+    let run = match quorate_commands::find(&words).map(|command| command.run) {
         Ok(Run::Local(run)) => run,
         Ok(other) => panic!("{request:?} needs more than a node: {other:?}"),
         Err(CommandError(error)) => return Value::Error(error),

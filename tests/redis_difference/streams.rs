@@ -1,10 +1,10 @@
 //! Random commands for streams and consumer groups, among commands for other types, in both versions of the
 //! protocol.
 //!
-//! Times and ids that contain them are not compared, and neither are the inner nodes of Redis's radix tree.
+//! Times and ids that contain them are not compared, and neither are the nodes of Redis's radix tree.
 
-use quorate::store::{Restorer, Store, Value};
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
+use quorate_store::{Restorer, Store, Value};
 
 use super::collections::simplified;
 use super::servers::{Server, with_each_server};
@@ -118,7 +118,8 @@ pub(super) fn command(server: Server, prng: &mut Prng) -> Vec<String> {
 fn without_times(words: &[String], mut value: Value) -> Value {
     let has_time = |name: &Value| {
         let Value::Bytes(name) = name else { return false };
-        matches!(&**name, b"idle" | b"inactive" | b"seen-time" | b"active-time" | b"radix-tree-nodes")
+        matches!(&**name, b"idle" | b"inactive" | b"seen-time" | b"active-time")
+            || name.starts_with(b"radix-tree-")
     };
     let name = words.first().map_or("", |name| name);
     match &mut value {

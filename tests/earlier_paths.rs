@@ -1,5 +1,20 @@
-//! The public paths of the library in releases 0.1.0 to 0.3.0. This file does not compile if one is lost;
-//! `src/earlier_paths.rs` keeps them.
+//! The public paths of the library in earlier releases. This file does not compile if one is lost, or if a
+//! signature changes; `src/earlier_paths.rs` keeps them.
+
+mod earlier_paths {
+    mod signatures;
+    mod values;
+}
+
+#[test]
+fn the_earlier_paths_do_not_export_whole_modules() {
+    let exports: Vec<&str> =
+        include_str!("../src/earlier_paths.rs").split("pub use quorate_").skip(1).collect();
+    assert!(exports.len() > 50, "the exports are found");
+    for (export, _) in exports.iter().map(|rest| rest.split_once(';').unwrap()) {
+        assert!(export.contains("::") && !export.contains('*'), "quorate_{export} also exports later items");
+    }
+}
 
 /// Imports these names from a module of `quorate`, in a scope of their own.
 macro_rules! exists {

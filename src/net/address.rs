@@ -222,6 +222,14 @@ pub enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
+#[doc(hidden)]
+impl Address {
+    /// The name of `from_str` in release 0.2.0.
+    pub fn parse(text: &str) -> Result<Address, String> {
+        text.parse()
+    }
+}
+
 impl FromStr for Address {
     type Err = String;
 

@@ -32,6 +32,7 @@ mod changes;
 mod databases;
 mod deleted;
 mod dense_set;
+mod earlier_methods;
 mod entry;
 pub mod etcd;
 mod event_classes;
@@ -80,8 +81,8 @@ pub use key::{Key, KeyRef};
 pub use keyspace::{Expiry, Keyspace};
 pub use messages::Message;
 pub use object::{
-    Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, Map, MapRef, Name, Object, ObjectRef,
-    ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
+    AnyObject, Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, Map, MapRef, Name, Object,
+    ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
 };
 pub use rules::Rule;
 pub use script_reads::{ScriptReads, UndeclaredKeys};

@@ -56,6 +56,12 @@ pub struct DenialSource<'a> {
     pub is_in_transaction: bool,
 }
 
+impl<'a> From<&'a ClientState> for DenialSource<'a> {
+    fn from(client: &'a ClientState) -> DenialSource<'a> {
+        DenialSource { client, command: None, is_in_transaction: false }
+    }
+}
+
 #[derive(Clone, Debug)]
 struct Entry {
     /// How often this was denied.
@@ -119,7 +125,8 @@ impl DenialLog {
 
     /// Records an error reply to a client, if it reports a missing permission or a wrong password. `user` is
     /// the client's user, or the one in the failed AUTH.
-    pub fn record(&self, error: &str, user: &str, source: DenialSource<'_>, now: WallClock) {
+    pub fn record<'a>(&self, error: &str, user: &str, source: impl Into<DenialSource<'a>>, now: WallClock) {
+        let source = source.into();
         let Some(mut denied) = Denied::of(error, user) else { return };
         if source.is_in_transaction {
             denied.context = "multi";

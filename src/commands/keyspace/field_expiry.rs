@@ -202,7 +202,7 @@ fn hsetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let version = store.version();
     store.change(&key, |hash: &mut Hash| {
         for [field, value] in pairs {
-            hash.insert(field, value, version);
+            Hash::insert(hash, field, value, version);
         }
     })?;
     store.notify(&key, "hset");

@@ -119,8 +119,9 @@ fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError
     args.check_values(1)?;
     let (pairs, _) = args[1..].as_chunks::<2>();
     let version = store.version();
-    let insert =
-        |hash: &mut Hash| pairs.iter().filter(|[field, value]| hash.insert(field, value, version)).count();
+    let insert = |hash: &mut Hash| {
+        pairs.iter().filter(|[field, value]| Hash::insert(hash, field, value, version)).count()
+    };
     let key = args.key(0)?;
     // As in Redis, a field that is set does not expire any more.
     field_expiry::persist(store, &key, pairs.iter().map(|[field, _]| *field))?;
@@ -132,7 +133,8 @@ fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError
 /// `HSETNX key field value`
 fn setnx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (field, value, version) = (args.value(1)?, args.value(2)?, store.version());
-    let insert_new = |hash: &mut Hash| !hash.view().contains(field) && hash.insert(field, value, version);
+    let insert_new =
+        |hash: &mut Hash| !hash.view().contains(field) && Hash::insert(hash, field, value, version);
     let is_new = store.change(&args.key(0)?, insert_new)?;
     Ok(events::counted(store, args, "hset", is_new.into()))
 }
@@ -182,7 +184,7 @@ fn incrby(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let sum = number.checked_add(increment);
     let sum = sum.ok_or_else(|| CommandError::new("increment or decrement would overflow"))?;
     store.change(&args.key(0)?, |hash: &mut Hash| {
-        hash.insert(field, write_i64(sum, &mut IntegerText::default()), version)
+        Hash::insert(hash, field, write_i64(sum, &mut IntegerText::default()), version)
     })?;
     events::emit(store, args, "hincrby");
     Ok(Value::Integer(sum))
@@ -201,7 +203,7 @@ fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let number = number.ok_or_else(|| CommandError::new("hash value is not a float"))?;
     let sum = number.checked_add(increment);
     let sum = sum.ok_or_else(|| CommandError::new("increment would produce NaN or Infinity"))?.to_string();
-    store.change(&args.key(0)?, |hash: &mut Hash| hash.insert(field, sum.as_bytes(), version))?;
+    store.change(&args.key(0)?, |hash: &mut Hash| Hash::insert(hash, field, sum.as_bytes(), version))?;
     events::emit(store, args, "hincrbyfloat");
     Ok(Value::Bytes(sum.into()))
 }

@@ -339,11 +339,11 @@ impl<'a> ObjectBuilder<'a> {
                 self.collection::<SortedSet>()?.insert(member, score).is_none().then_some(())
             }
             Part::Field(field, value, None) => {
-                self.collection::<Hash>()?.insert(field, value, version).then_some(())
+                Hash::insert(self.collection()?, field, value, version).then_some(())
             }
             Part::Field(field, value, Some(time)) => {
                 let time = self.store.wall_offset().time(WallClock(*time));
-                self.collection::<Hash>()?.insert(field, value, version).then_some(())?;
+                Hash::insert(self.collection()?, field, value, version).then_some(())?;
                 if let Some(Object::Hash(hash)) = &mut self.object {
                     self.object = Some(ExpiringHash::from(std::mem::take(hash)).into_object());
                 }

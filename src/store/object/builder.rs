@@ -89,7 +89,9 @@ mod tests {
         for version in [ClusterVersion::V5, ClusterVersion::V6] {
             for (fields, expiring) in [(1, 1), (5, 0), (5, 2), (200, 200), (512, 1), (513, 0), (513, 300)] {
                 let (mut hash, name) = (Hash::default(), |number: u64| format!("field {number}"));
-                (0..fields).for_each(|number| assert!(hash.insert(name(number).as_bytes(), b"v", version)));
+                (0..fields).for_each(|number| {
+                    assert!(Hash::insert(&mut hash, name(number).as_bytes(), b"v", version))
+                });
                 let mut hash = ExpiringHash::from(hash);
                 (0..expiring)
                     .for_each(|number| hash.expire(name(number).as_bytes(), ClusterTime(number + 1)));

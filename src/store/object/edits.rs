@@ -217,7 +217,7 @@ impl Editable for List {
 impl Editable for Hash {
     fn apply(&mut self, edit: &Edit) -> Option<()> {
         match edit {
-            Edit::Element(field, Some(value)) => self.insert(field, value, ClusterVersion::V6),
+            Edit::Element(field, Some(value)) => Hash::insert(self, field, value, ClusterVersion::V6),
             Edit::Element(field, None) => self.remove(field),
             _ => return None,
         };

@@ -102,7 +102,7 @@ impl ExpiringHash {
     pub(crate) fn apply(&mut self, edit: &Edit, convert: impl Fn(ClusterTime) -> ClusterTime) -> Option<()> {
         match edit {
             Edit::ExpiringField(field, value, time) => {
-                self.fields.insert(field, value, ClusterVersion::V6);
+                Hash::insert(&mut self.fields, field, value, ClusterVersion::V6);
                 self.expirations.insert(field, to_score(convert(*time).min(LATEST)));
             }
             Edit::Element(field, _) => {

@@ -30,6 +30,7 @@ mod small;
 mod sorted_set;
 pub mod stream;
 mod tree;
+mod variants;
 mod view;
 
 use std::ops::{Deref, DerefMut};
@@ -48,30 +49,11 @@ pub(super) use small::SmallRef;
 pub use sorted_set::{SortedSet, SortedSetRef};
 pub use stream::Stream;
 pub use tree::Removed;
-pub use view::ObjectRef;
+pub use variants::{AnyObject, Object, ObjectRef};
 
 use super::bytes::Bytes;
 use super::version::ClusterVersion;
 use crate::Rule;
-
-/// The value of a key.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Object {
-    /// Binary data.
-    String(Bytes),
-    /// A list.
-    List(List),
-    /// A hash.
-    Hash(Hash),
-    /// A hash with fields that expire.
-    ExpiringHash(Box<ExpiringHash>),
-    /// A set.
-    Set(Set),
-    /// A sorted set.
-    SortedSet(SortedSet),
-    /// A stream.
-    Stream(Box<Stream>),
-}
 
 /// When a set of fewer integers gets another member, Redis keeps their ascending order.
 const KEPT_ASCENDING_LIMIT: usize = 128;
@@ -89,15 +71,43 @@ pub struct Set(Map);
 
 impl Hash {
     /// Sets the value of a field. Returns whether the field is new. Its position depends on the version.
-    pub fn insert(&mut self, field: &[u8], value: &[u8], version: ClusterVersion) -> bool {
-        self.0.set(field, value, version)
+    ///
+    /// This is not a method, because `hash.insert(field, value)` of release 0.3.0 must find that of the map.
+    pub fn insert(hash: &mut Hash, field: &[u8], value: &[u8], version: ClusterVersion) -> bool {
+        hash.0.set(field, value, version)
+    }
+}
+
+#[doc(hidden)]
+impl Map {
+    /// Sets the value of a name, in the order of release 0.3.0. Returns whether the name is new.
+    pub fn insert(&mut self, name: &[u8], value: &[u8]) -> bool {
+        self.set(name, value, ClusterVersion::V5)
+    }
+}
+
+/// The last argument of `Set::insert`: a version, or the empty value that release 0.3.0 took instead.
+pub trait InsertionOrder {
+    /// The version that decides on the position of a new member.
+    fn version(self) -> ClusterVersion;
+}
+
+impl InsertionOrder for ClusterVersion {
+    fn version(self) -> ClusterVersion {
+        self
+    }
+}
+
+impl InsertionOrder for &[u8; 0] {
+    fn version(self) -> ClusterVersion {
+        ClusterVersion::V5
     }
 }
 
 impl Set {
     /// Adds a member. Returns whether it is new. Its position depends on the version.
-    pub fn insert(&mut self, member: &[u8], version: ClusterVersion) -> bool {
-        let set = self.view();
+    pub fn insert(&mut self, member: &[u8], order: impl InsertionOrder) -> bool {
+        let (set, version) = (self.view(), order.version());
         if version.has(Rule::RedisElementOrder)
             && (2..KEPT_ASCENDING_LIMIT).contains(&set.len())
             && name::to_integer(member).is_none()

@@ -4,9 +4,7 @@ use std::borrow::Cow;
 
 use quorate_base::portable::counted_size;
 
-use super::{
-    Collection, ExpiringHash, Hash, List, MapRef, Object, ObjectType, Removed, Set, SortedSetRef, Stream,
-};
+use super::{Collection, Hash, Object, ObjectRef, ObjectType, Removed, Set, Stream};
 use crate::bytes::INLINE_BYTES_MAX;
 use crate::sizes::{Sizes, allocated};
 
@@ -14,19 +12,6 @@ use crate::sizes::{Sizes, allocated};
 const EXPIRING_HASH_SIZES: Sizes = Sizes { counted: 72, real: 192 };
 const SORTED_SET_BYTES: usize = 48;
 const STREAM_BYTES: usize = counted_size::<Stream>(112);
-
-/// An [`Object`] for reading.
-#[derive(Clone, Copy, Debug)]
-#[allow(missing_docs, reason = "each is named like its variant of `Object`")]
-pub enum ObjectRef<'a> {
-    String(&'a [u8]),
-    List(&'a List),
-    Hash(MapRef<'a>),
-    ExpiringHash(&'a ExpiringHash),
-    Set(MapRef<'a>),
-    SortedSet(SortedSetRef<'a>),
-    Stream(&'a Stream),
-}
 
 impl<'a> ObjectRef<'a> {
     /// The type.

@@ -19,7 +19,7 @@ fn change_all(space: &mut Keyspace, prng: &mut Prng, grows: bool) {
         if adds { list.insert(at, &name) } else { list.remove(at) }
     });
     let hash = space.change(&"hash".into(), |hash: &mut Hash| match adds {
-        true => hash.insert(&name, &number.to_le_bytes(), ClusterVersion::V6),
+        true => Hash::insert(hash, &name, &number.to_le_bytes(), ClusterVersion::V6),
         false => hash.remove(&name),
     });
     let edit = match (adds, number % 3) {
@@ -110,8 +110,9 @@ fn few_large_fields_are_sent_by_their_edits() {
     let (mut from, mut to) = (Keyspace::latest(), Keyspace::latest());
     let (mut patcher, key) = (Patcher::default(), Key::from("hash"));
     for fields in [0..100u8, 100..101] {
-        let fill =
-            |hash: &mut Hash| fields.clone().all(|it| hash.insert(&[it], &[it; 900], ClusterVersion::V6));
+        let fill = |hash: &mut Hash| {
+            fields.clone().all(|it| Hash::insert(hash, &[it], &[it; 900], ClusterVersion::V6))
+        };
         assert_eq!(from.change(&key, fill), Ok(true));
         assert!(send(&mut patcher, &key, &from, &mut to) < 1_100 * fields.len());
         assert!(to.peek(&key).unwrap().to_object() == from.peek(&key).unwrap().to_object());

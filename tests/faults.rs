@@ -62,6 +62,7 @@ mod faults {
     mod large_commands;
     mod large_replies;
     mod large_values;
+    mod last_release;
     mod like_redis;
     mod local_commands;
     mod long_commands;

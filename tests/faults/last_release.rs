@@ -1,0 +1,108 @@
+//! A rolling upgrade from the program of the last release, and the way back.
+//!
+//! Meanwhile the cluster executes generated requests for all commands, and the nodes compare their data.
+
+use std::path::Path;
+
+use quorate_base::prng::Prng;
+use quorate_commands::{Flags, generator};
+use quorate_store::{ClusterVersion, Store, SupportedVersions};
+
+use super::client::Reply;
+use super::load::{Load, Outcome};
+use super::nodes::{Nodes, wait_until};
+
+/// tests/developer/last_release.py builds it.
+const OLD_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/4b2a43a5/quorate");
+const OLD_VERSION: ClusterVersion = ClusterVersion::V6;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Release {
+    Old,
+    New,
+}
+
+/// Selects the program for the next starts.
+fn select(nodes: &mut Nodes, release: Release) {
+    let old = format!("exec '{OLD_PROGRAM}' \"$@\"");
+    nodes.set_prelude(if release == Release::Old { &old } else { "true" });
+}
+
+/// Restarts a node while clients write to the others. With values of another size than in earlier calls, a
+/// lost write is noticed.
+fn replace(nodes: &mut Nodes, id: u16, release: Release, bytes: usize) -> Outcome {
+    let others: Vec<_> = (1..=3).filter(|other| *other != id).map(|other| nodes.socket(other)).collect();
+    let load = Load::over(&others, bytes, 200);
+    load.await_more(20);
+    nodes.signal(id, "TERM");
+    assert_eq!(nodes.wait_for_exit(id).0, Some(0));
+    load.await_more(20);
+    select(nodes, release);
+    nodes.restart(id);
+    load.await_more(20);
+    let outcome = load.stop();
+    assert!(outcome.errors.is_empty(), "node {id} was replaced, and clients received {:?}", outcome.errors);
+    outcome.assert_kept(&mut nodes.client(id));
+    assert_eq!(nodes.info(id, "quorate_version") == "0.4.0", release == Release::Old);
+    outcome
+}
+
+/// Sends each command to a node, except for those that wait, remove the keys of the load, or need shards.
+fn send_all_commands(nodes: &Nodes, id: u16, prng: &mut Prng) {
+    let (mut client, mut commands) = (nodes.client(id), generator::store_commands(OLD_VERSION));
+    commands.retain(|command| {
+        !command.flags.has(Flags::BLOCKING)
+            && !["flush", "swapdb", "shard."].iter().any(|start| command.name.starts_with(start))
+    });
+    let store = Store::default();
+    let replies = commands.iter().map(|command| client.run(&generator::request(command, &store, prng)));
+    let errors: Vec<Reply> = replies.filter(|reply| reply.is_error("")).collect();
+    assert!(errors.len() < commands.len() / 2, "node {id}: {errors:?}");
+}
+
+fn assert_equal_data(nodes: &Nodes) {
+    let number = |id, field| nodes.info(id, field).parse::<u64>().unwrap();
+    let committed = number(nodes.leader(), "commit");
+    for id in 1..=3 {
+        wait_until("the node has compared its data", || number(id, "compared") >= committed);
+        assert_eq!(nodes.info(id, "data_condition"), "ok", "node {id}");
+        assert_eq!([number(id, "repairs"), number(id, "skipped_entries")], [0, 0], "node {id}");
+    }
+}
+
+#[test]
+fn the_last_release_is_upgraded_and_restored_under_load() {
+    use Release::{New, Old};
+    if !Path::new(OLD_PROGRAM).exists() {
+        println!("skipped: the last release is not built (tests/developer/last_release.py)");
+        return;
+    }
+    let (mut nodes, mut prng) = (Nodes::new("last-release", 3).with_election_timeout(20_000), Prng::new(1));
+    select(&mut nodes, Old);
+    nodes.start_all();
+    for (bytes, (id, release)) in
+        [(1, New), (2, New), (1, Old), (2, Old), (3, New), (1, New)].into_iter().enumerate()
+    {
+        // The other program has to read a snapshot, and the log behind it.
+        assert_eq!(nodes.client(id).run(&["SAVE"]), Reply::ok());
+        send_all_commands(&nodes, id, &mut prng);
+        assert_equal_data(&nodes);
+        replace(&mut nodes, id, release, bytes);
+        // So both programs lead, and get forwarded requests from the other one.
+        assert_eq!(nodes.client(id).run(&["RAFT.TRANSFER", &id.to_string()]), Reply::ok());
+        assert_eq!(nodes.info(id, "cluster_version"), OLD_VERSION.to_string());
+    }
+    let written = replace(&mut nodes, 2, New, 10);
+    let latest = SupportedVersions::default().latest.to_string();
+    wait_until("the new version is active", || (1..=3).all(|id| nodes.info(id, "cluster_version") == latest));
+    send_all_commands(&nodes, 2, &mut prng);
+    assert_equal_data(&nodes);
+    // From now on, the last release refuses the data, and does not damage it.
+    nodes.kill(2);
+    select(&mut nodes, Old);
+    let (code, log) = nodes.start_refused(2, &[]);
+    assert!(code == Some(64) && log.contains("needs a later release"), "{code:?}: {log}");
+    select(&mut nodes, New);
+    nodes.restart(2);
+    written.assert_kept(&mut nodes.client(2));
+}

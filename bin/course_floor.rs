@@ -14,14 +14,14 @@ use std::io::{self, ErrorKind};
 use std::process::ExitCode;
 
 use mio::{Events, Poll, Token};
-use quorate::commands::Batch;
-use quorate::course::{Adapter, Arguments, Link, Received, Urgency};
-use quorate::raft::{
+use quorate_commands::Batch;
+use quorate_course::{Adapter, Arguments, Link, Received, Urgency};
+use quorate_raft::{
     AppendOutcome, Entry, Envelope, Index, Instant, LeaderHeader, Message, MessageStamp, NodeId, Payload,
     Position, Term,
 };
-use quorate::replica::{Event, Output, Reply, ReplyTo, Response};
-use quorate::store::{Bytes, Key, Value};
+use quorate_replica::{Event, Output, Reply, ReplyTo, Response};
+use quorate_store::{Bytes, Key, Value};
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
@@ -33,7 +33,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             eprintln!("course-floor: {message}");
-            ExitCode::from(quorate::cli::EXIT_USAGE)
+            ExitCode::from(quorate_console::EXIT_USAGE)
         }
     }
 }

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate::util::limits;
-use quorate::{commands, raft};
+use quorate_base::limits;
 
 /// All files below a folder that have this extension.
 fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
@@ -98,7 +97,7 @@ fn every_cited_rule_is_defined() {
 #[test]
 fn the_simulator_names_invariants_as_the_documentation_does() {
     let rules = read("docs/internals/raft.md");
-    for (id, sentence) in quorate::sim::INVARIANTS {
+    for (id, sentence) in quorate_sim::INVARIANTS {
         let row = format!("| {id} | {sentence} |");
         assert!(rules.replace('`', "").contains(&row), "docs/internals/raft.md lacks: {row}");
     }
@@ -106,8 +105,8 @@ fn the_simulator_names_invariants_as_the_documentation_does() {
 
 /// The commands of a group, as a table.
 fn command_table(group: &str) -> String {
-    let rows = commands::COMMANDS.iter().filter(|command| command.group == group);
-    let rows = rows.filter(|command| !command.flags.has(commands::Flags::INTERNAL)).map(|command| {
+    let rows = quorate_commands::COMMANDS.iter().filter(|command| command.group == group);
+    let rows = rows.filter(|command| !command.flags.has(quorate_commands::Flags::INTERNAL)).map(|command| {
         let name = command.name.replace('|', " ").to_uppercase();
         format!("| `{name}` | {} | {} |\n", command.summary, command.complexity)
     });
@@ -119,7 +118,7 @@ fn the_list_of_commands_is_that_of_the_command_table() {
     const FILE: &str = "docs/commands.md";
     const START: &str =
         "<!-- The rest of this page is generated: UPDATE_DOCS=1 cargo test --test documentation -->\n";
-    let groups: BTreeSet<&str> = commands::COMMANDS.iter().map(|command| command.group).collect();
+    let groups: BTreeSet<&str> = quorate_commands::COMMANDS.iter().map(|command| command.group).collect();
     let tables: String = groups.into_iter().map(command_table).collect();
     let page = read(FILE);
     let (written, generated) = page.split_once(START).expect("the page says where the tables start");
@@ -177,7 +176,7 @@ fn every_function_that_the_documentation_names_exists() {
 
 /// Rows of docs/limits.md, with the limits that their values state, in this order.
 const LIMITS: &[(&str, &[usize])] = &[
-    ("members", &[raft::MEMBERS_MAX, raft::VOTERS_MAX]),
+    ("members", &[quorate_raft::MEMBERS_MAX, quorate_raft::VOTERS_MAX]),
     ("nodes in `peers` of a new cluster", &[limits::REPLICAS_MAX]),
     ("client connections of a node", &[limits::CLIENT_CONNECTIONS_MAX]),
     ("HTTP connections of a node", &[limits::HTTP_CONNECTIONS_MAX]),

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::{Connection, Messages};
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
 use quorate_test_support::http;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! The memory for small values, measured by counting allocations.
 
-use quorate::commands::{Batch, Update, apply};
-use quorate::store::{ClusterTime, Restorer, Store, SupportedVersions, Value};
+use quorate_commands::{Batch, Update, apply};
+use quorate_store::{ClusterTime, Restorer, Store, SupportedVersions, Value};
 
 /// With this number of keys, the list of buckets has little unused capacity, which would count here, although
 /// the system provides no memory for it.

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate::raft::{
+use quorate_raft::{
     Change, ChangeOutcome, Config, Effects, Envelope, Index, Instant, LogWrite, MemberRole, NodeId, Payload,
     Raft, ReadMode, Recovered, Replication, Span, Transport, WriteAck,
 };

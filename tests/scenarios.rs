@@ -7,7 +7,7 @@
 
 use std::panic::{self, AssertUnwindSafe};
 
-use quorate::sim::{Bug, Fault, RunOptions, Sometimes, run};
+use quorate_sim::{Bug, Fault, RunOptions, Sometimes, run};
 
 /// The number of seeds in each scenario.
 const SEEDS: u64 = 16;

@@ -10,7 +10,7 @@
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use quorate::sim::{Bug, RunFailure, RunOptions, RunStatistics, run, shrink};
+use quorate_sim::{Bug, RunFailure, RunOptions, RunStatistics, run, shrink};
 
 /// The number of seeds in an ordinary test run. `./run.py test` simulates more clusters in a separate step.
 const SEEDS: u64 = 10;

@@ -17,9 +17,9 @@
 use std::fs;
 use std::path::Path;
 
-use quorate::commands::{Batch, Update, apply};
-use quorate::resp::number::format_f64;
-use quorate::store::{ClusterTime, ClusterVersion, Store, SupportedVersions, Value};
+use quorate_commands::{Batch, Update, apply};
+use quorate_store::{ClusterTime, ClusterVersion, Store, SupportedVersions, Value};
+use quorate_wire::resp::number::format_f64;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Of a longer reply, a line has only the beginning and a hash.

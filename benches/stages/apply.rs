@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::hint::black_box;
 use std::sync::Arc;
 
-use quorate::commands::{self, Batch, Update};
-use quorate::store::Store;
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
+use quorate_commands::{Batch, Update};
+use quorate_store::Store;
 
 use crate::harness::{compare, timed};
 use crate::samples::{VALUE, key, logged, set};
@@ -40,11 +40,11 @@ pub(crate) fn run() {
 }
 
 fn apply(store: &mut Store, entry: &[u8]) {
-    black_box(commands::apply(store, &Update::decode(entry).expect("it was encoded here")));
+    black_box(quorate_commands::apply(store, &Update::decode(entry).expect("it was encoded here")));
 }
 
 fn read_one(store: &Store, batch: &Batch) {
     for invocation in batch.commands() {
-        black_box(commands::read(store, &invocation));
+        black_box(quorate_commands::read(store, &invocation));
     }
 }

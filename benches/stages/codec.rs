@@ -2,10 +2,10 @@
 
 use std::hint::black_box;
 
-use quorate::commands::Update;
-use quorate::course::Adapter;
-use quorate::raft::{Envelope, NodeId};
-use quorate::util::codec;
+use quorate_base::codec;
+use quorate_commands::Update;
+use quorate_course::Adapter;
+use quorate_raft::{Envelope, NodeId};
 
 use crate::harness::{calls, compare};
 use crate::samples;

@@ -4,8 +4,7 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use quorate::course;
-use quorate::raft::{Config, Effects, Instant, NodeId, Payload, ProposalOutcome, Raft, Recovered, WriteAck};
+use quorate_raft::{Config, Effects, Instant, NodeId, Payload, ProposalOutcome, Raft, Recovered, WriteAck};
 
 use crate::harness::{compare, timed};
 use crate::samples;
@@ -56,7 +55,7 @@ impl Cluster {
     fn elected(replicas: u16) -> Cluster {
         let ids: Vec<NodeId> = (0..replicas).map(NodeId).collect();
         let core = |id: &NodeId| {
-            let config = Config { append_bytes_max: 1 << 20, ..course::raft_config(*id, &ids) };
+            let config = Config { append_bytes_max: 1 << 20, ..quorate_course::raft_config(*id, &ids) };
             Raft::new(config, Recovered::default(), Instant(0), 1)
         };
         let mut cluster =

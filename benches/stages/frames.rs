@@ -2,10 +2,10 @@
 
 use std::hint::black_box;
 
-use quorate::net::{Frames, append_frame};
-use quorate::util::codec;
-use quorate::util::identity::ClusterId;
-use quorate::util::limits::FRAME_BYTES_MAX;
+use quorate_base::codec;
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::FRAME_BYTES_MAX;
+use quorate_wire::frame::{Frames, append_frame};
 
 use crate::harness::{calls, compare};
 use crate::samples;

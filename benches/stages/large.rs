@@ -3,8 +3,8 @@
 
 use std::hint::black_box;
 
-use quorate::commands::{self, Batch, Update};
-use quorate::store::{ClusterVersion, Store};
+use quorate_commands::{Batch, Update};
+use quorate_store::{ClusterVersion, Store};
 
 use crate::harness::{compare, timed};
 use crate::samples::logged;
@@ -56,5 +56,5 @@ fn measure(what: &str, create: &str, command: &[String], removed: usize) {
 
 fn apply(store: &mut Store, words: &[String]) {
     let entry = logged(&Batch::one(words));
-    black_box(commands::apply(store, &Update::decode(&entry).expect("it was encoded here")));
+    black_box(quorate_commands::apply(store, &Update::decode(&entry).expect("it was encoded here")));
 }

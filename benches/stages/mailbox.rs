@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use mio::{Events, Poll, Token, Waker};
-use quorate::runtime::{Mailbox, MailboxSender, mailbox};
+use quorate_runtime::{Mailbox, MailboxSender, mailbox};
 
 use crate::harness::{calls, compare, timed};
 

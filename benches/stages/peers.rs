@@ -7,12 +7,13 @@ use std::os::unix::net::UnixStream;
 use std::thread;
 
 use mio::{Events, Poll, Token};
-use quorate::net::{Frames, Socket, Stream, append_frame};
-use quorate::node::Buffers;
-use quorate::raft::Envelope;
-use quorate::util::codec;
-use quorate::util::identity::ClusterId;
-use quorate::util::limits::FRAME_BYTES_MAX;
+use quorate_base::codec;
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::FRAME_BYTES_MAX;
+use quorate_net::{Socket, Stream};
+use quorate_node::Buffers;
+use quorate_raft::Envelope;
+use quorate_wire::frame::{Frames, append_frame};
 
 use crate::harness::{calls, compare, timed};
 use crate::samples;

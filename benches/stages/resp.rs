@@ -2,8 +2,8 @@
 
 use std::hint::black_box;
 
-use quorate::commands::{Words, find};
-use quorate::resp::{Bounds, Protocol, ReplyView, ReplyWriter, RequestParser};
+use quorate_commands::{Words, find};
+use quorate_wire::resp::{Bounds, Protocol, ReplyView, ReplyWriter, RequestParser};
 
 use crate::harness::{compare, timed};
 use crate::samples::{VALUE, key};

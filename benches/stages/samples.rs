@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use quorate::commands::{Batch, Update};
-use quorate::raft::{
+use quorate_commands::{Batch, Update};
+use quorate_raft::{
     Entry, Envelope, Index, LeaderHeader, Message, MessageStamp, NodeId, Payload, Position, Term,
 };
-use quorate::store::ClusterTime;
+use quorate_store::ClusterTime;
 
 pub(crate) const VALUE: &[u8; 32] = b"0123456789abcdef0123456789abcdef";
 

@@ -6,10 +6,10 @@ use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use quorate::raft::{Entry, HardState, Index, LogAppend, LogWrite, NodeId, Term, WriteSequence};
-use quorate::storage::disk::Directory;
-use quorate::storage::wal::{Identity, LogSizes, NextSegment, Writer, create};
-use quorate::util::identity::{ClusterId, Incarnation};
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_raft::{Entry, HardState, Index, LogAppend, LogWrite, NodeId, Term, WriteSequence};
+use quorate_storage::disk::Directory;
+use quorate_storage::wal::{Identity, LogSizes, NextSegment, Writer, create};
 
 use crate::harness::{calls, compare};
 use crate::samples;

@@ -7,7 +7,7 @@
 #[path = "../../tests/hostile"]
 #[allow(dead_code, reason = "the shared files also contain functions that only `tests/hostile` uses")]
 mod hostile {
-use quorate_test_support::{replica};
+    use quorate_test_support::replica;
 
     pub(crate) mod answers;
     pub(crate) mod client;
@@ -38,7 +38,9 @@ use quorate_test_support::{replica};
     }
 }
 
-use hostile::{answers, client, commands, course, http2, log_files, peer, rdb_files, scripts, snapshot_files};
+use hostile::{
+    answers, client, commands, course, http2, log_files, peer, rdb_files, scripts, snapshot_files,
+};
 
 /// Streams on the peer port.
 pub fn peer_streams(bytes: &[u8]) {
@@ -58,7 +60,7 @@ pub fn requests(bytes: &[u8]) {
 /// HTTP/2 connections of etcd clients.
 pub fn etcd_streams(bytes: &[u8]) {
     http2::check(bytes);
-    http2::check(&[quorate::http2::PREFACE, b"\0\0\0\x04\0\0\0\0\0", bytes].concat());
+    http2::check(&[quorate_wire::http2::PREFACE, b"\0\0\0\x04\0\0\0\0\0", bytes].concat());
 }
 
 /// Messages of the etcd API.

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, thread};
 
-use quorate::resp::{Bounds, RequestParser};
+use quorate_wire::resp::{Bounds, RequestParser};
 
 /// A fault.
 pub(crate) enum Fault {

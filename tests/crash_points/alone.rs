@@ -1,10 +1,10 @@
 //! A cluster with one node. Requests without a reply are repeated with the same id.
 
-use quorate::commands::Batch;
-use quorate::raft::Recovered;
-use quorate::replica::{Event, Reply, ReplyTo, Request, RequestNumber, Response};
-use quorate::store::{ClientId, Database, Key, RequestId, Token, Value};
-use quorate::util::limits::READ_REPLY_BYTES;
+use quorate_base::limits::READ_REPLY_BYTES;
+use quorate_commands::Batch;
+use quorate_raft::Recovered;
+use quorate_replica::{Event, Reply, ReplyTo, Request, RequestNumber, Response};
+use quorate_store::{ClientId, Database, Key, RequestId, Token, Value};
 
 use super::replica::Node;
 use super::{Scenario, at, make, open};

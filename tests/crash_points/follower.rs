@@ -4,16 +4,16 @@
 use std::io;
 use std::sync::Arc;
 
-use quorate::commands::{self, Batch, Update};
-use quorate::raft::{
+use quorate_base::identity::ClusterId;
+use quorate_commands::{Batch, Update};
+use quorate_raft::{
     AppendOutcome, Entry, Envelope, Index, LeaderHeader, Message, NodeId, Payload, Position, Recovered,
     SnapshotId, SnapshotOutcome, Term,
 };
-use quorate::replica::Event;
-use quorate::storage::disk::SimDisk;
-use quorate::storage::snapshot::Snapshots;
-use quorate::store::{ClusterTime, Store};
-use quorate::util::identity::ClusterId;
+use quorate_replica::Event;
+use quorate_storage::disk::SimDisk;
+use quorate_storage::snapshot::Snapshots;
+use quorate_store::{ClusterTime, Store};
 
 use super::replica::Node;
 use super::{Scenario, at, make, open};
@@ -170,7 +170,7 @@ fn store(entries: &[Entry], count: usize) -> Store {
     let mut store = Store::default();
     for entry in &entries[..count] {
         if let Payload::Command(bytes) = &entry.payload {
-            commands::apply(&mut store, &Update::decode(bytes).expect("it was encoded here"));
+            quorate_commands::apply(&mut store, &Update::decode(bytes).expect("it was encoded here"));
         }
     }
     store
@@ -197,7 +197,7 @@ fn envelope(term: u64, message: Message) -> Envelope {
 }
 
 fn header() -> LeaderHeader {
-    LeaderHeader { stamp: quorate::raft::MessageStamp::default(), priority: 0 }
+    LeaderHeader { stamp: quorate_raft::MessageStamp::default(), priority: 0 }
 }
 
 impl Scenario for Script {

@@ -15,13 +15,13 @@
 mod alone;
 mod follower;
 
-use quorate::raft::{Config, Instant, NodeId, ReadMode, Recovered, Replication, Span, Transport};
-use quorate::replica::Now;
-use quorate::storage::StorageError;
-use quorate::storage::disk::{SimDisk, Survival};
-use quorate::storage::wal::{Identity, LogSizes, OpenError};
-use quorate::store::{SupportedVersions, WallClock};
-use quorate::util::identity::{ClusterId, Incarnation};
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_base::time::{Now, WallClock};
+use quorate_node::recovery::StorageError;
+use quorate_raft::{Config, Instant, NodeId, ReadMode, Recovered, Replication, Span, Transport};
+use quorate_storage::disk::{SimDisk, Survival};
+use quorate_storage::wal::{Identity, LogSizes, OpenError};
+use quorate_store::SupportedVersions;
 use quorate_test_support::replica;
 use replica::{Node, NodeSettings};
 

@@ -1,6 +1,6 @@
 //! Random writes that are generated from the command list of a server, and from its COMMAND DOCS.
 
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
 
 use super::client::{Client, Reply};
 use super::random_commands::DATABASES;

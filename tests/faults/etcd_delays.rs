@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use quorate::util::protobuf::Value::{Bytes, Number};
+use quorate_wire::protobuf::Value::{Bytes, Number};
 use serde_json::json;
 
 use super::client::Reply;

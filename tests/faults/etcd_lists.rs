@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use quorate::util::protobuf::Value::{Bytes, Number};
+use quorate_wire::protobuf::Value::{Bytes, Number};
 use serde_json::{Value, json};
 
 use super::client::Reply;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
 
 use super::backup::program;
 use super::client::{Client, Reply};

@@ -5,7 +5,7 @@ use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use quorate::util::protobuf::{self, Message, Value};
+use quorate_wire::protobuf::{self, Message, Value};
 
 // The kinds of frames, and their flags.
 pub(super) const DATA: u8 = 0;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::SeqCst};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate::util::protobuf::Value;
+use quorate_wire::protobuf::Value;
 
 use super::client::{Reply, command, read_reply};
 use super::grpc_client::{GrpcConnection, encode, list, number};

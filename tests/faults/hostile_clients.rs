@@ -366,7 +366,7 @@ fn the_slow_log_describes_batches_that_begin_with_too_few_arguments() {
     let nodes = Nodes::new("slow-log-arity", 1).started();
     let mut client = nodes.client(1);
     assert_eq!(client.run(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]), Reply::ok());
-    for row in &quorate::commands::COMMANDS {
+    for row in &quorate_commands::COMMANDS {
         let mut words: Vec<&str> = row.name.split('|').collect();
         while !row.accepts(words.len()) {
             client.send(&[command(&words), command(&["SET", "a", "1"])].concat()).expect("the node runs");

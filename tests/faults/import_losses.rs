@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate::rdb::encoding::{write_length, write_string};
+use quorate_rdb::encoding::{write_length, write_string};
 
 use super::backup::{program, succeed};
 use super::client::{Client, Reply, command};

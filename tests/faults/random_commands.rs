@@ -1,6 +1,6 @@
 //! Random commands that Redis and a cluster execute.
 
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
 
 /// The databases of these commands.
 pub(super) const DATABASES: [&str; 3] = ["0", "3", "15"];

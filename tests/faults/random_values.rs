@@ -2,7 +2,7 @@
 //!
 //! `RANDOM_COMMANDS` sets the number of commands in each direction.
 
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
 
 use super::backup::succeed;
 use super::client::{Client, Reply, command};

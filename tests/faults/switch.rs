@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixListener;
 
-use quorate::rdb::FileWriter;
+use quorate_rdb::FileWriter;
 
 use super::client::{Client, Reply, read_reply};
 use super::documented_commands::{elements, text};

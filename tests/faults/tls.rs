@@ -9,8 +9,8 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use quorate::cli::{Reply, read_reply};
-use quorate::net::{TlsFiles, TlsStream};
+use quorate_client::{Reply, read_reply};
+use quorate_net::{TlsFiles, TlsStream};
 use quorate_test_support::certificates;
 
 use super::client::command;

@@ -2,8 +2,8 @@
 
 use std::io::{self, BufReader, Read};
 
-use quorate::cli::{Reply, read_reply};
-use quorate::resp::{Protocol, ReplyWriter};
+use quorate_client::{Reply, read_reply};
+use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::pieces::Pieces;
 use super::verdict::Verdict;

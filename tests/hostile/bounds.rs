@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use quorate::commands::Batch;
-use quorate::node::peers::PeerMessage;
-use quorate::raft::{Entry, Envelope, Index, LeaderHeader, Message, NodeId, Payload, Position, Term};
-use quorate::replica::{ClockReading, Request, RequestNumber, Response};
-use quorate::resp::{Bounds, RequestParser};
-use quorate::store::{Restorer, Value};
-use quorate::util::codec;
-use quorate::util::limits::{
+use quorate_base::codec;
+use quorate_base::limits::{
     FRAME_BYTES_MAX, KEYS_PER_COMMAND_MAX, LIST_DEPTH_MAX, READ_REPLY_BYTES, RESP_ARGUMENTS_MAX,
     RESP_REQUEST_BYTES_MAX, SNAPSHOT_BLOCK_BYTES_MAX,
 };
+use quorate_commands::Batch;
+use quorate_node::peers::PeerMessage;
+use quorate_raft::{Entry, Envelope, Index, LeaderHeader, Message, NodeId, Payload, Position, Term};
+use quorate_replica::{ClockReading, Request, RequestNumber, Response};
+use quorate_store::{Restorer, Value};
+use quorate_wire::resp::{Bounds, RequestParser};
 
 use super::peer;
 use super::weigh::weigh;

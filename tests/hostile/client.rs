@@ -1,10 +1,10 @@
 //! The client port: parses requests, finds their commands, and executes them in a store.
 
-use quorate::cli::{Reply, read_reply};
-use quorate::commands::{self, Batch, COMMANDS, Call, ClientState, NodeInfo, Run, Words};
-use quorate::resp::{Bounds, OwnedRequest, Protocol, ProtocolError, ReplyWriter, RequestParser};
-use quorate::util::codec;
-use quorate::util::limits::{RESP_LINE_BYTES_MAX, RESP_REQUEST_BYTES_MAX, RESP_SPANS_KEPT_MAX};
+use quorate_base::codec;
+use quorate_base::limits::{RESP_LINE_BYTES_MAX, RESP_REQUEST_BYTES_MAX, RESP_SPANS_KEPT_MAX};
+use quorate_client::{Reply, read_reply};
+use quorate_commands::{Batch, COMMANDS, Call, ClientState, NodeInfo, Run, Words};
+use quorate_wire::resp::{Bounds, OwnedRequest, Protocol, ProtocolError, ReplyWriter, RequestParser};
 
 use super::pieces::Pieces;
 use super::verdict::Verdict;
@@ -114,7 +114,7 @@ pub(crate) fn check(input: &[u8]) -> Verdict {
 /// Executes a request like a node.
 fn execute(request: &OwnedRequest) {
     let words = Words::new(request.view().iter());
-    let command = match commands::find(&words) {
+    let command = match quorate_commands::find(&words) {
         Ok(command) => command,
         Err(error) => return check_answer(|writer| writer.error(&error.0)),
     };

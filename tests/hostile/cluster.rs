@@ -3,15 +3,16 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use quorate::commands::Batch;
-use quorate::course::raft_config;
-use quorate::raft::{Config, Envelope, Instant, NodeId, ReadMode, Replication, Span};
-use quorate::replica::{Event, Now, Reply, ReplyTo, Request, RequestNumber, Response};
-use quorate::storage::StorageError;
-use quorate::storage::wal::{Identity, LogSizes};
-use quorate::store::{RequestId, SupportedVersions, WallClock};
-use quorate::util::identity::{ClusterId, Incarnation};
-use quorate::util::limits::READ_REPLY_BYTES;
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_base::limits::READ_REPLY_BYTES;
+use quorate_base::time::{Now, WallClock};
+use quorate_commands::Batch;
+use quorate_course::raft_config;
+use quorate_node::recovery::StorageError;
+use quorate_raft::{Config, Envelope, Instant, NodeId, ReadMode, Replication, Span};
+use quorate_replica::{Event, Reply, ReplyTo, Request, RequestNumber, Response};
+use quorate_storage::wal::{Identity, LogSizes};
+use quorate_store::{RequestId, SupportedVersions};
 
 use super::replica::{Node, NodeSettings};
 
@@ -68,7 +69,7 @@ impl Cluster {
             let mut other = Node::new(node.settings.clone());
             (other.log_disk, other.snapshot_disk) = (node.log_disk.fork(), node.snapshot_disk.fork());
             for disk in [&other.log_disk, &other.snapshot_disk] {
-                disk.cut_power(quorate::storage::disk::Survival::Nothing);
+                disk.cut_power(quorate_storage::disk::Survival::Nothing);
             }
             other
         };

@@ -1,8 +1,8 @@
 //! The content of log entries and replies: updates, batches of commands, and values.
 
-use quorate::commands::{Batch, COMMANDS, Update, transaction};
-use quorate::store::{ClientId, ClusterTime, Key, RequestId, Revision, Token, Value};
-use quorate::util::codec;
+use quorate_base::codec;
+use quorate_commands::{Batch, COMMANDS, Update, transaction};
+use quorate_store::{ClientId, ClusterTime, Key, RequestId, Revision, Token, Value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

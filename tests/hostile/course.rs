@@ -2,13 +2,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use quorate::course::{Adapter, Incoming, Lines, decode};
-use quorate::raft::{Envelope, Instant, NodeId};
-use quorate::replica::{Event, Output, ReplyTo, Request};
-use quorate::util::codec;
-use quorate::util::limits::{
+use quorate_base::codec;
+use quorate_base::limits::{
     COURSE_KEY_BYTES_MAX, COURSE_RAFT_BYTES_MAX, COURSE_VALUE_BYTES_MAX, TOKEN_BYTES_MAX,
 };
+use quorate_course::{Adapter, Incoming, Lines, decode};
+use quorate_raft::{Envelope, Instant, NodeId};
+use quorate_replica::{Event, Output, ReplyTo, Request};
 
 use super::history::History;
 use super::pieces::Pieces;

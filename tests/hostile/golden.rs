@@ -5,9 +5,9 @@
 use std::fmt::Write;
 use std::fs;
 
-use quorate::node::peers::PeerMessage;
-use quorate::node::peers::handshake::PeerStream;
-use quorate::util::codec;
+use quorate_base::codec;
+use quorate_node::peers::PeerMessage;
+use quorate_node::peers::handshake::PeerStream;
 
 use super::peer::{accepted, key, simple_messages, stream};
 

@@ -1,12 +1,12 @@
 //! Clusters with a typical history: writes, snapshots, a leader change, and a node that was disconnected for
 //! a long time.
 
-use quorate::commands::Batch;
-use quorate::raft::NodeId;
-use quorate::replica::Response;
-use quorate::storage::disk::Disk;
-use quorate::storage::wal::LogSizes;
-use quorate::store::{ClientId, RequestId, Token, Value};
+use quorate_commands::Batch;
+use quorate_raft::NodeId;
+use quorate_replica::Response;
+use quorate_storage::disk::Disk;
+use quorate_storage::wal::LogSizes;
+use quorate_store::{ClientId, RequestId, Token, Value};
 
 use super::cluster::{Cluster, TINY, ids};
 use super::log_files;

@@ -1,7 +1,7 @@
 //! HTTP/2 connections of etcd clients, and the messages in them.
 
-use quorate::http2::{Event, Http2, Invalid, PREFACE, StreamId};
-use quorate::util::protobuf::{self, Message, Value};
+use quorate_wire::http2::{Event, Http2, Invalid, PREFACE, StreamId};
+use quorate_wire::protobuf::{self, Message, Value};
 
 use super::pieces::Pieces;
 use super::verdict::Verdict;

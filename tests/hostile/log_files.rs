@@ -4,9 +4,9 @@
 
 use std::ops::Range;
 
-use quorate::raft::{Entry, HardState, Index, Position};
-use quorate::storage::disk::{SimDisk, Survival};
-use quorate::storage::wal::{self, Identity, LogSizes, OpenError, ReadError, RecoveredLog, Writer};
+use quorate_raft::{Entry, HardState, Index, Position};
+use quorate_storage::disk::{SimDisk, Survival};
+use quorate_storage::wal::{self, Identity, LogSizes, OpenError, ReadError, RecoveredLog, Writer};
 
 use super::cluster::Cluster;
 use super::history::History;

@@ -11,19 +11,20 @@
 
 use std::collections::BTreeMap;
 
-use quorate::commands::ProcessInfo;
-use quorate::net::{Address, Frames, append_frame};
-use quorate::node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerMessage, PeerSettings, Process};
-use quorate::node::turn::{self, Step, Surroundings};
-use quorate::node::{Action, ConnectionId, Node, Notice, Read, Received, Setup, SnapshotSchedule};
-use quorate::raft::{Instant, NodeId, Span};
-use quorate::replica::Now;
-use quorate::sim::{DataDirectory, Workers};
-use quorate::storage::Storage;
-use quorate::storage::node_files::MemberIdentity;
-use quorate::store::{MemoryLimit, SupportedVersions, UnsupportedVersion, WallClock};
-use quorate::util::codec;
-use quorate::util::limits::{FRAME_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_base::codec;
+use quorate_base::limits::{FRAME_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_base::time::{Now, WallClock};
+use quorate_commands::ProcessInfo;
+use quorate_net::Address;
+use quorate_node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerMessage, PeerSettings, Process};
+use quorate_node::recovery::Storage;
+use quorate_node::turn::{self, Step, Surroundings};
+use quorate_node::{Action, ConnectionId, Node, Notice, Read, Received, Setup, SnapshotSchedule};
+use quorate_raft::{Instant, NodeId, Span};
+use quorate_sim::{DataDirectory, Workers};
+use quorate_storage::node_files::MemberIdentity;
+use quorate_store::{MemoryLimit, SupportedVersions, UnsupportedVersion};
+use quorate_wire::frame::{Frames, append_frame};
 
 use super::cluster::{CLUSTER, TINY, node_settings};
 use super::mutator::Mutator;
@@ -177,7 +178,7 @@ impl Surroundings for Machine {
         }
     }
 
-    fn start_job(&mut self, job: quorate::node::Job) {
+    fn start_job(&mut self, job: quorate_node::Job) {
         panic!("no value is large enough for {job:?}");
     }
 

@@ -1,9 +1,9 @@
 //! Changes bytes randomly: like damaged hardware, and like an attacker who knows the formats.
 
-use quorate::util::limits::{
+use quorate_base::limits::{
     FRAME_BYTES_MAX, RESP_ARGUMENTS_MAX, RESP_LINE_BYTES_MAX, RESP_REQUEST_BYTES_MAX, VALUE_BYTES_MAX,
 };
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
 
 /// Maximum length of a mutated input, unless the original is more than half as long.
 const MUTATED_BYTES_MAX: usize = 4 << 10;

@@ -3,23 +3,24 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate::commands::{Batch, transaction};
-use quorate::net::{FRAME_HEAD_BYTES, Frames, append_frame};
-use quorate::node::peers::handshake::{Greeting, PeerStream, Step, cluster_of_caller};
-use quorate::node::peers::{ClusterKey, Hello, PeerMessage, Process};
-use quorate::raft::{
+use quorate_base::codec;
+use quorate_base::identity::Incarnation;
+use quorate_base::limits::{FRAME_BYTES_MAX, READ_REPLY_BYTES};
+use quorate_base::time::WallClock;
+use quorate_commands::{Batch, transaction};
+use quorate_node::peers::handshake::{Greeting, PeerStream, Step, cluster_of_caller};
+use quorate_node::peers::{ClusterKey, Hello, PeerMessage, Process};
+use quorate_raft::{
     Change, ChangeRejection, Entry, Envelope, Index, LeaderHeader, Membership, Message, NodeId, Payload,
     Position, Term,
 };
-use quorate::replica::{AdminRequest, ClockReading, Request, RequestNumber, Response};
-use quorate::storage::node_files::MemberIdentity;
-use quorate::store::{
+use quorate_replica::{AdminRequest, ClockReading, Request, RequestNumber, Response};
+use quorate_storage::node_files::MemberIdentity;
+use quorate_store::{
     ClientId, ClusterTime, ClusterVersion, Key, NodeVersions, RequestId, Revision, SupportedVersions, Token,
-    Value, WallClock,
+    Value,
 };
-use quorate::util::codec;
-use quorate::util::identity::Incarnation;
-use quorate::util::limits::{FRAME_BYTES_MAX, READ_REPLY_BYTES};
+use quorate_wire::frame::{FRAME_HEAD_BYTES, Frames, append_frame};
 
 use super::cluster::CLUSTER;
 use super::commands::every_command;

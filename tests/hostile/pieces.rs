@@ -1,6 +1,6 @@
 //! Divides a stream into pieces. The result of a decoder must not depend on them.
 
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
 
 /// The lengths of the pieces, which are repeated.
 pub(crate) struct Pieces<'a> {

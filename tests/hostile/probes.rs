@@ -1,7 +1,7 @@
 //! Finds an example of every variant of a message type by trying all variant numbers, so new variants are
 //! included.
 
-use quorate::util::codec;
+use quorate_base::codec;
 use serde::de::DeserializeOwned;
 
 /// Every enum has fewer variants.

@@ -2,7 +2,7 @@
 
 use std::io::{BufReader, Read};
 
-use quorate::rdb::{Dialect, FileReader, Part, Reader, Record, encoding, read_value, write_value};
+use quorate_rdb::{Dialect, FileReader, Part, Reader, Record, encoding, read_value, write_value};
 
 use super::pieces::Pieces;
 use super::verdict::Verdict;

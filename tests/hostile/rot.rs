@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::slice;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate::replica::Response;
-use quorate::store::Value;
+use quorate_replica::Response;
+use quorate_store::Value;
 
 use super::cluster::{TINY, ids};
 use super::history::{History, counted, just_elected, lagging};

@@ -4,13 +4,13 @@
 //! same replies, step counts and data: one whose interpreter also executes everything as a read, one that is
 //! restored from a snapshot before each command, and one that collects garbage after every allocation.
 
-use quorate::commands::{self, Batch, Update};
-use quorate::lua::Machine;
-use quorate::sim::{RANDOM_FUNCTION, random_library, random_script};
-use quorate::store::{
+use quorate_base::prng::Prng;
+use quorate_commands::{Batch, Update};
+use quorate_lua::Machine;
+use quorate_sim::{RANDOM_FUNCTION, random_library, random_script};
+use quorate_store::{
     ClientId, ClusterTime, ClusterVersion, RequestId, Restorer, Store, SupportedVersions, Token, Value,
 };
-use quorate::util::prng::Prng;
 
 use super::verdict::Verdict;
 
@@ -108,7 +108,7 @@ fn limit_steps(store: &Store) {
 
 fn read(store: &Store, words: &[&[u8]]) {
     limit_steps(store);
-    commands::read(store, &Batch::one(words).commands().next().expect("the batch has a command"));
+    quorate_commands::read(store, &Batch::one(words).commands().next().expect("the batch has a command"));
 }
 
 /// Applies a log entry whose reply is stored. Returns the reply, the steps that are left, and the digest.
@@ -116,7 +116,7 @@ fn apply(store: &mut Store, number: u64, words: &[&[u8]]) -> (Vec<Value>, usize,
     limit_steps(store);
     let once = RequestId { client: ClientId(1), token: Token(number.to_string().into()) };
     let entry = Update::encode(ClusterTime(number), Some(&once), &Batch::one(words));
-    let replies = commands::apply(store, &Update::decode(&entry).expect("it was just encoded"));
+    let replies = quorate_commands::apply(store, &Update::decode(&entry).expect("it was just encoded"));
     (replies, store.script_steps_left(), store.digest())
 }
 

@@ -4,11 +4,10 @@
 
 use std::mem;
 
-use quorate::raft::{Index, Position, SnapshotId, Term};
-use quorate::storage;
-use quorate::storage::disk::{Disk, SimDisk};
-use quorate::storage::snapshot::{Received, SnapshotError, Snapshots};
-use quorate::store::{Restorer, Store};
+use quorate_raft::{Index, Position, SnapshotId, Term};
+use quorate_storage::disk::{Disk, SimDisk};
+use quorate_storage::snapshot::{Received, SnapshotError, Snapshots};
+use quorate_store::{Restorer, Store};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::cluster::CLUSTER;
@@ -55,7 +54,7 @@ fn load(disk: &SimDisk) -> Loaded {
     let nothing = Loaded { is_whole: false, store: None };
     let Ok((mut snapshots, found)) = Snapshots::open(disk.clone(), CLUSTER) else { return nothing };
     let [id] = found.snapshots[..] else { return nothing };
-    match storage::load_snapshot(&mut snapshots, id) {
+    match quorate_node::recovery::load_snapshot(&mut snapshots, id) {
         Ok(state) => Loaded { is_whole: true, store: Some(state.store) },
         Err(SnapshotError::Damaged { .. }) => {
             // Loads the file again without decoding the blocks.

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use quorate::commands::{self, Update};
-use quorate::raft::{Index, Payload, Recovered, SnapshotId};
-use quorate::storage::disk::{Disk, SimDisk};
-use quorate::storage::snapshot::{SnapshotError, Snapshots};
-use quorate::storage::wal::OpenError;
-use quorate::storage::{Storage, StorageError};
-use quorate::store::Store;
+use quorate_commands::Update;
+use quorate_node::recovery::{Storage, StorageError};
+use quorate_raft::{Index, Payload, Recovered, SnapshotId};
+use quorate_storage::disk::{Disk, SimDisk};
+use quorate_storage::snapshot::{SnapshotError, Snapshots};
+use quorate_storage::wal::OpenError;
+use quorate_store::Store;
 
 use super::cluster::CLUSTER;
 use super::log_files::{self, LogContent, read_back};
@@ -176,7 +176,7 @@ fn carried_out(mut store: Store, log: &LogContent, applied: Index) -> u64 {
     let known = usize::try_from(applied.0 - log.start.index.0).expect("a small number");
     for entry in log.entries.iter().skip(known) {
         if let Payload::Command(bytes) = &entry.payload {
-            commands::apply(&mut store, &Update::decode(bytes).expect("a leader encoded it"));
+            quorate_commands::apply(&mut store, &Update::decode(bytes).expect("a leader encoded it"));
         }
     }
     store.digest()

@@ -5,8 +5,8 @@ use std::fmt::Write;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use quorate::lincheck::{self, Action, Answer, Key, Operation, Outcome, Verdict};
-use quorate::util::limits::CHECK_STEPS_MAX;
+use quorate_base::limits::CHECK_STEPS_MAX;
+use quorate_lincheck::{Action, Answer, Key, Operation, Outcome, Verdict};
 
 use crate::cluster::Cluster;
 use crate::failover::{Client, RequestResult};
@@ -36,7 +36,7 @@ pub(crate) fn judge(shared: &Shared<'_>, cluster: &Cluster, damage: &Damage, not
     let values = read_everywhere(shared, cluster, notes);
     check_counters(&values, notes);
     let begin = Instant::now();
-    let verdict = lincheck::check(&notes.operations, CHECK_STEPS_MAX);
+    let verdict = quorate_lincheck::check(&notes.operations, CHECK_STEPS_MAX);
     println!("{} keys checked in {:.1} s", values.len(), begin.elapsed().as_secs_f64());
     match verdict {
         Verdict::Linearizable => {}

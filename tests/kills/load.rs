@@ -16,8 +16,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate::lincheck::{self, Action, Answer, Key, Operation, Outcome};
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
+use quorate_lincheck::{Action, Answer, Key, Operation, Outcome};
 
 use crate::client::Reply;
 use crate::cluster::Cluster;
@@ -72,8 +72,10 @@ impl<'a> Shared<'a> {
     }
 
     /// The current time on the clock of the history.
-    pub(crate) fn now(&self) -> lincheck::Instant {
-        lincheck::Instant(u64::try_from(self.start.elapsed().as_nanos()).expect("a test ends before that"))
+    pub(crate) fn now(&self) -> quorate_lincheck::Instant {
+        quorate_lincheck::Instant(
+            u64::try_from(self.start.elapsed().as_nanos()).expect("a test ends before that"),
+        )
     }
 
     /// The current name of a short-lived key.
@@ -239,7 +241,7 @@ impl Worker<'_> {
         thread::sleep(Duration::from_millis(5 + self.prng.below(30)));
     }
 
-    fn note(&mut self, invoked: lincheck::Instant, action: Action, told: &RequestResult) {
+    fn note(&mut self, invoked: quorate_lincheck::Instant, action: Action, told: &RequestResult) {
         let outcome = match told {
             RequestResult::Answer(reply) => match answer(&action, reply) {
                 Some(answer) => Outcome::Done { returned: self.shared.now(), answer },

@@ -7,7 +7,7 @@
 //! * They agree on a leader and on the value of every key.
 //! * Each counter includes all acknowledged increments, and only those that may have been executed.
 //!   Increments with an id were executed exactly once.
-//! * the history of all operations is linearizable: see [`quorate::lincheck`];
+//! * the history of all operations is linearizable: see [`quorate_lincheck`];
 //! * No node exited by itself, and there were no unexpected errors.
 //!
 //! ```text

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate::util::prng::Prng;
+use quorate_base::prng::Prng;
 
 use crate::cluster::Cluster;
 use crate::load::Shared;

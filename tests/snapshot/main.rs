@@ -9,12 +9,12 @@ use model::{
     CLUSTER, Content, SCRIPT, Step, build, build_pinned, content, file_of, load, name_of, open, receive, run,
 };
 use proptest::prelude::*;
-use quorate::commands::{self, Batch, Update};
-use quorate::raft::SnapshotId;
-use quorate::storage::disk::{Directory, SimDisk, Survival};
-use quorate::storage::snapshot::{Received, SnapshotError, SnapshotStream, Snapshots, StreamError};
-use quorate::store::{ClusterTime, Restorer, Store};
-use quorate::util::identity::ClusterId;
+use quorate_base::identity::ClusterId;
+use quorate_commands::{Batch, Update};
+use quorate_raft::SnapshotId;
+use quorate_storage::disk::{Directory, SimDisk, Survival};
+use quorate_storage::snapshot::{Received, SnapshotError, SnapshotStream, Snapshots, StreamError};
+use quorate_store::{ClusterTime, Restorer, Store};
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug)]
@@ -418,7 +418,7 @@ fn a_store_is_restored_from_a_snapshot() {
     for number in 0..300u64 {
         let batch = Batch::one(&["set", &format!("key:{number}"), &format!("value {number}")]);
         let update = Update::encode(ClusterTime(number), None, &batch);
-        commands::apply(&mut store, &Update::decode(&update).unwrap());
+        quorate_commands::apply(&mut store, &Update::decode(&update).unwrap());
     }
     let path = std::env::temp_dir().join(format!("quorate-snapshot-{}", std::process::id()));
     std::fs::create_dir(&path).unwrap();

@@ -2,10 +2,10 @@
 
 use std::convert::Infallible;
 
-use quorate::raft::{Index, Position, SnapshotId, Term};
-use quorate::storage::disk::{Disk, SimDisk};
-use quorate::storage::snapshot::{Found, Received, SnapshotError, Snapshots};
-use quorate::util::identity::ClusterId;
+use quorate_base::identity::ClusterId;
+use quorate_raft::{Index, Position, SnapshotId, Term};
+use quorate_storage::disk::{Disk, SimDisk};
+use quorate_storage::snapshot::{Found, Received, SnapshotError, Snapshots};
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
 

@@ -12,10 +12,10 @@ use model::{
     retaining_script, run, script, voted,
 };
 use proptest::prelude::*;
-use quorate::raft::{Entry, HardState, Index, LogStart, NodeId, Payload, Position, Term};
-use quorate::storage::disk::{Directory, LockError, SimDisk, Survival};
-use quorate::storage::wal::{Identity, LogSizes, NextSegment, OpenError, WriteError, Writer, create, open};
-use quorate::util::identity::{ClusterId, Incarnation};
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_raft::{Entry, HardState, Index, LogStart, NodeId, Payload, Position, Term};
+use quorate_storage::disk::{Directory, LockError, SimDisk, Survival};
+use quorate_storage::wal::{Identity, LogSizes, NextSegment, OpenError, WriteError, Writer, create, open};
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug)]

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use quorate::raft::{
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_raft::{
     Entry, EntryRange, Envelope, HardState, Index, LogAppend, LogStart, LogWrite, Message, NodeId, Payload,
     Position, Term, WriteAck, WriteSequence,
 };
-use quorate::storage::disk::{Disk, SimDisk};
-use quorate::storage::wal::{
+use quorate_storage::disk::{Disk, SimDisk};
+use quorate_storage::wal::{
     Identity, LogSizes, NextSegment, OpenError, ReadError, RecoveredLog, WriteError, Writer, create, open,
 };
-use quorate::util::identity::{ClusterId, Incarnation};
 
 pub(crate) const IDENTITY: Identity =
     Identity { cluster: ClusterId(0xc1), node: NodeId(2), incarnation: Incarnation(0x1_1fe) };

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use proptest::prelude::*;
-use quorate::raft::{Entry, Index, LogStart, Position, Term};
-use quorate::storage::disk::{Disk, SimDisk, Survival};
-use quorate::storage::wal::{LogSizes, ReadError, WriteError, Writer, create, open};
+use quorate_raft::{Entry, Index, LogStart, Position, Term};
+use quorate_storage::disk::{Disk, SimDisk, Survival};
+use quorate_storage::wal::{LogSizes, ReadError, WriteError, Writer, create, open};
 
 use super::model::{
     IDENTITY, Model, PlannedWrite, Progress, Step, TINY, reopen, retaining_script, run, script, voted,

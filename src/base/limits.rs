@@ -436,8 +436,14 @@ pub const QUEUED_REQUESTS_MAX: usize = 4 * CLIENT_CONNECTIONS_MAX;
 /// request may exceed it.
 pub const QUEUED_BYTES_MAX: usize = 64 << 20;
 
-/// Maximum number of reports in the queue from the storage threads to the node thread, and of requests in the
-/// queue of the log thread.
+/// Maximum number of requests in the queue of the log thread. While its disk stalls, a leader adds one in
+/// each turn with new entries. When the queue is full, the node waits.
+pub const LOG_REQUESTS_MAX: usize = 4096;
+
+/// While more bytes of entries wait for the disk of a node, it only applies those that it has synced.
+pub const UNSYNCED_BYTES_MAX: usize = 16 << 20;
+
+/// Maximum number of reports in the queue from the storage threads to the node thread.
 pub const MAILBOX_BATCHES_MAX: usize = 64;
 
 /// Maximum number of backups that read from a node's disk at the same time. Further reads are rejected, and

@@ -32,7 +32,8 @@ const POSTPONED_MAX: usize = 2;
 struct PendingRead {
     request: RequestNumber,
     first: Index,
-    /// The last applied entry at the time of the request. Later entries in the log files can be replaced.
+    /// The last entry that was applied and synced at the time of the request. Later entries in the log files
+    /// can be replaced.
     last: Index,
     cluster: ClusterId,
 }
@@ -74,8 +75,9 @@ impl Archives {
         if first <= self.received {
             return Ok(Some(Value::Nil));
         }
-        let read = PendingRead { request, first, last: replica.status().applied, cluster };
-        if first <= read.last.next() {
+        let status = replica.status();
+        let read = PendingRead { request, first, last: status.applied.min(status.durable), cluster };
+        if first <= status.applied.next() {
             self.needed = Some((first, now));
         }
         if first > read.last {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use quorate_base::time::{Instant, Now, Span};
-use quorate_commands::{Access, AuthenticatedUser};
+use quorate_commands::{Access, AuthenticatedUser, Condition};
 use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, StorageRead, StoredData, Term};
 use quorate_replica::{
     AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
@@ -31,6 +31,10 @@ use crate::{
 
 /// How often a leader whose disk is full tries to transfer the leadership.
 const TRANSFER_RETRY: Span = Span::milliseconds(2_000);
+
+/// How often a node hands over because its disk is slow. If the disk of every leader becomes slow, the
+/// leadership must not circle all the time.
+const SLOW_DISK_RETRY: Span = Span::milliseconds(60_000);
 
 /// A Raft group as one of its nodes sees it.
 #[derive(Debug)]
@@ -88,6 +92,8 @@ pub struct Group {
     removed_candidates: Vec<(NodeId, Index)>,
     /// When a leader whose disk is full tries again to transfer the leadership.
     next_transfer: Instant,
+    /// The same for a slow disk.
+    next_slow_transfer: Instant,
     /// The number of replies and log entries since the last `Node::take_activity`.
     pub activity: usize,
     /// The number of questions for the read index in this turn.
@@ -130,6 +136,7 @@ impl Group {
             has_stale_caches: false,
             removed_candidates: Vec::new(),
             next_transfer: Instant(0),
+            next_slow_transfer: Instant(0),
             activity: 0,
             questions: 0,
         }
@@ -180,13 +187,6 @@ impl Group {
     /// Whether this node leads.
     pub fn leads(&self) -> bool {
         self.replica.status().leader == Some(self.id)
-    }
-
-    /// The last entry on the disk of this node, if it leads and needs followers to commit that entry.
-    pub fn awaited_from_followers(&self) -> Option<Index> {
-        let status = self.replica.status();
-        let is_alone = || self.replica.membership().has_quorum(|node| node == self.id);
-        (self.leads() && status.commit < status.durable && !is_alone()).then_some(status.durable)
     }
 
     /// Whether the leader gets no replies from a node any more, although the connection may still be open.
@@ -309,6 +309,7 @@ impl Group {
             | PeerMessage::ClientAddresses(_)
             | PeerMessage::EtcdUrl(_)
             | PeerMessage::NoLeases(_)
+            | PeerMessage::Progress(_)
             | PeerMessage::Raft(..) => {}
         }
     }
@@ -651,6 +652,9 @@ impl Group {
             peers.reject_sender(from, &format!("invalid message: {reason}"));
         }
         self.send_messages(peers);
+        self.replica.take_progress(now.monotonic, |to, progress| {
+            peers.supports(to, Rule::FollowerCommits) && peers.send(to, &PeerMessage::Progress(progress))
+        });
         self.check_sealed();
         self.check_timeouts(now.monotonic, peers);
     }
@@ -700,6 +704,20 @@ impl Group {
             if let Some(to) = self.replica.transfer_leadership(now) {
                 notices.push(Notice::TransferBecauseDiskFull { to });
             }
+        }
+    }
+
+    /// A leader whose disk stays much slower than those of its followers transfers the leadership (R36).
+    pub fn transfer_leadership_if_disk_slow(&mut self, now: Instant, notices: &mut Vec<Notice>) {
+        let is_suitable = |node| {
+            !self.full_peers.contains(&node) && self.integrity.condition_of(node) == Condition::Serving
+        };
+        if self.next_slow_transfer <= now
+            && !self.is_disk_full
+            && let Some(to) = self.replica.hand_over_if_slow(now, is_suitable)
+        {
+            self.next_slow_transfer = now + SLOW_DISK_RETRY;
+            notices.push(Notice::TransferBecauseDiskSlow { to });
         }
     }
 

@@ -18,6 +18,7 @@ pub enum Notice {
     LeaderDown { leader: NodeId },
     SteppedDown { cause: LeaderLoss },
     TransferBecauseDiskFull { to: NodeId },
+    TransferBecauseDiskSlow { to: NodeId },
     ShuttingDown { successor: Option<NodeId> },
     Removed,
     AddedAgain,
@@ -85,6 +86,7 @@ impl Notice {
                 | Notice::Disconnected { .. }
                 | Notice::RejectedBy { .. }
                 | Notice::DiskLost
+                | Notice::TransferBecauseDiskSlow { .. }
                 | Notice::Rejected { .. }
                 | Notice::SlowClient { .. }
                 | Notice::HttpClient { .. }
@@ -142,6 +144,9 @@ impl Notice {
             }
             Notice::TransferBecauseDiskFull { to } => {
                 format!("the disk is full; transferring the leadership to node {}", to.0)
+            }
+            Notice::TransferBecauseDiskSlow { to } => {
+                format!("the disk is slow; transferring the leadership to node {}", to.0)
             }
             Notice::ShuttingDown { successor: Some(to) } => {
                 format!("shutting down; transferring the leadership to node {}", to.0)

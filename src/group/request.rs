@@ -4,7 +4,7 @@ use quorate_base::limits::CLIENT_BATCH_OPERATIONS_MAX;
 use quorate_base::time::Instant;
 use quorate_commands::{Access, AuthenticatedUser, CommandError};
 use quorate_raft::Change;
-use quorate_replica::{AdminRequest, Repair, Request};
+use quorate_replica::{AdminRequest, Repair, Request, RequestNumber};
 
 use crate::backup::BackupRequest;
 use crate::buffers::ConnectionId;
@@ -16,8 +16,9 @@ pub enum Requester {
     Client(ConnectionId),
     /// This node, which needs no outcome.
     Nobody,
-    /// This node, which asks for the read index, in order to answer reads from its own store.
-    FollowerReads,
+    /// This node, which asks for the read index, in order to answer reads from its own store. With the number
+    /// of the request.
+    FollowerReads(RequestNumber),
     /// This node, which checks whether it can keep the caches of its clients up to date.
     CacheCheck,
     /// This node, which resets a lost password.

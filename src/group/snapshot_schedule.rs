@@ -74,6 +74,9 @@ pub struct SnapshotSchedule {
     last_bytes: u64,
     /// The position of the last snapshot that was begun. Reports of the snapshot worker contain it.
     position: Position,
+    /// The snapshot waits until the log has this entry on disk. Otherwise a restart would discard the log,
+    /// and could not use the previous snapshot if this one is damaged. Only the simulator changes it.
+    pub awaited: Index,
     /// The next snapshot is due as soon as this entry is applied. Reasons: a backup must include the entry;
     /// or the last snapshot, which ends with it, is damaged.
     requested: Option<Index>,
@@ -113,6 +116,7 @@ impl SnapshotSchedule {
             begun_for_scripts: 0,
             last_bytes,
             position: Position::default(),
+            awaited: Index(0),
             requested: None,
             cancelled: None,
             state: SnapshotState::Idle,
@@ -177,6 +181,7 @@ impl SnapshotSchedule {
     fn begin(&mut self, replica: &mut Replica, is_copy: bool) -> SnapshotRequest {
         (self.state, self.is_copy) = (SnapshotState::Writing, is_copy);
         self.position = replica.begin_snapshot();
+        self.awaited = if is_copy { Index(0) } else { self.position.index };
         SnapshotRequest::Begin(self.position, replica.applied_membership().clone())
     }
 
@@ -192,7 +197,7 @@ impl SnapshotSchedule {
         if replica.condition() != Condition::Serving && !(self.is_copy && self.is_in_progress()) {
             return self.next_in_doubt(replica);
         }
-        let Status { applied, snapshot, .. } = replica.status();
+        let Status { applied, snapshot, durable, .. } = replica.status();
         let steps = replica.entry_steps - self.steps_at_start;
         let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
         let is_expensive = has_long_scripts || self.has_slow_entries(replica);
@@ -200,6 +205,7 @@ impl SnapshotSchedule {
         self.memory_at_start.get_or_insert(memory);
         match self.state {
             SnapshotState::Writing => None,
+            SnapshotState::Ready if durable < self.awaited => None,
             SnapshotState::Idle if !is_expensive && !self.is_due(applied, memory) => None,
             // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
             // this is so until the replica knows which entries are committed. But if the last snapshot is

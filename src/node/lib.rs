@@ -116,6 +116,7 @@ impl Node {
         let (isolation, integrity) = (Isolation::new(config.election_timeout), Integrity::new(&config));
         let mut replica = Replica::new(config, recovered, store, now.monotonic, seed);
         replica.enable_fast_failover();
+        replica.enable_low_latency();
         replica.configure_memory_limit(setup.memory_limit);
         let Setup { clients_max, value_bytes_max, subscriber_bytes_max, .. } = setup;
         let ports = Ports::new(Limits { clients_max, value_bytes_max, subscriber_bytes_max }, seed);

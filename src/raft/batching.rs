@@ -5,7 +5,8 @@
 //! must be short: when a follower in the majority becomes slow, one of the others replaces it, and needs the
 //! same entries. So a follower receives a batch as soon as the batch interval has passed since its last
 //! message. With few writes this means that every follower receives each write immediately. A follower also
-//! receives entries at once if reads of its clients wait for them.
+//! receives entries at once if its clients wait for them or, with low latency, while a disk of the majority
+//! is late.
 //!
 //! Only followers in the `Replicate` state count towards the majority here, in order of their priority. A
 //! follower that stores entries much faster than the slowest one in the majority exchanges priorities with
@@ -23,6 +24,9 @@ use super::types::NodeId;
 /// A follower must store entries this many times faster than another follower to take its priority. So the
 /// usual variations of the latency do not change the priorities.
 const PROMOTION_FACTOR: u64 = 4;
+
+/// A follower also confirms reads if it replies this much sooner than one of the majority.
+const NEARER_BY: Span = Span(500);
 
 /// When the leader may send entries to a follower, and ask it to confirm reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,8 +56,10 @@ impl Raft {
                 if batch_interval > Span(0) && self.can_batch(leader, priority) =>
             {
                 let follower = &leader.followers[priority];
-                let interval = if follower.reads_need_entries() { Span(0) } else { batch_interval };
-                SendPolicy::NotBefore(follower.sent_at + interval)
+                let interval = if follower.clients_need_entries() { Span(0) } else { batch_interval };
+                SendPolicy::NotBefore(
+                    if self.is_low_latency { follower.batch_at } else { follower.sent_at } + interval,
+                )
             }
             Replication::All { .. } => SendPolicy::EveryFlush,
         }
@@ -73,8 +79,35 @@ impl Raft {
     pub(super) fn is_batch_due(&self, now: Instant, priority: usize) -> bool {
         match self.send_policy(priority) {
             SendPolicy::EveryFlush => true,
-            SendPolicy::NotBefore(at) => at <= now,
+            SendPolicy::NotBefore(at) => at <= now || self.is_low_latency && self.is_disk_late(now, priority),
             SendPolicy::WithHeartbeats => false,
+        }
+    }
+
+    /// Whether the leader, or a follower before this priority, needs more than a batch interval for a write.
+    fn is_disk_late(&self, now: Instant, priority: usize) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        self.log.oldest_write_expected_by().is_some_and(|at| at + self.config.batch_interval() <= now)
+            || leader.followers[..priority].iter().any(|follower| follower.is_late(now, &self.config))
+    }
+
+    /// When to ask the follower with this priority to confirm reads. With low latency, one that the majority
+    /// does not need is only asked if the others have not replied within a batch interval, or are further
+    /// away.
+    pub(super) fn confirmation_at(&self, priority: usize) -> Option<Instant> {
+        let Role::Leader(leader) = &self.role else { return None };
+        let follower = &leader.followers[priority];
+        let asked =
+            if self.is_low_latency { follower.round_requested } else { follower.reply_requested.round };
+        let started = leader.reads.started_after(asked)?;
+        let is_further = |other: &Progress| follower.heartbeat_latency + NEARER_BY < other.heartbeat_latency;
+        match self.send_policy(priority) {
+            SendPolicy::EveryFlush => Some(started),
+            _ if follower.delegation.granted > self.commit => Some(started),
+            SendPolicy::WithHeartbeats => None,
+            SendPolicy::NotBefore(at) if !self.is_low_latency => Some(at),
+            SendPolicy::NotBefore(_) if leader.followers[..priority].iter().any(is_further) => Some(started),
+            SendPolicy::NotBefore(_) => Some(started + self.config.batch_interval()),
         }
     }
 
@@ -82,15 +115,15 @@ impl Raft {
     pub(super) fn next_batch_at(&self) -> Option<Instant> {
         let Role::Leader(leader) = &self.role else { return None };
         let last = self.log.last().index;
-        let round = leader.reads.round_to_confirm();
         let needs_batch = |follower: &Progress| {
             let needs_entries = (follower.next <= last || follower.needs_first_append())
                 && follower.next > self.log.start().index;
-            let must_confirm_reads = round.is_some_and(|round| follower.reply_requested.round < round);
-            must_confirm_reads || needs_entries && follower.can_send_append(&self.config)
+            needs_entries && follower.can_send_append(&self.config)
         };
         let due = |(priority, follower)| match self.send_policy(priority) {
-            SendPolicy::NotBefore(at) if needs_batch(follower) => Some(at),
+            SendPolicy::NotBefore(at) => {
+                needs_batch(follower).then_some(at).into_iter().chain(self.confirmation_at(priority)).min()
+            }
             _ => None,
         };
         leader.followers.iter().enumerate().filter_map(due).min()

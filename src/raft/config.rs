@@ -162,6 +162,11 @@ impl Config {
         self.heartbeat.times(3).divided(2)
     }
 
+    /// The minimum time between two batches. Zero if followers get none, or only with heartbeats.
+    pub(super) fn batch_interval(&self) -> Span {
+        if let Replication::All { batch_interval } = self.replication { batch_interval } else { Span(0) }
+    }
+
     /// The membership that applies until the log contains one.
     pub(super) fn initial_membership(&self) -> Membership {
         Membership::of_voters(&self.voters)

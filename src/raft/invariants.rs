@@ -11,7 +11,7 @@ pub(super) fn check(raft: &Raft) {
     assert!(raft.log.start().index <= raft.applied, "only applied entries are discarded (S12)");
     assert!(raft.applied <= raft.commit, "applied <= commit (S12)");
     assert!(raft.commit <= last.index, "commit <= last (S12)");
-    assert!(raft.applied <= raft.log.durable(), "applied <= durable (S12)");
+    assert!(raft.is_low_latency || raft.applied <= raft.log.durable(), "applied <= durable (S12)");
     assert!(raft.log.durable() <= last.index, "durable <= last (S12)");
     assert!(last.term <= raft.hard_state.term, "no entry has a higher term than its node (S15)");
     assert!(raft.memberships.index() <= last.index, "the latest membership is in the log (S18)");

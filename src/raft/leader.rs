@@ -14,6 +14,7 @@ use super::node::{Raft, Role};
 use super::progress::Progress;
 use super::quorum::Voters;
 use super::reads::Reads;
+use super::slow_disks::SlowDisk;
 use super::types::{Entry, Index, NodeId, Payload};
 
 /// The state of a leader. Discarded when its term ends.
@@ -41,6 +42,9 @@ pub(super) struct Leader {
     /// Set when `TimeoutNow` was sent. Voters then accept the new candidate although they still have a
     /// leader. Its election can start late, so leases are not safe for the rest of the term.
     pub(super) lease_disabled: bool,
+    /// The last entry whose commit was delegated to any follower, even a removed one (R35).
+    pub(super) delegated: Index,
+    pub(super) slow_disk: SlowDisk,
     /// Size of the entries of this term that are not committed.
     uncommitted_bytes: usize,
 }
@@ -53,6 +57,9 @@ pub(super) struct LeadershipTransfer {
     pub(super) until: Instant,
     /// Whether the target was asked to start its election.
     pub(super) timeout_now_sent: bool,
+    /// Whether all entries must be committed first. In the next term, a node with a slow disk would need long
+    /// to answer their requests.
+    pub(super) awaits_commit: bool,
 }
 
 impl Leader {
@@ -182,6 +189,7 @@ impl Raft {
         // The winner has every committed entry (5.4.3). A voter that reports a higher commit index is faulty.
         self.commit_to(commit.min(self.log.last().index));
         let term_start = self.log.push(Entry { term: self.hard_state.term, payload: Payload::Noop }).index;
+        self.committed_before_start.get_or_insert(term_start.previous());
         let others = self.memberships.active().members().iter().filter(|member| member.id != self.config.id);
         let mut followers: Vec<Progress> =
             others.map(|other| Progress::new(other, term_start, now)).collect();
@@ -191,7 +199,9 @@ impl Raft {
         sort_by_priority(&mut followers);
         let leader = Leader {
             followers,
-            reads: Reads::default(),
+            reads: Reads::new(self.is_low_latency),
+            delegated: Index(0),
+            slow_disk: SlowDisk::default(),
             term_start,
             commit_at_election: self.commit,
             next_leader_commit_at: None,

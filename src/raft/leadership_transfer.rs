@@ -25,7 +25,8 @@ impl Raft {
         });
         let successor = candidates.max_by_key(|follower| follower.matched)?.id;
         let until = now + self.config.election_timeout;
-        leader.transfer = Some(LeadershipTransfer { to: successor, until, timeout_now_sent: false });
+        leader.transfer =
+            Some(LeadershipTransfer { to: successor, until, timeout_now_sent: false, awaits_commit: false });
         Some(successor)
     }
 
@@ -58,7 +59,7 @@ impl Raft {
             return;
         }
         let is_ready = leader.follower(transfer.to).is_some_and(|successor| successor.matched == last);
-        if is_ready && !transfer.timeout_now_sent {
+        if is_ready && !transfer.timeout_now_sent && (!transfer.awaits_commit || self.commit == last) {
             transfer.timeout_now_sent = true;
             leader.lease_disabled = true;
             leader.transfer = Some(transfer);

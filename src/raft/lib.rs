@@ -80,6 +80,8 @@
 //!   election (`election`, `leader`).
 //! * Optionally, followers replace a leader that is down without waiting for the timeout (`failover`).
 //! * Followers that the majority does not need receive entries in batches (`batching`).
+//! * Optionally, no request waits for a single slow disk (`slow_disks`), and a follower commits the writes
+//!   that it has forwarded (`follower_commit`).
 //!
 //! # Files
 //!
@@ -103,6 +105,7 @@ mod config;
 mod effects;
 mod election;
 mod failover;
+mod follower_commit;
 mod invariants;
 mod leader;
 mod leadership_transfer;
@@ -116,6 +119,7 @@ mod progress;
 mod quorum;
 mod reads;
 mod replication;
+mod slow_disks;
 mod types;
 mod validation;
 
@@ -124,11 +128,13 @@ pub use effects::{
     Committed, Effects, EntryRange, LogAppend, LogStart, LogWrite, SnapshotChunk, StorageRead, StoredData,
     WriteAck,
 };
+pub use follower_commit::LeaderProgress;
 pub use membership::{Change, ChangeRejection, MEMBERS_MAX, Member, MemberRole, Membership, VOTERS_MAX};
 pub use membership_change::ChangeOutcome;
 pub use message::{AppendOutcome, Envelope, LeaderHeader, Message, MessageStamp, SnapshotOutcome};
 pub use node::{ProposalOutcome, Raft, Status};
 pub use quorate_base::time::{Instant, Span};
+pub use reads::next_round_at;
 pub use types::{
     Entry, HardState, Index, NodeId, Payload, Position, ReadId, Recovered, Round, SnapshotId, Term,
     WriteSequence,

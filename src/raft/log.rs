@@ -29,6 +29,8 @@ pub(super) struct Log {
     durable: Index,
     /// Pending writes, oldest first.
     writes: VecDeque<PendingWrite>,
+    /// The size of their entries, in bytes.
+    pending_bytes: usize,
     /// The latest submitted write.
     last_write: WriteSequence,
     /// The latest write that is on disk.
@@ -53,6 +55,7 @@ struct PendingWrite {
     /// When even a slow disk should have completed this write and the pending ones before it; see
     /// [`BYTES_PER_MICROSECOND`]. The write timeout starts at this time (R8).
     expected_by: Instant,
+    bytes: usize,
 }
 
 /// A disk that writes large entries more slowly than this counts as stalled: 10 MB per second.
@@ -247,7 +250,9 @@ impl Log {
             sequence: self.last_write,
             last: self.submitted,
             expected_by: earlier_writes_end + write_time,
+            bytes,
         });
+        self.pending_bytes += bytes;
         (self.last_write, append)
     }
 
@@ -266,6 +271,16 @@ impl Log {
         self.writes.front().map(|write| write.expected_by)
     }
 
+    /// The number of writes in progress.
+    pub(super) fn pending_writes(&self) -> usize {
+        self.writes.len()
+    }
+
+    /// The size of the entries in these writes, in bytes.
+    pub(super) fn pending_bytes(&self) -> usize {
+        self.pending_bytes
+    }
+
     /// Whether a write is in progress.
     pub(super) fn has_pending_writes(&self) -> bool {
         !self.writes.is_empty()
@@ -276,6 +291,7 @@ impl Log {
         self.last_confirmed = self.last_confirmed.max(ack.0);
         while let Some(write) = self.writes.pop_front_if(|write| write.sequence <= ack.0) {
             self.durable = self.durable.max(write.last);
+            self.pending_bytes -= write.bytes;
         }
         assert!(self.durable <= self.submitted, "only submitted entries can be durable");
     }

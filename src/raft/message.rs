@@ -27,7 +27,7 @@ pub struct Envelope {
     pub message: Message,
 }
 
-/// Identifies a message from a leader. Followers copy it into the reply and do not interpret it.
+/// Identifies a message from a leader. Followers copy it into the reply.
 #[derive(Clone, Copy, Default, PartialEq, Debug, Serialize, Deserialize)]
 pub struct MessageStamp {
     /// The leader's latest confirmation round when it sent the message (R9).
@@ -35,7 +35,8 @@ pub struct MessageStamp {
     /// When the leader sent the message, on its own clock (R20).
     pub sent: Instant,
     /// Whether the message is a copy that was sent on another connection, where it can overtake appends. A
-    /// reply to a copy does not prove that earlier messages were lost.
+    /// reply to a copy does not prove that earlier messages were lost. So a follower also sets this in a
+    /// reply that overtakes its acknowledgements.
     pub is_copy: bool,
 }
 

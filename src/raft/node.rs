@@ -10,6 +10,7 @@ use super::config::{Config, ConfigError, ReadMode};
 use super::effects::{Committed, Effects, LogStart, LogWrite, SnapshotChunk, WriteAck};
 use super::election::Campaign;
 use super::failover::Failover;
+use super::follower_commit::LeaderProgress;
 use super::leader::Leader;
 use super::log::Log;
 use super::membership_change::MembersVersion;
@@ -34,9 +35,16 @@ pub struct Raft {
     pub(super) log: Log,
     /// The commit index. It never decreases.
     pub(super) commit: Index,
-    /// The last entry that was returned in [`Effects::committed`]. At most `commit`, and at most the last
-    /// durable entry (R5).
+    /// The last entry that was returned in [`Effects::committed`]. At most `commit`.
     pub(super) applied: Index,
+    /// The result of `applicable` at the last flush.
+    pub(super) last_applicable: Index,
+    /// See [`Raft::enable_low_latency`].
+    pub(super) is_low_latency: bool,
+    /// See [`Raft::committed_before_start`].
+    pub(super) committed_before_start: Option<Index>,
+    /// The last progress that a leader has sent (R35).
+    pub(super) leader_progress: LeaderProgress,
     /// See [`Raft::limit_committed`].
     committed_bytes_max: usize,
     /// See [`Raft::pause`].
@@ -172,6 +180,10 @@ impl Raft {
             log,
             commit: applied,
             applied,
+            last_applicable: applied,
+            is_low_latency: false,
+            committed_before_start: None,
+            leader_progress: LeaderProgress::default(),
             committed_bytes_max: usize::MAX,
             is_paused: false,
             snapshot,
@@ -311,13 +323,25 @@ impl Raft {
 
     /// Starts a linearizable read for the follower `from`. `term` is the follower's term when it asked, after
     /// its client's read had arrived. If that is this leader's term and the two nodes are a majority, no
-    /// other leader can have been elected by then, so the read needs no confirmation round.
+    /// other leader can have been elected by then, so the read needs no confirmation round. The follower
+    /// must answer from its own state, which includes the entries that it has committed by itself.
     pub fn read_for(&mut self, read: ReadId, from: NodeId, term: Term) {
         let is_majority = |voters: &Voters| voters.has_quorum(|id| id == from || id == self.config.id);
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(follower) = leader.follower(from)
+        {
+            // The follower gets a message at least once per heartbeat interval.
+            follower.delegation.reads_until = follower.sent_at + self.config.heartbeat.times(2);
+        }
         match &mut self.role {
             Role::Leader(leader)
                 if term == self.hard_state.term
                     && self.commit >= leader.term_start
+                    && leader
+                        .followers
+                        .iter()
+                        .all(|it| it.id == from || it.delegation.granted <= self.commit)
+                    && (leader.delegated <= self.commit || self.memberships.index() <= self.commit)
                     && is_majority(self.memberships.voters()) =>
             {
                 leader.reads.push_confirmed(read, self.commit);
@@ -410,6 +434,9 @@ impl Raft {
             self.promote_staging_member(now);
             self.advance_commit(now);
             self.finish_membership_change(now);
+            self.measure_disk(now);
+        } else {
+            self.commit_as_follower();
         }
         let applied = self.applied;
         self.take_committed(effects);
@@ -421,7 +448,7 @@ impl Raft {
         effects.invalid.append(&mut self.invalid);
         self.write(now, effects);
         // The caller can still return the entries after `applied`, see `return_unapplied`.
-        self.discard_cached_entries(applied);
+        self.discard_cached_entries(applied.min(self.log.durable()));
         self.memberships.compact(applied);
         effects.members_changed = self.take_members_changed();
         effects.send.append(&mut self.send_now);
@@ -455,7 +482,7 @@ impl Raft {
 
     /// Whether entries can be applied that [`Effects::committed`] has not contained yet.
     pub fn has_unapplied(&self) -> bool {
-        self.applied < self.commit.min(self.log.durable())
+        self.applied < self.applicable()
     }
 
     /// The size of the committed entries from `first` on, in bytes. `first` must not be applied yet. The
@@ -476,7 +503,8 @@ impl Raft {
             Role::PreCandidate(campaign) | Role::Candidate(campaign) => campaign.next_event(),
             Role::Leader(leader) => {
                 let deadline = leader.next_event(&self.config, self.memberships.voters());
-                let deadline = self.next_batch_at().map_or(deadline, |batch_at| deadline.min(batch_at));
+                let others = [self.next_batch_at(), leader.reads.next_round_at()];
+                let deadline = others.into_iter().flatten().fold(deadline, Instant::min);
                 let write_expected_by = self.log.oldest_write_expected_by();
                 write_expected_by.map_or(deadline, |at| deadline.min(at + self.config.write_timeout))
             }
@@ -618,10 +646,10 @@ impl Raft {
         self.log.position(self.applied).expect("the log in memory reaches back to the applied index (S12)")
     }
 
-    /// Passes the entries that can be applied now to the caller: those that are committed and on this node's
-    /// disk.
+    /// Passes the entries that can be applied now to the caller.
     fn take_committed(&mut self, effects: &mut Effects) {
-        let last = self.commit.min(self.log.durable());
+        let last = self.applicable();
+        self.last_applicable = last;
         let mut bytes = 0;
         while !self.is_paused && self.applied < last && bytes < self.committed_bytes_max {
             self.applied = self.applied.next();

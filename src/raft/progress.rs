@@ -28,9 +28,10 @@ use quorate_base::time::{Instant, Span};
 
 use super::config::{Config, Transport};
 use super::effects::StoredData;
+use super::follower_commit::Delegation;
 use super::membership::Member;
 use super::message::MessageStamp;
-use super::types::{Index, NodeId, Position, SnapshotId};
+use super::types::{Index, NodeId, Position, Round, SnapshotId};
 
 /// The timeout for a resent snapshot chunk doubles at most this many times.
 const DOUBLINGS_MAX: u32 = 4;
@@ -92,6 +93,13 @@ pub(super) struct Progress {
     pub(super) append_latency: Option<Span>,
     /// The latest read index that the follower has got. Its reads wait until it has applied this entry.
     pub(super) read_index: Index,
+    pub(super) delegation: Delegation,
+    /// The round of the last heartbeat that needs a reply.
+    pub(super) round_requested: Round,
+    /// When the follower last got an append.
+    pub(super) batch_at: Instant,
+    /// The round-trip time of the last heartbeat.
+    pub(super) heartbeat_latency: Span,
 }
 
 /// A removed follower receives messages until it knows about its removal, but only for a limited time.
@@ -208,6 +216,10 @@ impl Progress {
             round_trip: Span(0),
             append_latency: None,
             read_index: Index(0),
+            delegation: Delegation::default(),
+            round_requested: Round(0),
+            batch_at: now,
+            heartbeat_latency: Span(0),
         }
     }
 
@@ -216,9 +228,14 @@ impl Progress {
         self.commit_sent < commit.min(self.matched)
     }
 
-    /// Whether reads on the follower wait for entries that were not sent to it.
-    pub(super) fn reads_need_entries(&self) -> bool {
-        self.next <= self.read_index
+    /// Whether clients of the follower wait for entries that were not sent to it.
+    pub(super) fn clients_need_entries(&self) -> bool {
+        self.next <= self.read_index.max(self.delegation.wanted)
+    }
+
+    /// Whether an append has not been acknowledged within the batch interval.
+    pub(super) fn is_late(&self, now: Instant, config: &Config) -> bool {
+        self.inflight.front().is_some_and(|oldest| oldest.sent_at + config.batch_interval() <= now)
     }
 
     /// Whether reads on the follower wait for entries that it has, but does not know to be committed.

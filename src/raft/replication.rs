@@ -50,6 +50,7 @@ impl Raft {
     /// Confirms pending reads, with a valid lease or with the replies of a majority, and returns those that
     /// the caller can execute now.
     fn confirm_reads(&mut self, now: Instant, effects: &mut Effects) {
+        let is_changing_members = self.is_changing_members();
         let Role::Leader(leader) = &mut self.role else { return };
         if self.commit < leader.term_start {
             // Earlier leaders may have committed entries that this leader does not know to be committed.
@@ -69,9 +70,13 @@ impl Raft {
             let own = (self.config.id, Some(leader.reads.round()));
             let last_acked = |follower: &Progress| follower.last_acked.map(|stamp| stamp.round);
             if let Some(round) = leader.quorum_value(self.memberships.voters(), own, last_acked) {
-                leader.reads.confirm(round);
+                leader.reads.confirm(round, self.commit, |round| {
+                    let bounds = leader.followers.iter().map(|it| it.delegation.committed_before(round));
+                    // During a change, a follower with delegated entries may have left the list.
+                    bounds.max().filter(|_| !is_changing_members).unwrap_or(leader.delegated)
+                });
             }
-            leader.reads.start_round(self.commit);
+            leader.reads.start_round(now, self.commit, leader.delegated);
         }
         leader.reads.take_ready(self.applied, &mut effects.reads_ready);
     }
@@ -80,7 +85,6 @@ impl Raft {
     /// new entries may be sent to it now, and need not wait for the next batch.
     fn send_to_follower(&mut self, now: Instant, priority: usize, is_batch_due: bool, effects: &mut Effects) {
         let Role::Leader(leader) = &self.role else { return };
-        let round = leader.reads.round_to_confirm();
         let follower = &leader.followers[priority];
         let last = self.log.last().index;
         let is_next_in_memory = follower.next > self.log.start().index && !follower.is_receiving_snapshot();
@@ -90,19 +94,22 @@ impl Raft {
         let is_retry = heartbeat_due && self.config.transport == Transport::Datagram;
         let can_send_append = follower.can_send_append(&self.config) || is_retry;
         let needs_entries = can_send_append && (follower.next <= last || follower.needs_first_append());
-        let must_confirm_reads = round.is_some_and(|round| follower.reply_requested.round < round);
+        let must_confirm_reads = self.confirmation_at(priority).is_some_and(|at| at <= now);
         let is_silent = follower.reply_deadline.is_none()
             && now - follower.last_reply_at >= self.config.reply_interval_max();
-        let needs_reply = is_batch_due && (must_confirm_reads || is_silent);
+        let needs_reply = must_confirm_reads || is_batch_due && is_silent;
         let is_catching_up = needs_entries && !is_batch_due && self.is_far_behind(priority);
-        // An append also confirms reads and prevents elections, so no heartbeat is needed then.
         if needs_entries && is_next_in_memory && (is_batch_due || heartbeat_due || is_catching_up) {
+            // An append also prevents elections. It confirms reads, too, but only after the follower's sync.
+            if must_confirm_reads && self.is_low_latency {
+                self.send_heartbeat(now, priority, true);
+            }
             return self.send_next_entries(now, priority);
         }
         if needs_reply || heartbeat_due {
             // Followers that the majority needs always reply: the leader steps down if it does not receive
             // the replies of a majority (R7).
-            let reply = is_batch_due || follower.needs_heartbeat_reply(now, &self.config);
+            let reply = needs_reply || is_batch_due || follower.needs_heartbeat_reply(now, &self.config);
             self.send_heartbeat(now, priority, reply);
         } else if follower.reads_need_commit() {
             self.send_heartbeat(now, priority, false);
@@ -156,7 +163,7 @@ impl Raft {
         follower.record_append(now, last, entries.iter().map(Entry::size).sum());
         follower.expect_reply(header.stamp, &self.config);
         follower.commit_sent = follower.commit_sent.max(self.commit.min(last));
-        follower.sent_at = now;
+        (follower.sent_at, follower.batch_at) = (now, now);
         let to = follower.id;
         self.send(to, Message::Append { header, previous, entries, commit: self.commit });
     }
@@ -171,6 +178,7 @@ impl Raft {
         follower.commit_sent = follower.commit_sent.max(commit);
         follower.sent_at = now;
         if reply {
+            follower.round_requested = header.stamp.round;
             follower.expect_reply(header.stamp, &self.config);
         }
         let to = follower.id;
@@ -251,6 +259,10 @@ impl Raft {
             return;
         }
         match outcome {
+            // Not an acknowledgement; see `report_durable`.
+            AppendOutcome::Matched(index) if stamp.is_copy => {
+                follower.delegation.reported = follower.delegation.reported.max((stamp.round, index));
+            }
             AppendOutcome::Matched(index) => {
                 assert!(
                     index <= self.log.last().index,
@@ -300,6 +312,7 @@ impl Raft {
             && let Some(follower) = leader.follower(from)
         {
             follower.record_reply(now, stamp);
+            follower.heartbeat_latency = now - stamp.sent;
         }
     }
 
@@ -313,6 +326,7 @@ impl Raft {
         entries: Vec<Entry>,
         commit: Index,
     ) {
+        self.note_first_append(previous, &entries, commit);
         let outcome = if previous.index < self.log.start().index {
             // `previous` was discarded after it was committed, so the logs match there (R4).
             AppendOutcome::Matched(self.commit)
@@ -359,14 +373,14 @@ impl Raft {
         if commit <= self.log.last().index {
             self.commit_to(commit);
         }
-        let message = Message::HeartbeatReply { stamp };
-        if reply && stamp.is_copy && self.is_vote_stored() {
-            // This heartbeat came on a second connection, where large appends cannot delay it (see
-            // `Envelope::heartbeat_copy`). The reply only confirms the term, so it does not wait for entries
-            // that are being written. Otherwise the leader could step down in the meantime.
-            self.send(from, message);
+        if reply && (stamp.is_copy || self.is_low_latency) && self.is_vote_stored() {
+            // The reply only confirms the term, so it does not wait for entries that are being written. If it
+            // overtakes their acknowledgement, the leader must not conclude that they were lost.
+            let is_copy = stamp.is_copy || self.log.has_pending_writes() || !self.send_after_write.is_empty();
+            self.send(from, Message::HeartbeatReply { stamp: MessageStamp { is_copy, ..stamp } });
+            self.report_durable(stamp, commit);
         } else if reply {
-            self.send_reply(from, message);
+            self.send_reply(from, Message::HeartbeatReply { stamp });
         }
     }
 }

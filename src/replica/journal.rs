@@ -8,7 +8,8 @@
 //!   same entry, the next process refuses it. The one after that tries again, since it may have more memory.
 //! * **Can a client have seen the result of that entry?** The record has the last executed entry, and is
 //!   written before the output of the turn leaves. It is never synced, so this only counts within the same
-//!   [`CacheId`]. Otherwise every entry in the log may have been executed.
+//!   [`CacheId`]. Otherwise every entry in the log may have been executed, and so may those that were
+//!   committed before the start: a node executes them without waiting for its disk (R34).
 
 use std::fmt::Debug;
 use std::num::NonZeroU64;
@@ -26,6 +27,9 @@ const DEATHS_MAX: u8 = 2;
 /// Number of entries at the end of the log that a replay watches.
 /// After an interrupted replay, it watches all.
 const WATCHED_ENTRIES: u64 = 1_000;
+
+/// The last executed entry, while nothing is known about it.
+const UNKNOWN: Index = Index(u64::MAX);
 
 /// The cause of the failure at an entry that is refused.
 pub const FATAL_ENTRY: &str = "the process has repeatedly ended at it, perhaps for lack of memory";
@@ -134,7 +138,9 @@ impl Journal {
         let Record { cache, executed, is_replaying, .. } = self.record;
         let first = if is_replaying { 0 } else { last.0.saturating_sub(WATCHED_ENTRIES) };
         self.watched = Index(first)..last.next();
-        let executed = if cache == 0 { last } else { executed };
+        // A node executes nothing before it has an entry on its disk.
+        let in_doubt = if last == Index(0) { last } else { UNKNOWN };
+        let executed = if cache == 0 { in_doubt } else { executed };
         self.store(Record { executed, is_replaying: true, ..self.record });
     }
 
@@ -142,6 +148,13 @@ impl Journal {
     pub fn end_replay(&mut self) {
         self.watched.start = Index(0);
         self.store(Record { running: Index(0), is_replaying: false, ..self.record });
+    }
+
+    /// Called when it is known that no earlier process has executed an entry after this one.
+    pub(super) fn limit_doubt(&mut self, executed: Index) {
+        if self.record.executed == UNKNOWN {
+            self.store(Record { executed, ..self.record });
+        }
     }
 
     /// Called before an entry is executed.
@@ -217,6 +230,7 @@ mod tests {
     fn restart(previous: &Journal, cache: u64, last: u64) -> Journal {
         let mut journal = Journal::open(Box::new(()), &previous.buffer, CacheId::new(cache), Executor::Node);
         journal.begin_replay(Index(last));
+        journal.limit_doubt(Index(last));
         assert_eq!(journal.buffer.len(), 43);
         journal
     }
@@ -236,6 +250,16 @@ mod tests {
         assert_eq!(refusals(9_000, [5; 4]), [0, 0, 0, 1], "the first replay does not watch it");
         assert_eq!(refusals(9, [5, 6, 5, 6, 5]), [0; 5]);
         assert_eq!(refusals(9, [10; 4]), [0; 4], "entry 9 has ended");
+    }
+
+    #[test]
+    fn after_a_power_cut_entries_beyond_the_log_may_have_been_executed() {
+        let mut journal = Journal::open(Box::new(()), &[], CacheId::new(1), Executor::Node);
+        journal.begin_replay(Index(9));
+        journal.record_executed(Index(3), ClusterVersion::V7);
+        assert!(journal.may_have_executed(Index(500)));
+        let journal = restart(&journal, 1, 12);
+        assert_eq!([12, 13].map(|index| journal.may_have_executed(Index(index))), [true, false]);
     }
 
     #[test]

@@ -35,6 +35,7 @@ pub mod journal;
 mod large_commands;
 #[cfg(test)]
 mod large_tests;
+mod latency;
 #[cfg(test)]
 mod leader_tests;
 mod memory;
@@ -147,6 +148,8 @@ pub struct Replica {
     last_unblocking: Option<Index>,
     /// The last entry with evicted keys that this replica has proposed as leader.
     last_eviction: Option<Index>,
+    /// The last forwarded write that its follower must not commit by itself.
+    last_undelegated: Index,
     /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
     configured_memory_limit: MemoryLimit,
     /// How many bytes of keys and values the smallest voter can hold; 0 if that is unknown.
@@ -235,6 +238,7 @@ impl Replica {
             last_internal: None,
             last_unblocking: None,
             last_eviction: None,
+            last_undelegated: Index(0),
             configured_memory_limit: MemoryLimit::default(),
             window: WriteWindow::new(0, 0),
             held,
@@ -420,6 +424,9 @@ impl Replica {
         self.raft.flush(now.monotonic, effects);
         if let Some(append) = effects.write.as_ref().and_then(|write| write.entries.as_ref()) {
             self.health.note_entries(append.first, &append.entries);
+        }
+        if let Some(committed) = self.raft.committed_before_start() {
+            self.health.journal.limit_doubt(committed.max(self.last_at_start.index));
         }
         output.peers.append(&mut effects.send);
         output.storage_reads.append(&mut effects.storage_reads);
@@ -714,6 +721,9 @@ impl Replica {
                 if let ReplyTo::ByRequestId(id) = &reply_to {
                     self.pending_ids.insert(id.clone());
                 }
+                if let ReplyTo::Tracked(follower, ..) = reply_to {
+                    self.delegate_commit(now.monotonic, follower, position.index, &request.batch);
+                }
                 self.window.record_appended(position.index, growth);
                 let whole = first.map(|_| Box::new(request.batch));
                 let position = (position.index, position.term);
@@ -742,6 +752,8 @@ impl Replica {
         let index = requested.unwrap_or(self.raft.status().applied);
         let others = self.raft.membership().members().iter().filter(|member| member.id != self.raft.id());
         let count = others.filter(|member| self.raft.matched(member.id) >= Some(index)).count();
+        // Clients add one for the leader. Until it has synced the entry, a follower stands in for it.
+        let count = count.saturating_sub(usize::from(self.raft.status().durable < index));
         let number = i64::try_from(index.0).unwrap_or(i64::MAX);
         Value::Array(vec![Value::Integer(number), Value::count(count)])
     }

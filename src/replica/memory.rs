@@ -100,6 +100,12 @@ impl Replica {
         self.excess_memory() > 0 && !self.store.databases().can_evict(self.enforced_limit().policy)
     }
 
+    /// Whether more than half of the limit is used, and no key can be evicted.
+    pub(super) fn may_run_out_of_memory(&self) -> bool {
+        let (limit, databases) = (self.limit_bytes(), self.store.databases());
+        limit > 0 && databases.memory() > limit / 2 && !databases.can_evict(self.enforced_limit().policy)
+    }
+
     /// Whether one log entry with these commands would need more memory than the smallest voter has.
     fn is_too_large(&self, batch: &Batch) -> bool {
         let padding = quorate_commands::padding_of(&self.store, batch) as u64;

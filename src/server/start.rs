@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 use log::info;
 use mio::{Poll, Waker};
 use quorate_base::limits::{
-    ENTRY_READ_BYTES, MAILBOX_BATCHES_MAX, REPLICAS_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_REQUESTS_MAX,
+    ENTRY_READ_BYTES, LOG_REQUESTS_MAX, MAILBOX_BATCHES_MAX, REPLICAS_MAX, SNAPSHOT_CHUNK_BYTES,
+    SNAPSHOT_REQUESTS_MAX,
 };
 use quorate_base::time::Span;
 use quorate_net::Listener;
@@ -240,7 +241,7 @@ fn start_log(
     if placement == Placement::Fused {
         return Ok(LogHandle::Fused(Box::new(worker)));
     }
-    let (log, for_log) = mailbox(MAILBOX_BATCHES_MAX, None);
+    let (log, for_log) = mailbox(LOG_REQUESTS_MAX, None);
     let thread = LogThread::new(worker, for_log, node.clone(), clock);
     host.spawn("log", move || thread.run())?;
     Ok(LogHandle::Split(log))

@@ -109,7 +109,11 @@ impl World {
             // acknowledgement and commit the entries, although the node loses them. So the entries must be
             // committed already, or there must be no leader.
             let last = before.start.index.0 + before.entries.len() as u64;
-            let has_leader = (0..self.machines.len()).any(|other| self.leads(other));
+            // If the node has led, its followers count its entries in the same way (R35).
+            let mut running = self.machines.iter().filter_map(|machine| machine.process.as_ref());
+            let has_followers = before.hard_state.vote == Some(id)
+                && running.any(|process| process.replica().status().term == before.hard_state.term);
+            let has_leader = has_followers || (0..self.machines.len()).any(|other| self.leads(other));
             let is_allowed = keeps_state && (last <= self.oracle.committed() || !has_leader);
             if is_allowed && self.oracle.loses_last_record(at, id, &after)? {
                 self.trace_line(|| format!("node {at} loses its last record: {bit:?}"));

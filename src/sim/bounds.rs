@@ -29,7 +29,8 @@ impl World {
         let Some(Process { node, workers }) = &machine.process else { return Ok(()) };
         // In addition to writes, the log worker's queue can contain one read of old entries for each
         // follower.
-        let log_requests_max = MAILBOX_BATCHES_MAX + usize::from(self.settings.nodes);
+        let log_requests_max =
+            MAILBOX_BATCHES_MAX.max(self.settings.log_requests_max) + usize::from(self.settings.nodes);
         let (log, snapshots) = (workers.log_requests.len(), workers.snapshot_requests.len());
         if log > log_requests_max || snapshots > SNAPSHOT_REQUESTS_MAX {
             return fail(
@@ -49,9 +50,9 @@ impl World {
         // When the lease of an etcd key has ended, a read goes through the log (see `Replica::request`) and
         // waits like a write. So runs with clients of the etcd port are not checked.
         // Neither are they while a follower waits for the read index of its own reads, or executes them.
-        let (FollowerReads { waiting, question, .. }, replica) = (&node.group.reads, &node.group.replica);
+        let (FollowerReads { waiting, questions, .. }, replica) = (&node.group.reads, &node.group.replica);
         let has_follower_reads = !waiting.is_empty()
-            || question.is_some()
+            || !questions.is_empty()
             || !replica.awaited_reads.is_empty()
             || !replica.reads_after_entries.is_empty()
             || !replica.postponed_reads.is_empty()

@@ -354,6 +354,18 @@ named! {
     TrustJournalAfterPowerCut = "trust-journal-after-power-cut",
     /// The memory of a node that is down still limits the writes of the others.
     KeepCapacityOfDeadNode = "keep-capacity-of-dead-node",
+    /// A follower confirms reads before its term is on disk.
+    ConfirmBeforeTermIsStored = "confirm-before-term-is-stored",
+    /// The reply to a heartbeat that overtakes acknowledgements counts as one.
+    AcknowledgeWithEarlyReply = "acknowledge-with-early-reply",
+    /// A snapshot is stored before the log has its entries on disk.
+    SnapshotAheadOfLog = "snapshot-ahead-of-log",
+    /// A leader lets a follower commit entries that the leader has not synced.
+    DelegateUnsyncedEntries = "delegate-unsynced-entries",
+    /// A follower commits delegated entries before it has synced them.
+    CommitDelegatedAtOnce = "commit-delegated-at-once",
+    /// The reads of a leader ignore the entries that a follower may have committed.
+    ForgetDelegation = "forget-delegation",
     /// The leader does not learn which keys change while it copies slots.
     ForgetChangedKeys = "forget-changed-keys",
     /// The receiver of slots does not learn that keys were deleted after they were sent.

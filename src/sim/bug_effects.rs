@@ -35,7 +35,7 @@ use super::script_bugs::without_inner_checks;
 use super::stream_bugs::hide_delivered_entries;
 use super::wires::{End, WireId, frames};
 use super::world::World;
-use crate::hidden_failures;
+use crate::{hidden_failures, latency_bugs};
 
 impl World {
     fn has_bug(&self, bug: Bug) -> bool {
@@ -81,6 +81,7 @@ impl World {
     /// Injects bugs into the state of a node before its turn.
     pub(super) fn inject_bugs_before_turn(&mut self, at: usize) {
         let Some(bug) = self.bug else { return };
+        self.inject_latency_bugs_before_turn(bug, at);
         let (now, memory_limit) = (self.local_time(at), self.settings.memory_limit);
         let Machine { process, bug_state, .. } = &mut self.machines[at];
         let Some(process) = process else { return };
@@ -144,6 +145,7 @@ impl World {
             return;
         };
         alter_sent(bug, node, bug_state);
+        latency_bugs::alter_sent(bug, node);
         if bug == Bug::LoseSnapshotRequests {
             node.storage.snapshots.retain(|request| !matches!(request, SnapshotRequest::Read { .. }));
         }
@@ -346,6 +348,7 @@ impl World {
                 continue;
             };
             self.inject_bugs_into_failover(at, &message);
+            latency_bugs::alter_received(bug, &mut message);
             for _ in 0..self.alter_message(bug, at, from, &mut message) {
                 append_frame(&mut altered, cluster, |buffer| codec::encode_into(&message, buffer));
             }

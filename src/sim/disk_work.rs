@@ -37,6 +37,8 @@ impl World {
             let usual_duration = up_to(&mut self.prng, if has_writes { disk.sync } else { disk.step });
             let duration = if pause > Span(0) {
                 pause
+            } else if let Some((sync, stalls_until)) = machine.exact_disk.filter(|_| has_writes) {
+                stalls_until.max(self.now) + sync - self.now
             } else if has_writes && self.prng.chance(disk.stalls) {
                 self.sometimes.stalls += 1;
                 self.inject_bugs_into_stalled_write(at);

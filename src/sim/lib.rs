@@ -59,6 +59,8 @@ mod faults;
 mod hidden_failures;
 mod history;
 mod jobs;
+pub mod latency;
+mod latency_bugs;
 mod long_commands;
 mod long_scripts;
 mod lost_disks;

@@ -69,6 +69,8 @@ pub(crate) struct Machine {
     pub(super) busy: Option<BusyHeartbeats>,
     /// Whether turns and disk operations take longer.
     pub(super) is_slow: bool,
+    /// The time of every sync of the log, and until when the disk stalls, if these are not random.
+    pub(super) exact_disk: Option<(Span, Instant)>,
     /// Whether the machine is without power. Then it does not respond to packets.
     pub(super) is_powered_off: bool,
     /// The bit on one of its disks that has flipped permanently. The node may not have read it yet.
@@ -186,6 +188,7 @@ impl Machine {
             is_paused: false,
             busy: None,
             is_slow: false,
+            exact_disk: None,
             is_powered_off: false,
             flipped_bit: None,
             is_disk_full: false,

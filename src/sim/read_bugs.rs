@@ -24,13 +24,13 @@ pub(super) fn inject_into_reads(bug: Bug, node: &mut Node, read_index: Option<i6
         }
         Bug::ReadExpiredKeys => ignore_time_of_reads(node),
         Bug::JoinReadQuestion => {
-            if let Some(question) = &mut reads.question {
-                question.reads.append(&mut reads.waiting);
+            if let [oldest, .., newest] = reads.questions.make_contiguous() {
+                oldest.reads.append(&mut newest.reads);
             }
         }
-        Bug::ReuseReadIndex if reads.question.is_some() => {
-            if let Some(index) = read_index {
-                reads.set_answer(Outcome::Done(vec![Value::Integer(index)]));
+        Bug::ReuseReadIndex => {
+            if let Some((index, question)) = read_index.zip(reads.questions.front_mut()) {
+                question.answer = Some(Outcome::Done(vec![Value::Integer(index)]));
             }
         }
         _ => {}
@@ -61,7 +61,7 @@ pub(super) fn alter_read_index(
     message: &mut PeerMessage,
 ) {
     if let PeerMessage::Response(number, Response::Done(values)) = message
-        && node.group.reads.question.as_ref().is_some_and(|question| question.number == *number)
+        && node.group.reads.questions.iter().any(|question| question.number == *number)
         && let [Value::Integer(index)] = &mut values[..]
     {
         read_index.get_or_insert(*index);

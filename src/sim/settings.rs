@@ -231,6 +231,7 @@ fn default_size(bug: Option<Bug>, random_size: u16) -> u16 {
     match bug {
         None => random_size,
         Some(Bug::ConfirmWithAnyReply) => 3,
+        Some(Bug::DelegateUnsyncedEntries | Bug::CommitDelegatedAtOnce | Bug::ForgetDelegation) => 3,
         // The old leader and one of its followers must be a minority.
         Some(Bug::UnconfirmedReadIndex) => 5,
         Some(_) => random_size.clamp(3, 5),
@@ -317,6 +318,7 @@ impl Settings {
         self.tune_for_bug(options.bug);
         self.tune_for_scripts(options.bug);
         self.tune_for_turns(options.bug);
+        self.tune_for_latency_bugs(options.bug);
         self.tune_for_stale_reads(options.bug, options.is_bug_disabled);
     }
 

@@ -99,6 +99,7 @@ impl SimulatedMachine<'_> {
         if !*was_write_blocked {
             world.check_turn(*at, *stamped, &status)?;
         }
+        crate::latency_bugs::release_replies(world.bug, &mut world.running(*at).node);
         world.check_messages(*at)?;
         world.check_abandoned(*at)?;
         world.count_replaced_log(*at);

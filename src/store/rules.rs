@@ -178,5 +178,7 @@ rules! {
         SecondJoin,
         /// Every node records how far it has executed the log, and reports a failure at such an entry.
         ExecutionJournal,
+        /// The leader sends its progress, with which followers commit entries before it has their reply.
+        FollowerCommits,
     }
 }

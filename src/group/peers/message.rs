@@ -3,7 +3,7 @@
 //! Older releases do not know all of them. How to add one: see [`version`](quorate_store::version).
 
 use quorate_commands::AuthenticatedUser;
-use quorate_raft::{Envelope, Index, NodeId, Term};
+use quorate_raft::{Envelope, Index, LeaderProgress, NodeId, Term};
 use quorate_replica::{AdminRequest, ClockReading, Request, RequestNumber, Response};
 use quorate_store::{ClusterTime, ClusterVersion};
 use serde::{Deserialize, Serialize};
@@ -95,4 +95,7 @@ pub enum PeerMessage {
     /// The leader's cluster time. It precedes the response to `ReadIndex` if something has expired, and is
     /// not deleted yet. Needs cluster version 7.
     Time(ClusterTime),
+    /// How far the sender, the leader, is. Sent while clients of the receiver wait for that (R35). Needs
+    /// cluster version 7.
+    Progress(LeaderProgress),
 }

@@ -641,11 +641,8 @@ impl Peers {
         let Some(outgoing) = self.outgoing.get_mut(to).filter(|outgoing| outgoing.is_connected()) else {
             return false;
         };
-        if let PeerMessage::Raft(envelope, clocks) = message
-            && outgoing.keep_heartbeat(envelope, *clocks)
-        {
-            // `end_turn` sends this message, on the connection that the other node has opened.
-            return true;
+        if let PeerMessage::Raft(envelope, clocks) = message {
+            outgoing.keep_heartbeat(envelope, *clocks);
         }
         let has_room = outgoing.buffers.unsent().len() < PEER_OUTPUT_BYTES_MAX;
         if has_room {

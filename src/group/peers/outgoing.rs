@@ -218,13 +218,15 @@ impl Outgoing {
 
     /// Called for each message of the consensus core to the other node. Keeps a heartbeat with the same
     /// header for `Peers::end_turn`, which can send it on the connection that the other node has opened (see
-    /// [`Envelope::heartbeat_copy`]). Returns whether the message must be sent only there, because it replies
-    /// to such a heartbeat.
-    pub(super) fn keep_heartbeat(&mut self, envelope: &Envelope, clocks: ClockReading) -> bool {
+    /// [`Envelope::heartbeat_copy`]).
+    pub(super) fn keep_heartbeat(&mut self, envelope: &Envelope, clocks: ClockReading) {
         let is_reply = matches!(envelope.message, Message::HeartbeatReply { .. });
         let is_reply_to_copy = matches!(envelope.message, Message::HeartbeatReply { stamp } if stamp.is_copy);
-        if let Message::Append { header, .. } | Message::Snapshot { header, .. } = &envelope.message {
-            self.unanswered = Some(header.stamp.sent);
+        if let Message::Append { header, .. } | Message::Snapshot { header, .. } = &envelope.message
+            && self.unanswered.replace(header.stamp.sent).is_none()
+        {
+            // Nothing delays this message. If it is large, the next heartbeat is copied.
+            return;
         }
         // The reply to a usual heartbeat is sent only on this connection.
         if (is_reply_to_copy || !is_reply)
@@ -232,7 +234,6 @@ impl Outgoing {
         {
             self.heartbeat = Some((heartbeat, clocks));
         }
-        is_reply_to_copy
     }
 
     /// The connection is closed. The next attempt begins after a pause.

@@ -6,15 +6,17 @@
 //! store. So every node answers the reads of its clients, and they are as linearizable as those of the
 //! leader.
 //!
-//! One question serves all reads that have arrived before it was sent. There is one question at a time;
-//! `question_pacing` decides when the next one is sent.
+//! One question serves all reads that have arrived before it was sent. Questions overlap like the rounds of a
+//! leader. With many clients, `question_pacing` collects more reads for each.
 //!
 //! A node that is too far behind forwards its reads to the leader for a while, like writes. It forwards all
 //! of them if the leader has to know which keys are used, because it evicts the others.
 
+use std::collections::VecDeque;
+
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Run;
-use quorate_raft::NodeId;
+use quorate_raft::{NodeId, next_round_at};
 use quorate_replica::RequestNumber;
 use quorate_store::{Database, Rule};
 
@@ -33,12 +35,10 @@ const PAUSE: Span = Span::milliseconds(1_000);
 /// The reads of this node's clients, while another node leads.
 #[derive(Debug, Default)]
 pub struct FollowerReads {
-    /// Reads that have arrived since the present question was sent.
+    /// Reads that have arrived since the latest question was sent.
     pub waiting: Vec<RequestNumber>,
-    /// The question for the read index that has no answer yet.
-    pub question: Option<Question>,
-    /// The answer to the question.
-    answer: Option<Outcome>,
+    /// The questions for the read index that are in progress, oldest first.
+    pub questions: VecDeque<Question>,
     /// Until then, reads are forwarded to the leader.
     paused_until: Instant,
     pacing: QuestionPacing,
@@ -50,13 +50,17 @@ pub struct Question {
     pub number: RequestNumber,
     leader: Option<NodeId>,
     pub reads: Vec<RequestNumber>,
+    asked_at: Instant,
+    pub answer: Option<Outcome>,
 }
 
 impl FollowerReads {
-    /// Records the leader's answer to the question for the read index. `continue_reads` handles it in the
+    /// Records the leader's answer to a question for the read index. `continue_reads` handles it in the
     /// next turn.
-    pub fn set_answer(&mut self, outcome: Outcome) {
-        self.answer = Some(outcome);
+    pub fn set_answer(&mut self, number: RequestNumber, outcome: Outcome) {
+        if let Some(question) = self.questions.iter_mut().find(|question| question.number == number) {
+            question.answer = Some(outcome);
+        }
     }
 
     /// Adds a read of this client. It waits for the next question.
@@ -65,9 +69,16 @@ impl FollowerReads {
         self.waiting.push(read);
     }
 
+    /// When the next question is due. `None` if no read waits.
+    fn question_at(&self, now: Instant) -> Option<Instant> {
+        let due = self.pacing.question_at(now, self.waiting.len())?;
+        let open = self.questions.front().zip(self.questions.back());
+        Some(open.map_or(due, |(oldest, newest)| due.max(next_round_at(oldest.asked_at, newest.asked_at))))
+    }
+
     /// Takes the waiting reads, if the next question is due.
     fn take_for_question(&mut self, now: Instant) -> Option<Vec<RequestNumber>> {
-        if self.question.is_some() || self.pacing.question_at(now, self.waiting.len())? > now {
+        if self.question_at(now)? > now {
             return None;
         }
         self.pacing.record_question(now);
@@ -76,11 +87,8 @@ impl FollowerReads {
 
     /// When `continue_reads` has to handle the answer, or to send the next question.
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
-        match (&self.answer, &self.question) {
-            (Some(_), _) => Some(now),
-            (None, Some(_)) => None,
-            (None, None) => self.pacing.question_at(now, self.waiting.len()),
-        }
+        let has_answer = self.questions.front().is_some_and(|oldest| oldest.answer.is_some());
+        if has_answer { Some(now) } else { self.question_at(now) }
     }
 }
 
@@ -132,22 +140,24 @@ impl Group {
 
     /// Handles the answer of the leader, and asks it again if reads are waiting.
     pub fn continue_reads(&mut self, now: Now, peers: &mut Peers) {
-        let answers = self.pending.outcomes.extract_if(.., |(client, _)| *client == Requester::FollowerReads);
-        self.reads.answer = answers.last().map(|(_, outcome)| outcome).or(self.reads.answer.take());
-        let leader = self.replica.status().leader;
-        if let Some(Question { number, leader: asked, reads }) = self.reads.question.take() {
-            match self.reads.answer.take() {
-                Some(answer) => self.handle_answer(now, &answer, reads, peers),
-                // A new leader does not know the question.
-                None if asked != leader => {
-                    self.pending.remove(number);
-                    self.submit_all(now, reads, peers);
-                }
-                None => self.reads.question = Some(Question { number, leader: asked, reads }),
+        let is_answer =
+            |(client, _): &mut (Requester, Outcome)| matches!(client, Requester::FollowerReads(_));
+        for (client, outcome) in self.pending.outcomes.extract_if(.., is_answer) {
+            if let Requester::FollowerReads(number) = client {
+                self.reads.set_answer(number, outcome);
             }
         }
-        // An answer never belongs to a later question.
-        self.reads.answer = None;
+        let leader = self.replica.status().leader;
+        // A new leader does not know the question.
+        let is_over = |question: &mut Question| question.answer.is_some() || question.leader != leader;
+        while let Some(Question { number, reads, answer, .. }) = self.reads.questions.pop_front_if(is_over) {
+            if let Some(answer) = answer {
+                self.handle_answer(now, &answer, reads, peers);
+            } else {
+                self.pending.remove(number);
+                self.submit_all(now, reads, peers);
+            }
+        }
         for (number, request) in self.replica.take_late_reads(now.monotonic) {
             self.reads.paused_until = now.monotonic + PAUSE;
             if self.is_pending(number) {
@@ -155,8 +165,11 @@ impl Group {
             }
         }
         if let Some(reads) = self.reads.take_for_question(now.monotonic) {
-            let number = self.request(now, Requester::FollowerReads, ClientBatch::default(), peers);
-            self.reads.question = Some(Question { number, leader, reads });
+            let (number, batch, asked_at) =
+                (self.pending.next_number(), ClientBatch::default(), now.monotonic);
+            self.reads.questions.push_back(Question { number, leader, reads, asked_at, answer: None });
+            self.pending.add(asked_at, number, Requester::FollowerReads(number), &batch);
+            self.submit(now, number, batch, peers);
         }
     }
 

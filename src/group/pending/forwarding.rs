@@ -39,7 +39,7 @@ impl Group {
         let message = match &batch.admin {
             Some(admin) => PeerMessage::Admin(number, admin.request.clone(), admin.user.clone()),
             None if batch.is_empty() && supported.is_some_and(|it| it.has(Rule::FollowerReads)) => {
-                PeerMessage::ReadIndex(number, term)
+                PeerMessage::ReadIndex(number, self.replica.term_for_question())
             }
             None if tracking == Tracking::Log => {
                 PeerMessage::Write(number, term, std::mem::take(&mut batch.request))

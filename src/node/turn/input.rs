@@ -23,6 +23,7 @@ impl Node {
         self.check_returned_requests();
         if self.shutdown.is_none() {
             self.group.transfer_leadership_if_disk_full(now, &mut self.shared.notices);
+            self.group.transfer_leadership_if_disk_slow(now.monotonic, &mut self.shared.notices);
         }
         if self.shutdown.is_none() && !self.is_resuming() {
             self.for_each_port(|port, cluster| port.handle_requests(now, cluster));
@@ -72,6 +73,8 @@ impl Node {
                     self.leaders.receive(&envelope);
                     self.group.receive_raft(now, from, envelope, clocks);
                 }
+                // The reply to a later heartbeat depends on it.
+                PeerMessage::Progress(progress) => self.group.replica.receive_progress(from, progress),
                 message => others.push((from, message)),
             }
         });

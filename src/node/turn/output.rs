@@ -119,7 +119,7 @@ impl Node {
                     }
                 }
                 Requester::Nobody => {}
-                Requester::FollowerReads => self.group.reads.set_answer(outcome),
+                Requester::FollowerReads(number) => self.group.reads.set_answer(number, outcome),
                 Requester::CacheCheck => self.ports.redis.up_to_date.handle_answer(&outcome),
                 Requester::PasswordReset => {
                     let password = self.shared.first_password.as_mut();

@@ -234,10 +234,19 @@ impl Oracle {
             events.committed_before_own_disk =
                 status.commit > before.commit && status.durable < status.commit;
             self.check_commit(*at, *id, status, turn.write)?;
+        } else if self.is_on_both_disks(*at, status) {
+            self.check_commit(*at, *id, status, None)?;
         }
         self.check_follower_commit(*at, *id, status.commit)?;
         self.check_membership(turn, &mut events)?;
         Ok(events)
+    }
+
+    /// S13: whether the entry at the commit index of a follower is on its own disk and on that of its leader.
+    fn is_on_both_disks(&self, at: usize, status: &Status) -> bool {
+        status.leader.zip(self.nodes[at].log.hash_at(status.commit)).is_some_and(|(leader, hash)| {
+            [at, usize::from(leader.0)].iter().all(|node| self.nodes[*node].disk.holds(status.commit, hash))
+        })
     }
 
     /// S11, S12, S23, S27: checks the store of a node after it has executed committed entries. Returns their
@@ -614,6 +623,8 @@ impl Oracle {
             Message::VoteReply { granted: true, .. } => self.check_vote(at, *from, *term, *to),
             // A candidate votes for itself.
             Message::Vote { .. } => self.check_vote(at, *from, *term, *from),
+            // This is no acknowledgement (R35).
+            Message::AppendReply { stamp, .. } if stamp.is_copy => Ok(()),
             // If the node has already stored a later term, the acknowledged entries may have been replaced.
             Message::AppendReply { outcome: AppendOutcome::Matched(index), .. }
             | Message::SnapshotReply { outcome: SnapshotOutcome::Matched(index), .. }
@@ -919,7 +930,7 @@ fn check_monotonic(id: NodeId, before: &Status, after: &Status) -> Checked {
 /// S12: checks the order of the indexes in a status.
 fn check_order(id: NodeId, status: &Status) -> Checked {
     let is_sorted = [status.snapshot, status.applied, status.commit, status.last.index].is_sorted();
-    let is_durable = status.applied <= status.durable && status.durable <= status.last.index;
+    let is_durable = status.snapshot <= status.durable && status.durable <= status.last.index;
     if is_sorted && is_durable { Ok(()) } else { fail("S12", format!("{id:?} has {status:?}")) }
 }
 

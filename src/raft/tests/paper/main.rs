@@ -11,6 +11,7 @@ mod elections;
 mod failover;
 mod figure_two;
 mod leadership_transfer;
+mod low_latency;
 mod membership;
 mod node;
 mod read_majority;

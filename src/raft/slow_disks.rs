@@ -1,0 +1,116 @@
+//! Keeps this node's disk out of the path of requests (R34, R36).
+//!
+//! A committed entry is on the disks of a majority, so this node can apply it before its own write has ended.
+//! A leader whose disk stays behind those of its followers should still hand over: every write then needs one
+//! more follower, and entries accumulate in memory.
+
+use quorate_base::limits::{LOG_REQUESTS_MAX, UNSYNCED_BYTES_MAX};
+use quorate_base::time::{Instant, Span};
+
+use super::node::{Raft, Role};
+use super::progress::Progress;
+use super::types::{Entry, Index, NodeId, Position};
+
+/// A write that takes less time is never slow.
+const SLOW_WRITE_MIN: Span = Span::milliseconds(10);
+
+/// A slow write takes this many times as long as a follower needs, including the round trip.
+const SLOW_WRITE_FACTOR: u64 = 4;
+
+/// Time with a slow disk is forgotten after this many times as long with a fast one.
+const RECOVERY_FACTOR: u64 = 4;
+
+/// For how long the disk of a leader has been slow.
+#[derive(Debug, Default)]
+pub(super) struct SlowDisk {
+    total: Span,
+    /// The last flush, and whether the disk was slow then.
+    checked_at: Instant,
+    was_slow: bool,
+}
+
+impl Raft {
+    /// Spends messages and memory to keep disks out of the path of requests. Reads are confirmed in
+    /// overlapping rounds that wait for no log write, and no follower gets batches while a disk is late.
+    ///
+    /// [`Effects::committed`](super::Effects::committed) can then contain entries that are not on this node's
+    /// disk yet. Store a snapshot only when [`Status::durable`](super::Status::durable) has reached its end.
+    pub fn enable_low_latency(&mut self) {
+        self.is_low_latency = true;
+    }
+
+    /// No earlier process of this node has applied an entry after this one, unless it was in the log at the
+    /// start. `None` until this node leads, or a leader has sent an entry of its own term.
+    pub fn committed_before_start(&self) -> Option<Index> {
+        self.committed_before_start
+    }
+
+    /// Called for each append. Earlier leaders have only committed entries before those of this term.
+    pub(super) fn note_first_append(&mut self, previous: Position, entries: &[Entry], commit: Index) {
+        if self.committed_before_start.is_none() {
+            let mut terms = std::iter::once(previous.term).chain(entries.iter().map(|entry| entry.term));
+            let offset = terms.position(|term| term == self.hard_state.term);
+            let earlier = offset.map(|offset| Index((previous.index.0 + offset as u64).saturating_sub(1)));
+            self.committed_before_start = earlier.map(|earlier| earlier.max(commit));
+        }
+    }
+
+    /// The last entry that can be applied. It never decreases.
+    pub(super) fn applicable(&self) -> Index {
+        let durable = self.log.durable();
+        // An entry that has ended an earlier process must be on disk before the next attempt (R33).
+        let is_past_start = self.committed_before_start.is_some_and(|index| index.max(Index(1)) <= durable);
+        let may_run_ahead = self.is_low_latency
+            && is_past_start
+            && self.is_vote_stored()
+            && self.log.pending_bytes() <= UNSYNCED_BYTES_MAX;
+        if may_run_ahead { self.commit } else { self.commit.min(durable).max(self.last_applicable) }
+    }
+
+    /// Whether the followers have committed entries that this leader is still writing, and this follower
+    /// stores entries much faster.
+    fn is_much_faster(&self, now: Instant, follower: &Progress) -> bool {
+        let times = self.log.oldest_write_expected_by().zip(follower.append_latency);
+        self.log.durable() < self.commit.min(follower.matched)
+            && times.is_some_and(|(at, usual)| at + usual.times(SLOW_WRITE_FACTOR).max(SLOW_WRITE_MIN) < now)
+    }
+
+    /// Counts the time since the last flush of a leader as one with a slow or a fast disk.
+    pub(super) fn measure_disk(&mut self, now: Instant) {
+        let Role::Leader(leader) = &self.role else { return };
+        let is_slow = leader.followers.iter().any(|follower| self.is_much_faster(now, follower));
+        let SlowDisk { total, checked_at, was_slow } = leader.slow_disk;
+        let elapsed = (now - checked_at).min(self.config.heartbeat);
+        let total = match was_slow {
+            true => (total + elapsed).min(self.config.election_timeout.times(2)),
+            false => Span(total.0.saturating_sub(elapsed.0 / RECOVERY_FACTOR)),
+        };
+        if let Role::Leader(leader) = &mut self.role {
+            leader.slow_disk = SlowDisk { total, checked_at: now, was_slow: is_slow };
+        }
+    }
+
+    /// If the disk of this leader has been slow for an election timeout, or thousands of writes wait for it,
+    /// starts a transfer to a much faster follower that `is_suitable` accepts. Returns that follower.
+    pub fn hand_over_if_slow(
+        &mut self,
+        now: Instant,
+        is_suitable: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
+        let Role::Leader(leader) = &self.role else { return None };
+        let is_due = leader.slow_disk.total >= self.config.election_timeout
+            || self.log.pending_writes() >= LOG_REQUESTS_MAX / 2;
+        if !is_due || leader.transfer.is_some() {
+            return None;
+        }
+        let is_better = |it: &&Progress| it.is_voter && self.is_much_faster(now, it) && is_suitable(it.id);
+        let fastest = leader.followers.iter().filter(is_better).min_by_key(|it| it.append_latency)?.id;
+        let successor = self.transfer_leadership(now, Some(fastest));
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(transfer) = &mut leader.transfer
+        {
+            transfer.awaits_commit = true;
+        }
+        successor
+    }
+}

@@ -1,0 +1,169 @@
+//! R9, R34 and R35: requests that wait for no single disk, and commits by followers.
+
+use quorate_raft::{
+    AppendOutcome, Config, Entry, Index, LeaderProgress, Message, MessageStamp, NodeId, Payload, ReadId,
+    ReadMode, Span, Term,
+};
+
+use super::node::{Node, append, at, config, heartbeat, matched};
+
+fn leader(config: Config) -> Node {
+    let mut node = Node::new(config, 0, &[]);
+    node.raft.enable_low_latency();
+    node.start_election();
+    node.grant_pre_vote(1);
+    node.settle();
+    node.receive(1, 1, super::node::vote_reply(true));
+    node.settle();
+    (1..3).for_each(|from| node.acknowledge(from, 1));
+    node.settle();
+    node.take_sent();
+    node
+}
+
+/// A follower of node 1 in term 2. Entry 1 is committed, and entry 2 is being written.
+fn follower(count: u16) -> Node {
+    let mut node = Node::with_log(count, 2, &[2]);
+    node.raft.enable_low_latency();
+    node.receive(1, 2, append(at(1, 2), &[2], 1));
+    node.turn();
+    node
+}
+
+fn progress(term: u64, commit: u64, delegated: u64) -> LeaderProgress {
+    LeaderProgress { term: Term(term), commit: Index(commit), delegated: Index(delegated) }
+}
+
+fn take_progress(node: &mut Node) -> Vec<LeaderProgress> {
+    let mut sent = Vec::new();
+    node.raft.take_progress(node.now, |_, progress| {
+        sent.push(progress);
+        true
+    });
+    sent
+}
+
+/// Appends entry 2 for node 1. Returns what is sent once the entry is on the leader's disk.
+fn delegate(node: &mut Node) -> Vec<LeaderProgress> {
+    node.propose("x");
+    node.raft.delegate_commit(node.now, NodeId(1));
+    node.turn();
+    assert_eq!(take_progress(node), []);
+    node.settle();
+    take_progress(node)
+}
+
+#[test]
+fn r9_rounds_overlap_and_a_reply_confirms_no_later_one() {
+    let mut node = leader(config(3));
+    node.read(1);
+    node.turn();
+    let stamp = node.stamp(1);
+    node.read(2);
+    node.advance(Span(124));
+    assert_eq!((node.stamp(1), node.raft.deadline()), (stamp, node.now + Span(1)));
+    node.advance(Span(1));
+    let second = node.stamp(1);
+    for (stamp, ready) in [(stamp, &[1][..]), (second, &[1, 2])] {
+        node.receive(1, 1, Message::HeartbeatReply { stamp });
+        node.turn();
+        assert_eq!(node.ready, ready);
+    }
+}
+
+#[test]
+fn r9_a_confirmation_waits_for_the_term_but_not_for_entries() {
+    let mut node = follower(3);
+    node.receive(1, 2, heartbeat(1));
+    node.turn();
+    assert!(matches!(node.take_one().message, Message::HeartbeatReply { stamp } if stamp.is_copy));
+    node.receive(2, 3, heartbeat(1));
+    node.turn();
+    assert_eq!(node.take_sent(), []);
+}
+
+#[test]
+fn r34_entries_are_applied_ahead_of_the_disk_up_to_a_limit() {
+    let mut node = follower(3);
+    let large = Entry { term: Term(2), payload: Payload::Command(vec![0; 9 << 20].into()) };
+    for (index, applied) in [(3, 3), (4, 4), (5, 4)] {
+        let mut message = append(at(index - 1, 2), &[], index);
+        if let Message::Append { entries, .. } = &mut message {
+            entries.push(large.clone());
+        }
+        node.receive(1, 2, message);
+        node.turn();
+        assert_eq!(node.applied.len(), applied);
+    }
+    node.settle();
+    assert_eq!(node.applied.len(), 5);
+}
+
+#[test]
+fn r34_entries_that_an_earlier_process_may_have_applied_are_synced_first() {
+    let mut node = Node::with_log(3, 2, &[1]);
+    node.raft.enable_low_latency();
+    node.receive(1, 2, append(at(1, 1), &[1], 2));
+    node.turn();
+    assert_eq!((node.applied.len(), node.raft.committed_before_start()), (1, None));
+    node.receive(1, 2, append(at(2, 1), &[1, 2], 2));
+    node.turn();
+    assert_eq!((node.applied.len(), node.raft.committed_before_start()), (1, Some(Index(3))));
+}
+
+#[test]
+fn r35_a_follower_commits_what_is_on_both_disks_if_they_are_a_majority() {
+    for (count, from, term, commit) in [(3, 1, 2, 2), (4, 1, 2, 1), (3, 2, 2, 1), (3, 1, 1, 1)] {
+        let mut node = follower(count);
+        node.raft.receive_progress(NodeId(from), progress(term, 1, 2));
+        node.turn();
+        assert_eq!(node.commit(), 1);
+        node.settle();
+        assert_eq!(node.commit(), commit);
+    }
+}
+
+#[test]
+fn r35_progress_commits_nothing_in_a_log_that_may_differ_or_by_counting_an_earlier_term() {
+    for (terms, sent) in [([1, 1], progress(2, 2, 2)), ([1, 2], progress(2, 0, 1))] {
+        let mut node = Node::with_log(3, 2, &terms);
+        node.receive(1, 2, heartbeat(0));
+        node.raft.receive_progress(NodeId(1), sent);
+        node.settle();
+        assert_eq!(node.commit(), 0);
+    }
+}
+
+#[test]
+fn r35_a_read_sees_delegated_entries_unless_the_follower_lacks_them_in_its_round() {
+    for (is_fresh, durable, is_ready) in [(true, 1, true), (false, 1, false), (true, 2, false)] {
+        let mut node = leader(config(3));
+        assert_eq!(delegate(&mut node), [progress(1, 1, 2)]);
+        let old = node.stamp(1);
+        node.read(7);
+        node.turn();
+        node.reply_to_heartbeat(2);
+        let stamp = MessageStamp { is_copy: true, ..if is_fresh { node.stamp(1) } else { old } };
+        node.receive(1, 1, Message::AppendReply { stamp, outcome: matched(durable) });
+        node.turn();
+        assert_eq!((node.ready.len(), node.commit()), (usize::from(is_ready), 1));
+        node.reply_to_append(2, AppendOutcome::Matched(Index(2)));
+        node.turn();
+        assert_eq!(node.ready, [7]);
+    }
+}
+
+#[test]
+fn r35_only_the_follower_with_the_delegation_gets_a_read_index_at_once() {
+    let mut node = leader(config(3));
+    delegate(&mut node);
+    (1..3).for_each(|from| node.raft.read_for(ReadId(from.into()), NodeId(from), Term(1)));
+    node.turn();
+    assert_eq!(node.ready, [1]);
+    assert_eq!(delegate(&mut node), [], "node 2 reads");
+}
+
+#[test]
+fn r35_a_leader_with_leases_delegates_nothing() {
+    assert_eq!(delegate(&mut leader(Config { reads: ReadMode::Lease, ..config(3) })), []);
+}

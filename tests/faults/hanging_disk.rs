@@ -64,3 +64,21 @@ fn a_single_node_answers_reads_while_its_disk_hangs() {
     await_replies(&mut writers);
     assert_all_nodes_read(&nodes, "new");
 }
+
+#[test]
+fn reads_are_answered_while_all_disks_hang() {
+    let nodes = cluster("hang-all", 3);
+    let _writers = hang(&nodes, &[1, 2, 3]);
+    assert_all_nodes_read(&nodes, "old");
+}
+
+#[test]
+fn reads_and_writes_are_answered_while_any_one_disk_hangs() {
+    let nodes = cluster("hang-one", 3);
+    let (leader, followers) = nodes.roles();
+    for id in followers.into_iter().chain([leader]) {
+        await_replies(&mut hang(&nodes, &[id]));
+        assert_all_nodes_read(&nodes, "new");
+        fs::remove_file(nodes.folder.join(format!("hang{id}"))).unwrap();
+    }
+}

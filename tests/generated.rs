@@ -11,33 +11,11 @@ use std::{env, fs};
 
 use generated::recorded;
 use quorate_base::prng::Prng;
-use quorate_commands::{Command, generator};
+use quorate_commands::generator;
 use quorate_store::{ClusterVersion, Restorer, Store, SupportedVersions, Value};
 
 fn number(variable: &str, default: u64) -> u64 {
     env::var(variable).map_or(default, |text| text.parse().expect("the variable holds a number"))
-}
-
-/// The commands for a cluster without shards.
-fn commands(version: ClusterVersion) -> Vec<&'static Command> {
-    let mut commands = generator::store_commands(version);
-    commands.retain(|command| !command.name.starts_with("shard."));
-    commands
-}
-
-/// A random command. Those that remove everything are rare, and those that add something are frequent.
-fn choose(commands: &[&'static Command], prng: &mut Prng) -> &'static Command {
-    loop {
-        let command = prng.pick(commands);
-        let per_mille = match command.name {
-            "flushall" | "flushdb" | "swapdb" => 30,
-            _ if command.flags.has(quorate_commands::Flags::DENYOOM) => 1_000,
-            _ => 400,
-        };
-        if prng.chance(per_mille) {
-            return command;
-        }
-    }
 }
 
 /// The store that a node has after it has loaded a snapshot of this one.
@@ -53,12 +31,13 @@ fn restored(store: &mut Store) -> Store {
 #[test]
 fn every_command_succeeds_and_has_the_same_results_after_a_snapshot() {
     for version in (ClusterVersion::V6.0..=SupportedVersions::default().latest.0).map(ClusterVersion) {
-        let (commands, mut prng) = (commands(version), Prng::new(number("GENERATED_SEED", 0)));
+        let (commands, mut prng) =
+            (generator::commands_without_shards(version), Prng::new(number("GENERATED_SEED", 0)));
         let mut never_succeeded: BTreeSet<&str> = commands.iter().map(|command| command.name).collect();
         let [mut running, mut restarted] = [version; 2].map(recorded::new_store);
         let mut lines = String::new();
         for entry in 0..number("GENERATED_REQUESTS", 100_000) {
-            let command = choose(&commands, &mut prng);
+            let command = generator::choose(&commands, &mut prng);
             let words = generator::request(command, &running, &mut prng);
             let (reply, line) = recorded::execute(&mut running, entry, &words);
             assert_eq!(

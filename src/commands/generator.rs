@@ -46,10 +46,74 @@ pub fn store_commands(version: ClusterVersion) -> Vec<&'static Command> {
     COMMANDS.iter().filter(is_offered).collect()
 }
 
+/// The same without the commands that administrate shards.
+pub fn commands_without_shards(version: ClusterVersion) -> Vec<&'static Command> {
+    let mut commands = store_commands(version);
+    commands.retain(|command| !command.name.starts_with("shard."));
+    commands
+}
+
+/// A random command. Those that remove everything are rare, and those that add something are frequent.
+pub fn choose(commands: &[&'static Command], prng: &mut Prng) -> &'static Command {
+    loop {
+        let command = prng.pick(commands);
+        let per_mille = match command.name {
+            "flushall" | "flushdb" | "swapdb" => 30,
+            _ if command.flags.has(Flags::DENYOOM) => 1_000,
+            _ => 400,
+        };
+        if prng.chance(per_mille) {
+            return command;
+        }
+    }
+}
+
+/// Whether a read has the same reply on every node, until the next log entry.
+pub fn has_stable_reply(command: &Command) -> bool {
+    !command.properties.tips.unwrap_or_default().contains(&crate::tips::VARYING_OUTPUT)
+}
+
+/// A command with random arguments.
+#[derive(Clone, Debug)]
+pub struct GeneratedCommand {
+    /// Its row.
+    pub command: &'static Command,
+    /// What a client sends.
+    pub words: Vec<Vec<u8>>,
+    /// What the store executes.
+    pub batch: Batch,
+}
+
+/// One of these commands, with arguments that a node passes on to its store. Most keys begin with `prefix`.
+pub fn accepted(
+    commands: &[&'static Command],
+    store: &Store,
+    prefix: &str,
+    prng: &mut Prng,
+) -> GeneratedCommand {
+    loop {
+        let command = choose(commands, prng);
+        let words = request_with_prefix(command, store, prefix, prng);
+        let slices: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        let (arguments, mut batch) = (command.arguments(&slices), Batch::default());
+        let has_valid_rules = || crate::check_rules(store.users(), store.version(), arguments).is_ok();
+        if command.accepts(words.len())
+            && (command.name != "acl|setuser" || has_valid_rules())
+            && batch.push(command, arguments).is_ok()
+        {
+            return GeneratedCommand { command, words, batch };
+        }
+    }
+}
+
 /// The words of a random request. Times and payloads are taken from `store`.
 pub fn request(command: &Command, store: &Store, prng: &mut Prng) -> Vec<Vec<u8>> {
+    request_with_prefix(command, store, "", prng)
+}
+
+fn request_with_prefix(command: &Command, store: &Store, prefix: &str, prng: &mut Prng) -> Vec<Vec<u8>> {
     let words = command.name.split('|').map(Into::into).collect();
-    let mut generator = Generator { command, store, repetitions: 1 + prng.below(3), prng, words };
+    let mut generator = Generator { command, store, prefix, repetitions: 1 + prng.below(3), prng, words };
     syntax::parse(command.syntax).iter().for_each(|argument| generator.add(argument));
     generator.words
 }
@@ -58,6 +122,8 @@ pub fn request(command: &Command, store: &Store, prng: &mut Prng) -> Vec<Vec<u8>
 struct Generator<'a> {
     command: &'a Command,
     store: &'a Store,
+    /// The beginning of the keys.
+    prefix: &'a str,
     prng: &'a mut Prng,
     /// The length of all lists in the request, so that they match each other and counts such as `numkeys`.
     repetitions: u64,
@@ -106,7 +172,7 @@ impl Generator<'_> {
         let has_any_type =
             ["generic", "scripting"].contains(&self.command.group) || self.prng.chance(UNUSUAL);
         let group = if has_any_type { self.prng.pick(&GROUPS) } else { self.command.group };
-        format!("{group}{}", self.prng.below(3))
+        format!("{}{group}{}", self.prefix, self.prng.below(3))
     }
 
     /// What DUMP or FUNCTION DUMP returns.

@@ -1,88 +1,40 @@
-//! Stores that execute the same log are equal. The logs consist of random commands.
+//! Stores that execute the same log are equal. The logs consist of generated commands.
 
-use proptest::collection::vec;
 use proptest::prelude::*;
+use quorate_base::prng::Prng;
+use quorate_store::SupportedVersions;
 
 use super::*;
 
-/// Commands for collections. `K` stands for a random key, and `N` for a random number.
-const COLLECTION_LINES: &[&str] = &[
-    "rpush K N a",
-    "lpush K N",
-    "lpop K",
-    "lrem K 0 N",
-    "linsert K BEFORE a N",
-    "ltrim K 0 N",
-    "rpoplpush K K",
-    "hset K N v",
-    "hdel K N",
-    "hincrby K N 1",
-    "hgetall K",
-    "hpexpire K 20 FIELDS 2 N a",
-    "hpersist K FIELDS 1 N",
-    "sort K BY nosort STORE K",
-    "bitfield K INCRBY u5 7 N",
-    "sadd K N a",
-    "srem K N",
-    "spop K",
-    "srandmember K",
-    "sunionstore K K a",
-    "zadd K N a 2 N",
-    "zrem K a",
-    "zpopmin K",
-    "zrange K 0 N WITHSCORES",
-    "del K",
-];
-
-/// A random command. There are few keys and small numbers, so that many commands change the same elements.
-fn line() -> impl Strategy<Value = String> {
-    let key = || prop::sample::select(vec!["a", "b", "c", "user:1", "a-key-that-needs-its-own-allocation"]);
-    let number = || -3i64..40;
-    let alone = "flushall|flushdb|randomkey|keys *|scan 0|dbsize|swapdb 0 1|swapdb 2 1|swapdb 3 0";
-    let alone = prop::sample::select(alone.split('|').collect::<Vec<_>>());
-    let on_key = "get|incr|del|persist|pttl|getdel|type|digest|decr|strlen";
-    let on_key = prop::sample::select(on_key.split('|').collect::<Vec<_>>());
-    let with_number = "set|append|getset|setnx|incrby|pexpire|incrbyfloat|delifeq";
-    let with_number = prop::sample::select(with_number.split('|').collect::<Vec<_>>());
-    let options = prop::sample::select(vec!["", " NX", " XX GET", " KEEPTTL", " IFEQ 1", " NX PX 5"]);
-    prop_oneof![
-        1 => alone.prop_map(String::from),
-        6 => (on_key, key()).prop_map(|(name, key)| format!("{name} {key}")),
-        6 => (with_number, key(), number()).prop_map(|(name, key, number)| format!("{name} {key} {number}")),
-        4 => (key(), number(), options).prop_map(|(key, value, more)| format!("set {key} {value}{more}")),
-        2 => (key(), 1i64..60).prop_map(|(key, span)| format!("set {key} v PX {span}")),
-        1 => (key(), key()).prop_map(|(from, to)| format!("rename {from} {to}")),
-        1 => (key(), key()).prop_map(|(from, to)| format!("mset {from} 1 {to} 2")),
-        1 => (key(), 0..4).prop_map(|(key, database)| format!("move {key} {database}")),
-        1 => (key(), 0..4).prop_map(|(key, database)| format!("copy {key} a DB {database}")),
-        1 => (key(), 0i64..5).prop_map(|(key, offset)| format!("setrange {key} {offset} xyz")),
-        6 => (key(), number(), 0..COLLECTION_LINES.len()).prop_map(|(key, number, line)| {
-            let words = COLLECTION_LINES[line].split(' ').map(|word| match word {
-                "K" => key.to_owned(),
-                "N" => number.to_string(),
-                word => word.to_owned(),
-            });
-            words.collect::<Vec<_>>().join(" ")
-        }),
-    ]
+/// The number of logs for each property.
+pub(super) fn cases() -> ProptestConfig {
+    ProptestConfig::with_cases(48)
 }
 
-/// Most commands use the first database.
-fn line_with_database() -> impl Strategy<Value = String> {
-    let database = prop::sample::select(vec!["", "", "", "", "1> ", "3> "]);
-    (database, line()).prop_map(|(database, line)| format!("{database}{line}"))
+/// The commands of the newest version.
+fn all_commands() -> Vec<&'static Command> {
+    generator::commands_without_shards(SupportedVersions::default().latest)
 }
 
-/// A random command or transaction.
-fn batch() -> impl Strategy<Value = Batch> {
-    let one = line_with_database()
-        .prop_map(|line| parse(&line).expect("a command with the right number of arguments"));
-    let several = vec(line_with_database(), 0..4).prop_map(|lines| {
-        let mut batch = Batch::default();
-        lines.iter().for_each(|line| batch.append(&parse(line).expect("a valid command")));
-        transaction(&[(Key::from("a"), Revision(3)).into()], &batch).expect("it is short")
-    });
-    prop_oneof![8 => one, 1 => several, 1 => Just(Batch::one(&["_expire"]))]
+/// Adds a random command. Most use the first database, and a key that needs no allocation of its own.
+fn add_command(batch: &mut Batch, commands: &[&'static Command], store: &Store, prng: &mut Prng) {
+    let prefix = if prng.chance(100) { "a-key-that-needs-its-own-allocation:" } else { "" };
+    batch.select(to_database(prng.pick(&[b"0", b"0", b"0", b"0", b"1", b"3"])).expect("a database"));
+    for generated in generator::accepted(commands, store, prefix, prng).batch.commands() {
+        batch.push(generated.command, &generated.arguments()).expect("it is a copy");
+    }
+}
+
+/// Random commands, a transaction, or the deletion of expired keys.
+fn random_batch(commands: &[&'static Command], store: &Store, prng: &mut Prng) -> Batch {
+    let mut batch = Batch::default();
+    (0..prng.below(4)).for_each(|_| add_command(&mut batch, commands, store, prng));
+    match prng.below(20) {
+        0 => transaction(&[(Key::from("string0"), Revision(3)).into()], &batch).expect("it is short"),
+        1 | 2 => transaction(&[], &batch).expect("it is short"),
+        3 | 4 => Batch::one(&["_expire"]),
+        _ => batch,
+    }
 }
 
 /// The content of a log entry before it is encoded.
@@ -99,29 +51,31 @@ impl Logged {
     }
 }
 
-/// The random entries of a log.
+/// The random entries of a log. The first one activates the newest version.
 pub(super) fn log() -> impl Strategy<Value = Vec<Logged>> {
-    let once = prop::option::of((0u64..3, 0u32..20));
-    let entry = (0u64..30, once, vec(batch(), 0..3)).prop_map(|(stamp, once, batches)| {
-        let name = |(client, token): (u64, u32)| RequestId {
-            client: ClientId(client),
-            token: Token(token.to_string().into()),
-        };
-        let mut batch = Batch::default();
-        batches.iter().for_each(|other| batch.append(other));
-        Logged { stamp, once: once.map(name), batch }
-    });
-    // The clocks of several leaders differ. So the timestamps grow on the whole, but not from each entry to
-    // the next.
-    vec(entry, 0..60).prop_map(|mut entries| {
-        for (place, entry) in entries.iter_mut().enumerate() {
-            entry.stamp += 5 * place as u64;
+    (0u64..60, any::<u64>().no_shrink()).prop_map(|(length, seed)| {
+        let (all, mut prng, mut store) = (all_commands(), Prng::new(seed), Store::default());
+        // Many commands only succeed after others of their family.
+        let group = prng.pick(&all).group;
+        let family: Vec<_> = all.iter().copied().filter(|command| command.group == group).collect();
+        let batch = new_version(SupportedVersions::default().latest);
+        let mut entries = vec![Logged { stamp: 0, once: None, batch }];
+        for place in 0..length {
+            entries[entries.len() - 1].apply(&mut store);
+            let (client, token) = (ClientId(prng.below(3)), Token(prng.below(20).to_string().into()));
+            let once = prng.chance(300).then_some(RequestId { client, token });
+            let batch = random_batch(if prng.chance(600) { &family } else { &all }, &store, &mut prng);
+            // The clocks of several leaders differ. So the timestamps grow on the whole, but not from each
+            // entry to the next.
+            entries.push(Logged { stamp: 20 * place + prng.below(60), once, batch });
         }
         entries
     })
 }
 
 proptest! {
+    #![proptest_config(cases())]
+
     #[test]
     fn stores_that_execute_the_same_log_are_always_equal(log in log()) {
         let mut stores = [Store::default(), Store::default()];
@@ -161,38 +115,37 @@ proptest! {
     }
 
     #[test]
-    fn a_read_changes_nothing_and_has_the_same_reply_as_in_the_log(log in log(), line in line()) {
-        let mut store = Store::default();
+    fn a_read_changes_nothing_and_has_the_same_reply_as_in_the_log(log in log(), seed in any::<u64>()) {
+        let (mut store, mut prng, mut reads) = (Store::default(), Prng::new(seed), all_commands());
         log.iter().for_each(|entry| drop(entry.apply(&mut store)));
-        let batch = parse(&line).expect("a command with the right number of arguments");
-        if !batch.is_read_only() {
-            return Ok(());
+        // A call in the log stores its script, or marks it as used.
+        reads.retain(|command| !command.is_write() && !command.name.starts_with("eval"));
+        for _ in 0..30 {
+            let batch = generator::accepted(&reads, &store, "", &mut prng).batch;
+            let Some(invocation) = batch.commands().find(|it| !it.command.is_write()) else { continue };
+            let (before, reply) = (store.digest(), read(&store, &invocation));
+            let logged = apply_entry(&mut store, &Update::encode(ClusterTime(0), None, &batch));
+            // Commands such as RANDOMKEY can choose another element each time.
+            prop_assert!(logged == [reply] || invocation.command.name.contains("rand"), "{batch:?}");
+            prop_assert_eq!(store.digest(), before, "{:?}", batch);
         }
-        let reply = read(&store, &batch.commands().next().expect("one command"));
-        let before = store.digest();
-        let logged = apply_entry(&mut store, &Update::encode(ClusterTime(0), None, &batch));
-        // Commands such as RANDOMKEY can choose another element each time.
-        prop_assert!(logged == [reply] || line.contains("rand"));
-        prop_assert_eq!(store.digest(), before);
     }
 
     #[test]
-    fn writes_without_a_log_entry_have_the_same_replies_as_in_the_log(
-        log in log(),
-        lines in vec(line(), 1..4),
-    ) {
-        let mut store = Store::default();
+    fn writes_without_a_log_entry_have_the_same_replies_as_in_the_log(log in log(), seed in any::<u64>()) {
+        let (mut store, mut prng, mut writes) = (Store::default(), Prng::new(seed), all_commands());
         log.iter().for_each(|entry| drop(entry.apply(&mut store)));
-        // Delete the expired keys: a log entry with the commands could do that, too.
-        apply_entry(&mut store, &Update::encode(ClusterTime(0), None, &Batch::one(&["_expire"])));
-        let mut batch = Batch::default();
-        for line in lines {
-            batch.append(&parse(&line).expect("a command with the right number of arguments"));
+        writes.retain(|command| command.is_write());
+        for _ in 0..30 {
+            // Delete the expired keys: a log entry with the commands could do that, too.
+            apply_entry(&mut store, &Update::encode(ClusterTime(0), None, &Batch::one(&["_expire"])));
+            let mut batch = Batch::default();
+            (0..=prng.below(2)).for_each(|_| add_command(&mut batch, &writes, &store, &mut prng));
+            let replies = replies_without_change(&store, &batch);
+            let before = store.clone();
+            let logged = apply_entry(&mut store, &Update::encode(ClusterTime(0), None, &batch));
+            prop_assert!(logged.starts_with(&replies), "{batch:?}: {replies:?} {logged:?}");
+            prop_assert!(replies.len() < batch.len() || store == before, "{batch:?}");
         }
-        let replies = replies_without_change(&store, &batch);
-        let before = store.clone();
-        let logged = apply_entry(&mut store, &Update::encode(ClusterTime(0), None, &batch));
-        prop_assert!(logged.starts_with(&replies), "{replies:?} {logged:?}");
-        prop_assert!(replies.len() < batch.len() || store == before);
     }
 }

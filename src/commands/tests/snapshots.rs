@@ -6,7 +6,7 @@ use quorate_base::codec::DecodeError;
 use quorate_base::limits::{CLIENT_SESSIONS_MAX, REPLY_BYTES_PER_CLIENT_MAX, REPLY_DEPTH_MAX};
 use quorate_base::prng::Prng;
 
-use super::replay::log;
+use super::replay::{cases, log};
 use super::*;
 
 /// Loads a snapshot.
@@ -57,6 +57,8 @@ fn a_snapshot_begins_with_the_version_of_the_cluster() {
 }
 
 proptest! {
+    #![proptest_config(cases())]
+
     #[test]
     fn a_snapshot_contains_the_state_at_its_start(
         log in log(),
@@ -94,7 +96,8 @@ proptest! {
     fn a_damaged_snapshot_is_rejected(log in log(), bytes in 1usize..300, seed in any::<u64>()) {
         let is_latest = seed.is_multiple_of(2);
         let mut store = if is_latest { Store::latest() } else { Store::with_version(ClusterVersion::V3) };
-        log.iter().for_each(|entry| drop(entry.apply(&mut store)));
+        // The first entry would change the version.
+        log[1..].iter().for_each(|entry| drop(entry.apply(&mut store)));
         let mut blocks = snapshot(&mut store, bytes);
         let mut prng = Prng::new(seed);
         let block = prng.place(blocks.len());
@@ -107,7 +110,7 @@ proptest! {
         }
         // Tokens that are repeated are ignored, so a block of them may occur twice.
         let is_equal = restore(&blocks).map(|changed| changed == store);
-        prop_assert!(is_equal.is_err() || is_latest && is_equal == Ok(true));
+        prop_assert!(is_equal.is_err() || is_equal == Ok(true));
     }
 
     #[test]

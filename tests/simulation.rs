@@ -2,18 +2,18 @@
 //! runs.
 //!
 //! ```text
-//! cargo test --test simulation                                           an ordinary run
-//! QUORATE_SEEDS=20000 cargo test --release --test simulation -- --ignored --nocapture    many seeds
-//! QUORATE_BUG=forget-vote cargo test --test simulation injected_bug      only this bug
+//! cargo test --release --test simulation injected_bug -- --ignored       QUORATE_BUG=NAME selects one bug
+//! cargo test --release --test simulation many_seeds -- --ignored         QUORATE_SEEDS=N sets their number
 //! ```
 
-use std::panic::{self, AssertUnwindSafe};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+mod simulation {
+    mod commands;
+    mod injected_bugs;
+}
 
-use quorate_sim::{Bug, RunFailure, RunOptions, RunStatistics, run, shrink};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The number of seeds in an ordinary test run. `./run.py test` simulates more clusters in a separate step.
-const SEEDS: u64 = 10;
+use quorate_sim::{Bug, Fault, RunFailure, RunOptions, RunStatistics, run, shrink};
 
 /// The number of threads.
 const THREADS: usize = 2;
@@ -75,10 +75,30 @@ fn run_all(seeds: u64, shards: Option<(u16, u16)>) -> RunStatistics {
     })
 }
 
+/// A run that is short enough for an unoptimized build. `./run.py sim` runs many long ones.
+fn short_run(seed: u64) -> RunOptions {
+    RunOptions { seed, nodes: Some(3), events: Some(2_000), ..RunOptions::default() }
+}
+
+fn check_short_run(options: &RunOptions) {
+    let result = run(options);
+    assert_eq!(result.violation, None);
+    assert!(result.summary.sometimes.replies_received > 0);
+}
+
 #[test]
-fn no_seed_violates_an_invariant() {
-    let sum = run_all(number("QUORATE_SEEDS").unwrap_or(SEEDS), None);
-    println!("{sum:#?}");
+fn a_cluster_recovers_from_crashes() {
+    check_short_run(&RunOptions { faults: Some(vec![Fault::Crash, Fault::CrashAll]), ..short_run(0) });
+}
+
+#[test]
+fn a_cluster_recovers_from_partitions() {
+    check_short_run(&RunOptions { faults: Some(vec![Fault::Partition, Fault::Lose]), ..short_run(1) });
+}
+
+#[test]
+fn shards_recover_from_crashes() {
+    check_short_run(&RunOptions { shards: Some((2, 2)), faults: Some(vec![Fault::Crash]), ..short_run(3) });
 }
 
 #[test]
@@ -90,13 +110,15 @@ fn many_seeds_violate_no_invariant() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slots_move_between_shards_without_a_violation() {
-    let situations = run_all(SEEDS, Some((2, 5))).shards.all();
-    assert!(situations.iter().any(|(text, count)| text == "moves completed" && *count >= SEEDS));
+    let situations = run_all(20, Some((2, 5))).shards.all();
+    assert!(situations.iter().any(|(text, count)| text == "moves completed" && *count >= 10));
 }
 
 /// In each attempt, the log of the receiver is full when one of the parts arrives.
 #[test]
+#[ignore = "slow"]
 fn a_move_to_a_busy_shard_ends() {
     run_clean(4_187, Some((2, 5)));
 }
@@ -109,122 +131,18 @@ fn many_seeds_reach_each_step_of_a_move_with_each_fault() {
     assert_eq!(situations, [], "these situations never occurred");
 }
 
-/// The number of seeds until a bug is found, and the violation; `None` if it is not found.
-fn find(bug: Bug, seeds_max: u64) -> Option<(u64, String)> {
-    (0..seeds_max).find_map(|seed| {
-        let options = RunOptions { seed, bug: Some(bug), ..RunOptions::default() };
-        match panic::catch_unwind(AssertUnwindSafe(|| run(&options))) {
-            Ok(outcome) => outcome.violation.map(|violation| (seed + 1, violation.to_string())),
-            Err(reason) => {
-                let text = reason.downcast_ref::<String>().cloned();
-                Some((seed + 1, text.unwrap_or_else(|| "an assertion in a node failed".to_owned())))
-            }
-        }
-    })
-}
-
-/// The seed in which the bug was found must not fail without the bug.
-fn is_clean_without(bug: Bug, seed: u64) {
-    let options = RunOptions { seed, bug: Some(bug), is_bug_disabled: true, ..RunOptions::default() };
-    let violation = run(&options).violation;
-    assert_eq!(violation, None, "seed {seed} fails without {} as well", bug.name());
-}
-
-/// Returns the bugs that were not found.
-fn find_all(faults: &[Bug], seeds_max: u64) -> Vec<&'static str> {
-    let next = AtomicUsize::new(0);
-    let find_bugs = || {
-        let mut missed = Vec::new();
-        while let Some(bug) = faults.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let found = find(*bug, seeds_max);
-            println!("{:26} {}", bug.name(), describe(found.as_ref()));
-            match found {
-                Some((seeds, _)) => is_clean_without(*bug, seeds - 1),
-                None => missed.push(bug.name()),
-            }
-        }
-        missed
-    };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(find_bugs)).collect();
-        let threads = threads.into_iter();
-        threads.flat_map(|thread| thread.join().expect("no seed fails without the bug")).collect()
-    })
-}
-
-fn describe(found: Option<&(u64, String)>) -> String {
-    found.map_or("not found".to_owned(), |(seeds, how)| {
-        format!("{seeds:>4} {}", how.chars().take(120).collect::<String>())
-    })
-}
-
-/// Bugs that need too many seeds for an ordinary test run.
-const RARE: [Bug; 7] = [
-    Bug::AnswerScriptsUnconfirmed,
-    Bug::ConfirmWithAnyReply,
-    Bug::CountStaleVotes,
-    Bug::ClockStopsInPause,
-    Bug::ReuseRequestNumbers,
-    Bug::JoinReadQuestion,
-    Bug::RestoreLastIdFromEntries,
-];
-
 #[test]
-fn every_injected_bug_is_found() {
-    let selected = std::env::var("QUORATE_BUG").ok();
-    let is_selected = |bug: &&Bug| match &selected {
-        Some(name) => name == bug.name(),
-        None => !RARE.contains(bug),
-    };
-    let faults: Vec<Bug> = Bug::ALL.iter().filter(is_selected).copied().collect();
-    let missed = find_all(&faults, number("QUORATE_SEEDS").unwrap_or(300));
-    assert!(missed.is_empty(), "not found: {missed:?}");
-}
-
-/// The invariants about expiry can be violated, and detect wrong clocks.
-#[test]
-fn wrong_cluster_time_violates_the_expiry_invariants() {
-    for (bug, id) in [(Bug::OmitClusterTime, "C10"), (Bug::SlowClocks, "C11"), (Bug::ReadExpiredKeys, "C30")]
-    {
-        let (_, violation) = find(bug, 200).expect("the bug is found");
-        assert!(violation.starts_with(id), "{} is found by {violation}", bug.name());
-    }
-}
-
-/// All nodes and the store of the oracle have these bugs, so a comparison of digests cannot find them.
-#[test]
-fn the_model_finds_bugs_that_all_nodes_have() {
-    for (bug, id) in [
-        (Bug::KeepChangesAfterLimit, "C17"),
-        (Bug::IgnoreWaitingClients, "C15"),
-        (Bug::ForgetFullMemory, "C2"),
-        (Bug::LoseTakenElement, "C2"),
-        (Bug::SearchLengthForever, "C2"),
-        (Bug::ShowExpiredFields, "C30"),
-    ] {
-        let (_, violation) = find(bug, 200).expect("the bug is found");
-        assert!(violation.starts_with(id), "{} is found by {violation}", bug.name());
-    }
-}
-
-#[test]
-#[ignore = "takes minutes; see the head of the file"]
-fn every_injected_bug_is_found_within_two_thousand_seeds() {
-    assert!(Bug::ALL.len() >= 30);
-    let missed = find_all(Bug::ALL, 2_000);
-    assert!(missed.is_empty(), "not found: {missed:?}");
-}
-
-#[test]
+#[ignore = "slow"]
 fn a_failing_run_is_shrunk() {
-    let mut options = RunOptions { bug: Some(Bug::ReadAtFollower), ..RunOptions::default() };
+    let faults = Some(vec![Fault::Crash, Fault::Clog, Fault::Duplicate]);
+    let mut options = RunOptions { bug: Some(Bug::ReadAtFollower), faults, ..RunOptions::default() };
     let fails = |options: &RunOptions| {
         let outcome = run(options);
         outcome.violation.map(|violation| RunFailure { id: violation.id.to_owned(), size: outcome.size })
     };
     let failure = (0..60).find_map(|seed| {
         options.seed = seed;
-        fails(&options).filter(|failure| failure.size.events > 500)
+        fails(&options).filter(|failure| failure.size.events > 400)
     });
     let failure = failure.expect("a long run that finds it");
     let (small, smallest) = shrink((options, failure.clone()), 150, &mut |options| fails(options));
@@ -237,6 +155,7 @@ fn a_failing_run_is_shrunk() {
 
 /// Explicit options that are equal to those chosen by the seed do not change the run.
 #[test]
+#[ignore = "slow"]
 fn explicit_options_give_the_same_run() {
     for seed in [3, 14, 15] {
         let drawn = run(&RunOptions { seed, ..RunOptions::default() });

@@ -125,7 +125,10 @@ impl World {
 
     /// The digest that the oracle is to check: the right one, if the node has a reason to have another.
     pub(crate) fn excused_digest(&self, at: usize, applied: Index, digest: u64, has_failed: bool) -> u64 {
-        let is_excused = has_failed || self.broken.changed.contains(&at);
+        // Only the store of the oracle has these bugs. If the nodes had them, the digests would be equal.
+        let is_shared =
+            self.bug.is_some_and(|bug| (Bug::ForgetAcknowledgement..=Bug::StartTooLate).contains(&bug));
+        let is_excused = has_failed || is_shared || self.broken.changed.contains(&at);
         self.oracle.digest_at(applied).filter(|_| is_excused).unwrap_or(digest)
     }
 

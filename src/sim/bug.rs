@@ -1,5 +1,5 @@
-//! The names of the injected bugs. `bug_effects.rs` implements them. Every bug must be found by a check;
-//! otherwise the checks are too weak.
+//! The names of the injected bugs. `bug_effects.rs` implements them, and `bug_conditions.rs` says what they
+//! need. Every bug must be found by a check; otherwise the checks are too weak.
 
 use quorate_storage::disk::DurabilityBug;
 
@@ -276,6 +276,8 @@ named! {
     ReadExpiredKeys = "read-expired-keys",
     /// An expired field exists until it is deleted, which can take many log entries.
     ShowExpiredFields = "show-expired-fields",
+    /// The arrays in the replies to forwarded commands are reversed. Clients send generated requests.
+    ReverseForwardedArrays = "reverse-forwarded-arrays",
     /// While an entry waits for the job of its large command, reads do not wait for the entry.
     ReadDuringJob = "read-during-job",
     /// The result of a job does not reach the node.

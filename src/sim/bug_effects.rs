@@ -27,10 +27,10 @@ use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::bug::Bug;
 use super::bug_state::BugState;
-use super::clients::parse;
 use super::machine::{Machine, Process};
 use super::read_bugs::{alter_read_index, answer_unconfirmed, inject_into_reads};
 use super::requests::{add_copy, as_default_user, drop_tokens};
+use super::resp::parse;
 use super::script_bugs::without_inner_checks;
 use super::stream_bugs::hide_delivered_entries;
 use super::wires::{End, WireId, frames};
@@ -360,7 +360,6 @@ impl World {
     fn alter_message(&mut self, bug: Bug, at: usize, from: usize, message: &mut PeerMessage) -> usize {
         let now = self.local_time(at);
         let others = (0..self.machines.len()).filter(|other| *other != at && *other != from);
-        let others: Vec<usize> = others.collect();
         let Machine { process, bug_state, .. } = &mut self.machines[at];
         let Some(process) = process else { return 1 };
         if answer_unconfirmed(bug, &mut process.node, from, message)
@@ -369,6 +368,7 @@ impl World {
         {
             return 0;
         }
+        reverse_arrays(bug, message);
         alter_read_index(bug, &process.node, &mut bug_state.read_index, message);
         let status = process.replica().status();
         match message {
@@ -476,6 +476,15 @@ fn wake_blocked(node: &mut Node, is_affected: impl Fn(&Pending) -> bool) {
         let client =
             pending.update(number, |request| std::mem::replace(&mut request.client, Requester::Nobody));
         pending.outcomes.extend(client.map(|client| (client, Outcome::Done(vec![Value::NilArray]))));
+    }
+}
+
+/// Injects [`Bug::ReverseForwardedArrays`].
+fn reverse_arrays(bug: Bug, message: &mut PeerMessage) {
+    if let (Bug::ReverseForwardedArrays, PeerMessage::Response(_, Response::Done(replies))) = (bug, message)
+        && let [Value::Array(elements)] = &mut replies[..]
+    {
+        elements.reverse();
     }
 }
 

@@ -13,13 +13,13 @@ use quorate_redis::up_to_date;
 use quorate_store::Value;
 
 use super::bug::Bug;
-use super::clients;
 use super::events::Event;
 use super::oracle::{Checked, fail};
 use super::requests::EXPIRING;
 use super::settings::ELECTION_TIMEOUT;
 use super::wires::{End, WireId};
 use super::world::World;
+use super::{clients, resp};
 
 /// The client and its connection.
 pub(super) struct CachingClient {
@@ -102,7 +102,7 @@ impl World {
         let mut bytes = Vec::new();
         for (words, key) in commands {
             let words: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
-            clients::encode(&words, &mut bytes);
+            resp::encode(&words, &mut bytes);
             self.caching_client.awaited.push_back(key);
         }
         self.caching_client.sent = self.now;
@@ -111,7 +111,7 @@ impl World {
 
     /// Reads some random keys that are not in the cache. Sometimes also reads those that are in it.
     fn read_keys(&mut self, wire: WireId) {
-        let has_late_replies = self.bug == Some(Bug::InvalidateBeforeReply);
+        let has_late_replies = self.settings.tested_bug == Some(Bug::InvalidateBeforeReply);
         let (client, keys) = (&mut self.caching_client, self.settings.clients.keys);
         let mut key = || {
             let kind = client.prng.pick(&[b'v', b'v', b'c', EXPIRING]);
@@ -144,7 +144,7 @@ impl World {
         self.caching_client.opts_in = mode == "OPTIN";
         if self.settings.clients.has_users {
             let mut bytes = Vec::new();
-            clients::encode(&clients::administrator_login(), &mut bytes);
+            resp::encode(&clients::administrator_login(), &mut bytes);
             self.caching_client.awaited.push_back(None);
             self.send_to_node(wire, &bytes);
         }
@@ -170,7 +170,7 @@ impl World {
             return Ok(());
         }
         self.caching_client.input.extend_from_slice(bytes);
-        while let Some((reply, used)) = clients::parse(&self.caching_client.input) {
+        while let Some((reply, used)) = resp::parse(&self.caching_client.input) {
             let client = &mut self.caching_client;
             let is_push = client.input[0] == b'>';
             client.input.drain(..used);

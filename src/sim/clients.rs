@@ -16,14 +16,15 @@ use quorate_base::time::Span;
 use quorate_commands as commands;
 use quorate_commands::Batch;
 use quorate_store::{SupportedVersions, Value};
-use quorate_wire::resp::number::parse_i64;
-use quorate_wire::resp::{Protocol, ReplyWriter};
 
+use super::bug::Bug;
 use super::events::Event;
 use super::expiry::ExpiredValue;
+use super::generated::GeneratedRequest;
 use super::history::RequestOutcome;
 use super::oracle::{Checked, fail, is_denial_text};
 use super::requests::{EXPIRING, is_cut};
+use super::resp::{encode, parse};
 use super::settings::{AfterPipeline, ClientSettings, up_to};
 use super::subscriber::CHANNEL;
 use super::used_keys::LearningLeader;
@@ -104,6 +105,8 @@ enum RequestKind {
     Transaction,
     /// `WATCH` and `GET` of this key. The transaction follows when the value is known.
     Watch(String),
+    /// A generated request, which consists of these commands.
+    Generated(Vec<Vec<Vec<u8>>>),
 }
 
 /// The size from which a value counts as large, in bytes: the maximum before cluster version 4.
@@ -112,7 +115,15 @@ const LARGE_VALUE_BYTES: usize = VALUE_BYTES_MAX_V3;
 /// The number of attempts after which a client gives up while faults are active.
 const ATTEMPTS_MAX: u64 = 6;
 
+/// A part of the error for a command that the cluster version lacks.
+const TOO_NEW: &str = "a later cluster version";
+
 impl Client {
+    /// A client that first connects to this node.
+    pub(super) fn of_node(node: usize) -> Client {
+        Client { node, ..Client::default() }
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.requests.is_empty()
     }
@@ -129,6 +140,7 @@ impl ClientRequest {
         let first = self.batch.commands().next().expect("every request has a command");
         match &self.kind {
             RequestKind::Read | RequestKind::Write | RequestKind::Blocking => vec![words(&first)],
+            RequestKind::Generated(commands) => commands.clone(),
             RequestKind::Once => {
                 let mut once = vec![b"ONCE".to_vec(), token.as_bytes().to_vec()];
                 once.append(&mut words(&first));
@@ -172,6 +184,7 @@ impl ClientRequest {
     fn may_be_repeated(&self) -> bool {
         !self.is_uncertain
             || matches!(self.kind, RequestKind::Read | RequestKind::Once | RequestKind::Watch(_))
+            || matches!(&self.kind, RequestKind::Generated(commands) if commands.len() == 1)
     }
 }
 
@@ -205,6 +218,11 @@ impl World {
         let (read, expired) = self.read_of_expired_key().filter(|_| !is_administrator).unzip();
         let (batch, kind) = if is_administrator {
             self.random_permissions()
+        } else if let Some(mix) = &self.command_mix {
+            let (replies, store) = self.oracle.generated();
+            let GeneratedRequest { commands, batch } = mix.request(&mut self.prng, store, None, number);
+            replies.add(number, batch.clone(), store);
+            (batch, RequestKind::Generated(commands))
         } else if let Some(read) = read {
             (read, RequestKind::Read)
         } else if let Some(write) = self.random_field_request() {
@@ -218,7 +236,8 @@ impl World {
         self.oracle.add_request(number, batch.clone(), kind == RequestKind::Once, needs_permission);
         self.sometimes.requests += 1;
         self.trace_line(|| {
-            format!("client {at} creates request {number}: {kind:?} {}", trace_text::batch(&batch))
+            let kind = if self.command_mix.is_some() { "Generated".into() } else { format!("{kind:?}") };
+            format!("client {at} creates request {number}: {kind} {}", trace_text::batch(&batch))
         });
         let learning = if kind == RequestKind::Read { self.learning_leader() } else { None };
         self.clients[at].requests.push_back(ClientRequest {
@@ -340,6 +359,11 @@ impl World {
         }
         if self.settings.clients.has_streams && self.prng.chance(500) {
             self.sometimes.streams += 1;
+            let needs_deletions =
+                matches!(self.settings.tested_bug, Some(Bug::ReuseIds | Bug::RestoreLastIdFromEntries));
+            if needs_deletions && self.prng.chance(300) {
+                return Some((Batch::one(&["xtrim", "t0", "MAXLEN", "0"]), RequestKind::Once));
+            }
             if self.prng.chance(100) {
                 let keys = self.settings.clients.keys;
                 let transaction = streams::random_transaction(&mut self.prng, number, keys);
@@ -500,7 +524,10 @@ impl World {
             };
             request.replies.push(reply);
             if request.replies.len() == request.reply_count() {
-                self.complete_request(at)?;
+                match request.kind {
+                    RequestKind::Generated(_) => self.complete_generated_request(at)?,
+                    _ => self.complete_request(at)?,
+                }
             }
         }
         Ok(())
@@ -510,15 +537,12 @@ impl World {
     fn complete_request(&mut self, at: usize) -> Checked {
         let mut request = self.clients[at].requests.pop_front().expect("it has replies");
         let replies = std::mem::take(&mut request.replies);
-        let error = replies.iter().find_map(|reply| match reply {
-            Value::Error(text) => Some(text.to_string()),
-            _ => None,
-        });
+        let error = first_error(&replies).map(str::to_owned);
         // For a transaction, this is the reply to `EXEC`. For a watched key, it is the reply to `GET`.
         let reply = request.without_receivers(replies.last().expect("every command has a reply").clone());
         let is_denied = error.as_ref().is_some_and(|error| is_denial_text(error));
         self.sometimes.permissions_denied += u64::from(is_denied);
-        let is_too_new = error.as_ref().is_some_and(|error| error.contains("a later cluster version"));
+        let is_too_new = error.as_ref().is_some_and(|error| error.contains(TOO_NEW));
         self.sometimes.requests_too_new += u64::from(is_too_new);
         let is_out_of_memory = error.as_ref().is_some_and(|error| error.contains("OOM "));
         self.sometimes.out_of_memory += u64::from(is_out_of_memory);
@@ -578,6 +602,27 @@ impl World {
         Ok(())
     }
 
+    /// Like [`World::complete_request`]. Only the oracle knows which errors are results of the command.
+    fn complete_generated_request(&mut self, at: usize) -> Checked {
+        let mut request = self.clients[at].requests.pop_front().expect("it has replies");
+        let (number, replies) = (request.number, std::mem::take(&mut request.replies));
+        let (expected, _) = self.oracle.generated();
+        let is_result = expected.check_reply(number, &replies[replies.len() - 1])?;
+        match first_error(&replies).filter(|_| !is_result) {
+            Some(error) if error.contains(TOO_NEW) => self.give_up(at, &request)?,
+            Some(error) => self.handle_error_reply(at, request, error)?,
+            None => {
+                expected.complete(number, false)?;
+                self.sometimes.replies_received += 1;
+                self.trace_line(|| {
+                    format!("client {at} receives the reply to request {number}: {replies:?}")
+                });
+            }
+        }
+        self.continue_client(at);
+        Ok(())
+    }
+
     fn note_script_error(&mut self, error: &str) {
         self.sometimes.scripts_stopped += u64::from(error.contains("the script was stopped"));
         self.sometimes.scripts_missing += u64::from(error.starts_with("NOSCRIPT"));
@@ -619,6 +664,9 @@ impl World {
 
     /// Completes a request that has failed and is not repeated.
     fn give_up(&mut self, at: usize, request: &ClientRequest) -> Checked {
+        if let RequestKind::Generated(_) = request.kind {
+            return self.oracle.generated().0.complete(request.number, !request.is_uncertain);
+        }
         if request.is_uncertain {
             self.sometimes.uncertain += 1;
             self.record_outcome(at, request, RequestOutcome::Unknown);
@@ -702,6 +750,11 @@ impl World {
     }
 }
 
+/// The text of the first error among the replies to a request.
+pub(super) fn first_error(replies: &[Value]) -> Option<&str> {
+    replies.iter().find_map(|reply| if let Value::Error(text) = reply { Some(&**text) } else { None })
+}
+
 /// Whether a node has rejected a queued command, so that the store has not seen the transaction.
 fn is_discarded(reply: &Value) -> bool {
     matches!(reply, Value::Error(text) if text.ends_with("because of previous errors."))
@@ -715,47 +768,6 @@ fn has_cut_reply(reply: &Value) -> bool {
 /// The command with which an administrator authenticates.
 pub(super) fn administrator_login() -> Vec<Vec<u8>> {
     vec![b"AUTH".to_vec(), ADMINISTRATOR_PASSWORD.to_vec()]
-}
-
-/// Appends a command in RESP to `bytes`.
-pub(super) fn encode(words: &[Vec<u8>], bytes: &mut Vec<u8>) {
-    // A request has the same form as a reply that is an array of strings.
-    let mut writer = ReplyWriter::new(bytes, Protocol::Resp2);
-    writer.array(words.len());
-    words.iter().for_each(|word| writer.bulk(word));
-}
-
-/// Parses the first reply. Returns it with its length, or `None` if it is incomplete.
-pub(super) fn parse(bytes: &[u8]) -> Option<(Value, usize)> {
-    let end = bytes.windows(2).position(|pair| pair == b"\r\n")?;
-    let (line, used) = (&bytes[1..end], end + 2);
-    let text = || String::from_utf8_lossy(line).into_owned();
-    // `None` for a negative length, which stands for a null.
-    let length = || usize::try_from(parse_i64(line).expect("a length is a number")).ok();
-    match bytes[0] {
-        b'+' if line == b"OK" => Some((Value::Okay, used)),
-        b'+' => Some((Value::Bytes(line.into()), used)),
-        b'-' => Some((Value::Error(text().into()), used)),
-        b':' => Some((Value::Integer(parse_i64(line).expect("an integer is a number")), used)),
-        b'_' => Some((Value::Nil, used)),
-        b'$' => match length() {
-            None => Some((Value::Nil, used)),
-            Some(length) => Some((Value::Bytes(bytes.get(used..used + length)?.into()), used + length + 2))
-                .filter(|(_, used)| *used <= bytes.len()),
-        },
-        b'*' | b'>' | b'%' => {
-            let Some(count) = length() else { return Some((Value::Nil, used)) };
-            let count = if bytes[0] == b'%' { 2 * count } else { count };
-            let (mut values, mut used) = (Vec::new(), used);
-            for _ in 0..count {
-                let (value, length) = parse(&bytes[used..])?;
-                values.push(value);
-                used += length;
-            }
-            Some((Value::Array(values), used))
-        }
-        kind => panic!("no reply begins with {}", kind.escape_ascii()),
-    }
 }
 
 #[cfg(test)]

@@ -46,8 +46,8 @@ impl World {
     pub(super) fn random_field_request(&mut self) -> Option<Batch> {
         let leader = self.latest_leader().and_then(|(at, _)| self.machines[at].process.as_ref());
         let space = leader.map(|it| it.replica().store().databases().get(Database::default()));
-        let is_wanted =
-            self.bug == Some(Bug::ShowExpiredFields) || space.is_some_and(Keyspace::has_hidden_fields);
+        let is_wanted = self.settings.tested_bug == Some(Bug::ShowExpiredFields)
+            || space.is_some_and(Keyspace::has_hidden_fields);
         let share = if is_wanted { 500 } else { 100 };
         let clients = &self.settings.clients;
         // A client that is not authenticated can only send short commands.

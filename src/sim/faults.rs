@@ -35,6 +35,10 @@ impl World {
     /// Injects a random fault. Leaders are affected more often than other nodes, since most rules of Raft
     /// concern the state that a failed leader leaves behind.
     fn inject_fault(&mut self, number: u64) -> Checked {
+        if self.inject_aimed_fault()? {
+            self.trace_line(|| format!("-- fault {number}: aimed at the bug"));
+            return Ok(());
+        }
         let any = self.prng.place(self.machines.len());
         let leader = (0..self.machines.len()).find(|at| self.leads(*at)).unwrap_or(any);
         let at = if self.prng.chance(500) { leader } else { any };
@@ -185,7 +189,7 @@ impl World {
         self.note_clocks();
     }
 
-    fn pause(&mut self, at: usize) {
+    pub(super) fn pause(&mut self, at: usize) {
         if self.machines[at].process.is_some() && !self.machines[at].is_paused {
             self.machines[at].is_paused = true;
             self.machines[at].paused_at = self.now;
@@ -233,7 +237,7 @@ impl World {
         self.enqueue(span, Event::FreeDiskSpace(at));
     }
 
-    fn transfer_leadership_of(&mut self, at: usize) {
+    pub(super) fn transfer_leadership_of(&mut self, at: usize) {
         let now = self.local_time(at);
         let machine = &mut self.machines[at];
         if let Some(process) = machine.process.as_mut().filter(|_| !machine.is_paused)

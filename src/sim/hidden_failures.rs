@@ -69,11 +69,16 @@ impl Settings {
                 (0, ELECTION_TIMEOUT.times(2), SupportedVersions::default());
             self.clients.after_pipeline = AfterPipeline::KeepOpen;
         }
+        self.tune_for_resending(options);
+    }
+
+    fn tune_for_resending(&mut self, options: &RunOptions) {
         match options.bug {
             Some(Bug::ResendBeforeEndOfLog) => self.network.damaged = 5,
+            Some(Bug::FailReplacedWrite) => self.fault_gap = ELECTION_TIMEOUT.times(6),
             // The next election would end the wait.
             Some(Bug::IgnoreWithdrawal) => {
-                (self.injected_faults, self.heal_weight, self.network.damaged) = (Vec::new(), 1, 5);
+                (self.injected_faults, self.heal_weight, self.network.damaged) = (Vec::new(), 1, 15);
                 self.request_timeout = ELECTION_TIMEOUT.times(8);
             }
             Some(Bug::ResendAfterSnapshot) => {
@@ -85,9 +90,7 @@ impl Settings {
                 (self.config.transport, self.network.is_in_order) = (Transport::Stream, true);
             }
             Some(Bug::AppendInLaterTerm) => {
-                self.injected_faults =
-                    vec![Fault::Clog, Fault::Clog, Fault::TransferLeadership, Fault::TransferLeadership];
-                (self.heal_weight, self.fault_gap) = (0, ELECTION_TIMEOUT.divided(3));
+                self.fault_gap = ELECTION_TIMEOUT.divided(2);
                 (self.request_timeout, self.clients.timeout) =
                     (ELECTION_TIMEOUT.times(20), ELECTION_TIMEOUT.times(25));
             }
@@ -95,7 +98,11 @@ impl Settings {
         }
         if options.bug.is_some_and(Bug::is_about_resending) {
             (self.clients.count, self.clients.reads, self.clients.with_token) = (8, 100, 0);
-            self.clients.gap = Span(10_000);
+            let needs_time = matches!(
+                options.bug,
+                Some(Bug::AppendInLaterTerm | Bug::IgnoreWithdrawal | Bug::FailReplacedWrite)
+            );
+            self.clients.gap = Span(if needs_time { 200_000 } else { 30_000 });
         }
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! * `network.rs`: TCP connections (`wires.rs`), which deliver the bytes that nodes and clients send
 //! * `clients.rs`: RESP clients with pipelines, `MULTI`/`EXEC`, `WATCH` and `ONCE`
+//! * `generated.rs`: their requests in the runs that use all commands of the table
 //! * `subscriber.rs`: a subscriber of published messages
 //! * `caching_client.rs`: a client that caches values
 //! * `etcd_clients.rs`: clients of the etcd port, with locks, transactions and watches
@@ -35,10 +36,12 @@
 //! the disks.
 
 mod abandoned;
+mod aimed_faults;
 mod bit_flips;
 mod bounds;
 mod broken_commands;
 mod bug;
+mod bug_conditions;
 mod bug_effects;
 mod bug_state;
 mod caching_client;
@@ -56,6 +59,7 @@ mod expiry;
 mod failover;
 mod fault;
 mod faults;
+mod generated;
 mod hidden_failures;
 mod history;
 mod jobs;
@@ -76,6 +80,7 @@ mod read_bugs;
 mod releases;
 mod replaced_members;
 mod requests;
+mod resp;
 mod run;
 mod script_bugs;
 mod scripts;
@@ -100,10 +105,11 @@ mod world;
 pub use bug::Bug;
 pub use data_directory::{DataDirectory, NodeSettings, Workers, with_whole_log};
 pub use fault::Fault;
+pub use generated::has_generated_requests;
 pub use options::RunOptions;
 pub use oracle::{INVARIANTS, Violation};
 pub use random_scripts::{RANDOM_FUNCTION, random_library, random_script};
-pub use run::run;
+pub use run::{run, run_with_coverage};
 pub use shard_counters::ShardCounters;
 pub use shrink::{FailingRun, RunFailure, shrink};
 pub use sometimes::Sometimes;

@@ -238,7 +238,7 @@ impl World {
         }
         // One write can arrive in several pieces, but not with an injected bug: `inject_bugs_into_input`
         // needs whole frames.
-        if !stream.is_empty() && !is_datagram && self.bug.is_none() && self.prng.chance(100) {
+        if !stream.is_empty() && !is_datagram && self.settings.tested_bug.is_none() && self.prng.chance(100) {
             let rest = stream.split_off(self.prng.place(stream.len()));
             self.transmit(id, to, Chunk::Bytes(std::mem::replace(&mut stream, rest)));
         }
@@ -255,7 +255,7 @@ impl World {
         self.draw_sent(id, 1, bytes);
         // One write can arrive in two pieces, but not with most injected bugs: `premature_reply_by_bug` needs
         // whole requests.
-        let may_split = self.bug.is_none_or(|bug| bug == Bug::LoseSplitByte);
+        let may_split = self.settings.tested_bug.is_none_or(|bug| bug == Bug::LoseSplitByte);
         let is_split = may_split && self.prng.chance(200);
         let first_length = if is_split { self.prng.place(bytes.len()) } else { 0 };
         let (first, second) = bytes.split_at(first_length);

@@ -5,6 +5,8 @@
 //! answer all requests and reach the same state. In the last phase it is idle, and must neither hold
 //! elections nor write anything.
 
+use std::collections::BTreeSet;
+
 use quorate_base::lower_limits;
 use quorate_base::time::Span;
 use quorate_raft::{NodeId, Status, Term};
@@ -42,8 +44,13 @@ const CACHE_PHASE: Span = Span(2_000_000);
 ///
 /// When an assertion in a node fails.
 pub fn run(options: &RunOptions) -> RunResult {
+    run_with_coverage(options, &mut BTreeSet::new())
+}
+
+/// Like [`run`]. Also adds the names of the commands that have succeeded in a committed entry.
+pub fn run_with_coverage(options: &RunOptions, commands: &mut BTreeSet<&'static str>) -> RunResult {
     if options.shards.is_some() || options.bug.is_some_and(Bug::is_about_shards) {
-        return super::shards::run(options);
+        return super::shards::run(options, commands);
     }
     let with_lost_disks = super::lost_disks::world(options);
     let has_lost_disks = with_lost_disks.is_some();
@@ -60,6 +67,7 @@ pub fn run(options: &RunOptions) -> RunResult {
     lower_limits::set(None, None);
     lower_limits::set_script_steps(None);
     lower_limits::set_expired_fields(None);
+    commands.extend(world.oracle.successful_commands());
     let summary = RunStatistics {
         runs: 1,
         events: world.events,
@@ -101,7 +109,8 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
             world.create_requests(client);
         }
     }
-    let end = world.now + RECOVERY_TIMEOUT;
+    // The conditions for bugs are mild, and those about liveness use up this time.
+    let end = world.now + RECOVERY_TIMEOUT.divided(if options.bug.is_some() { 4 } else { 1 });
     while !world.is_recovered(&majority) {
         world.help_if_stuck(&majority)?;
         if !world.step(end)? {

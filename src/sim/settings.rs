@@ -92,6 +92,8 @@ pub(super) struct Settings {
     /// The number of this shard, in a run with shards.
     pub(super) shard: Option<usize>,
     pub(super) nodes: u16,
+    /// The bug for which the run has the conditions, even if it is not injected.
+    pub(super) tested_bug: Option<Bug>,
     /// The configuration of the consensus core. Equal on all nodes except for the id.
     pub(super) config: Config,
     /// The sizes of the log's files and batches.
@@ -203,6 +205,8 @@ pub(super) struct ClientSettings {
     pub(super) scripts: u64,
     /// The seed for random scripts, if clients also send those.
     pub(super) random_scripts: Option<u64>,
+    /// Whether the clients send generated requests instead of all these.
+    pub(super) has_generated: bool,
     /// Whether there is also a client that caches values.
     pub(super) has_cache: bool,
     /// Whether the clients also use commands that wait for an element, such as `BLPOP`.
@@ -225,28 +229,16 @@ pub(super) enum AfterPipeline {
     SendInvalidInput,
 }
 
-/// The number of nodes, unless the options set it.
-fn default_size(bug: Option<Bug>, random_size: u16) -> u16 {
-    // Many bugs have no effect in a cluster of one or two nodes.
-    match bug {
-        None => random_size,
-        Some(Bug::ConfirmWithAnyReply) => 3,
-        Some(Bug::DelegateUnsyncedEntries | Bug::CommitDelegatedAtOnce | Bug::ForgetDelegation) => 3,
-        // The old leader and one of its followers must be a minority.
-        Some(Bug::UnconfirmedReadIndex) => 5,
-        Some(_) => random_size.clamp(3, 5),
-    }
-}
-
 impl Settings {
     /// Chooses the parameters that `options` leaves open.
     pub(super) fn random(prng: &mut Prng, options: &RunOptions) -> Settings {
         let (bug, random_size) = (options.bug, prng.pick(&SIZES));
-        let nodes = options.nodes.unwrap_or(default_size(bug, random_size));
-        let config = random_config(prng, nodes, bug);
+        let nodes = options.nodes.unwrap_or(bug.map_or(random_size, Bug::nodes));
+        let config = random_config(prng, nodes);
         let rates = random_rates(prng, nodes, config.reads);
         let mut settings = Settings {
             shard: None,
+            tested_bug: bug,
             nodes,
             options: random_options(prng),
             snapshot_bytes: prng.pick(&[600, 3_000, 20_000, 1 << 30]),
@@ -281,7 +273,7 @@ impl Settings {
             small_machine: None,
             config,
         };
-        settings.tune(options);
+        bug.into_iter().for_each(|bug| settings.tune_for_bug(bug, options.is_bug_disabled));
         settings.choose_features(options);
         settings.clients.count = options.clients.unwrap_or(settings.clients.count);
         if bug.is_none() && Prng::new(options.seed ^ RELEASES_SEED).chance(250) {
@@ -303,23 +295,11 @@ impl Settings {
         }
         settings.choose_founders(prng);
         if settings.injected_faults.contains(&Fault::ChangeRelease) {
-            let release = if options.bug.is_some() { 0 } else { (options.seed % 3) as usize };
-            settings.versions = OLDER_RELEASES[release];
+            settings.versions = OLDER_RELEASES[if bug.is_some() { 0 } else { (options.seed % 3) as usize }];
         }
         settings.choose_random_scripts(options);
+        settings.choose_generated_requests(options);
         settings
-    }
-
-    /// Adjusts the parameters to the injected bug, if there is one.
-    fn tune(&mut self, options: &RunOptions) {
-        if options.bug.is_some() {
-            self.clients.after_pipeline = AfterPipeline::KeepOpen;
-        }
-        self.tune_for_bug(options.bug);
-        self.tune_for_scripts(options.bug);
-        self.tune_for_turns(options.bug);
-        self.tune_for_latency_bugs(options.bug);
-        self.tune_for_stale_reads(options.bug, options.is_bug_disabled);
     }
 
     /// In some runs, lets clients send random scripts. The oracle does not know their commands, so they must
@@ -494,114 +474,6 @@ impl Settings {
         }
     }
 
-    /// Adjusts the parameters so that an injected bug is found quickly. Some bugs only have an effect under
-    /// rare conditions: for example, if several writes are pending because syncs are slow.
-    fn tune_for_bug(&mut self, bug: Option<Bug>) {
-        let (disk, clients) = (&mut self.disk, &mut self.clients);
-        match bug {
-            Some(Bug::ReuseRequestNumbers) => {
-                (self.injected_faults, self.heal_weight) = (vec![Fault::Crash, Fault::Crash], 1);
-                (clients.count, clients.gap) = (8, Span(5_000));
-                disk.sync = Span(30_000);
-            }
-            Some(Bug::ForgetVote) => {
-                self.injected_faults =
-                    vec![Fault::Crash, Fault::CrashAll, Fault::TransferLeadership, Fault::TransferLeadership];
-                self.heal_weight = 1;
-                (self.network.delayed, self.network.delay) = (200, Span(20_000));
-                disk.sync = Span(500);
-            }
-            Some(Bug::KeepOldStore | Bug::OmitScriptsFromSnapshots | Bug::ScriptsOfVersion5) => {
-                (self.injected_faults, self.heal_weight) = (vec![Fault::Crash, Fault::Isolate], 1);
-                (self.snapshot_bytes, self.config.cached_log_bytes_max) = (600, 0);
-                (clients.reads, clients.gap) = (100, Span(5_000));
-            }
-            Some(Bug::TrustOldConnections) => {
-                self.injected_faults =
-                    vec![Fault::ChangeMembers, Fault::ChangeMembers, Fault::Isolate, Fault::Crash];
-            }
-            Some(Bug::CountVoteTwice) => {
-                (self.injected_faults, self.heal_weight) =
-                    (vec![Fault::Partition, Fault::Isolate, Fault::TransferLeadership], 1);
-                (self.network.delayed, self.network.lost) = (200, 100);
-            }
-            Some(Bug::ForwardTwice) => {
-                (clients.with_token, clients.reads) = (300, 100);
-            }
-            Some(Bug::AcceptOldAck | Bug::SwapWrites | Bug::AcknowledgeNewestWrite) => {
-                disk.sync = Span(30_000);
-            }
-            Some(Bug::MisrouteResponse | Bug::ReplyToAnotherClient) => clients.count = 8,
-            Some(Bug::SwapReplies) => clients.pipeline = 4,
-            Some(Bug::UnconfirmedRead | Bug::ReadAtFollower | Bug::ReplyBeforeCommit) => {
-                clients.pipeline = 1;
-            }
-            Some(Bug::CloseAtEndOfInput) => clients.after_pipeline = AfterPipeline::EndOutput,
-            Some(Bug::AcceptOtherCluster) => self.network.other_cluster = 10,
-            Some(Bug::SkipChecksum) => self.network.damaged = 10,
-            Some(Bug::RetryFailedSync) => self.injected_faults = vec![Fault::FailDisk],
-            Some(Bug::IgnoreFullDisk) => self.injected_faults = vec![Fault::FillDisk, Fault::Crash],
-            Some(Bug::SkipSyncInRecovery) => self.injected_faults = vec![Fault::Crash],
-            Some(Bug::SkipSnapshotSync | Bug::SkipDirectorySync | Bug::WipeDisk) => {
-                (self.injected_faults, self.snapshot_bytes) = (vec![Fault::Crash], 600);
-            }
-            Some(Bug::SlowClocks) => (self.injected_faults, self.heal_weight) = (vec![Fault::Clog], 1),
-            Some(Bug::CountStaleVotes) => {
-                (self.config.transport, self.network.is_in_order) = (Transport::Datagram, false);
-                self.injected_faults = vec![Fault::Partition, Fault::Isolate, Fault::TransferLeadership];
-                (self.network.delayed, self.network.lost) = (300, 100);
-            }
-            Some(Bug::RejectAtStepDown | Bug::ForgetReads) => {
-                self.injected_faults = vec![Fault::Isolate, Fault::Partition];
-                (clients.count, clients.gap) = (8, Span(5_000));
-                clients.timeout = ELECTION_TIMEOUT.times(8);
-            }
-            Some(Bug::InvalidateBeforeReply | Bug::InvalidateOnLeaderOnly) => {
-                (clients.count, clients.reads, clients.gap) = (8, 100, Span(30_000));
-            }
-            Some(Bug::KeepCachesWhenCutOff) => {
-                (self.injected_faults, self.heal_weight) = (vec![Fault::Isolate; 4], 1);
-                self.fault_gap = ELECTION_TIMEOUT.times(20);
-                (clients.count, clients.reads) = (8, 100);
-            }
-            _ => {}
-        }
-    }
-
-    /// Like [`Settings::tune_for_bug`], for bugs in the execution of scripts.
-    fn tune_for_scripts(&mut self, bug: Option<Bug>) {
-        let clients = &mut self.clients;
-        match bug {
-            Some(Bug::AnswerScriptsUnconfirmed | Bug::WriteInReadPath) => {
-                (clients.pipeline, clients.with_token) = (1, 300);
-            }
-            Some(Bug::SubmitScriptTwice) => {
-                self.injected_faults = vec![Fault::Isolate, Fault::Crash, Fault::TransferLeadership];
-                (clients.count, clients.gap, clients.with_token) = (8, Span(5_000), 300);
-                clients.timeout = ELECTION_TIMEOUT.times(8);
-            }
-            _ => {}
-        }
-    }
-
-    /// Like [`Settings::tune_for_bug`], for bugs that depend on the order within a turn or on slow disks.
-    fn tune_for_turns(&mut self, bug: Option<Bug>) {
-        match bug {
-            Some(Bug::LoseRefusedWrite | Bug::SendBeforeRefusedWrite) => {
-                // With a queue of one and slow syncs, the log worker often has no room for a write.
-                self.log_requests_max = 1;
-                (self.disk.sync, self.disk.stalls) = (Span(30_000), 20);
-                self.injected_faults = vec![Fault::Crash, Fault::CrashAll, Fault::TransferLeadership];
-            }
-            Some(Bug::LoseEntriesFromDisk) => {
-                // Without entries in memory and with few snapshots, followers catch up from the disk.
-                (self.config.cached_log_bytes_max, self.snapshot_bytes) = (0, 1 << 20);
-                self.injected_faults = vec![Fault::Isolate, Fault::Partition];
-            }
-            _ => {}
-        }
-    }
-
     /// In some runs, and for bugs in the detection of a failed leader: makes network and disks fast, and
     /// selects only [`HARMLESS_FAULTS`].
     fn tune_for_failover(&mut self, options: &RunOptions) {
@@ -613,7 +485,7 @@ impl Settings {
             // The leader must be cut off from all followers, so it may change.
             Some(Bug::ForgetLeaderWithLeases) => {
                 self.config.reads = ReadMode::Lease;
-                (self.clients.count, self.clients.reads, self.clients.gap) = (8, 600, Span(10_000));
+                (self.clients.count, self.clients.reads, self.clients.gap) = (8, 600, Span(50_000));
                 self.clients.timeout = ELECTION_TIMEOUT.divided(6);
             }
             _ => return,
@@ -638,69 +510,6 @@ impl Settings {
         self.is_fast && self.nodes >= 3 && self.faults().iter().all(|fault| HARMLESS_FAULTS.contains(fault))
     }
 
-    /// Like [`Settings::tune_for_bug`], for bugs that need a deposed leader, such as stale reads.
-    fn tune_for_stale_reads(&mut self, bug: Option<Bug>, is_bug_disabled: bool) {
-        let (disk, clients) = (&mut self.disk, &mut self.clients);
-        match bug {
-            Some(Bug::LeaseClockSkew) => {
-                (self.injected_faults, self.heal_weight) =
-                    (vec![Fault::TransferLeadership, Fault::TransferLeadership, Fault::Isolate], 1);
-                self.fault_gap = ELECTION_TIMEOUT.times(3);
-                (self.network.delayed, self.network.lost, self.turn_delay) = (0, 0, Span(1));
-                // The clock of node 0 is slow. So if it is the leader, it uses its lease for too long.
-                self.rates.fill(if is_bug_disabled { 1_000 } else { 1_500 });
-                self.rates[0] = if is_bug_disabled { 1_000 } else { 500 };
-                (clients.count, clients.reads, clients.gap) = (8, 600, Span(20_000));
-                clients.timeout = ELECTION_TIMEOUT.divided(6);
-                self.network.delay = Span(1_000);
-            }
-            Some(Bug::ClockStopsInPause | Bug::IgnorePause) => {
-                (self.injected_faults, self.heal_weight) = (vec![Fault::Pause], 1);
-                self.fault_gap = ELECTION_TIMEOUT.times(4);
-                (self.network.delayed, self.network.lost, self.turn_delay) = (0, 0, Span(1));
-                self.network.delay = Span(1_000);
-                (clients.count, clients.reads, clients.gap) = (8, 600, Span(20_000));
-                clients.timeout = ELECTION_TIMEOUT.divided(6);
-                self.rates.fill(1_000);
-            }
-            Some(Bug::UnconfirmedRead | Bug::AnswerScriptsUnconfirmed) => {
-                (self.injected_faults, self.heal_weight) = (vec![Fault::Pause, Fault::Isolate], 1);
-                self.fault_gap = ELECTION_TIMEOUT.times(4);
-                (clients.count, clients.reads, clients.gap) = (8, 600, Span(20_000));
-            }
-            Some(Bug::AcceptStaleTerm) => {
-                (self.injected_faults, self.heal_weight) = (vec![Fault::Isolate], 1);
-                self.fault_gap = ELECTION_TIMEOUT.times(2);
-                (clients.count, clients.reads, clients.gap) = (8, 100, Span(20_000));
-            }
-            Some(Bug::UnconfirmedReadIndex) => {
-                (self.injected_faults, self.heal_weight) =
-                    (vec![Fault::Partition, Fault::TransferLeadership], 3);
-                self.fault_gap = ELECTION_TIMEOUT.divided(2);
-                (clients.count, clients.reads, clients.gap) = (8, 500, Span(20_000));
-            }
-            Some(Bug::ConfirmWithAnyReply) => {
-                self.config.transport = Transport::Datagram;
-                self.network.is_in_order = false;
-                // While a leader is paused or cannot send, the others elect another one. If the old leader
-                // receives messages late, it first gets replies to its earlier messages.
-                self.injected_faults =
-                    vec![Fault::Lag, Fault::Isolate, Fault::Isolate, Fault::Pause, Fault::TransferLeadership];
-                self.heal_weight = 1;
-                (self.fault_gap, self.turn_delay) = (ELECTION_TIMEOUT.times(3), Span(1));
-                self.rates.fill(1_000);
-                (self.network.delayed, self.network.lost, self.network.delay) = (0, 0, Span(1_000));
-                (clients.count, clients.reads, disk.sync) = (8, 500, Span(500));
-                (clients.gap, clients.timeout) = (Span(10_000), ELECTION_TIMEOUT.divided(3));
-                self.config.heartbeat = ELECTION_TIMEOUT.divided(10);
-                self.config.reply_timeout_min = self.config.reply_timeout_min.min(self.config.heartbeat);
-                // A leader that sends to all followers in every turn has more unanswered messages.
-                self.config.replication = Replication::All { batch_interval: Span(0) };
-            }
-            _ => {}
-        }
-    }
-
     /// Removes all faults that are active throughout the run, and makes network and disks fast.
     pub(super) fn stop_faults(&mut self) {
         let network = &mut self.network;
@@ -717,8 +526,9 @@ impl Settings {
     }
 }
 
-fn random_config(prng: &mut Prng, nodes: u16, bug: Option<Bug>) -> Config {
-    let heartbeat = ELECTION_TIMEOUT.divided(prng.pick(&[3, 4, 10]));
+fn random_config(prng: &mut Prng, nodes: u16) -> Config {
+    // Frequent heartbeats make a run expensive.
+    let heartbeat = ELECTION_TIMEOUT.divided(prng.pick(&[3, 3, 3, 3, 3, 4, 4, 10]));
     let reads = prng.pick(&[ReadMode::Lease, ReadMode::ReadIndex, ReadMode::ReadIndex]);
     Config {
         id: NodeId(0),
@@ -733,11 +543,7 @@ fn random_config(prng: &mut Prng, nodes: u16, bug: Option<Bug>) -> Config {
             Replication::All { batch_interval: Span(0) },
             Replication::All { batch_interval: Span(4_000) },
         ]),
-        reads: match bug {
-            Some(Bug::LeaseClockSkew | Bug::ClockStopsInPause) => ReadMode::Lease,
-            Some(Bug::ConfirmWithAnyReply) => ReadMode::ReadIndex,
-            _ => reads,
-        },
+        reads,
         next_leader_commit_delay: prng.pick(&[None, Some(Span(5_000))]),
         append_bytes_max: prng.pick(&[100, 1_000, 1 << 20]),
         inflight_max: prng.pick(&[1, 2, 16]),
@@ -750,7 +556,7 @@ fn random_config(prng: &mut Prng, nodes: u16, bug: Option<Bug>) -> Config {
 }
 
 /// How long the cluster is idle at the end of a run. Real clusters are idle for a long time, so even rare
-/// disk writes matter. But minutes of heartbeats cost more than all other phases, so only some runs have them.
+/// disk writes matter. But minutes of heartbeats cost more than all other phases, so few runs have them.
 fn random_idle_phase(options: &RunOptions) -> Span {
     let is_chosen = Prng::new(options.seed ^ IDLE_SEED).chance(20);
     let is_long = options.bug.map_or(is_chosen, |bug| bug == Bug::WriteWhenIdle);
@@ -811,6 +617,7 @@ fn random_clients(prng: &mut Prng) -> ClientSettings {
         has_streams: false,
         scripts: 0,
         random_scripts: None,
+        has_generated: false,
         has_cache: false,
         has_blocking: false,
         has_large_values: false,

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use quorate_base::time::Span;
 use quorate_store::Value;
 
-use super::clients;
 use super::events::Event;
 use super::fault::Fault;
 use super::oracle::{Checked, fail};
 use super::settings::up_to;
 use super::wires::{End, WireId};
 use super::world::World;
+use super::{clients, resp};
 
 /// The channel of all messages.
 pub(super) const CHANNEL: &str = "news";
@@ -62,7 +62,7 @@ impl World {
             let login = self.settings.clients.has_users.then_some(clients::administrator_login());
             let subscribe = ["SUBSCRIBE", CHANNEL].map(|word| word.as_bytes().to_vec()).to_vec();
             let mut bytes = Vec::new();
-            login.iter().chain([&subscribe]).for_each(|words| clients::encode(words, &mut bytes));
+            login.iter().chain([&subscribe]).for_each(|words| resp::encode(words, &mut bytes));
             self.subscriber.committed_before = self.oracle.messages().len();
             self.send_to_node(wire, &bytes);
         }
@@ -113,7 +113,7 @@ impl World {
             return Ok(());
         }
         self.subscriber.input.extend_from_slice(bytes);
-        while let Some((reply, used)) = clients::parse(&self.subscriber.input) {
+        while let Some((reply, used)) = resp::parse(&self.subscriber.input) {
             self.subscriber.input.drain(..used);
             match &reply {
                 // The node has no leader that could check the password.

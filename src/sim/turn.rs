@@ -245,7 +245,11 @@ impl World {
         self.inject_bugs_before_turn(at);
         self.inject_script_bugs_before_turn(at);
         self.enable_test_faults(at);
+        let votes = self.oracle.vote_count();
         self.run_turn(at, now)?;
+        if self.oracle.vote_count() > votes {
+            self.restart_voter(at)?;
+        }
         self.inject_bugs_into_capacity(at);
         self.restart_if_due(at)?;
         self.start_worker_steps(at);
@@ -316,6 +320,11 @@ impl World {
             (data.settings.config.id, *process_number, node.storage.write.as_ref());
         let turn = Turn { at, id, process_number, status: *status, membership, write, stamped, clock_term };
         let events = self.oracle.check_turn(&turn)?;
+        // With these bugs, the oracle does not see the votes.
+        let hides_votes = matches!(self.bug, Some(Bug::AcknowledgeBeforeSync | Bug::SendBeforeRefusedWrite));
+        if events.was_elected && !hides_votes && !self.settings.changes_members() {
+            self.oracle.check_votes(&turn)?;
+        }
         let is_write = write.is_some_and(|write| {
             write.hard_state.is_some() || write.start.is_some() || write.entries.is_some()
         });

@@ -23,6 +23,7 @@ use crate::deaths::Deaths;
 use crate::etcd_clients::{ETCD_CLIENTS, EtcdClient};
 use crate::events::{Event, OutsideEvent, Report};
 use crate::fault::Fault;
+use crate::generated::CommandMix;
 use crate::history::History;
 use crate::machine::Machine;
 use crate::options::RunOptions;
@@ -54,6 +55,8 @@ pub(super) struct World {
     pub(super) machines: Vec<Machine>,
     pub(super) network: Network,
     pub(super) clients: Vec<Client>,
+    /// The commands of the clients, if they send generated requests.
+    pub(super) command_mix: Option<CommandMix>,
     pub(super) subscriber: Subscriber,
     pub(super) caching_client: CachingClient,
     /// The clients of the etcd port. Empty if the run has none.
@@ -104,6 +107,10 @@ const SLOW_TURN: Span = ELECTION_TIMEOUT.divided(2);
 /// The expensive checks run once in this many events.
 const PERIODIC_CHECK_INTERVAL: u64 = 1_000;
 
+/// A check of a disk executes its log. So that the cost of a run does not grow with the square of its length,
+/// these checks are one more interval apart after this many entries.
+const ENTRIES_PER_INTERVAL: u64 = 100;
+
 /// The true time at the beginning of a run, in milliseconds since 1970.
 const TRUE_START: u64 = 1_700_000_000_000;
 
@@ -137,10 +144,13 @@ impl World {
         let (injection_seed, faults) = (prng.next_u64(), settings.faults());
         let machines = (0..settings.nodes).map(|id| Machine::new(&settings, id, &mut prng)).collect();
         let administrators = u64::from(settings.clients.has_users);
-        let clients = (0..settings.clients.count + administrators).map(|_| Client::default()).collect();
+        let clients = (0..settings.clients.count + administrators)
+            .map(|_| Client::of_node(prng.place(settings.nodes.into())))
+            .collect();
         let bug = options.bug.filter(|_| !options.is_bug_disabled);
         let mut world = World {
             oracle: Oracle::new(&settings, bug),
+            command_mix: settings.clients.has_generated.then(|| CommandMix::new(options.seed)),
             settings,
             bug,
             prng,
@@ -442,7 +452,11 @@ impl World {
         let at = self.prng.place(self.machines.len());
         self.check_buffers(at)?;
         let id = NodeId(self.machines[at].id());
-        if self.machines[at].has_flipped_bit() || !self.machines[at].take_disk_change() {
+        let interval = PERIODIC_CHECK_INTERVAL * (1 + self.oracle.committed() / ENTRIES_PER_INTERVAL);
+        if !self.events.is_multiple_of(interval)
+            || self.machines[at].has_flipped_bit()
+            || !self.machines[at].take_disk_change()
+        {
             return Ok(());
         }
         let opened = self.machines[at].data.durable();

@@ -16,6 +16,7 @@ mod blocked;
 mod collections;
 mod elapsed;
 mod fields;
+mod generated;
 mod members;
 mod model;
 mod scripts;
@@ -23,10 +24,11 @@ mod streams;
 mod view;
 mod violation;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use elapsed::StampInterval;
 use elapsed::TimestampCheck;
+pub(super) use generated::GeneratedReplies;
 use members::Configurations;
 use model::ReferenceModel;
 pub(super) use model::is_denial_text;
@@ -36,7 +38,7 @@ use quorate_raft::{
     AppendOutcome, Entry, Envelope, HardState, Index, LogAppend, LogWrite, Membership, Message, NodeId,
     Payload, Position, Recovered, SnapshotId, SnapshotOutcome, Status, Term, WriteAck,
 };
-use quorate_store::{ClusterTime, Value};
+use quorate_store::{ClusterTime, Store, Value};
 pub(super) use scripts::{ScriptUsage, memory_of_last_script};
 use view::{Link, LogView, PendingWrite};
 pub(super) use violation::{Checked, fail};
@@ -159,7 +161,11 @@ impl Oracle {
             committed: Vec::new(),
             newest_seen: 0,
             client_states: BTreeMap::new(),
-            model: ReferenceModel::new(*memory_limit, bug, settings.shard.is_some()),
+            model: ReferenceModel::new(
+                *memory_limit,
+                bug,
+                settings.shard.is_some() || settings.clients.has_generated,
+            ),
             elapsed: TimestampCheck::new(rates),
         }
     }
@@ -168,6 +174,16 @@ impl Oracle {
     /// the clients of the etcd port rely on the duration of their leases (E1).
     pub(super) fn is_cluster_time_exact(&self) -> bool {
         self.elapsed.is_exact()
+    }
+
+    /// The checker of generated requests, and the store after all committed entries.
+    pub(super) fn generated(&mut self) -> (&mut GeneratedReplies, &Store) {
+        (&mut self.model.generated, &self.model.store)
+    }
+
+    /// The names of the commands that have succeeded in a committed entry.
+    pub(super) fn successful_commands(&self) -> &BTreeSet<&'static str> {
+        &self.model.successful_commands
     }
 
     /// The number of committed entries.
@@ -414,6 +430,23 @@ impl Oracle {
             vote.is_some_and(|vote| vote.candidate == turn.id && vote.clock_term != Some(last))
         };
         !members::is_quorum(turn.membership, lacks_time)
+    }
+
+    /// The number of votes that were sent.
+    pub(super) fn vote_count(&self) -> usize {
+        self.votes.len()
+    }
+
+    /// S1: a majority has voted for a new leader. The members must not have changed since the votes.
+    pub(super) fn check_votes(&self, turn: &Turn<'_>) -> Checked {
+        let (id, term) = (turn.id, turn.status.term);
+        let has_voted = |node: usize| {
+            node == turn.at || self.votes.get(&(node, term)).is_some_and(|vote| vote.candidate == id)
+        };
+        if members::is_quorum(turn.membership, has_voted) {
+            return Ok(());
+        }
+        fail("S1", format!("{id:?} leads in {term:?} without the votes of a majority"))
     }
 
     /// S1, S6: checks the leader of a term.

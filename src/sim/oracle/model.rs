@@ -11,7 +11,7 @@
 //! The model also knows in which states the user of the clients may access keys. In all others, every request
 //! must be denied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_commands::{Batch, Invocation, Update};
 use quorate_raft::{Entry, Payload};
@@ -23,6 +23,7 @@ use super::collections::{
     Effect, {self},
 };
 use super::fields::ExpiringFields;
+use super::generated::{GeneratedReplies, note_success};
 use super::scripts::ScriptUsage;
 use super::streams;
 use super::violation::{Checked, Violation, fail};
@@ -62,8 +63,10 @@ pub(super) struct ReferenceModel {
     pub(super) store: Store,
     /// A bug in the commands, which also affects `store`.
     pub(super) bug: Option<Bug>,
-    /// Whether the cluster is a shard. Then only the real store is used, and `shards/` checks the requests.
-    is_shard: bool,
+    /// Whether only the real store is used, because `generated` or `shards/` checks the requests.
+    has_only_store: bool,
+    pub(super) generated: GeneratedReplies,
+    pub(super) successful_commands: BTreeSet<&'static str>,
     memory_limit: MemoryLimit,
     /// The highest memory usage of all keys together since the last eviction, in bytes.
     memory_peak: usize,
@@ -96,9 +99,9 @@ pub(super) fn has_key_prefix(entry: &Entry, prefix: &[u8]) -> bool {
 }
 
 impl ReferenceModel {
-    pub(super) fn new(memory_limit: MemoryLimit, bug: Option<Bug>, is_shard: bool) -> ReferenceModel {
+    pub(super) fn new(memory_limit: MemoryLimit, bug: Option<Bug>, has_only_store: bool) -> ReferenceModel {
         let digests = vec![Store::default().digest()];
-        ReferenceModel { memory_limit, bug, is_shard, digests, ..ReferenceModel::default() }
+        ReferenceModel { memory_limit, bug, has_only_store, digests, ..ReferenceModel::default() }
     }
 
     /// The store's clock, in milliseconds.
@@ -177,9 +180,12 @@ impl ReferenceModel {
             let steps_before = self.store.interpreter().steps();
             let values = apply_with_bug(self.bug, &mut self.store, &update);
             self.note_script_usage(index, self.store.interpreter().steps() - steps_before, update.commands);
-            if self.is_shard {
+            for (invocation, value) in update.commands.zip(&values) {
+                note_success(&mut self.successful_commands, &invocation, value);
+            }
+            if self.has_only_store {
                 self.digests.push(self.store.digest());
-                return Ok(());
+                return self.generated.check_entry(&self.store, &update, &values);
             }
             let mut messages = Vec::new();
             self.store.take_messages(&mut messages);

@@ -76,7 +76,7 @@ fn execute_on_one(invocation: &Invocation<'_>, value: impl Fn(&[u8]) -> Value) -
             }
             id(new)
         }
-        "xtrim" => Value::count(stream.trim(3)),
+        "xtrim" => Value::count(stream.trim(usize::from(words[2][0] - b'0'))),
         "xdel" => {
             let id = id_in(words[1]);
             Value::count(stream.entries.extract_if(.., |entry| entry.0 == id).count())

@@ -16,7 +16,7 @@ use super::contents::Contents;
 use super::store_bugs::{apply_with_bug, has_piece};
 use super::workload::key;
 use crate::bug::Bug;
-use crate::oracle::{Checked, StampInterval, fail};
+use crate::oracle::{Checked, GeneratedReplies, StampInterval, fail};
 use crate::requests::token_of;
 use crate::shard_counters::{MoveStep, ShardCounters, Situation};
 use crate::world::World;
@@ -32,6 +32,7 @@ pub(super) struct Checker {
     /// The checked keys that `FLUSHALL` has deleted, until the caller takes them.
     pub(super) flushed: Vec<Vec<u8>>,
     pub(super) counters: ShardCounters,
+    pub(super) generated: GeneratedReplies,
     bug: Option<Bug>,
 }
 
@@ -82,6 +83,7 @@ impl Checker {
             executed: BTreeMap::new(),
             flushed: Vec::new(),
             counters: ShardCounters::default(),
+            generated: GeneratedReplies::default(),
             bug,
         }
     }
@@ -103,6 +105,12 @@ impl Checker {
     /// The shard that serves a slot; `None` while it is sealed.
     pub(super) fn owner(&self, slot: u16) -> Option<usize> {
         self.shards.iter().position(|record| record.served.contains(slot))
+    }
+
+    /// The checker of generated requests, and the store that serves a hash tag; any store during a seal.
+    pub(super) fn generated_for(&mut self, tag: usize) -> (&mut GeneratedReplies, &Store) {
+        let owner = self.owner(slot_of(tag)).unwrap_or_default();
+        (&mut self.generated, &self.shards[owner].store)
     }
 
     /// Whether a shard has the stream of this hash tag.
@@ -178,6 +186,7 @@ impl Checker {
         let repeated: Vec<bool> = update.commands.map(is_known).collect();
         let waiting = store.blocked().waiting().count();
         let replies = apply_with_bug(self.bug, store, &update);
+        self.generated.check_entry(store, &update, &replies)?;
         let after = Contents::of(store, &guarded);
         let what = |text: &str| format!("entry {index} of shard {at} ({name}): {text:.600}");
         if let Some(change) = contents.change_to(&after) {

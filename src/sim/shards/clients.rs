@@ -11,9 +11,11 @@ use quorate_store::Value;
 use super::links::ShardWire;
 use super::set::{SetEvent, ShardSet};
 use super::workload::{self, Kind, Request};
-use crate::clients::{encode, parse};
+use crate::clients::first_error;
+use crate::generated::GeneratedRequest;
 use crate::history::RequestOutcome;
 use crate::oracle::{Checked, fail};
+use crate::resp::{encode, parse};
 use crate::settings::up_to;
 use crate::shard_counters::Situation;
 use crate::wires::{End, WireId, machine_for_clients};
@@ -100,10 +102,21 @@ impl ShardSet {
                 Some(tag) if client == 0 && self.clients[client].is_idle() => {
                     workload::first_request(&mut self.prng, &self.settings, tag, number)
                 }
-                _ => workload::random_request(&mut self.prng, &self.settings, number),
+                _ => self.random_request(number),
             };
             self.add_request(client, request);
         }
+    }
+
+    fn random_request(&mut self, number: u64) -> Request {
+        let Some(mix) = self.command_mix.as_ref().filter(|_| self.prng.chance(800)) else {
+            return workload::random_request(&mut self.prng, &self.settings, number);
+        };
+        let tag = self.prng.place(self.settings.tags);
+        let ((replies, store), prefix) = (self.checker.generated_for(tag), workload::key(tag, ""));
+        let GeneratedRequest { commands, batch } = mix.request(&mut self.prng, store, Some(&prefix), number);
+        replies.add(number, batch, store);
+        Request { tag, commands, kind: Kind::Generated }
     }
 
     /// Sends the unfinished requests of a client, or new ones.
@@ -187,11 +200,13 @@ impl ShardSet {
         let replies = unfinished.replies.take().unwrap_or_default();
         let (Unfinished { number, request, .. }, client) = (&unfinished, &mut self.clients[at]);
         let ((shard, _), sent_at) = client.awaited.expect("it has waited for these replies");
-        let error =
-            replies.iter().find_map(|it| if let Value::Error(text) = it { Some(&**text) } else { None });
         self.trace
             .trace_line(self.now, || format!("client {at}, request {number}, shard {shard}: {replies:?}"));
-        let Some(error) = error.filter(|_| !matches!(request.kind, Kind::Administration(_))) else {
+        let is_result = match request.kind {
+            Kind::Generated => self.checker.generated.check_reply(*number, &replies[replies.len() - 1])?,
+            _ => matches!(request.kind, Kind::Administration(_)),
+        };
+        let Some(error) = first_error(&replies).filter(|_| !is_result) else {
             if request.is_read() {
                 self.checker.check_served(shard, request.tag, sent_at)?;
             }
@@ -200,8 +215,7 @@ impl ShardSet {
                 // The client loses the reply, and repeats the request when the slot may have moved.
                 (unfinished.is_uncertain, unfinished.attempts) =
                     (true, unfinished.attempts + ATTEMPTS_MAX / 2);
-                self.retry_or_give_up(at, unfinished);
-                return Ok(());
+                return self.retry_or_give_up(at, unfinished);
             }
             self.worlds[shard].sometimes.replies_received += 1;
             self.record_outcome(at, &unfinished, RequestOutcome::Done(&replies[replies.len() - 1]));
@@ -212,7 +226,7 @@ impl ShardSet {
         {
             self.checker.counters.count(Situation::Redirected, true);
             client.routes.insert(request.tag, place);
-        } else if workload::is_result(error) {
+        } else if workload::is_result(error) && !matches!(request.kind, Kind::Generated) {
             return Ok(());
         } else if error.contains("OOM ") {
             // A shard must send the client to the owner, however full its own memory is. Any shard that has
@@ -221,8 +235,7 @@ impl ShardSet {
             if request.commands.len() == 1 && request.commands[0][0] != b"eval" && !may_be_stored {
                 self.checker.check_owned(shard, request.tag, sent_at)?;
             }
-            self.give_up(at, &unfinished);
-            return Ok(());
+            return self.give_up(at, &unfinished);
         } else if error.starts_with("UNCERTAIN")
             || error.contains("nothing was done")
             || error.starts_with("CLUSTERDOWN Hash slot not served")
@@ -235,28 +248,29 @@ impl ShardSet {
                 format!("client {at} receives an unexpected error for request {number}: {error}"),
             );
         }
-        self.retry_or_give_up(at, unfinished);
-        Ok(())
+        self.retry_or_give_up(at, unfinished)
     }
 
-    fn retry_or_give_up(&mut self, at: usize, unfinished: Unfinished) {
+    fn retry_or_give_up(&mut self, at: usize, unfinished: Unfinished) -> Checked {
         let Unfinished { request, attempts, is_uncertain, .. } = &unfinished;
         if (!is_uncertain || request.is_repeatable()) && (self.faults_stopped || *attempts < ATTEMPTS_MAX) {
-            return self.clients[at].requests.push(unfinished);
+            self.clients[at].requests.push(unfinished);
+            return Ok(());
         }
-        self.give_up(at, &unfinished);
+        self.give_up(at, &unfinished)
     }
 
-    fn give_up(&mut self, at: usize, unfinished: &Unfinished) {
+    fn give_up(&mut self, at: usize, unfinished: &Unfinished) -> Checked {
         let outcome = if unfinished.is_uncertain { RequestOutcome::Unknown } else { RequestOutcome::Nothing };
         self.record_outcome(at, unfinished, outcome);
+        self.checker.generated.complete(unfinished.number, !unfinished.is_uncertain)
     }
 
     fn record_outcome(&mut self, at: usize, unfinished: &Unfinished, outcome: RequestOutcome<'_>) {
         match &unfinished.request.kind {
             Kind::Checked(batch) => self.history.add(at, batch, (unfinished.invoked, self.events), outcome),
             Kind::Push | Kind::Pop => self.queues.add(unfinished.number, &unfinished.request, outcome),
-            Kind::Unchecked | Kind::Administration(_) => {}
+            Kind::Generated | Kind::Unchecked | Kind::Administration(_) => {}
         }
     }
 
@@ -290,17 +304,18 @@ impl ShardSet {
     }
 
     /// After a timeout or a lost connection, repeats the requests of a client or gives them up.
-    pub(super) fn client_timeout(&mut self, at: usize, attempt: u64) {
+    pub(super) fn client_timeout(&mut self, at: usize, attempt: u64) -> Checked {
         let client = &mut self.clients[at];
-        let Some((place, _)) = client.awaited.filter(|_| client.attempt == attempt) else { return };
+        let Some((place, _)) = client.awaited.filter(|_| client.attempt == attempt) else { return Ok(()) };
         client.routes.retain(|_, route| *route != place);
         if let Some(wire) = client.connections.remove(&place) {
             self.worlds[place.0].close_end(wire, 0, End::Closed);
         }
         for mut unfinished in std::mem::take(&mut client.requests) {
             unfinished.is_uncertain |= unfinished.replies.take().is_some();
-            self.retry_or_give_up(at, unfinished);
+            self.retry_or_give_up(at, unfinished)?;
         }
         self.continue_client(at);
+        Ok(())
     }
 }

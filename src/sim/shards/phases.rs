@@ -3,6 +3,7 @@
 //! In the first phase, slots move while faults are injected. Then the operator stops, and the faults stop on
 //! a majority of each shard. The shards must complete their plans, and then send each other nothing.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use quorate_base::lower_limits;
@@ -28,8 +29,8 @@ const CHECK_INTERVAL: Span = ELECTION_TIMEOUT.divided(3);
 /// More events than this after the last fault are an endless loop.
 const RECOVERY_EVENTS_MAX: u64 = 500_000;
 
-/// Runs the simulation of a set of shards.
-pub(crate) fn run(options: &RunOptions) -> RunResult {
+/// Runs the simulation of a set of shards. Adds the names of the commands that have succeeded.
+pub(crate) fn run(options: &RunOptions, commands: &mut BTreeSet<&'static str>) -> RunResult {
     let mut set = ShardSet::new(options);
     let mut summary = RunStatistics { runs: 1, ..RunStatistics::default() };
     lower_limits::set(None, Some(set.settings.work_max));
@@ -41,6 +42,7 @@ pub(crate) fn run(options: &RunOptions) -> RunResult {
     (summary.events, summary.time, summary.shards) = (set.events, Span(set.now.0), set.checker.counters);
     summary.sometimes.requests = set.last_request;
     for world in &set.worlds {
+        commands.extend(world.oracle.successful_commands());
         summary.committed += world.oracle.committed();
         summary.sometimes += world.sometimes;
     }

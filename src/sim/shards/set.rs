@@ -13,6 +13,7 @@ use super::settings::SetSettings;
 use crate::bug::Bug;
 use crate::events::OutsideEvent;
 use crate::fault::Fault;
+use crate::generated::{CommandMix, has_generated_requests};
 use crate::history::History;
 use crate::options::RunOptions;
 use crate::oracle::Checked;
@@ -61,6 +62,8 @@ pub(super) struct ShardSet {
     pub(super) links: Links,
     /// The last one is the operator.
     pub(super) clients: Vec<Client>,
+    /// Their commands, if they also send generated requests.
+    pub(super) command_mix: Option<CommandMix>,
     pub(super) last_request: u64,
     pub(super) checker: Checker,
     pub(super) history: History,
@@ -75,22 +78,32 @@ impl ShardSet {
     pub(super) fn new(options: &RunOptions) -> ShardSet {
         let mut prng = Prng::new(options.seed);
         let settings = SetSettings::random(&mut prng, options);
-        let bug = options.bug.filter(|_| !options.is_bug_disabled);
+        let tested_bug = options.bug;
+        let bug = tested_bug.filter(|_| !options.is_bug_disabled);
         let trace = Trace::new(options.trace.clone());
         trace.trace_line(Instant(0), || format!("{settings:#?}").replace("\n", "\n               "));
         let create = |(shard, nodes): (usize, &u16)| {
-            let options =
-                RunOptions { seed: prng.next_u64(), nodes: Some(*nodes), bug: None, ..options.clone() };
+            let faults = options.faults.clone().or(tested_bug.map(|bug| bug.faults().to_vec()));
+            let options = RunOptions {
+                seed: prng.next_u64(),
+                nodes: Some(*nodes),
+                bug: None,
+                faults,
+                ..options.clone()
+            };
             let trace = Trace::new(options.trace.clone()).of_shard(shard);
             let mut world = World::adjusted(&options, trace, |own| own.adjust_for_shard(shard, &settings));
             world.bug = bug.filter(|bug| matches!(bug, Bug::ForgetChangedKeys | Bug::OmitMoveFromSnapshots));
+            world.settings.tested_bug = tested_bug;
             world
         };
         let worlds: Vec<World> = settings.nodes.iter().enumerate().map(create).collect();
         let is_used = |fault: &Fault| worlds.iter().any(|world| world.size().faults.contains(fault));
+        let has_generated = options.bug.is_none() && has_generated_requests(options.seed);
         let mut set = ShardSet {
             faults: Fault::ALL.iter().copied().filter(is_used).collect(),
             clients: (0..=settings.clients).map(|_| Client::default()).collect(),
+            command_mix: has_generated.then(|| CommandMix::new(options.seed)),
             checker: Checker::new(worlds.len(), bug),
             options: options.clone(),
             settings,
@@ -201,7 +214,7 @@ impl ShardSet {
     fn handle_event(&mut self, event: SetEvent) -> Checked {
         match event {
             SetEvent::ClientSend { client, attempt } => return self.client_send(client, attempt),
-            SetEvent::ClientTimeout { client, attempt } => self.client_timeout(client, attempt),
+            SetEvent::ClientTimeout { client, attempt } => return self.client_timeout(client, attempt),
             SetEvent::RestorePath(from, to) => self.restore_path(from, to),
             _ if self.faults_stopped => {}
             SetEvent::RandomFault => {

@@ -50,8 +50,9 @@ pub(super) struct SetSettings {
 
 impl SetSettings {
     pub(super) fn random(prng: &mut Prng, options: &RunOptions) -> SetSettings {
+        let for_bug = if options.bug == Some(Bug::LoseAnnouncements) { 3 } else { 2 };
         // Small sets are more frequent: they have more moves in the same time.
-        let (fewest, most) = options.shards.unwrap_or((2, 3));
+        let (fewest, most) = options.shards.unwrap_or((for_bug, for_bug));
         let mut any = || usize::from(fewest) + prng.place(usize::from(most - fewest) + 1);
         let shards = any().min(any());
         let mut size = || options.nodes.unwrap_or(prng.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 5]));
@@ -77,12 +78,23 @@ impl SetSettings {
             idle_phase: ELECTION_TIMEOUT.times(if prng.chance(10) { 70 } else { 2 }),
             small_shard: Some(prng.place(shards)).filter(|_| prng.chance(100)),
         };
-        match options.bug {
-            Some(Bug::LosePiece) => (settings.has_large_collections, settings.work_max) = (true, 600),
-            Some(Bug::AskWithoutClosing) => (settings.faults_after_steps, settings.work_max) = (300, 3_000),
-            _ => {}
-        }
+        options.bug.into_iter().for_each(|bug| settings.tune_for_bug(bug));
         settings
+    }
+
+    /// Like [`Settings::tune_for_bug`]: busy clients change a few keys, which move often.
+    fn tune_for_bug(&mut self, bug: Bug) {
+        (self.tags, self.client_gap, self.operator_gap) = (1, Span(20_000), Span(30_000));
+        (self.cancels, self.flushes, self.leaver, self.small_shard) = (0, 0, None, None);
+        (self.first_shards, self.work_max) = (self.nodes.len(), 600);
+        self.has_large_collections = matches!(bug, Bug::LosePiece | Bug::LoseEdits);
+        if matches!(bug, Bug::ReadBehindSeal | Bug::WriteBehindSeal | Bug::LoseDeletions) {
+            // Some clients must be free while others wait for the end of the seal.
+            (self.clients, self.client_gap, self.pipeline) = (20, Span(100_000), 1);
+        }
+        if matches!(bug, Bug::AskWithoutClosing | Bug::OmitMoveFromSnapshots) {
+            (self.faults_after_steps, self.work_max, self.client_gap) = (500, 3_000, Span(200_000));
+        }
     }
 }
 
@@ -94,6 +106,7 @@ impl Settings {
         let clients = &mut self.clients;
         (clients.count, clients.has_users, clients.has_cache, clients.use_etcd) = (0, false, false, false);
         (clients.has_large_values, self.is_fast, self.hides_failures) = (false, false, false);
+        clients.has_generated = false;
         let bytes = if set.small_shard == Some(shard) { 2_500 } else { 0 };
         self.memory_limit = MemoryLimit { bytes, policy: EvictionPolicy::NoEviction };
         (self.versions, self.work_max) = (SupportedVersions::default(), Some(set.work_max));

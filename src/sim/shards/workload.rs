@@ -17,6 +17,8 @@ pub(super) enum Kind {
     Push,
     /// It waits for an element of the queue.
     Pop,
+    /// It is generated from the table of commands, and has keys of its own.
+    Generated,
     Unchecked,
     /// A command of the operator for this shard. It is never repeated.
     Administration(usize),

@@ -9,6 +9,9 @@ use quorate_base::prng::Prng;
 use super::replay::{cases, log};
 use super::*;
 
+/// The first byte of the block with the scripts.
+const KIND_SCRIPTS: u8 = 12;
+
 /// Loads a snapshot.
 pub(super) fn restore(blocks: &[Vec<u8>]) -> Result<Store, DecodeError> {
     let mut restorer = Restorer::new();
@@ -101,6 +104,8 @@ proptest! {
         let mut blocks = snapshot(&mut store, bytes);
         let mut prng = Prng::new(seed);
         let block = prng.place(blocks.len());
+        // The digest has only the hashes of scripts. The checksums of the file protect their texts.
+        prop_assume!(blocks[block][0] != KIND_SCRIPTS);
         let place = prng.place(blocks[block].len());
         match prng.below(5) {
             0 => blocks[block].truncate(place),
@@ -110,7 +115,7 @@ proptest! {
         }
         // Tokens that are repeated are ignored, so a block of them may occur twice.
         let is_equal = restore(&blocks).map(|changed| changed == store);
-        prop_assert!(is_equal.is_err() || is_equal == Ok(true));
+        prop_assert!(is_equal.is_err() || is_equal == Ok(true), "byte {place} of {:?}", blocks.get(block));
     }
 
     #[test]

@@ -62,6 +62,10 @@ impl World {
             return Ok(());
         }
         let process = self.machines[leader.at].process.as_ref().expect("it leads");
+        if process.replica().status().applied.0 < self.oracle.committed() {
+            // The read may be in an entry that a follower has committed and executed first (R35).
+            return Ok(());
+        }
         let store = process.replica().store();
         // The store rounds both times down to whole units, which can add one.
         let idle_max = store.clock().0.saturating_sub(leader.clock.0) / IDLE_UNIT + 1;

@@ -210,13 +210,7 @@ fn stored_random_configs_pass_in_every_dialect() {
         .args(["run.py", "random", "--short", "--dialect", "mixed", "--jobs", "4", "--replica"])
         .arg(replica)
         .env("QUORATE_UNDER_TEST", env!("CARGO_BIN_EXE_quorate"));
-    let mut run = || command.output().expect("python3 is installed");
-    let mut output = run();
-    // On a busy machine, replicas may start or end too late. That says nothing about them.
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    if ["had not connected", "did not end on SIGTERM"].iter().any(|part| said.contains(part)) {
-        output = run();
-    }
+    let output = command.output().expect("python3 is installed");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{stdout}\n{stderr}");

@@ -100,7 +100,8 @@ fn answer(
         Some(Fault::InPieces) => {
             for byte in store.carry_out(words).as_bytes() {
                 stream.write_all(&[*byte])?;
-                thread::yield_now();
+                // Yielding instead would cost a whole time slice on a busy machine.
+                thread::sleep(Duration::from_micros(20));
             }
         }
         Some(Fault::Stall(time)) => {

@@ -1,6 +1,5 @@
 """The results of all checks: a line for each client and check."""
 
-import re
 import time
 from typing import Callable, Dict, List, Sequence, Tuple
 
@@ -28,17 +27,11 @@ def expect_true(what: str, holds: bool) -> None:
 
 
 def attempt(check: Callable[[Endpoint], None], endpoint: Endpoint) -> List[str]:
-    """Runs a check, and repeats it after an error that an election or a slow disk causes. Returns
-    its failure, if any.
-    """
-    for attempts_left in reversed(range(10)):
-        try:
-            check(endpoint)
-            return []
-        except Exception as error:  # every exception is a failed check
-            failure = "%s: %s: %s" % (endpoint.name, type(error).__name__, error)
-            if not attempts_left or not re.search("UNCERTAIN|TRYAGAIN|CLUSTERDOWN", failure):
-                return [failure]
+    """Runs a check. Returns its failure, if any."""
+    try:
+        check(endpoint)
+    except Exception as error:  # every exception is a failed check
+        return ["%s: %s: %s" % (endpoint.name, type(error).__name__, error)]
     return []
 
 

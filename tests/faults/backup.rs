@@ -85,7 +85,7 @@ fn damaged_backups_and_directories_with_data_are_rejected() {
     // A pipe, as from a program that decrypts the file, can be read only once.
     let line = "cat good | \"$0\" restore /dev/stdin --data piped";
     let mut shell = Command::new("sh");
-    shell.args(["-c", line, env!("CARGO_BIN_EXE_quorate")]).current_dir(&nodes.folder);
+    shell.args(["-c", line, &super::nodes::program()]).current_dir(&nodes.folder);
     assert!(shell.status().expect("sh is installed").success());
     nodes.kill(1);
     nodes.restart(1);

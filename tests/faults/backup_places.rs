@@ -28,7 +28,7 @@ fn a_remote_place_is_not_created_as_a_local_directory() {
 
 #[test]
 fn backups_and_exports_are_written_through_symbolic_links() {
-    let nodes = Nodes::new("links", 1).started();
+    let nodes = Nodes::for_clients("links").started();
     let path = |name: &str| nodes.folder.join(name);
     fs::create_dir(path("disk")).expect("a folder of this test");
     for (link, target) in
@@ -54,7 +54,7 @@ fn backups_and_exports_are_written_through_symbolic_links() {
 
 #[test]
 fn the_commands_of_the_manual_keep_later_writes_in_the_cluster_of_the_environment() {
-    let nodes = Nodes::new("later-writes", 1).started();
+    let nodes = Nodes::for_clients("later-writes").started();
     // An invalid value fails before any connection is opened.
     let mut import = Command::new(nodes::program());
     let output = import.args(["import", "missing.rdb"]).env("QUORATE_CONNECT", "nonsense:").output();
@@ -78,7 +78,7 @@ fn the_commands_of_the_manual_keep_later_writes_in_the_cluster_of_the_environmen
 
 #[test]
 fn a_restore_keeps_a_symbolic_link_and_gives_the_files_to_the_owner_of_its_target() {
-    let nodes = Nodes::new("linked-data", 1).started();
+    let nodes = Nodes::for_clients("linked-data").started();
     let path = |name: &str| nodes.folder.join(name);
     let owner = |name: &str| path(name).metadata().expect(name).uid();
     succeed(&nodes, &["backup", "--connect", "unix:c1", "copy"]);

@@ -173,7 +173,7 @@ fn recover_leaves_out_an_entry_that_cannot_be_executed() {
     let (running, _, entry) = fail_while_a_voter_is_down(&mut nodes);
     running.iter().for_each(|id| nodes.kill(*id));
     let id = running[0];
-    let mut recover = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut recover = std::process::Command::new(super::nodes::program());
     recover.args(["recover", "--yes", "--id", &id.to_string(), "--data"]).arg(nodes.data(id));
     let output = recover.env("TEST_FAULTS", "1").output().expect("the program starts");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

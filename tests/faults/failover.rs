@@ -60,7 +60,8 @@ fn a_frozen_leader_is_replaced_after_one_election_timeout() {
     wait_until("there is a new leader", || followers.iter().all(has_new_leader));
     await_writes(&nodes, &followers);
     let pause = in_timeouts(start.elapsed(), 5_000);
-    assert!((0.7..=1.15).contains(&pause), "{pause}");
+    // A second election would end after two timeouts. The simulator checks the exact times.
+    assert!((0.7..=1.5).contains(&pause), "{pause}");
 }
 
 #[test]

@@ -9,6 +9,11 @@ pub(super) fn resident(process: u32) -> u64 {
     status_bytes(process, "VmRSS:")
 }
 
+/// Like [`resident`], without the code of the program, whose size depends on the build.
+pub(super) fn allocated(process: u32) -> u64 {
+    status_bytes(process, "RssAnon:")
+}
+
 /// The peak memory usage of a process in bytes.
 pub(super) fn peak_resident(process: u32) -> u64 {
     status_bytes(process, "VmHWM:")

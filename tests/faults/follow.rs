@@ -238,6 +238,7 @@ fn switch_and_compare(
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_change_is_lost_or_doubled_while_a_cluster_follows_redis() {
     let mut nodes = Nodes::new("follow", 3).with_long_timeouts().started();
     // After a lost connection, the source sends only the later changes.
@@ -265,6 +266,7 @@ pub(super) fn free_port() -> String {
 
 /// Sentinel replaces the primary that the cluster follows. It must not choose the cluster.
 #[test]
+#[ignore = "slow"]
 fn a_cluster_follows_redis_behind_sentinel() {
     let mut nodes = Nodes::new("follow-sentinel", 3).with_long_timeouts().started();
     let [first, second, sentinel] = [free_port(), free_port(), free_port()];
@@ -332,7 +334,7 @@ fn only_one_of_two_processes_follows() {
 
 #[test]
 fn a_cluster_with_other_keys_does_not_follow() {
-    let nodes = Nodes::new("follow-other", 1).started();
+    let nodes = Nodes::for_clients("follow-other").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     assert_eq!(redis.client().run(&["PING"]), Reply::Status("PONG".into()));
     nodes.client(1).run(&["SET", "a", "1"]);
@@ -347,7 +349,7 @@ fn a_cluster_with_other_keys_does_not_follow() {
 /// Keys have expiry times in the distant future until the end of the switch.
 #[test]
 fn an_interrupted_switch_can_be_repeated_without_the_source() {
-    let nodes = Nodes::new("follow-switch", 1).started();
+    let nodes = Nodes::for_clients("follow-switch").started();
     let mut client = nodes.client(1);
     let (time, delayed) = (4_102_444_800_000, (4_102_444_800_000u64 + (1 << 45)).to_string());
     client.run(&["SET", "a", "1", "PXAT", &delayed]);

@@ -21,7 +21,7 @@ pub(super) struct Follower(Child);
 
 impl Follower {
     pub(super) fn start(nodes: &Nodes, from: &str) -> Follower {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let mut command = Command::new(super::nodes::program());
         command.args(["import", "--from", from, "--follow", "--connect", &addresses(nodes)]);
         let log = File::options().create(true).append(true).open(nodes.folder.join("follower"));
         command.current_dir(&nodes.folder).stdin(Stdio::null()).stderr(log.expect("a new file"));

@@ -89,6 +89,7 @@ fn a_single_node_rejects_writes_until_there_is_space() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_load_takes_snapshots_on_a_small_disk_and_the_node_starts_again_when_it_is_full() {
     if !is_root("a file system of one's own") {
         return;

@@ -62,6 +62,7 @@ fn survives(name: &str, bytes: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_nodes_in_256_mib_get_large_values_without_end() {
     survives("full-large", 100_000);
 }

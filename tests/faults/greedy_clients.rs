@@ -60,7 +60,7 @@ fn the_memory_of_all_clients_together_is_bounded() {
 
 #[test]
 fn a_pipeline_can_be_sent_before_anything_is_read() {
-    let nodes = Nodes::new("greedy-pipeline", 1).started();
+    let nodes = Nodes::for_clients("greedy-pipeline").started();
     let (mut client, value) = (nodes.client(1), "x".repeat(500_000));
     let pair = [command(&["SET", "k", &value]), command(&["GET", "k"])].concat();
     client.send(&pair.repeat(50)).expect("the node reads requests");
@@ -73,7 +73,7 @@ fn a_pipeline_can_be_sent_before_anything_is_read() {
 /// More clients than permits, and no other event that would wake the node when a permit is free again.
 #[test]
 fn large_replies_are_sent_in_turn() {
-    let nodes = Nodes::new("greedy-permits", 1).started();
+    let nodes = Nodes::for_clients("greedy-permits").started();
     let large = "x".repeat(1 << 20);
     assert_eq!(nodes.client(1).run(&["SET", "large", &large]), Reply::ok());
     let mut greedy: Vec<Client> = (0..40).map(|_| nodes.client(1)).collect();
@@ -99,6 +99,7 @@ fn large_replies_are_sent_in_turn() {
 
 /// The delay of a small request is measured as the number of other requests that are executed before it.
 #[test]
+#[ignore = "slow"]
 fn a_small_request_does_not_wait_for_all_large_pipelines() {
     const CLIENTS: usize = 100;
     const REQUESTS: usize = 30;

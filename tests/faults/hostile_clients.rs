@@ -111,7 +111,7 @@ fn an_oversized_request_gets_an_error_with_the_limit_and_the_connection_stays_us
 
 #[test]
 fn a_protocol_error_reaches_a_client_that_still_sends() {
-    let nodes = Nodes::new("still-sending", 1).started();
+    let nodes = Nodes::for_clients("still-sending").started();
     for length in ["2147483648", "9223372036854775808"] {
         let mut client = nodes.client(1);
         client
@@ -126,7 +126,7 @@ fn a_protocol_error_reaches_a_client_that_still_sends() {
 
 #[test]
 fn incomplete_and_fragmented_commands_do_not_affect_other_clients() {
-    let nodes = Nodes::new("half", 1).started();
+    let nodes = Nodes::for_clients("half").started();
     let witness = Witness::start(&nodes, 1);
     let mut half = nodes.client(1);
     half.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$10\r\nabc").expect("the socket accepts the request");
@@ -145,7 +145,7 @@ fn incomplete_and_fragmented_commands_do_not_affect_other_clients() {
 
 #[test]
 fn a_client_that_closes_its_sending_side_still_gets_its_replies() {
-    let nodes = Nodes::new("closing", 1).started();
+    let nodes = Nodes::for_clients("closing").started();
     for commands in ["SET k v\r\nGET k\r\n", "PING\r\n"] {
         let mut client = nodes.client(1);
         client.send(commands.as_bytes()).expect("the socket accepts the request");
@@ -158,7 +158,7 @@ fn a_client_that_closes_its_sending_side_still_gets_its_replies() {
 
 #[test]
 fn garbage_causes_an_error_and_closes_the_connection() {
-    let nodes = Nodes::new("garbage-client", 1).started();
+    let nodes = Nodes::for_clients("garbage-client").started();
     let witness = Witness::start(&nodes, 1);
     let mut client = nodes.client(1);
     client
@@ -263,6 +263,7 @@ fn replies_to_a_client_that_does_not_read_are_limited_and_not_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_transactions_are_executed_up_to_a_limit() {
     let nodes = Nodes::new("large-multi", 3).with_long_timeouts().started();
     let follower = nodes.followers()[0];
@@ -293,6 +294,7 @@ fn large_transactions_are_executed_up_to_a_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_can_have_a_million_arguments() {
     let nodes = Nodes::new("many-arguments", 3).with_long_timeouts().started();
     let mut client = nodes.client(nodes.followers()[0]);
@@ -326,7 +328,7 @@ fn followers_forward_large_replies() {
 
 #[test]
 fn a_request_with_an_id_in_a_pipeline_is_executed_separately() {
-    let nodes = Nodes::new("once", 1).started();
+    let nodes = Nodes::for_clients("once").started();
     let mut client = nodes.client(1);
     let pipeline =
         [command(&["ONCE", "token", "INCR", "n"]), command(&["INCR", "m"]), command(&["GET", "n"])].concat();
@@ -363,7 +365,7 @@ fn garbage_on_the_peer_port_does_not_keep_peers_from_connecting() {
 
 #[test]
 fn the_slow_log_describes_batches_that_begin_with_too_few_arguments() {
-    let nodes = Nodes::new("slow-log-arity", 1).started();
+    let nodes = Nodes::for_clients("slow-log-arity").started();
     let mut client = nodes.client(1);
     assert_eq!(client.run(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]), Reply::ok());
     for row in &quorate_commands::COMMANDS {

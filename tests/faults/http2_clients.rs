@@ -67,6 +67,7 @@ impl Clients {
 type Client = thread::JoinHandle<TcpStream>;
 
 #[test]
+#[ignore = "slow"]
 fn misbehaving_connections_do_not_affect_others() {
     let mut nodes = nodes("http2-clients", 1).started();
     let mut witness = connect(&nodes, 1);

@@ -11,11 +11,12 @@ use super::nodes::{Nodes, wait_until};
 
 #[test]
 fn idle_nodes_write_nothing_and_use_little_cpu_time() {
-    let mut nodes = Nodes::new("idle", 3).started();
+    // Writes to a folder in memory are not counted.
+    let mut nodes = Nodes::new("idle", 3).on_disk("idle").started();
     assert_eq!(nodes.client(1).run(&["SET", "k", "v"]), Reply::ok());
     await_quiet(&mut nodes);
     let processes: Vec<u32> = (1..=3).map(|id| nodes.process(id)).collect();
-    // 1% of CPU time and 10 MiB. A debug build may use twice as much, because its larger program counts, too.
+    // 1% of CPU time, or twice as much with debug assertions.
     let leniency = if cfg!(debug_assertions) { 2 } else { 1 };
     // An election can disturb a measurement.
     wait_until("for 3 s, no node writes or works much", || {
@@ -24,9 +25,9 @@ fn idle_nodes_write_nothing_and_use_little_cpu_time() {
         used.iter().all(|(written, worked)| *written == 0 && *worked <= 30 * leniency)
     });
     for process in processes {
-        let resident = figures::resident(process);
-        println!("idle: {} KiB", resident >> 10);
-        assert!(resident <= leniency * (10 << 20), "{resident} bytes");
+        let allocated = figures::allocated(process);
+        println!("idle: {} KiB", allocated >> 10);
+        assert!(allocated <= 6 << 20, "{allocated} bytes");
     }
 }
 
@@ -78,7 +79,7 @@ impl Counter {
         command.args(["-p", &nodes.process(id).to_string()]).stdin(Stdio::null());
         command.stderr(File::create(&said).expect("a file that this test created"));
         let Ok(mut tracer) = command.spawn() else {
-            eprintln!("not counted: there is no strace");
+            eprintln!("skipped: there is no strace");
             return None;
         };
         let mut is_gone = false;
@@ -86,6 +87,9 @@ impl Counter {
             is_gone = tracer.try_wait().expect("a child").is_some();
             is_gone || fs::read_to_string(&said).is_ok_and(|said| said.contains("attached"))
         });
+        if is_gone {
+            eprintln!("skipped: strace may not watch another process here");
+        }
         (!is_gone).then_some(Counter { tracer, trace })
     }
 

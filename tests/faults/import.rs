@@ -15,7 +15,7 @@ use super::redis::{Redis, Release};
 
 #[test]
 fn everything_that_a_cluster_supports_is_imported_and_the_rest_is_reported() {
-    let nodes = Nodes::new("import", 1).with(&["--value-bytes-max", "1m"]).started();
+    let nodes = Nodes::for_clients("import").with(&["--value-bytes-max", "1m"]).started();
     let Some(redis) = Redis::start(&nodes, &["--databases", "17"]) else { return };
     let mut source = redis.client();
     let long = "x".repeat((1 << 20) + 1);
@@ -69,7 +69,7 @@ fn everything_that_a_cluster_supports_is_imported_and_the_rest_is_reported() {
 /// The first element of `list` is written before the second one is rejected.
 #[test]
 fn a_collection_that_cannot_be_copied_completely_does_not_replace_a_key() {
-    let nodes = Nodes::new("import-incomplete", 1).with(&["--value-bytes-max", "1m"]).started();
+    let nodes = Nodes::for_clients("import-incomplete").with(&["--value-bytes-max", "1m"]).started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let (mut source, mut target) = (redis.client(), nodes.client(1));
     let (longest, too_long) = ("x".repeat(1 << 20), "x".repeat((1 << 20) + 1));
@@ -95,7 +95,7 @@ fn a_collection_that_cannot_be_copied_completely_does_not_replace_a_key() {
 /// The server sends its replies for one key, and then closes the connection.
 #[test]
 fn an_import_from_a_server_that_dies_reports_what_was_copied() {
-    let nodes = Nodes::new("import-dies", 1).started();
+    let nodes = Nodes::for_clients("import-dies").started();
     let listener = UnixListener::bind(nodes.folder.join("dying")).expect("a free path");
     let server = thread::spawn(move || {
         let (mut stream, _) = listener.accept().expect("the import connects");
@@ -117,7 +117,7 @@ fn an_import_from_a_server_that_dies_reports_what_was_copied() {
 
 #[test]
 fn existing_keys_can_be_kept() {
-    let nodes = Nodes::new("import-keep", 1).started();
+    let nodes = Nodes::for_clients("import-keep").started();
     let other = Nodes::new("import-keep-from", 1).started();
     let (mut source, mut target) = (other.client(1), nodes.client(1));
     source.run(&["MSET", "old", "source", "new", "source"]);
@@ -141,7 +141,7 @@ fn existing_keys_can_be_kept() {
 
 #[test]
 fn fields_that_expire_keep_their_expiry_times() {
-    let nodes = Nodes::new("import-fields", 1).started();
+    let nodes = Nodes::for_clients("import-fields").started();
     let other = Nodes::new("import-fields-from", 1).started();
     let mut source = other.client(1);
     source.run(&["HSET", "hash", "a", "1", "b", "2"]);
@@ -323,7 +323,7 @@ fn an_rdb_file_is_imported_or_restored() {
 /// The second import would add to the numbers if it executed the commands in the cluster.
 #[test]
 fn append_only_files_are_imported() {
-    let nodes = Nodes::new("import-aof", 1).started();
+    let nodes = Nodes::for_clients("import-aof").started();
     let Some(redis) = Redis::start(&nodes, &["--appendonly", "yes", "--appendfsync", "always"]) else {
         return;
     };
@@ -347,7 +347,7 @@ fn append_only_files_are_imported() {
     }
     let (code, text) = program(&nodes, &["import", "appendonlydir/appendonly.aof.2.incr.aof"]);
     assert!(code == Some(64) && text.contains("only one of several"), "{code:?}: {text}");
-    let mut in_directory = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut in_directory = std::process::Command::new(super::nodes::program());
     in_directory
         .args(["import", "appendonly.aof.2.incr.aof"])
         .current_dir(nodes.folder.join("appendonlydir"));
@@ -359,7 +359,7 @@ fn append_only_files_are_imported() {
 
 #[test]
 fn redis_loads_an_exported_file() {
-    let nodes = Nodes::new("export", 1).started();
+    let nodes = Nodes::for_clients("export").started();
     let mut source = nodes.client(1);
     fill(&mut source);
     source.run(&["SELECT", "9"]);
@@ -394,7 +394,7 @@ fn redis_loads_an_exported_file() {
 
 #[test]
 fn redis_8_and_valkey_9_load_an_export_with_fields_that_expire() {
-    let nodes = Nodes::new("export-fields", 1).started();
+    let nodes = Nodes::for_clients("export-fields").started();
     let mut source = nodes.client(1);
     fill(&mut source);
     source.run(&["HSET", "expiring", "a", "1", "b", "2"]);
@@ -412,7 +412,7 @@ fn redis_8_and_valkey_9_load_an_export_with_fields_that_expire() {
 
 #[test]
 fn small_hashes_and_sets_keep_their_order_in_an_import_and_an_export() {
-    let nodes = Nodes::new("import-order", 1).started();
+    let nodes = Nodes::for_clients("import-order").started();
     wait_until("the order is kept", || nodes.info(1, "cluster_version") == "7");
     // Neither ascending nor descending.
     let numbers: Vec<String> = (0..100).map(|number| (number * 37 % 100 - 20).to_string()).collect();
@@ -449,7 +449,7 @@ fn small_hashes_and_sets_keep_their_order_in_an_import_and_an_export() {
 
 #[test]
 fn an_export_keeps_the_messages_of_producers_or_names_their_stream() {
-    let nodes = Nodes::new("export-producers", 1).started();
+    let nodes = Nodes::for_clients("export-producers").started();
     wait_until("IDMP is active", || nodes.info(1, "cluster_version") == "7");
     let add = ["XADD", "orders", "IDMP", "p", "m", "*", "a", "b"];
     let id = nodes.client(1).run(&add);
@@ -463,7 +463,7 @@ fn an_export_keeps_the_messages_of_producers_or_names_their_stream() {
 /// Like those of `openssl req -x509`, the certificate says that it belongs to a CA, and has no host names.
 #[test]
 fn a_source_with_a_self_signed_certificate_is_trusted_only_with_that_certificate() {
-    let nodes = Nodes::new("import-self-signed", 1).started();
+    let nodes = Nodes::for_clients("import-self-signed").started();
     for (name, year) in [("own", 4000), ("other", 4000), ("expired", 2000)] {
         let (key, mut parameters) =
             (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());

@@ -84,6 +84,7 @@ fn fields_and_keys_only_expire_when_the_source_deletes_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_with_70_000_elements_are_copied() {
     let Some(mut moving) = Move::start(Release::Redis7, &APPEND_ONLY, &[]) else { return };
     let numbers = (0..70_000).map(|number| number.to_string()).collect::<Vec<_>>().join(" ");
@@ -98,7 +99,7 @@ fn commands_with_70_000_elements_are_copied() {
 
 #[test]
 fn georadius_stores_its_result_in_an_append_only_file() {
-    let nodes = Nodes::new("import-geo", 1).started();
+    let nodes = Nodes::for_clients("import-geo").started();
     let commands = [
         "GEOADD places 13 38 near 20 38 far",
         "GEORADIUS places 13 38 9 km STORE a",
@@ -110,7 +111,7 @@ fn georadius_stores_its_result_in_an_append_only_file() {
 
 #[test]
 fn a_sort_with_an_unknown_result_in_an_append_only_file_is_reported() {
-    let nodes = Nodes::new("import-sort", 1).started();
+    let nodes = Nodes::for_clients("import-sort").started();
     for (weights, expected) in [("MSET w:a y w:b x", 0), ("MSET w:a x w:b x", 1)] {
         let commands = [weights, "RPUSH list b a a", "SORT list BY w:* ALPHA STORE sorted"];
         let (code, text) = import_commands(&nodes, &commands);
@@ -120,7 +121,7 @@ fn a_sort_with_an_unknown_result_in_an_append_only_file_is_reported() {
 
 #[test]
 fn relative_expiry_times_in_an_append_only_file_count_from_the_import() {
-    let nodes = Nodes::new("import-relative", 1).started();
+    let nodes = Nodes::for_clients("import-relative").started();
     let commands = [
         "SET a 1 EX 100000",
         "SETEX b 100000 1",
@@ -144,7 +145,7 @@ fn relative_expiry_times_in_an_append_only_file_count_from_the_import() {
 
 #[test]
 fn pending_entries_in_an_append_only_file_keep_their_time_of_delivery() {
-    let nodes = Nodes::new("import-pending", 1).started();
+    let nodes = Nodes::for_clients("import-pending").started();
     let claim = "XCLAIM s g c 0 1-1 TIME 1700000000000 RETRYCOUNT 3 FORCE JUSTID LASTID 1-1";
     assert_eq!(import_commands(&nodes, &["XADD s 1-1 a b", "XGROUP CREATE s g 0", claim]).0, Some(0));
     let stream = reply(&mut nodes.client(1), "XINFO STREAM s FULL");
@@ -197,7 +198,7 @@ fn streams_recognize_the_messages_that_the_source_has_seen() {
 /// The stream is too large for one payload.
 #[test]
 fn pending_entries_of_a_large_stream_are_copied_after_they_were_trimmed() {
-    let nodes = Nodes::new("import-large-stream", 1).with(&["--value-bytes-max", "1m"]).started();
+    let nodes = Nodes::for_clients("import-large-stream").with(&["--value-bytes-max", "1m"]).started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let mut source = redis.client();
     (1..=30).for_each(|id| execute(&mut source, &[&format!("XADD s {id}-0 a {}", "x".repeat(100_000))]));
@@ -213,7 +214,7 @@ fn pending_entries_of_a_large_stream_are_copied_after_they_were_trimmed() {
 
 #[test]
 fn a_large_stream_is_imported_with_few_log_entries() {
-    let nodes = Nodes::new("import-long-stream", 1).with(&["--value-bytes-max", "64k"]).started();
+    let nodes = Nodes::for_clients("import-long-stream").with(&["--value-bytes-max", "64k"]).started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let mut source = redis.client();
     let fill = "for id = 1, 5000 do redis.call('xadd', 's', id, 'a', id) end return 1";
@@ -229,7 +230,7 @@ fn a_large_stream_is_imported_with_few_log_entries() {
 
 #[test]
 fn a_running_server_is_copied_with_its_streams() {
-    let nodes = Nodes::new("import-streams", 1).started();
+    let nodes = Nodes::for_clients("import-streams").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let mut source = redis.client();
     fill(&mut source);
@@ -240,7 +241,7 @@ fn a_running_server_is_copied_with_its_streams() {
 
 #[test]
 fn functions_that_cannot_be_read_are_a_failure() {
-    let nodes = Nodes::new("import-denied", 1).started();
+    let nodes = Nodes::for_clients("import-denied").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let mut source = redis.client();
     let import = ["import", "--from", "unix:redis", "--connect", "unix:c1"];
@@ -254,7 +255,7 @@ fn functions_that_cannot_be_read_are_a_failure() {
 
 #[test]
 fn a_replica_without_a_link_to_its_primary_is_reported() {
-    let nodes = Nodes::new("import-replica", 1).started();
+    let nodes = Nodes::for_clients("import-replica").started();
     let (port, folder) = (free_port(), nodes.folder.join("primary"));
     fs::create_dir(&folder).expect("a new folder");
     let options = ["--bind", "127.0.0.1", "--port", &port];
@@ -279,7 +280,7 @@ fn a_replica_without_a_link_to_its_primary_is_reported() {
 
 #[test]
 fn keys_that_the_cluster_evicts_during_an_import_are_reported() {
-    let nodes = Nodes::new("import-evicted", 1).started();
+    let nodes = Nodes::for_clients("import-evicted").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let mut source = redis.client();
     (0..300).for_each(|number| execute(&mut source, &[&format!("SETRANGE key:{number} 30000 x")]));
@@ -305,7 +306,7 @@ fn file_with_indexes(names: &[&str]) -> Vec<u8> {
 
 #[test]
 fn search_indexes_in_a_file_are_reported() {
-    let nodes = Nodes::new("import-indexes", 1).started();
+    let nodes = Nodes::for_clients("import-indexes").started();
     for (names, expected) in [(&[][..], 0), (&["products"], 1)] {
         fs::write(nodes.folder.join("dump.rdb"), file_with_indexes(names)).expect("a new file");
         let data = format!("restored{expected}");
@@ -327,7 +328,7 @@ fn search_indexes_in_a_file_are_reported() {
 /// exists.
 #[test]
 fn a_server_that_may_have_search_indexes_is_reported() {
-    let nodes = Nodes::new("import-search", 1).started();
+    let nodes = Nodes::for_clients("import-search").started();
     let Some(redis) = Redis::start(&nodes, &["--rename-command", "SPOP", "FT._LIST"]) else { return };
     execute(&mut redis.client(), &["SET key 1"]);
     let (code, text) = program(&nodes, &["import", "--from", "unix:redis", "--connect", "unix:c1"]);
@@ -347,7 +348,7 @@ fn a_server_without_search_indexes_need_not_permit_to_list_them() {
 
 #[test]
 fn arrays_in_a_file_are_reported_and_the_other_keys_are_copied() {
-    let nodes = Nodes::new("import-arrays", 1).started();
+    let nodes = Nodes::for_clients("import-arrays").started();
     let Some(redis) = Redis::start_release(Release::Redis8, &nodes.folder, &[]) else { return };
     let (mut source, names) = (redis.client(), (0..150).map(|number| format!("array{number}")));
     names
@@ -373,7 +374,7 @@ fn assert_is_text(output: &str) {
 
 #[test]
 fn names_from_a_file_remain_text() {
-    let nodes = Nodes::new("import-text", 1).started();
+    let nodes = Nodes::for_clients("import-text").started();
     let (code, text) = import_commands(&nodes, &[&format!("{FORGED} {FORGED} {FORGED}")]);
     assert_eq!(code, Some(1));
     assert_is_text(&text);

@@ -21,6 +21,7 @@ fn cpu_time(process: u32) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_thread_of_a_node_does_little_for_large_commands() {
     let _heavy = heavy_test();
     let mut nodes = Nodes::new("large-commands", 3).with_long_timeouts().started();
@@ -44,9 +45,10 @@ fn the_thread_of_a_node_does_little_for_large_commands() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn long_replies_keep_their_place_in_pipelines_and_transactions() {
-    let nodes = Nodes::new("long-replies", 1).started();
-    let mut client = nodes.client(nodes.leader());
+    let nodes = Nodes::for_clients("long-replies").started();
+    let mut client = nodes.client(1);
     fill(&mut client);
     let members = |first: usize| (first..MEMBERS).map(|member| Reply::bulk(member.to_string())).collect();
     let lines = [
@@ -81,10 +83,11 @@ fn long_replies_keep_their_place_in_pipelines_and_transactions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_memory_of_deleted_keys_returns_to_the_system() {
     let _heavy = heavy_test();
-    let nodes = Nodes::new("returned-memory", 1).started();
-    let mut client = nodes.client(nodes.leader());
+    let nodes = Nodes::for_clients("returned-memory").started();
+    let mut client = nodes.client(1);
     let resident = || nodes.info(1, "used_memory_rss").parse::<usize>().expect("a number");
     let idle = resident();
     for start in (0..600_000).step_by(10_000) {

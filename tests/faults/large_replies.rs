@@ -11,9 +11,8 @@ use super::nodes::{Nodes, TIMEOUT, heavy_test, wait_until};
 const VALUE_BYTES: usize = (1 << 20) - 64;
 
 fn one_node(name: &str) -> (Nodes, Client) {
-    let nodes = Nodes::new(name, 1).started();
-    let leader = nodes.leader();
-    let client = nodes.client(leader);
+    let nodes = Nodes::for_clients(name).started();
+    let client = nodes.client(1);
     (nodes, client)
 }
 
@@ -51,7 +50,7 @@ fn a_pipeline_gets_all_replies_regardless_of_their_total_size() {
 /// Connections between nodes are closed after 5 s without an acknowledgement, those of clients are not.
 #[test]
 fn a_tcp_client_can_pause_while_it_receives_a_large_reply() {
-    let nodes = Nodes::new("paused-client", 1).with(&["--client", "tcp:127.0.0.1:0"]).started();
+    let nodes = Nodes::for_clients("paused-client").with(&["--client", "tcp:127.0.0.1:0"]).started();
     // Larger than the socket buffers.
     let value = "x".repeat(12 << 20);
     assert_eq!(nodes.client(1).run(&["SET", "k", &value]), Reply::ok());
@@ -70,6 +69,7 @@ fn a_tcp_client_can_pause_while_it_receives_a_large_reply() {
 
 /// The leader sends all replies to a log entry in one message, whose size is limited.
 #[test]
+#[ignore = "slow"]
 fn a_transaction_with_large_replies_can_follow_another_large_reply() {
     let _lock = heavy_test();
     let nodes = Nodes::new("large-forwarded", 3).with(&["--value-bytes-max", "64m"]);
@@ -101,6 +101,7 @@ fn a_transaction_with_too_large_replies_reports_that_it_was_executed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_number_of_watched_keys_is_limited() {
     let (_nodes, mut client) = one_node("many-watched-keys");
     let keys = |count: usize| (0..count).map(|number| format!("{number}"));

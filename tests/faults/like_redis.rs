@@ -81,7 +81,7 @@ const TRANSCRIPTS: &[&[&str]] = &[
 
 #[test]
 fn clients_get_the_replies_that_they_want() {
-    let nodes = Nodes::new("reply-mode", 1).started();
+    let nodes = Nodes::for_clients("reply-mode").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     for lines in TRANSCRIPTS {
         assert_eq!(transcript(nodes.client(1), lines), transcript(redis.client(), lines), "{lines:?}");
@@ -91,7 +91,7 @@ fn clients_get_the_replies_that_they_want() {
 /// A pause delays writes, and those that are sent in a transaction, but not reads.
 #[test]
 fn commands_wait_until_a_pause_ends() {
-    let nodes = Nodes::new("pause", 1).started();
+    let nodes = Nodes::for_clients("pause").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     for connect in [&(|| nodes.client(1)) as &dyn Fn() -> Client, &|| redis.client()] {
         let (mut one, mut other) = (connect(), connect());
@@ -146,7 +146,7 @@ const MONITORED: &[&str] = &[
 
 #[test]
 fn monitor_shows_the_commands_of_other_clients_without_passwords() {
-    let nodes = Nodes::new("monitor", 1).started();
+    let nodes = Nodes::for_clients("monitor").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let shown = [(nodes.client(1), nodes.client(1)), (redis.client(), redis.client())].map(
         |(mut monitor, mut client)| {
@@ -228,7 +228,7 @@ const READS: &[&str] = &[
 
 #[test]
 fn hits_and_expired_keys_are_counted_as_in_redis() {
-    let nodes = Nodes::new("hits", 1).started();
+    let nodes = Nodes::for_clients("hits").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let (mut theirs, mut ours) = (redis.client(), nodes.client(1));
     let names = ["keyspace_hits", "keyspace_misses"];
@@ -267,7 +267,7 @@ const ERRORS: &[&str] = &[
 
 #[test]
 fn errors_are_counted_as_in_redis() {
-    let nodes = Nodes::new("errors", 1).started();
+    let nodes = Nodes::for_clients("errors").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let counts = [redis.client(), nodes.client(1)].map(|mut client| {
         run(&mut client, "CONFIG RESETSTAT");
@@ -289,7 +289,7 @@ fn errors_are_counted_as_in_redis() {
 
 #[test]
 fn a_snapshot_can_be_requested() {
-    let nodes = Nodes::new("bgsave", 1).started();
+    let nodes = Nodes::for_clients("bgsave").started();
     let mut client = nodes.client(1);
     let snapshots = || nodes.info(1, "rdb_changes_since_last_save").parse::<u64>().expect("a number");
     assert_eq!(run(&mut client, "SET a 1"), Reply::ok());

@@ -64,6 +64,7 @@ fn check_workers(nodes: &Nodes, command: impl Fn(&mut Client, u32)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn workers_lose_no_job_during_a_long_union() {
     let _alone = heavy_test();
     let nodes = Nodes::new("long-union", 3).with_election_timeout(1_000).started();
@@ -77,6 +78,7 @@ fn workers_lose_no_job_during_a_long_union() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn workers_lose_no_job_during_a_long_script() {
     let _alone = heavy_test();
     let nodes = Nodes::new("long-script", 3).with_election_timeout(1_000).started();

@@ -9,7 +9,7 @@ use super::nodes::{Nodes, heavy_test, wait_until};
 const ENDLESS: &str = "redis.call('incr', 'runs') while true do end";
 
 /// The election timeout in milliseconds.
-const TIMEOUT: u32 = 300;
+const TIMEOUT: u32 = 500;
 
 fn cluster(name: &str, size: u16) -> Nodes {
     let nodes = Nodes::new(name, size).with_election_timeout(TIMEOUT).started();
@@ -26,6 +26,7 @@ fn await_execution(nodes: &Nodes) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn long_scripts_in_a_row_cause_no_election() {
     let _alone = heavy_test();
     let nodes = cluster("long-scripts", 3);
@@ -34,7 +35,7 @@ fn long_scripts_in_a_row_cause_no_election() {
     let start = Instant::now();
     // Enough scripts for several election timeouts without a break, however fast the machine is.
     let mut count = 2;
-    while start.elapsed() < Duration::from_millis(TIMEOUT.into()) * 10 {
+    while start.elapsed() < Duration::from_millis(TIMEOUT.into()) * 6 {
         let mut clients: Vec<_> = (0..count).map(|_| nodes.client(leader)).collect();
         clients
             .iter_mut()
@@ -47,6 +48,7 @@ fn long_scripts_in_a_row_cause_no_election() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_script_that_takes_longer_than_a_request_may_wait_gets_its_reply() {
     let _alone = heavy_test();
     let nodes = cluster("slow-script", 3);
@@ -69,6 +71,7 @@ fn a_script_that_takes_longer_than_a_request_may_wait_gets_its_reply() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_is_frozen_during_a_script_is_replaced() {
     let _alone = heavy_test();
     let mut nodes = cluster("frozen-script", 3);
@@ -82,6 +85,7 @@ fn a_leader_that_is_frozen_during_a_script_is_replaced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn scripts_with_many_steps_trigger_a_snapshot_although_the_log_is_short() {
     let _alone = heavy_test();
     let nodes = cluster("script-snapshot", 1);

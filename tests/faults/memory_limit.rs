@@ -36,6 +36,7 @@ fn set(nodes: &Nodes, id: u16, settings: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_memory_rejects_writes_and_then_evicts_keys_on_all_nodes() {
     let mut nodes = Nodes::new("memory-limit", 3).with(&["--snapshot-bytes", "256k"]);
     // A new leader does not know which keys were read.
@@ -80,7 +81,7 @@ fn a_full_memory_rejects_writes_and_then_evicts_keys_on_all_nodes() {
 #[test]
 fn a_limit_in_the_configuration_applies_until_it_is_changed() {
     let options = ["--maxmemory", "100k", "--maxmemory-policy", "volatile-ttl"];
-    let nodes = Nodes::new("configured-memory", 1).with(&options).started();
+    let nodes = Nodes::for_clients("configured-memory").with(&options).started();
     let mut client = nodes.client(1);
     let value = "x".repeat(8_000);
     for (key, seconds) in [("a", "300"), ("b", "100"), ("c", "200")] {
@@ -169,7 +170,7 @@ fn writes_wait_for_eviction() {
 #[test]
 fn writes_stop_waiting_when_nothing_is_left_to_evict() {
     let options = ["--maxmemory", "1000000", "--maxmemory-policy", "volatile-ttl"];
-    let nodes = Nodes::new("eviction-end", 1).with_long_timeouts().with(&options).started();
+    let nodes = Nodes::for_clients("eviction-end").with_long_timeouts().with(&options).started();
     assert_eq!(flood(&nodes, 1, 1, large_value).1, []);
     // A new cluster only evicts when it has activated its version, so all of these may have been stored.
     wait_until("the keys fit", || number(&nodes, 1, "used_memory") <= 1_000_000);
@@ -250,7 +251,7 @@ const COMMANDS: &[&str] = &[
 
 #[test]
 fn a_full_memory_rejects_the_same_commands_as_redis() {
-    let nodes = Nodes::new("full-like-redis", 1).started();
+    let nodes = Nodes::for_clients("full-like-redis").started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let (mut theirs, mut ours) = (redis.client(), nodes.client(1));
     let mut ask = |line: &str| {

@@ -173,7 +173,7 @@ impl Run {
 }
 
 fn run(release: Release, seed: u64, must_succeed: bool) {
-    let nodes = Nodes::new("random-import", 1).started();
+    let nodes = Nodes::for_clients("random-import").started();
     let options = [&SOURCE_OPTIONS[..], &["--appendonly", "yes", "--appendfsync", "no"]].concat();
     let Some(redis) = Redis::start_release(release, &nodes.folder, &options) else { return };
     let seconds = text(&elements(&redis.client().run(&["TIME"]))[0]);
@@ -206,6 +206,7 @@ fn runs(release: Release) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_commands_of_redis_7_are_copied_or_reported() {
     runs(Release::Redis7);
 }

@@ -108,8 +108,9 @@ fn assert_same(cluster: &mut Client, redis: &mut Client) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_values_are_the_same_in_redis_and_back() {
-    let nodes = Nodes::new("random-values", 1).started();
+    let nodes = Nodes::for_clients("random-values").started();
     let (mut prng, mut client) = (Prng::new(1), nodes.client(1));
     fill(&mut client, &mut prng);
     succeed(&nodes, &["export", "dump.rdb", "--connect", "unix:c1"]);

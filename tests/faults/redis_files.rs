@@ -47,7 +47,7 @@ fn check(nodes: &Nodes, path: &Path, description: &Path) {
 
 #[test]
 fn public_files_are_imported_and_exported() {
-    let nodes = Nodes::new("redis-files", 1).started();
+    let nodes = Nodes::for_clients("redis-files").started();
     let mut client = nodes.client(1);
     for (path, description) in ["rdb", "aof", ""].into_iter().flat_map(described) {
         for words in [&["FLUSHALL"][..], &["FUNCTION", "FLUSH"]] {
@@ -99,7 +99,7 @@ fn replay(listener: UnixListener, recorded: &[u8]) {
 
 #[test]
 fn recorded_replication_is_followed() {
-    let nodes = Nodes::new("redis-replication", 1).started();
+    let nodes = Nodes::for_clients("redis-replication").started();
     for (path, description) in described("bin") {
         let recorded = fs::read(&path).expect("a readable file");
         let listener = UnixListener::bind(nodes.folder.join("source")).expect("a free path");

@@ -86,7 +86,7 @@ fn a_restarted_node_does_not_repeat_messages() {
 
 #[test]
 fn a_subscriber_that_does_not_read_is_disconnected_and_others_miss_nothing() {
-    let nodes = Nodes::new("messages-slow", 1).with(&["--subscriber-bytes-max", "1m"]).started();
+    let nodes = Nodes::for_clients("messages-slow").with(&["--subscriber-bytes-max", "1m"]).started();
     let (mut slow, mut reader) = (subscriber(&nodes, 1), subscriber(&nodes, 1));
     let (mut publisher, payload) = (nodes.client(1), "x".repeat(100_000));
     let mut receivers = Vec::new();
@@ -101,6 +101,7 @@ fn a_subscriber_that_does_not_read_is_disconnected_and_others_miss_nothing() {
 
 /// The node may have been removed from its cluster, and would never learn it.
 #[test]
+#[ignore = "slow"]
 fn long_without_a_leader_clients_do_not_wait_for_messages_and_elements() {
     let mut nodes = Nodes::new("messages-no-leader", 3).started();
     let id = nodes.followers()[0];

@@ -33,7 +33,7 @@ pub(super) struct Move {
 impl Move {
     /// The server executes `commands` before the snapshot. `None` if it is not installed.
     pub(super) fn start(release: Release, options: &[&str], commands: &[&str]) -> Option<Move> {
-        let nodes = Nodes::new("move", 1).with(&["--value-bytes-max", "2m"]).started();
+        let nodes = Nodes::for_clients("move").with(&["--value-bytes-max", "2m"]).started();
         let redis = Redis::start_release(release, &nodes.folder, &[&SOURCE_OPTIONS, options].concat())?;
         let mut source = redis.client();
         execute(&mut source, commands);
@@ -112,7 +112,7 @@ fn a_source_that_has_restarted_is_copied_again_before_the_switch() {
 /// The cluster can follow a replica, but only its primary can stop the writes.
 #[test]
 fn a_replica_cannot_switch() {
-    let nodes = Nodes::new("switch-replica", 1).started();
+    let nodes = Nodes::for_clients("switch-replica").started();
     let port = free_port();
     let options = [&SOURCE_OPTIONS[..], &["--bind", "127.0.0.1", "--port", &port]].concat();
     let Some(primary) = Redis::start(&nodes, &options) else { return };
@@ -195,7 +195,7 @@ fn the_switch_compares_both_sides() {
 #[test]
 fn wait_counts_the_cluster_when_it_has_the_snapshot() {
     for release in [Release::Redis7, Release::Redis8, Release::Valkey9] {
-        let nodes = Nodes::new("follow-counted", 1).started();
+        let nodes = Nodes::for_clients("follow-counted").started();
         let Some(redis) = Redis::start_release(release, &nodes.folder, &SOURCE_OPTIONS) else { continue };
         let mut source = redis.client();
         source.run(&["EVAL", "for i = 1, 10000 do redis.call('SET', i, i) end", "0"]);
@@ -211,7 +211,7 @@ fn wait_counts_the_cluster_when_it_has_the_snapshot() {
 /// The source delays each key of its snapshot. Meanwhile, one command is longer than its backlog.
 #[test]
 fn changes_during_a_snapshot_need_not_fit_into_the_backlog() {
-    let nodes = Nodes::new("follow-backlog", 1).started();
+    let nodes = Nodes::for_clients("follow-backlog").started();
     let options =
         ["--repl-diskless-sync-delay", "0", "--repl-backlog-size", "16kb", "--rdb-key-save-delay", "200000"];
     let Some(redis) = Redis::start(&nodes, &options) else { return };
@@ -235,7 +235,7 @@ fn changes_during_a_snapshot_need_not_fit_into_the_backlog() {
 /// first, because its clients are paused.
 #[test]
 fn the_offset_of_a_snapshot_is_acknowledged_when_the_cluster_has_it() {
-    let nodes = Nodes::new("follow-wait", 1).started();
+    let nodes = Nodes::for_clients("follow-wait").started();
     let mut cluster = nodes.client(1);
     let listener = UnixListener::bind(nodes.folder.join("source")).expect("a free path");
     let _follower = Follower::start(&nodes, "unix:source");

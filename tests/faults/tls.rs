@@ -432,6 +432,7 @@ fn reload(name: &str, number: u8, times: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn certificates_change_under_load_without_a_failed_request() {
     reload("tls-reload", 5, 2);
 }

@@ -5,7 +5,7 @@ use super::nodes::{Nodes, wait_until};
 
 #[test]
 fn the_address_of_a_new_node_cannot_add_lines_or_fields() {
-    let nodes = Nodes::new("text-address", 1).started();
+    let nodes = Nodes::for_clients("text-address").started();
     let mut client = nodes.client(1);
     for address in ["unix:/a\r\nleader:9", "/a\x1b[2J", "unix:/a\u{2028}b", "unix:/a,voter", "tcp:a,b=$(c):1"]
     {
@@ -19,7 +19,7 @@ fn the_address_of_a_new_node_cannot_add_lines_or_fields() {
 
 #[test]
 fn the_error_of_a_script_cannot_add_lines_or_fields() {
-    let nodes = Nodes::new("text-error", 1).started();
+    let nodes = Nodes::for_clients("text-error").started();
     let reply = nodes.client(1).run(&["EVAL", "return {err = 'A:1\\vrole:slave text'}", "0"]);
     assert!(reply.is_error("A:1"), "{reply:?}");
     assert_eq!(nodes.info(1, "errorstat_A_1_role_slave"), "count=1");

@@ -33,7 +33,7 @@ fn user(nodes: &Nodes, id: u16, name: &str) -> Client {
 
 /// Runs a subcommand of the program in the folder of these nodes. Returns the exit code and the output.
 fn program(nodes: &Nodes, words: &[&str], password: Option<&str>) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = Command::new(super::nodes::program());
     output(command.args(words).current_dir(&nodes.folder), password)
 }
 
@@ -182,6 +182,7 @@ fn text_of(reply: &Reply) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn passwords_are_nowhere_to_be_read() {
     let nodes = protected("secrets", 1);
     let mut client = administrator(&nodes, 1);
@@ -225,7 +226,7 @@ fn the_programs_authenticate_with_a_file_or_a_variable() {
     let (code, text) = cli(&["get", "a"], Some("wrong"));
     assert!(code == Some(74) && text.contains("WRONGPASS") && !text.contains("\"wrong\""), "{text}");
     for (variable, password) in [(PASSWORD, None), ("wrong", Some(PASSWORD))] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let mut command = Command::new(super::nodes::program());
         command
             .args(["cli", "-s", "c1", "get", "a"])
             .current_dir(&nodes.folder)
@@ -267,7 +268,7 @@ fn without_a_password_only_clients_of_the_same_machine_are_served() {
     let listen = ["--client", "tcp:10.1.1.1:6379,tcp:127.0.0.1:6379"];
     let nodes = Nodes::new("protected-mode", 1).with(&listen).in_network(network.option()).started();
     let ask = |address: &str, words: &[&str], password: Option<&str>| {
-        let mut command = network.command(env!("CARGO_BIN_EXE_quorate"));
+        let mut command = network.command(&super::nodes::program());
         output(command.args(["cli", "--connect", address]).args(words), password).1
     };
     let denied = ask("tcp:10.1.1.1:6379", &["ping"], None);

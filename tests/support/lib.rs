@@ -9,4 +9,5 @@ pub mod http;
 pub mod nodes;
 pub mod redis_files;
 pub mod replica;
+mod setup;
 pub mod shard_set;

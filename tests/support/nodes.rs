@@ -11,6 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Reply};
+use crate::setup::Setup;
 
 /// Time limit for anything that usually takes less than a second.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,6 +23,7 @@ const TCP_PORT: u16 = 17_379;
 pub struct Nodes {
     pub folder: PathBuf,
     pub size: u16,
+    setup: Setup,
     options: Vec<String>,
     /// A shell command that each node's process runs before it becomes the node.
     prelude: Option<String>,
@@ -61,6 +63,7 @@ impl Nodes {
         Nodes {
             folder,
             size,
+            setup: Setup::of_this_test(),
             options,
             prelude,
             election_timeout,
@@ -73,6 +76,11 @@ impl Nodes {
             fake_time,
             versions: BTreeMap::new(),
         }
+    }
+
+    /// For a test whose clients only use node 1: that node alone, or as a follower of two others.
+    pub fn for_clients(name: &str) -> Nodes {
+        Nodes::new(name, if Setup::of_this_test().uses_follower { 3 } else { 1 })
     }
 
     /// Adds options to the command line of every node.
@@ -204,9 +212,17 @@ impl Nodes {
         (self.peer_addresses)(id)
     }
 
-    /// Starts all nodes.
+    /// Starts all nodes. In half of the tests, node 1 then is a follower.
     pub fn started(mut self) -> Nodes {
         self.start_all();
+        // With a password, only the test itself can give orders.
+        let is_open = || !self.client(1).run(&["PING"]).is_error("NOAUTH");
+        if self.setup.uses_follower && self.size > 1 && is_open() {
+            wait_until("node 2 is the leader", || {
+                self.client(self.leader()).run(&["RAFT.TRANSFER", "2"]);
+                self.leader() == 2
+            });
+        }
         self
     }
 
@@ -277,7 +293,10 @@ impl Nodes {
         if let Some(latest) = self.versions.get(&id) {
             command.env("TEST_CLUSTER_VERSION", latest.to_string());
         }
-        command.env_remove("QUORATE_PROGRAM");
+        if env::var_os("QUORATE_IO_THREADS").is_none() {
+            command.env("QUORATE_IO_THREADS", if self.setup.has_io_threads { "2" } else { "0" });
+        }
+        command.env_remove("QUORATE_PROGRAM").env_remove("QUORATE_BINARIES");
         command.args(&self.options).args(words).current_dir(&self.folder).stdin(Stdio::null());
         let out = |name: &str| {
             File::create(self.folder.join(format!("{name}{id}"))).expect("a file that this test created")
@@ -477,6 +496,7 @@ impl Drop for Nodes {
             let _ = child.wait();
         }
         if thread::panicking() {
+            eprintln!("{:?}", self.setup);
             (1..=self.size).for_each(|id| eprintln!("node {id} said:\n{}", self.log(id)));
         } else {
             let _ = fs::remove_dir_all(&self.folder);

@@ -1,33 +1,51 @@
-"""Runs Rust tests with real processes.
+"""Lists the tests in the programs that `cargo test --no-run` has built."""
 
-If a busy machine pauses a process for seconds, such a test can fail although the program is right.
-So a few failed tests are repeated, one after the other, and each must pass then. No pause excuses
-a wrong history or a lost write.
-"""
+import json
+import os
+import re
+import subprocess
+from collections.abc import Iterator
+from typing import NamedTuple, Optional
 
-from typing import Dict, List, Sequence, Tuple
-
-from . import logged_run, totals
-
-# How cargo reports that a test program ended early, so that some tests were not run.
-INCOMPLETE = "(signal: "
-# The checks of linearizability, of counters and of acknowledged writes begin their messages so.
-UNSAFE = "safety violation: "
-# More failures than this are no accident.
-REPEATED_MAX = 5
+LISTED = re.compile(r"^(\S+): test$", re.MULTILINE)
+IGNORED = re.compile(r"^test (\S+)(?: - should panic)? \.\.\. ignored(?:, (.*))?$", re.MULTILINE)
 
 
-def run(command: List[str], environment: Dict[str, str],
-        names: Sequence[str] = ()) -> Tuple[int, totals.Totals, Dict[str, str]]:
-    """Runs this `cargo test` command for these tests, or for all. Returns its exit status, the
-    totals, and the skipped tests with their reasons."""
-    command = command + ["--", "--show-output", "--exact"]
-    status, output = logged_run.run([*command, *names], environment)
-    failed = totals.RUST_FAILURE.findall(output)
-    is_final = status <= 0 or INCOMPLETE in output or UNSAFE in output
-    if is_final or not 0 < len(failed) <= REPEATED_MAX:
-        return status, totals.count(output), totals.skipped_in_rust(output)
-    print("\n== repeating the failed tests: %s" % " ".join(failed), flush=True)
-    status, again = logged_run.run([*command, "--test-threads=1", *failed], environment)
-    counted = totals.count(output) + totals.Totals(failed=-len(failed)) + totals.count(again)
-    return status, counted, {**totals.skipped_in_rust(output), **totals.skipped_in_rust(again)}
+class Test(NamedTuple):
+    # The name for `cargo test --test`, or that of the crate.
+    suite: str
+    path: str
+    program: str
+    # That of its package, in which cargo would run it.
+    folder: str
+    is_unit_test: bool
+    # The text of its attribute `ignore`.
+    ignored: Optional[str]
+
+    @property
+    def name(self) -> str:
+        return f"{self.suite} {self.path}"
+
+    @property
+    def command(self) -> list[str]:
+        return [self.program, "--exact", self.path, "--include-ignored", "--nocapture"]
+
+
+def _ask(program: str, *options: str) -> str:
+    return subprocess.run([program, *options], stdout=subprocess.PIPE, text=True, check=True,
+                          timeout=300).stdout
+
+
+def find(cargo_output: str) -> Iterator[Test]:
+    """Needs the output of `--message-format json-render-diagnostics`."""
+    for line in re.findall(r'\{"reason":"compiler-artifact".*\}', cargo_output):
+        artifact = json.loads(line)
+        program, target = artifact["executable"], artifact["target"]
+        if not artifact["profile"]["test"]:
+            continue
+        ignored = LISTED.findall(_ask(program, "--list", "--ignored"))
+        # Only a run prints the reasons. It executes nothing, because these tests are ignored.
+        reasons = dict(IGNORED.findall(_ask(program, "--exact", *ignored))) if ignored else {}
+        for path in LISTED.findall(_ask(program, "--list")):
+            yield Test(target["name"], path, program, os.path.dirname(artifact["manifest_path"]),
+                       target["kind"] != ["test"], reasons.get(path))

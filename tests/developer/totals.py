@@ -8,10 +8,7 @@ import re
 from dataclasses import dataclass
 
 RUST_SUMMARY = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed", re.MULTILINE)
-RUST_SECTION = re.compile(r"^---- (\S+) stdout ----\n(.*?)(?=^---- \S+ stdout|^test result: )",
-                          re.MULTILINE | re.DOTALL)
-RUST_FAILURE = re.compile(r"^test (\S+)(?: - should panic)? \.\.\. FAILED", re.MULTILINE)
-SKIPPED = re.compile(r"^skipped: (.*)", re.MULTILINE)
+SKIPPED = re.compile(r"(?:^| \.\.\. )skipped:? (.*)", re.MULTILINE)
 PYTHON_SUMMARY = re.compile(r"^Ran (\d+) tests? in .*\n\n(?:OK|FAILED)(.*)", re.MULTILINE)
 CLIENTS_SUMMARY = re.compile(r"^(\d+) checks passed, (\d+) failed, (\d+) clients skipped",
                              re.MULTILINE)
@@ -31,17 +28,11 @@ class Totals:
         return f"{self.passed} passed, {self.failed} failed, {self.skipped} skipped"
 
 
-def skipped_in_rust(output: str) -> dict[str, str]:
-    """The tests that could not run, with their reasons. Needs the option `--show-output`."""
-    failed = RUST_FAILURE.findall(output)
-    found = ((name, SKIPPED.search(text)) for name, text in RUST_SECTION.findall(output))
-    return {name: reason[1] for name, reason in found if reason and name not in failed}
-
-
 def count(output: str) -> Totals:
-    """The totals of all tests in this output."""
-    skipped = len(skipped_in_rust(output))
-    totals = Totals(-skipped, 0, skipped)
+    """The totals in the output of one job."""
+    if RUST_SUMMARY.findall(output) == [("1", "0")] and SKIPPED.search(output):
+        return Totals(skipped=1)
+    totals = Totals()
     for numbers in RUST_SUMMARY.findall(output) + CLIENTS_SUMMARY.findall(output):
         totals += Totals(*map(int, numbers))
     for ran, details in PYTHON_SUMMARY.findall(output):

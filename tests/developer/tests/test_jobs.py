@@ -1,0 +1,62 @@
+"""Jobs run once, in their order and within their time, and the report tells the truth."""
+
+import contextlib
+import fcntl
+import io
+import os
+import tempfile
+import unittest
+
+from developer import jobs
+from developer.report import OPTIONAL, Report
+from developer.totals import Totals
+
+PASSED = "echo 'test result: ok. 1 passed; 0 failed; 0 ignored'"
+
+
+class Jobs(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = folder.name
+
+    def job(self, name, line, seconds=300, width=4, **more):
+        return jobs.Job(name, ["sh", "-c", line], jobs.Queue("", width), seconds,
+                        folder=self.folder, **more)
+
+    def run_jobs(self, *started, may_skip=True):
+        report = Report(may_skip)
+        with contextlib.redirect_stdout(io.StringIO()) as output:
+            jobs.run(started, report.add)
+        return report, output.getvalue()
+
+    def test_a_failure_is_not_repeated_and_its_output_is_shown(self):
+        report, output = self.run_jobs(self.job("a", "test -e x || { touch x; expr 6 '*' 7; false; }"))
+        self.assertEqual((report.failed, report.totals), (["a"], Totals(failed=1)))
+        self.assertIn("\n42\n", output)
+
+    def test_a_job_that_hangs_is_stopped_with_its_children(self):
+        report, output = self.run_jobs(self.job("a", "flock x sleep 9999 & sleep 9999", seconds=0.5))
+        self.assertEqual(report.failed, ["a"])
+        self.assertIn("time limit", output)
+        with open(os.path.join(self.folder, "x"), "w") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+
+    def test_jobs_wait_for_what_they_need_and_fail_without_it(self):
+        report, _ = self.run_jobs(
+            self.job("reads", "test -e x", needs=["writes"]),
+            self.job("builds", "echo x", then=lambda name: [self.job("writes", "touch " + name)]),
+            self.job("never", "touch y", needs=["missing"]),
+            jobs.Job("missing", ["/no/such/program"], jobs.Queue("", 1), 1))
+        self.assertEqual((report.failed, os.listdir(self.folder)), (["missing", "never"], ["x"]))
+
+    def test_a_queue_limits_the_jobs_that_run_at_once(self):
+        job = self.job("a", "mkdir x && sleep 0.1 && rmdir x && " + PASSED, width=1)
+        self.assertEqual(self.run_jobs(job, job, job)[0].totals, Totals(passed=3))
+
+    def test_a_test_that_cannot_run_never_passes(self):
+        started = [self.job("a", "echo skipped: no Redis; " + PASSED),
+                   self.job("b", f"echo skipped: {OPTIONAL}; " + PASSED)]
+        self.assertEqual(self.run_jobs(*started)[0].totals, Totals(skipped=2))
+        report, _ = self.run_jobs(*started, may_skip=False)
+        self.assertEqual((report.failed, report.totals), (["a"], Totals(failed=1, skipped=1)))

@@ -55,7 +55,7 @@ class Running:
             self.process = subprocess.Popen(
                 job.command, cwd=job.folder, env={**os.environ, **job.environment},
                 stdin=subprocess.DEVNULL, stdout=self.output, stderr=self.output,
-                preexec_fn=os.setpgrp)
+                preexec_fn=os.setpgrp)  # noqa: PLW1509 (there is only one thread)
         except OSError:
             self.output.close()
             raise

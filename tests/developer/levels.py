@@ -12,7 +12,7 @@ from .jobs import CORES, Job, Queue
 from .rust_tests import Test
 
 COMPILER = Queue("compiler", 1)
-# Has a target folder and a lock of its own, and uses the cores that a build leaves idle.
+# Has another profile, and so another lock of cargo. It uses the cores that a build leaves idle.
 LINTER = Queue("linter", 1)
 INSTALLER = Queue("installer", 1)
 COMPUTING = Queue("computing", CORES)
@@ -40,6 +40,7 @@ CARGO_TEST = ["cargo", "test", "--profile", "checked", "--locked", "--all-featur
               "--target-dir", "target"]
 WRAPPER = {"RUSTC_WRAPPER": os.path.join(build.TESTS, "developer", "rustc_wrapper.sh")}
 BUILD = "building the tests"
+LAST_RELEASE = "building the last release"
 CLIENTS = ("clients --quick --require raw redis-cli quorate-cli redis-py ioredis etcd3gw etcdctl "
            "etcd3-py etcd3-js examples sentinel")
 ON_REQUEST = [
@@ -91,6 +92,8 @@ def _build(cargo: Sequence[str], is_chosen: Filter,
 
 def _rust(test: Test, *needs: str) -> Job:
     queue = CLUSTERS if test.suite in WITH_CLUSTERS else COMPUTING
+    if needs and "last_release::" in test.path:
+        needs += (LAST_RELEASE,)
     return Job(test.name, test.command, queue, TEST_SECONDS, folder=test.folder, needs=needs)
 
 
@@ -125,7 +128,7 @@ def second(is_chosen: Filter, skipped: Optional[Collection[str]]) -> list[Job]:
     clients = _module("installing the clients", f"run.py {CLIENTS} --install", INSTALLER)
     chromium = _module("installing Chromium",
                        "-c 'from monitoring import browser; browser.install()'", INSTALLER)
-    last_release = _module("building the last release", "-m developer.last_release", COMPILER)
+    last_release = _module(LAST_RELEASE, "-m developer.last_release", COMPILER)
 
     def after_build(tests: list[Test]) -> Iterator[Job]:
         yield from (_rust(test, servers.name) for test in tests if test.ignored == SLOW)
@@ -134,16 +137,18 @@ def second(is_chosen: Filter, skipped: Optional[Collection[str]]) -> list[Job]:
         yield _run_py(CLIENTS, DEFAULT_PORTS, "checked", clients.name)
         yield from _python("bench/**/test_*.py", clients.name)
         yield from _python("**/browser_test_*.py", chromium.name)
-        yield from (job for job in _first_tests(tests, servers.name, last_release.name)
+        yield from (job for job in _first_tests(tests, servers.name)
                     if skipped is None or job.name in skipped)
 
-    lint = {"CARGO_TARGET_DIR": "target/lint", "CARGO_INCREMENTAL": "0"}
+    lint = {"CARGO_TARGET_DIR": "target", "CARGO_INCREMENTAL": "0"}
     checks = [
         _module("lint and types of Python files", "-m developer.python_checks", INSTALLER),
         _module("cargo-deny", "-m developer.dependencies", INSTALLER),
+        _module("actionlint", "-m developer.workflows", INSTALLER),
         _step("cargo fmt --all --check", LINTER),
         _step("cargo clippy --locked --all-targets --all-features -- -Dwarnings", LINTER, **lint),
         _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings", **lint),
+        _module("compiling the fuzz targets", "-m developer.fuzz_targets", LINTER),
     ]
     return [_build(CARGO_TEST, is_chosen, after_build), servers, clients, chromium, last_release,
             *(job for job in checks if is_chosen(job.name))]
@@ -159,5 +164,6 @@ def third(is_chosen: Filter) -> list[Job]:
                 yield dataclasses.replace(_rust(test, release.name), queue=WHOLE_MACHINE,
                                           seconds_max=STEP_SECONDS, environment=program)
         yield from (_run_py(line, WHOLE_MACHINE, "release", release.name) for line in ON_REQUEST)
+        yield _module("known vulnerabilities", "-m developer.dependencies --advisories", INSTALLER)
 
     return [release, _build(CARGO_TEST, is_chosen, after_build)]

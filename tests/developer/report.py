@@ -30,7 +30,8 @@ class Report:
         if failure:
             self.failed.append(job.name)
             variables = [f"{name}={value}" for name, value in job.environment.items()]
-            lines = [line for line in result.output.splitlines() if not line.startswith('{"reason"')]
+            lines = [line for line in result.output.splitlines()
+                     if not line.startswith('{"reason"')]
             print(f"FAILED  {job.name}: {failure}", "$ " + shlex.join([*variables, *job.command]),
                   *lines, sep="\n", flush=True)
         elif counted.skipped:

@@ -96,7 +96,8 @@ def main(arguments: List[str]) -> int:
                 write(SKIPPED_FILE, report.skipped)
         else:
             packages.install_missing()
-            jobs.run(levels.second(is_chosen, None if options.all else skipped_before()), report.add)
+            skipped = None if options.all else skipped_before()
+            jobs.run(levels.second(is_chosen, skipped), report.add)
             if options.all:
                 jobs.run(levels.third(is_chosen), report.add)
     finally:

@@ -31,12 +31,14 @@ class Jobs(unittest.TestCase):
         return report, output.getvalue()
 
     def test_a_failure_is_not_repeated_and_its_output_is_shown(self):
-        report, output = self.run_jobs(self.job("a", "test -e x || { touch x; expr 6 '*' 7; false; }"))
+        report, output = self.run_jobs(
+            self.job("a", "test -e x || { touch x; expr 6 '*' 7; false; }"))
         self.assertEqual((report.failed, report.totals), (["a"], Totals(failed=1)))
         self.assertIn("\n42\n", output)
 
     def test_a_job_that_hangs_is_stopped_with_its_children(self):
-        report, output = self.run_jobs(self.job("a", "flock x sleep 9999 & sleep 9999", seconds=0.5))
+        report, output = self.run_jobs(
+            self.job("a", "flock x sleep 9999 & sleep 9999", seconds=0.5))
         self.assertEqual(report.failed, ["a"])
         self.assertIn("time limit", output)
         with open(os.path.join(self.folder, "x"), "w") as file:

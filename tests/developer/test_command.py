@@ -1,5 +1,6 @@
 """`run.py test`: runs a level of tests, and prints what has failed or could not run."""
 
+import glob
 import os
 import shutil
 import tempfile
@@ -61,7 +62,9 @@ def parser() -> Parser:
 
 def skipped_before() -> Optional[List[str]]:
     """What the first level has skipped, if it has run with the current sources."""
-    if build.is_outdated([SKIPPED_FILE]):
+    tests = glob.glob(os.path.join(glob.escape(build.TESTS), "**", "*.rs"), recursive=True)
+    if (build.is_outdated([SKIPPED_FILE])
+            or max(os.lstat(path).st_mtime for path in tests) > os.path.getmtime(SKIPPED_FILE)):
         return None
     with open(SKIPPED_FILE, encoding="utf-8") as file:
         return file.read().splitlines()
@@ -96,7 +99,7 @@ def main(arguments: List[str]) -> int:
                 write(SKIPPED_FILE, report.skipped)
         else:
             packages.install_missing()
-            skipped = None if options.all else skipped_before()
+            skipped = None if options.all or options.names else skipped_before()
             jobs.run(levels.second(is_chosen, skipped), report.add)
             if options.all:
                 jobs.run(levels.third(is_chosen), report.add)

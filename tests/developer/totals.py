@@ -10,7 +10,7 @@ from dataclasses import dataclass
 RUST_SUMMARY = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed", re.MULTILINE)
 SKIPPED = re.compile(r"(?:^| \.\.\. )skipped:? (.*)", re.MULTILINE)
 PYTHON_SUMMARY = re.compile(r"^Ran (\d+) tests? in .*\n\n(?:OK|FAILED)(.*)", re.MULTILINE)
-CLIENTS_SUMMARY = re.compile(r"^(\d+) checks passed, (\d+) failed, (\d+) clients skipped",
+CLIENTS_SUMMARY = re.compile(r"^(\d+) checks passed, (\d+) failed, (\d+) (?:clients )?skipped",
                              re.MULTILINE)
 
 

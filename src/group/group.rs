@@ -189,6 +189,13 @@ impl Group {
         self.replica.status().leader == Some(self.id)
     }
 
+    /// The last entry on the disk of this node, if it leads and needs followers to commit that entry.
+    pub fn awaited_from_followers(&self) -> Option<Index> {
+        let status = self.replica.status();
+        let is_alone = || self.replica.membership().has_quorum(|node| node == self.id);
+        (self.leads() && status.commit < status.durable && !is_alone()).then_some(status.durable)
+    }
+
     /// Whether the leader gets no replies from a node any more, although the connection may still be open.
     pub(super) fn has_stopped_replying(&self, now: Instant, node: NodeId) -> bool {
         let leader = self.replica.status().leader;

@@ -76,7 +76,7 @@ pub(crate) fn release_replies(bug: Option<Bug>, node: &mut Node) {
 pub(crate) fn alter_received(bug: Bug, message: &mut PeerMessage) {
     match (bug, message) {
         (Bug::DelegateUnsyncedEntries, PeerMessage::Progress(progress)) => {
-            progress.delegated = Index(u64::MAX)
+            progress.delegated = Index(u64::MAX);
         }
         (Bug::CommitDelegatedAtOnce, PeerMessage::Progress(progress)) => {
             progress.commit = progress.commit.max(progress.delegated);

@@ -88,7 +88,7 @@ pub(super) fn comparable(request: &[String], mut reply: Value) -> Value {
         ["dump" | "memory" | "object", ..] | ["function", "dump"] => keep_types(&mut reply),
         // The order is that of a hash table, or of an earlier encoding; see `order.rs`.
         ["keys" | "smembers" | "sinter" | "sunion" | "sdiff" | "spop" | "hkeys" | "hvals", ..] => {
-            sort(&mut reply, 1)
+            sort(&mut reply, 1);
         }
         ["hgetall", ..] => sort(&mut reply, 2),
         ["sscan" | "hscan" | "zscan", ..] => {

@@ -90,7 +90,7 @@ mod tests {
             for (fields, expiring) in [(1, 1), (5, 0), (5, 2), (200, 200), (512, 1), (513, 0), (513, 300)] {
                 let (mut hash, name) = (Hash::default(), |number: u64| format!("field {number}"));
                 (0..fields).for_each(|number| {
-                    assert!(Hash::insert(&mut hash, name(number).as_bytes(), b"v", version))
+                    assert!(Hash::insert(&mut hash, name(number).as_bytes(), b"v", version));
                 });
                 let mut hash = ExpiringHash::from(hash);
                 (0..expiring)

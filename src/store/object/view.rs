@@ -36,6 +36,7 @@ impl<'a> ObjectRef<'a> {
 
     /// The number of elements of a collection; 1 for a string.
     #[inline]
+    #[allow(clippy::len_without_is_empty, reason = "clippy finds the method of `Object` instead")]
     pub fn len(self) -> usize {
         match self {
             ObjectRef::String(_) => 1,

@@ -17,6 +17,7 @@ enum Place {
     /// The first word.
     Code,
     Start,
+    End,
     Whole,
     /// Any part.
     Part,
@@ -96,7 +97,7 @@ kinds! {
     /// The cluster version with this feature is not active.
     NeedsUpgrade: Part "later cluster version",
     /// The name of a library, a function or a group is taken.
-    NameTaken: Part "already exists",
+    NameTaken: End "already exists",
 }
 
 impl ErrorKind {
@@ -111,6 +112,7 @@ impl ErrorKind {
         match KINDS[self as usize].1 {
             Place::Code => matches!(error.strip_prefix(text), Some([] | [b' ', ..])),
             Place::Start => error.starts_with(text),
+            Place::End => error.ends_with(text),
             Place::Whole => error == text,
             Place::Part => error.windows(text.len()).take(SEARCHED_BYTES_MAX).any(|part| part == text),
         }

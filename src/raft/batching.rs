@@ -100,7 +100,9 @@ impl Raft {
         let asked =
             if self.is_low_latency { follower.round_requested } else { follower.reply_requested.round };
         let started = leader.reads.started_after(asked)?;
-        let is_further = |other: &Progress| follower.heartbeat_latency + NEARER_BY < other.heartbeat_latency;
+        let is_further = |other: &Progress| {
+            follower.last_acked.is_some() && follower.heartbeat_latency + NEARER_BY < other.heartbeat_latency
+        };
         match self.send_policy(priority) {
             SendPolicy::EveryFlush => Some(started),
             _ if follower.delegation.granted > self.commit => Some(started),

@@ -17,6 +17,9 @@ use super::types::{Entry, Index, NodeId, Position};
 /// Commits within this time are announced together.
 const ANNOUNCEMENT_DELAY: Span = Span::milliseconds(1);
 
+/// While its disk hangs, the caller may not flush. With this many unsent messages, heartbeats get no reply.
+const UNSENT_MAX: usize = 1_024;
+
 impl Raft {
     /// Commits the entries that are on the disks of a majority, if the last of them is from this term (5.4.2,
     /// Figure 8).
@@ -373,6 +376,7 @@ impl Raft {
         if commit <= self.log.last().index {
             self.commit_to(commit);
         }
+        let reply = reply && self.send_now.len() + self.send_after_write.len() < UNSENT_MAX;
         if reply && (stamp.is_copy || self.is_low_latency) && self.is_vote_stored() {
             // The reply only confirms the term, so it does not wait for entries that are being written. If it
             // overtakes their acknowledgement, the leader must not conclude that they were lost.

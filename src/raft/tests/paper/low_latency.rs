@@ -83,6 +83,16 @@ fn r9_a_confirmation_waits_for_the_term_but_not_for_entries() {
 }
 
 #[test]
+fn r34_replies_do_not_accumulate_without_a_flush() {
+    for term in [2, 3] {
+        let mut node = follower(3);
+        (0..10_000).for_each(|_| node.receive(1, term, heartbeat(1)));
+        node.settle();
+        assert!((1..2_000).contains(&node.take_sent().len()));
+    }
+}
+
+#[test]
 fn r34_entries_are_applied_ahead_of_the_disk_up_to_a_limit() {
     let mut node = follower(3);
     let large = Entry { term: Term(2), payload: Payload::Command(vec![0; 9 << 20].into()) };

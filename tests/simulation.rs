@@ -157,7 +157,7 @@ fn a_failing_run_is_shrunk() {
 #[test]
 #[ignore = "slow"]
 fn explicit_options_give_the_same_run() {
-    for seed in [3, 14, 15] {
+    for seed in 10..20 {
         let drawn = run(&RunOptions { seed, ..RunOptions::default() });
         let named = RunOptions {
             seed,

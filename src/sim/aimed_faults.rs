@@ -29,7 +29,7 @@ impl World {
             }
             KeepCachesWhenCutOff => self.cut_off(self.node_of(End::CachingClient).as_slice()),
             IgnoreMessageGap if self.network.cut.is_empty() => {
-                self.cut_off(self.node_of(End::Subscriber).as_slice())
+                self.cut_off(self.node_of(End::Subscriber).as_slice());
             }
             IgnoreMessageGap => self.heal(),
             AcceptStaleTerm => (0..self.machines.len()).for_each(|to| self.hold_messages(leader, to)),

@@ -120,7 +120,7 @@ impl Settings {
             KeepCachesWhenCutOff => self.fault_gap = ELECTION_TIMEOUT.times(12),
             // Several replies or messages must leave the node in one turn.
             ReplyToAnotherClient | SendOutputOnce | SwapMessages | InvalidateBeforeReply => {
-                self.turn_delay = Span(20_000)
+                self.turn_delay = Span(20_000);
             }
             HideUncertain | IgnoreTimeouts | RejectAtTimeout => self.request_timeout = ELECTION_TIMEOUT,
             _ => {}

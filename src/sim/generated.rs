@@ -96,6 +96,8 @@ impl Settings {
         }
         let clients = &mut self.clients;
         (clients.has_generated, clients.has_users, clients.has_cache) = (true, false, false);
+        // `FLUSHALL` would delete their lock.
+        clients.use_etcd = false;
         (self.memory_limit, self.reply_bytes_max) = (MemoryLimit::default(), None);
         self.work_max = Prng::new(!options.seed).pick(&[None, Some(3), Some(15)]);
     }

@@ -232,6 +232,14 @@ pub(super) enum AfterPipeline {
 impl Settings {
     /// Chooses the parameters that `options` leaves open.
     pub(super) fn random(prng: &mut Prng, options: &RunOptions) -> Settings {
+        if let Some(faults) = &options.faults {
+            // Some conditions exist only without a list of faults. Naming those of the seed must keep them,
+            // or `shrink` would start with another run.
+            let open = RunOptions { faults: None, ..options.clone() };
+            if !faults.is_empty() && Settings::random(&mut prng.clone(), &open).faults() == *faults {
+                return Settings::random(prng, &open);
+            }
+        }
         let (bug, random_size) = (options.bug, prng.pick(&SIZES));
         let nodes = options.nodes.unwrap_or(bug.map_or(random_size, Bug::nodes));
         let config = random_config(prng, nodes);

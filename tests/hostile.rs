@@ -13,9 +13,9 @@
 //! checks accept any bytes, so the fuzzer in `fuzz/` uses the same files.
 //!
 //! ```text
-//! cargo test --test hostile                                    0.1 M for each port, 10,000 flipped bits
-//! HOSTILE_FRAMES=10000000 HOSTILE_FLIPS=500000 cargo test --release --test hostile -- --nocapture
-//! HOSTILE_INPUT=1234 cargo test --test hostile peer_port       one input once more
+//! cargo test --test hostile -- --include-ignored               0.1 M for each port, 10,000 flipped bits
+//! HOSTILE_FRAMES=10000000 HOSTILE_FLIPS=500000 cargo test --release --test hostile -- --include-ignored
+//! HOSTILE_INPUT=1234 cargo test --test hostile peer_port -- --include-ignored       one input once more
 //! ```
 
 mod hostile {

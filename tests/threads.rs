@@ -10,8 +10,8 @@
 //! Injected bugs show that the tests can fail.
 //!
 //! ```text
-//! cargo test --test threads                                                    some seconds
-//! MORE_INTERRUPTIONS=1 cargo test --release --test threads -- --nocapture      some minutes
+//! cargo test --test threads -- --include-ignored                                    some seconds
+//! MORE_INTERRUPTIONS=1 cargo test --release --test threads -- --include-ignored     some minutes
 //! ```
 
 #![allow(clippy::duplicate_mod, reason = "the mailbox is compiled with two channels")]

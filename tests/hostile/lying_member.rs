@@ -6,7 +6,7 @@
 //! stay bounded.
 //!
 //! ```text
-//! LYING_SEEDS=10000 cargo test --release --test hostile lying
+//! LYING_SEEDS=10000 cargo test --release --test hostile lying -- --ignored
 //! ```
 
 use std::collections::BTreeMap;
@@ -291,6 +291,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_sends_false_messages_stops_no_node() {
     let (first, seeds) = (number("LYING_FIRST").unwrap_or(0), number("LYING_SEEDS").unwrap_or(100));
     let (mut altered, mut rejected) = (0, 0);

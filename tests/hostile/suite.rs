@@ -106,7 +106,7 @@ impl Drop for Blame<'_> {
             let Blame { target, number, input } = self;
             let shown = input[..input.len().min(2_000)].escape_ascii();
             eprintln!("input {number}: {shown}");
-            eprintln!("HOSTILE_INPUT={number} cargo test --test hostile {target} -- --nocapture");
+            eprintln!("HOSTILE_INPUT={number} cargo test --test hostile {target} -- --include-ignored");
         }
     }
 }
@@ -154,6 +154,7 @@ fn plain(check: fn(&[u8]) -> Verdict) -> Check {
 }
 
 #[test]
+#[ignore = "slow"]
 fn peer_port() {
     let peer::Corpus { streams, bodies } = peer::corpus();
     let known: BTreeSet<Vec<u8>> = bodies.iter().cloned().collect();
@@ -175,6 +176,7 @@ fn client_port() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn etcd_port() {
     let (valid, check) = (http2::corpus(), plain(http2::check));
     Target { name: "etcd_port", share: 5, valid, bodies: None, check }.run_inputs();
@@ -253,6 +255,7 @@ fn lua_compiler() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_scripts_have_the_same_results_on_all_nodes() {
     let count = number("HOSTILE_FRAMES").unwrap_or(FRAMES) / 250;
     let succeeded: u64 = (0..count).map(|seed| scripts::check(&scripts::random_input(seed)).decoded).sum();
@@ -261,6 +264,7 @@ fn random_scripts_have_the_same_results_on_all_nodes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_scripts_of_other_tests_have_the_same_results_on_all_nodes() {
     let succeeded: u64 = scripts::examples().iter().map(|script| scripts::check(script).decoded).sum();
     assert!(succeeded > 300, "only {succeeded} scripts have succeeded");

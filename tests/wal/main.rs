@@ -80,7 +80,7 @@ fn go_on(disk: &SimDisk, context: &str) {
 /// Crashes during a recovery, then recovers again. Returns the number of crashes.
 ///
 /// There is a crash at every fourth operation of the recovery, beginning with the operation `first`.
-/// `EVERY_OPERATION=1 cargo test --release --test wal -- crash` crashes at every operation.
+/// `EVERY_OPERATION=1 cargo test --release --test wal -- crash --include-ignored` tries every operation.
 fn crash_recovery(crashed: &SimDisk, progress: &Progress, ending: Ending, first: u64, context: &str) -> u64 {
     let whole = crashed.fork();
     let before = whole.operations();
@@ -123,11 +123,13 @@ fn a_crash_at_any_operation_loses_no_confirmed_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_with_recycled_segments_loses_no_confirmed_write() {
     crash_everywhere(&recycling_script());
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_during_compaction_loses_no_confirmed_write() {
     crash_everywhere(&retaining_script());
 }

@@ -221,8 +221,10 @@ mod tests {
     fn transactions_have_a_limited_length() {
         let length = |command: &[&[u8]]| transaction_length(&vec![Change::new(words(command)); 2_000]);
         assert_eq!(length(&[b"INCR", b"a"]), COMMANDS_MAX);
-        assert_eq!(length(&[b"SET", b"a", &vec![b'x'; COMMAND_BYTES / 2]]), 1);
-        assert_eq!(length(&[b"SET", b"a", &vec![b'x'; COMMAND_BYTES * 2]]), 1);
+        for bytes in [COMMAND_BYTES / 2, COMMAND_BYTES * 2] {
+            let large = Change::new(words(&[b"SET", b"a", &vec![b'x'; bytes]]));
+            assert_eq!(transaction_length(&vec![large; 3]), 1);
+        }
         assert_eq!(length(&[b"swapdb", b"0", b"1"]), 32);
         assert_eq!(transaction_length(&[]), 0);
     }

@@ -236,10 +236,14 @@ impl Settings {
             // Some conditions exist only without a list of faults. Naming those of the seed must keep them,
             // or `shrink` would start with another run.
             let open = RunOptions { faults: None, ..options.clone() };
-            if !faults.is_empty() && Settings::random(&mut prng.clone(), &open).faults() == *faults {
-                return Settings::random(prng, &open);
+            if !faults.is_empty() && Settings::choose(&mut prng.clone(), &open).faults() == *faults {
+                return Settings::choose(prng, &open);
             }
         }
+        Settings::choose(prng, options)
+    }
+
+    fn choose(prng: &mut Prng, options: &RunOptions) -> Settings {
         let (bug, random_size) = (options.bug, prng.pick(&SIZES));
         let nodes = options.nodes.unwrap_or(bug.map_or(random_size, Bug::nodes));
         let config = random_config(prng, nodes);

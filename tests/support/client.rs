@@ -63,7 +63,10 @@ fn may_repeat<W: AsRef<[u8]>>(words: &[W], reply: &Reply) -> bool {
     let is_plain_write = name == b"SET" && words.len() == 3
         || [&b"SETBIT"[..], b"CONFIG", b"FLUSHALL"].contains(&name)
         || name == b"ACL" && words[1].as_ref() == b"SETUSER";
-    reply.is_error("TRYAGAIN")
+    // A new leader changes no members until it has committed an entry.
+    let is_early = matches!(reply, Reply::Error(text) if text.ends_with("is in progress, try again"));
+    is_early
+        || reply.is_error("TRYAGAIN")
         || reply.is_error("CLUSTERDOWN")
         || is_plain_write && reply.is_error("UNCERTAIN")
 }

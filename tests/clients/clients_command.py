@@ -106,6 +106,9 @@ WITH_ALL_NODES: Dict[str, Callable[[Results, Cluster], None]] = {
     "sentinel": sentinel.run,
 }
 
+# For checks that expect no error. With the defaults, a busy machine causes elections and timeouts.
+LONG_TIMEOUTS = ["--election-timeout", "10000", "--heartbeat", "100"]
+
 NAMES = [*CLIENTS, *WITH_ALL_NODES]
 APPLICATIONS = "applications"
 # Each of these has its own cluster, whose nodes fail or change.
@@ -194,13 +197,13 @@ def chosen(words: List[str]) -> List[str]:
     return names or NAMES
 
 
-def run_clients(names: List[str], is_quick: bool, results: Results) -> None:
-    """Runs the clients that share a cluster."""
+def run_clients(names: List[str], options: List[str], is_quick: bool, results: Results) -> None:
+    """Runs clients with one cluster, whose nodes have these options."""
     with tempfile.TemporaryDirectory(prefix="quorate-") as holder:
         certificates = os.path.join(holder, "certificates")
         settings = make_certificates(certificates) + ["--etcd", "tcp:127.0.0.1:0"]
         with Cluster(build.BINARY, os.path.join(holder, "c"), nodes=3,
-                     options=settings) as cluster:
+                     options=settings + options) as cluster:
             cluster.start()
             run(names, cluster, certificates, is_quick, results)
 
@@ -216,8 +219,11 @@ def main(arguments: List[str]) -> int:
     results = Results()
     clients = [name for name in names if name in NAMES]
     try:
-        if clients:
-            run_clients(clients, options.quick, results)
+        without_failovers = [name for name in clients if name != "sentinel"]
+        if without_failovers:
+            run_clients(without_failovers, LONG_TIMEOUTS, options.quick, results)
+        if "sentinel" in clients:
+            run_clients(["sentinel"], [], options.quick, results)
     except StartFailed as error:
         print("run.py clients: the cluster did not start: %s" % error)
         return EXIT_FAILED

@@ -7,10 +7,8 @@ checks were run.
 """
 
 import os
-import re
 import subprocess
 import time
-from dataclasses import replace
 from typing import Dict, List
 
 from .endpoint import Endpoint
@@ -19,9 +17,6 @@ from .install import (HERE, etcd3_js, etcd3_py, etcd3gw, etcd_client, ioredis, n
 from .results import Results
 
 TIMEOUT = 120.0
-
-# How clients report that there was no leader for a moment, or that a node was slow.
-PASSING_ERRORS = re.compile("nothing was done|may or may not be executed|[Tt]imed ?out|[Tt]imeout")
 
 
 def parse(output: str) -> Dict[str, str]:
@@ -55,23 +50,10 @@ def run_at(endpoint: Endpoint, command: List[str], environment: Dict[str, str]) 
     return outcomes
 
 
-def run_patiently(endpoint: Endpoint, command: List[str],
-                  environment: Dict[str, str]) -> Dict[str, str]:
-    """Runs a program, and repeats it with other keys after an error that an election causes."""
-    outcomes: Dict[str, str] = {}
-    for attempt in range(3):
-        fresh = replace(endpoint, name="%s %d" % (endpoint.name, attempt))
-        outcomes = run_at(fresh, command, environment)
-        if not any(PASSING_ERRORS.search(why) for why in outcomes.values()):
-            break
-    return outcomes
-
-
 def run_everywhere(results: Results, client: str, endpoints: List[Endpoint], command: List[str],
                    environment: Dict[str, str]) -> None:
     began = time.monotonic()
-    outcomes = {endpoint.name: run_patiently(endpoint, command, environment)
-                for endpoint in endpoints}
+    outcomes = {endpoint.name: run_at(endpoint, command, environment) for endpoint in endpoints}
     results.merge(client, outcomes, time.monotonic() - began)
 
 

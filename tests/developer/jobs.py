@@ -20,6 +20,8 @@ class Queue(NamedTuple):
 
     name: str
     width: int
+    # Jobs that only compute leave the cores to those whose servers and clients have timeouts.
+    niceness: int = 0
 
 
 @dataclass(frozen=True)
@@ -55,10 +57,14 @@ class Running:
             self.process = subprocess.Popen(
                 job.command, cwd=job.folder, env={**os.environ, **job.environment},
                 stdin=subprocess.DEVNULL, stdout=self.output, stderr=self.output,
-                preexec_fn=os.setpgrp)  # noqa: PLW1509 (there is only one thread)
+                preexec_fn=self._prepare_child)  # noqa: PLW1509 (there is only one thread)
         except OSError:
             self.output.close()
             raise
+
+    def _prepare_child(self) -> None:
+        os.setpgrp()
+        os.nice(self.job.queue.niceness)
 
     def has_ended(self) -> bool:
         """Does not collect the process, so that no other one can get the id of its group."""

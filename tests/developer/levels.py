@@ -11,11 +11,11 @@ from . import build, python_tests, rust_tests
 from .jobs import CORES, Job, Queue
 from .rust_tests import Test
 
-COMPILER = Queue("compiler", 1)
+COMPILER = Queue("compiler", 1, niceness=10)
 # Has another profile, and so another lock of cargo. It uses the cores that a build leaves idle.
-LINTER = Queue("linter", 1)
+LINTER = Queue("linter", 1, niceness=10)
 INSTALLER = Queue("installer", 1)
-COMPUTING = Queue("computing", CORES)
+COMPUTING = Queue("computing", CORES, niceness=5)
 # These tests mostly wait for other processes.
 CLUSTERS = Queue("clusters", min(2 * CORES + 1, 12))
 # These take the first free ports from 6379.

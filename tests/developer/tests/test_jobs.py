@@ -56,6 +56,12 @@ class Jobs(unittest.TestCase):
         job = self.job("a", "mkdir x && sleep 0.1 && rmdir x && " + PASSED, width=1)
         self.assertEqual(self.run_jobs(job, job, job)[0].totals, Totals(passed=3))
 
+    def test_jobs_have_the_niceness_of_their_queue(self):
+        expected = min(os.nice(0) + 3, 19)
+        command = ["sh", "-c", f"test $(nice) = {expected}"]
+        report, _ = self.run_jobs(jobs.Job("a", command, jobs.Queue("", 1, niceness=3), 300))
+        self.assertEqual(report.failed, [])
+
     def test_a_test_that_cannot_run_never_passes(self):
         started = [self.job("a", "echo skipped: no Redis; " + PASSED),
                    self.job("b", f"echo skipped: {OPTIONAL}; " + PASSED)]

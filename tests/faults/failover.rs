@@ -84,17 +84,17 @@ fn followers_wait_for_the_lease_of_a_crashed_leader_whatever_their_own_settings_
 
 #[test]
 fn a_restarted_node_does_not_wait_for_the_next_attempt_of_the_leader_to_connect() {
-    let mut nodes = cluster(Nodes::new("restarted-follower", 3), 1_000);
+    let mut nodes = cluster(Nodes::new("restarted-follower", 3), 3_000);
     let follower = nodes.followers()[0];
     let mut waits = [(); 3].map(|()| {
         nodes.kill(follower);
         // By then, the pause between two attempts is one to two election timeouts.
-        std::thread::sleep(Duration::from_millis(3_200));
+        std::thread::sleep(Duration::from_millis(9_600));
         nodes.start(follower, &[]);
         nodes.client(follower);
         let start = Instant::now();
         await_writes(&nodes, &[follower]);
-        in_timeouts(start.elapsed(), 1_000)
+        in_timeouts(start.elapsed(), 3_000)
     });
     waits.sort_by(f64::total_cmp);
     assert!(waits[1] <= 0.25, "{waits:?}");

@@ -80,7 +80,7 @@ impl Nodes {
 
     /// For a test whose clients only use node 1: that node alone, or as a follower of two others.
     pub fn for_clients(name: &str) -> Nodes {
-        Nodes::new(name, if Setup::of_this_test().uses_follower { 3 } else { 1 })
+        Nodes::new(name, if Setup::of_this_test().uses_follower { 3 } else { 1 }).with_long_timeouts()
     }
 
     /// Adds options to the command line of every node.

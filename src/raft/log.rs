@@ -245,7 +245,9 @@ impl Log {
         self.last_write = self.last_write.next();
         let bytes = append.iter().flat_map(|append| &append.entries).map(Entry::size).sum::<usize>();
         let write_time = Span((bytes / BYTES_PER_MICROSECOND) as u64);
-        let earlier_writes_end = self.writes.back().map_or(now, |write| write.expected_by.max(now));
+        // The time that a fast disk has saved on completed writes does not carry over.
+        let latest = now + Span((self.pending_bytes / BYTES_PER_MICROSECOND) as u64);
+        let earlier_writes_end = self.writes.back().map_or(now, |write| write.expected_by.clamp(now, latest));
         self.writes.push_back(PendingWrite {
             sequence: self.last_write,
             last: self.submitted,

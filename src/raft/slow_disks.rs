@@ -68,11 +68,13 @@ impl Raft {
     }
 
     /// Whether the followers have committed entries that this leader is still writing, and this follower
-    /// stores entries much faster.
+    /// stores entries much faster. Large writes get more time, but not for a backlog that delays reads.
     fn is_much_faster(&self, now: Instant, follower: &Progress) -> bool {
         let times = self.log.oldest_write_expected_by().zip(follower.append_latency);
+        let is_late =
+            times.is_some_and(|(at, usual)| at + usual.times(SLOW_WRITE_FACTOR).max(SLOW_WRITE_MIN) < now);
         self.log.durable() < self.commit.min(follower.matched)
-            && times.is_some_and(|(at, usual)| at + usual.times(SLOW_WRITE_FACTOR).max(SLOW_WRITE_MIN) < now)
+            && (is_late || self.log.pending_bytes() > UNSYNCED_BYTES_MAX)
     }
 
     /// Counts the time since the last flush of a leader as one with a slow or a fast disk.

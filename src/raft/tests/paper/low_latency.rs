@@ -1,11 +1,11 @@
-//! R9, R34 and R35: requests that wait for no single disk, and commits by followers.
+//! R9 and R34 to R36: requests that wait for no single disk, and commits by followers.
 
 use quorate_raft::{
     AppendOutcome, Config, Entry, Index, LeaderProgress, Message, MessageStamp, NodeId, Payload, ReadId,
     ReadMode, Span, Term,
 };
 
-use super::node::{Node, append, at, config, heartbeat, matched};
+use super::node::{Node, TIMEOUT, append, at, config, heartbeat, matched};
 
 fn leader(config: Config) -> Node {
     let mut node = Node::new(config, 0, &[]);
@@ -176,4 +176,41 @@ fn r35_only_the_follower_with_the_delegation_gets_a_read_index_at_once() {
 #[test]
 fn r35_a_leader_with_leases_delegates_nothing() {
     assert_eq!(delegate(&mut leader(Config { reads: ReadMode::Lease, ..config(3) })), []);
+}
+
+/// Lets both followers acknowledge an entry of 1 MB every 10 ms, for three election timeouts. The disk of the
+/// leader completes a write after every `entries_per_write` entries, but never the latest one.
+fn write_large_entries(node: &mut Node, entries_per_write: u64) {
+    let payload = Payload::Command(vec![0; 1_000_000].into());
+    for index in 2..TIMEOUT.times(3).0 / 10_000 {
+        node.raft.propose(payload.clone());
+        node.advance_without_disk(Span::milliseconds(10));
+        (1..3).for_each(|from| node.acknowledge(from, index));
+        if index > 2 && index % entries_per_write == 0 {
+            let ack = node.complete_write();
+            node.raft.write_completed(ack);
+        }
+        node.turn();
+    }
+}
+
+#[test]
+fn r36_a_leader_hands_over_if_large_entries_accumulate() {
+    for (entries_per_write, hands_over) in [(1, false), (2, true)] {
+        let mut node = leader(config(3));
+        write_large_entries(&mut node, entries_per_write);
+        assert_eq!(node.raft.hand_over_if_slow(node.now, |_| true).is_some(), hands_over);
+    }
+}
+
+#[test]
+fn r8_a_disk_that_hangs_gets_no_more_time_because_it_was_fast_before() {
+    let mut node = leader(Config { write_timeout: TIMEOUT.divided(10), ..config(3) });
+    write_large_entries(&mut node, 1);
+    assert!(node.raft.is_leader());
+    for _ in 0..10 {
+        (1..3).for_each(|from| node.reply_to_heartbeat(from));
+        node.advance_without_disk(TIMEOUT.divided(10));
+    }
+    assert!(!node.raft.is_leader());
 }

@@ -1,6 +1,7 @@
 //! Helpers that know nothing about consensus, commands or storage.
 
 pub mod bounded;
+pub mod budget;
 pub mod codec;
 pub mod contain;
 pub mod escape;

@@ -2,18 +2,11 @@
 //!
 //! Only voters that report count: one that is down or cut off must not stop the writes of the others.
 
+use quorate_base::budget::Budget;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::ProcessInfo;
 
 use crate::{Group, Notice};
-
-/// The memory that a node needs beside its data, whatever their size: the program, buffers and log entries.
-/// A very small machine has fewer clients, and reserves a quarter of its memory.
-const RESERVED_BYTES: u64 = 64 << 20;
-
-/// The share of the rest that keys and values may use, in percent. Snapshots, growing tables and the gaps
-/// between allocations need the remainder.
-const DATA_PERCENT: u64 = 75;
 
 /// The data stops growing while the process can get less memory than this, or than a tenth of what it may
 /// use. This leaves room for the writes that are accepted until the leader knows.
@@ -31,6 +24,8 @@ const INTERVALS: (Span, Span) = (Span::milliseconds(50), Span::milliseconds(10_0
 /// What this node can hold, in bytes of keys and values.
 #[derive(Debug, Default)]
 pub(crate) struct Capacity {
+    /// What this process may use.
+    budget: Budget,
     /// What follows from the size of this node's memory; 0 if that is unknown.
     planned: u64,
     /// The size of the data when the process came close to its limit.
@@ -47,7 +42,8 @@ impl Capacity {
 
     fn measure(&mut self, process: &ProcessInfo, data: u64) {
         let ProcessInfo { memory_max, memory_available, resident, .. } = *process;
-        self.planned = (memory_max - RESERVED_BYTES.min(memory_max / 4)) / 100 * DATA_PERCENT;
+        self.budget = Budget::new(memory_max);
+        self.planned = self.budget.keys_max();
         // Other processes may use the memory of the machine. That only matters if the data has a part in it.
         let free = memory_max.saturating_sub(resident).min(memory_available);
         let headroom = HEADROOM_BYTES.clamp(memory_max / 10, memory_max / 5);
@@ -67,6 +63,12 @@ impl Capacity {
 }
 
 impl Group {
+    /// The memory that this process may use, with the present size of the data. Other nodes may have another
+    /// budget, so the result of a log entry must not depend on it.
+    pub fn budget(&self) -> Budget {
+        self.capacity.budget.with_keys(self.replica.store().databases().memory() as u64)
+    }
+
     /// Measures the memory of this process and its disk if that is due, and updates the limit for the data.
     pub fn check_capacity(&mut self, now: Instant, read: fn() -> ProcessInfo, notices: &mut Vec<Notice>) {
         let (data, id) = (self.replica.store().databases().memory() as u64, self.id());

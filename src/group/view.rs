@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_base::budget::Budget;
 use quorate_base::identity::ClusterId;
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{Member, NodeProcess, Rejection};
@@ -220,6 +221,11 @@ impl ClusterView<'_> {
     /// The keys and users as this node knows them. It may lack the latest writes.
     pub fn store(&self) -> &Store {
         self.group.replica.store()
+    }
+
+    /// See [`Group::budget`].
+    pub fn budget(&self) -> Budget {
+        self.group.budget()
     }
 
     /// The present cluster time.

@@ -1,0 +1,147 @@
+//! The memory that a node may use, and how it is divided.
+//!
+//! Keys and values can use up to [`Budget::keys_max`]. What they and the program leave is spare memory, and
+//! every other [`Consumer`] has a fixed share of that. So an empty node accepts larger requests than a full
+//! one, and the sum stays below the total in both cases.
+//!
+//! A share only lowers the [limits](crate::limits), so a large machine has exactly those.
+
+/// The memory of a node without data and clients, in bytes.
+const PROGRAM_BYTES: u64 = 12 << 20;
+
+/// What keys and values must leave to the others, whatever the total. A very small machine has fewer clients,
+/// and reserves a quarter of its memory.
+const RESERVED_BYTES: u64 = 64 << 20;
+
+/// The share of the rest that keys and values may use, in percent.
+const KEYS_PERCENT: u64 = 75;
+
+/// Keys and values need their size divided by this in addition: for snapshots, growing tables and the gaps
+/// between allocations.
+const KEYS_OVERHEAD_DIVISOR: u64 = 8;
+
+/// The spare memory is at least the total divided by this, also if `maxmemory` allows too many keys.
+const SPARE_DIVISOR: u64 = 8;
+
+/// A part of a node that needs memory beside the keys and values.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Consumer {
+    /// Requests, replies and messages for the clients of all ports.
+    Clients,
+    /// Log entries in memory, and messages for other nodes and shards.
+    Replication,
+    /// The command that is being executed: the values of a script, the reply, and what undoes it.
+    Execution,
+    /// The changes that are kept for watches of the etcd API.
+    EtcdHistory,
+    /// Replicated state of clients: tokens of `ONCE`, blocked commands, scripts and functions.
+    Sessions,
+    /// Subscriptions, and the keys that clients have cached.
+    Tracking,
+}
+
+impl Consumer {
+    /// All consumers, in the order of reports.
+    pub const ALL: [Consumer; 6] = [
+        Consumer::Clients,
+        Consumer::Replication,
+        Consumer::Execution,
+        Consumer::EtcdHistory,
+        Consumer::Sessions,
+        Consumer::Tracking,
+    ];
+
+    /// Its name in `INFO` and in the metrics.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Consumer::Clients => "clients",
+            Consumer::Replication => "replication",
+            Consumer::Execution => "execution",
+            Consumer::EtcdHistory => "etcd_history",
+            Consumer::Sessions => "sessions",
+            Consumer::Tracking => "tracking",
+        }
+    }
+
+    /// Its share of the spare memory, in sixteenths.
+    const fn sixteenths(self) -> u64 {
+        match self {
+            Consumer::Replication => 5,
+            Consumer::Clients | Consumer::Execution => 4,
+            Consumer::EtcdHistory | Consumer::Sessions | Consumer::Tracking => 1,
+        }
+    }
+}
+
+/// The memory that a process may use, and how much of it the keys and values use at present. The default has
+/// no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Budget {
+    /// In bytes; 0 if it is unknown.
+    total: u64,
+    keys: u64,
+}
+
+impl Budget {
+    /// The budget of a process without data that may use `total` bytes. 0 stands for no limit.
+    pub const fn new(total: u64) -> Budget {
+        Budget { total, keys: 0 }
+    }
+
+    /// The same budget while the keys and values use this many bytes.
+    #[must_use]
+    pub const fn with_keys(self, keys: u64) -> Budget {
+        Budget { keys, ..self }
+    }
+
+    /// How many bytes the process may use; 0 if there is no limit.
+    pub const fn total(self) -> u64 {
+        self.total
+    }
+
+    /// How many bytes the keys and values may use; 0 if there is no limit.
+    pub fn keys_max(self) -> u64 {
+        (self.total - RESERVED_BYTES.min(self.total / 4)) / 100 * KEYS_PERCENT
+    }
+
+    /// How many bytes all consumers together may use at present.
+    pub fn spare(self) -> usize {
+        if self.total == 0 {
+            return usize::MAX;
+        }
+        let used = self.keys.saturating_add(PROGRAM_BYTES + self.keys / KEYS_OVERHEAD_DIVISOR);
+        let spare = self.total.saturating_sub(used).max(self.total / SPARE_DIVISOR);
+        usize::try_from(spare).unwrap_or(usize::MAX)
+    }
+
+    /// How many bytes this consumer may use at present.
+    pub fn share(self, consumer: Consumer) -> usize {
+        usize::try_from(self.spare() as u64 / 16 * consumer.sixteenths()).unwrap_or(usize::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_and_all_shares_fit_into_the_total() {
+        for total in [64, 100, 256, 1_024, 65_536].map(|mebibytes: u64| mebibytes << 20) {
+            let keys_max = Budget::new(total).keys_max();
+            assert!(keys_max >= total / 2, "{keys_max} of {total}");
+            for keys in [0, keys_max / 2, keys_max] {
+                let budget = Budget::new(total).with_keys(keys);
+                let shares: usize = Consumer::ALL.map(|consumer| budget.share(consumer)).iter().sum();
+                assert!(PROGRAM_BYTES + keys + shares as u64 <= total, "{shares} beside {keys} of {total}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_share_is_empty_or_limits_a_process_without_a_budget() {
+        for consumer in Consumer::ALL {
+            assert!(Budget::new(64 << 20).with_keys(u64::MAX).share(consumer) >= 512 << 10);
+            assert!(Budget::default().with_keys(1 << 40).share(consumer) >= usize::MAX / 16);
+        }
+    }
+}

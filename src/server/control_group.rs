@@ -7,7 +7,13 @@ pub(super) fn memory_max(read: impl Fn(&Path) -> String) -> Option<u64> {
     let groups = read(Path::new("/proc/self/cgroup"));
     let files = groups.lines().flat_map(limit_files);
     // Without a limit, a file contains `max` or a huge number.
-    files.filter_map(|file| read(&file).trim().parse().ok()).min()
+    files.filter_map(|file| limit_in(&file, &read(&file))).min()
+}
+
+/// The limit in the content of a file. Only the statistics show the limits of groups that are not mounted.
+fn limit_in(file: &Path, content: &str) -> Option<u64> {
+    let name = if file.ends_with("memory.stat") { "hierarchical_memory_limit " } else { "" };
+    content.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok()
 }
 
 /// The files that may have a limit for a line of `/proc/self/cgroup`. In a container, the group of the
@@ -19,7 +25,7 @@ fn limit_files(line: &str) -> Vec<PathBuf> {
     let (root, names): (&str, &[&str]) = match controllers {
         "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
         _ if controllers.split(',').any(|name| name == "memory") => {
-            ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
+            ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes", "memory.stat"])
         }
         _ => return Vec::new(),
     };
@@ -49,5 +55,8 @@ mod tests {
             ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "1000\n"),
         ];
         assert_eq!(limit(&container), Some(1_000));
+        let statistics = "cache 5\nhierarchical_memory_limit 700\nhierarchical_memsw_limit 600\n";
+        let in_pod = [container[0], container[1], ("/sys/fs/cgroup/memory/memory.stat", statistics)];
+        assert_eq!(limit(&in_pod), Some(700));
     }
 }

@@ -1,7 +1,7 @@
 //! Memory, uptime and CPU time of this process, from the proc file system, and the space on its disk. Values
 //! that the operating system does not provide are zero.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -27,6 +27,14 @@ pub(super) fn set_certificate_expiry(at: Option<u64>) {
 thread_local! {
     /// The data directory of the node that runs on this thread. A process can have several nodes.
     static DATA: RefCell<PathBuf> = RefCell::default();
+    /// The setting `memory-budget` of that node.
+    static BUDGET: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Sets a limit for the memory, which applies if it is the lowest one; 0: none. To be called on the node
+/// thread.
+pub(super) fn set_memory_budget(bytes: u64) {
+    BUDGET.set(bytes);
 }
 
 /// Sets the directory for whose disk the space is reported. To be called on the node thread.
@@ -48,13 +56,14 @@ pub(super) fn read() -> ProcessInfo {
     let machine = text("/proc/meminfo");
     let system_memory = kilobytes(&machine, "MemTotal:").unwrap_or(0) * 1024;
     let group = control_group::memory_max(|path| fs::read_to_string(path).unwrap_or_default());
+    let limits = [Some(system_memory), group, Some(BUDGET.get())];
     ProcessInfo {
         system: std::env::consts::OS,
         id: std::process::id(),
         resident: kilobytes(&status, "VmRSS:").unwrap_or(0) * 1024,
         peak: kilobytes(&status, "VmHWM:").unwrap_or(0) * 1024,
         system_memory,
-        memory_max: group.map_or(system_memory, |limit| limit.min(system_memory)),
+        memory_max: limits.into_iter().flatten().filter(|limit| *limit > 0).min().unwrap_or(0),
         memory_available: kilobytes(&machine, "MemAvailable:").map_or(system_memory, |free| free * 1024),
         certificate_expires_at: CERTIFICATE_EXPIRES_AT.load(Ordering::Relaxed),
         uptime,

@@ -71,6 +71,7 @@ fn serve_in(
 ) -> Result<(), Failure> {
     let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
     let owns_process = matches!(host, Host::Process);
+    crate::process_info::set_memory_budget(settings.memory_budget);
     let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     settings.warn_of_missing_secret();
     let secret = read_peer_secret(settings)?;

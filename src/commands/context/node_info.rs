@@ -257,7 +257,7 @@ pub struct ProcessInfo {
     pub peak: u64,
     /// The memory of the machine, in bytes.
     pub system_memory: u64,
-    /// The same, or the limit of the control group if that is lower.
+    /// The same, or the limit of the control group or of the setting `memory-budget` if that is lower.
     pub memory_max: u64,
     /// How much memory the machine can still provide, in bytes.
     pub memory_available: u64,

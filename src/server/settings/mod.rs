@@ -56,6 +56,7 @@ pub struct Settings {
     pub(super) heartbeat: Span,
     pub(super) snapshot_bytes: u64,
     pub(super) value_bytes_max: usize,
+    pub(super) memory_budget: u64,
     pub(super) maxmemory: u64,
     pub(super) maxmemory_policy: EvictionPolicy,
     pub(super) subscriber_bytes_max: usize,
@@ -202,6 +203,12 @@ static SETTINGS: &[Setting] = &[
         }),
         default: DefaultValue::Text("16m"),
         help: "longest value that clients may send; should be equal on all nodes",
+    },
+    Setting {
+        name: "memory-budget",
+        value: Value::Number(Unit::Bytes, 0..=1 << 50, |settings| &mut settings.memory_budget),
+        default: DefaultValue::Text("0"),
+        help: "limit for the memory of the whole process; 0: that of its machine or control group",
     },
     Setting {
         name: "maxmemory",

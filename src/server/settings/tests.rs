@@ -74,6 +74,7 @@ fn only_the_data_directory_is_required() {
         heartbeat: Span::milliseconds(100),
         snapshot_bytes: 64 << 20,
         value_bytes_max: 16 << 20,
+        memory_budget: 0,
         maxmemory: 0,
         maxmemory_policy: EvictionPolicy::NoEviction,
         subscriber_bytes_max: 8 << 20,
@@ -99,6 +100,7 @@ fn every_flag_sets_its_field() {
                 --peer-secret-file /s --cluster red --client-announce db:7 --subscriber-bytes-max 1m \
                 --bootstrap --election-timeout 300 --heartbeat 100 --snapshot-bytes 2m \
                 --value-bytes-max 300k --maxmemory 3g --maxmemory-policy allkeys-lru --clients-max 7 \
+                --memory-budget 4g \
                 --placement fused --leases --tls-cert /c.pem --tls-key k.pem --tls-ca ca.pem \
                 --tls-client-certificates optional --password-file /p --reset-password \
                 --protected-mode=false --io-threads 9";
@@ -121,6 +123,7 @@ fn every_flag_sets_its_field() {
         heartbeat: Span::milliseconds(100),
         snapshot_bytes: 2 << 20,
         value_bytes_max: 300 << 10,
+        memory_budget: 4 << 30,
         maxmemory: 3 << 30,
         maxmemory_policy: EvictionPolicy::AllKeysLru,
         subscriber_bytes_max: 1 << 20,

@@ -120,6 +120,40 @@ impl Budget {
     }
 }
 
+/// A budget, and how much of it each consumer uses.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct MemoryUse {
+    /// The budget.
+    pub budget: Budget,
+    used: [usize; Consumer::ALL.len()],
+}
+
+/// What one consumer uses and may use, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ConsumerUse {
+    /// See [`Consumer::name`].
+    pub name: &'static str,
+    /// What it uses.
+    pub used: usize,
+    /// Its share; 0 if there is no limit.
+    pub share: usize,
+}
+
+impl MemoryUse {
+    /// `used` returns how many bytes a consumer uses.
+    pub fn new(budget: Budget, used: impl FnMut(Consumer) -> usize) -> MemoryUse {
+        MemoryUse { budget, used: Consumer::ALL.map(used) }
+    }
+
+    /// The use and the share of each consumer.
+    pub fn consumers(self) -> impl Iterator<Item = ConsumerUse> {
+        Consumer::ALL.into_iter().zip(self.used).map(move |(consumer, used)| {
+            let share = if self.budget.total == 0 { 0 } else { self.budget.share(consumer) };
+            ConsumerUse { name: consumer.name(), used, share }
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

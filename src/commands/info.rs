@@ -5,6 +5,7 @@
 
 use std::fmt::Write;
 
+use quorate_base::budget::{ConsumerUse, MemoryUse};
 use quorate_base::hexadecimal;
 use quorate_base::histogram::Histogram;
 use quorate_base::time::Instant;
@@ -112,7 +113,7 @@ fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
          used_memory_peak:{peak}\r\nused_memory_peak_human:{}\r\nmaxmemory:{}\r\nmaxmemory_human:{}\r\n\
          maxmemory_policy:{}\r\ntotal_system_memory:{system_memory}\r\nmem_fragmentation_ratio:{:.2}\r\n\
          number_of_cached_scripts:{}\r\nmemory_capacity:{}\r\nmaxmemory_of_node:{}\r\n\
-         maxmemory_policy_of_node:{}\r\ncluster_settings:{}\r\n",
+         maxmemory_policy_of_node:{}\r\ncluster_settings:{}\r\n{}",
         node.keyspace.memory,
         human(node.keyspace.memory as u64),
         human(peak),
@@ -126,7 +127,14 @@ fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
         node.keyspace.configured_limit.bytes,
         node.keyspace.configured_limit.policy.name(),
         node.keyspace.settings.names().collect::<Vec<_>>().join(","),
+        budget(node.memory),
     )
+}
+
+/// The memory that the process may use, and the use and share of each consumer.
+fn budget(memory: MemoryUse) -> String {
+    let line = |ConsumerUse { name, used, share }| format!("memory_for_{name}:used={used},share={share}\r\n");
+    format!("memory_budget:{}\r\n{}", memory.budget.total(), memory.consumers().map(line).collect::<String>())
 }
 
 /// Bytes as Redis prints them for people: in mebibytes with two decimals.

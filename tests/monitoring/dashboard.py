@@ -108,6 +108,8 @@ class DashboardChecks:
                            lambda found: all(re.match(r"\d+\.\d+", it) for it in found))
         self._browser.wait(column("busiest", "command"), lambda it: {"GET", "SET"} <= set(it))
         self._contains(tile("Memory of the keys"), "% of 50 MB")
+        self._browser.wait(column("budget", "clients"),
+                           lambda found: [" of " in it for it in found] == [True] * 3)
         self._contains(texts("#memory .legend span"), "present limit: 50 MB")
         for chart in ("reads", "writes", "syncs"):
             self._browser.wait(texts("#%s .value" % chart), lambda it: it and it[-1].endswith("s"))

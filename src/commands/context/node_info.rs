@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_base::budget::MemoryUse;
 use quorate_base::identity::ClusterId;
 use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::time::{Instant, WallClock};
@@ -40,6 +41,8 @@ pub struct NodeInfo {
     pub status: Status,
     /// Whether this node can use its store.
     pub health: NodeHealth,
+    /// The memory of the process, and its consumers.
+    pub memory: MemoryUse,
     /// The client connections.
     pub clients: ClientsInfo,
     /// The monotonic clock.
@@ -196,6 +199,7 @@ impl Default for NodeInfo {
             modes: SharedModes::default(),
             persistence: PersistenceInfo::default(),
             keyspace: KeyspaceInfo::default(),
+            memory: MemoryUse::default(),
             statistics: SharedStatistics::default(),
             subscriptions: SharedSubscriptions::default(),
             tracking: SharedTracking::default(),

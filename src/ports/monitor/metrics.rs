@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
+use quorate_base::budget::MemoryUse;
 use quorate_base::histogram::Histogram;
 use quorate_commands::{Condition, KeyCounts, NodeHealth, NodeInfo, ProcessInfo, ShardCounts, Statistics};
 use quorate_store::shards::Shard;
@@ -172,6 +173,7 @@ impl Metrics {
         self.gauge("quorate_memory_limit_bytes", node.keyspace.memory_limit.bytes, help);
         let help = "How much memory of keys the smallest voter can hold. It is the limit without maxmemory.";
         self.gauge("quorate_memory_capacity_bytes", node.keyspace.capacity, help);
+        self.budget(node.memory);
         let help = "Keys that were evicted because the memory limit was exceeded.";
         self.counter("quorate_evicted_keys_total", node.keyspace.key_counts.evicted, help);
         let help = "Keys that were deleted because they had expired.";
@@ -194,6 +196,18 @@ impl Metrics {
             ("quorate_fsync_duration_seconds", "Time to write a batch to the log and sync it.");
         self.begin(name, "histogram", help);
         self.histogram(name, "", &node.statistics.borrow().syncs);
+    }
+
+    fn budget(&mut self, memory: MemoryUse) {
+        let help = "How much memory the process may use; 0 if that is unknown.";
+        self.gauge("quorate_memory_budget_bytes", memory.budget.total(), help);
+        let label = |name: &str| format!("{{consumer=\"{name}\"}}");
+        let name = "quorate_memory_consumer_used_bytes";
+        self.begin(name, "gauge", "Memory beside that of the keys, by consumer.");
+        memory.consumers().for_each(|consumer| self.sample(name, &label(consumer.name), consumer.used));
+        let name = "quorate_memory_consumer_share_bytes";
+        self.begin(name, "gauge", "The share of each consumer in the memory that the keys leave.");
+        memory.consumers().for_each(|consumer| self.sample(name, &label(consumer.name), consumer.share));
     }
 
     fn shard(&mut self, shard: &Shard) {

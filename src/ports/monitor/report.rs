@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use quorate_base::budget::MemoryUse;
 use quorate_commands::{LeaderChange, NodeInfo, SlowCommand};
 use quorate_group::{ClusterView, EtcdCounts};
 use serde::{Deserialize, Serialize};
@@ -69,6 +70,7 @@ pub(super) struct Report {
     cluster_version: Option<u16>,
     clients_limit: Option<usize>,
     key_memory: Option<MemoryReport>,
+    budget: Option<BudgetReport>,
     /// The latest backup that was read from this node; empty if there was none since its start.
     backups: Option<Vec<BackupReport>>,
     etcd: Option<EtcdCounts>,
@@ -86,6 +88,21 @@ struct MemoryReport {
     limit: Option<u64>,
     policy: String,
     evicted_keys: u64,
+}
+
+/// The memory that the process may use, and what each consumer uses and may use of it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct BudgetReport {
+    total: u64,
+    consumers: BTreeMap<String, (usize, usize)>,
+}
+
+impl From<MemoryUse> for BudgetReport {
+    fn from(memory: MemoryUse) -> BudgetReport {
+        let consumers = memory.consumers().map(|it| (it.name.to_owned(), (it.used, it.share)));
+        BudgetReport { total: memory.budget.total(), consumers: consumers.collect() }
+    }
 }
 
 /// A backup: when it was completed, in milliseconds since 1970, and the size of its snapshot.
@@ -195,6 +212,7 @@ impl Report {
                 policy: node.keyspace.memory_limit.policy.name().to_owned(),
                 evicted_keys: node.keyspace.key_counts.evicted,
             }),
+            budget: Some(node.memory.into()),
             backups: Some(backup.into_iter().collect()),
             etcd: cluster.etcd_counts(),
             busiest: None,
@@ -236,7 +254,7 @@ mod tests {
         let report =
             Report::from_message(r#"{"node":2,"keys":7,"members":[{"id":2}]}"#).expect("it is valid");
         let json = serde_json::to_value(report).expect("it is valid");
-        for field in ["history", "busiest", "key_memory", "backups", "etcd", "clients_limit"] {
+        for field in ["history", "busiest", "key_memory", "budget", "backups", "etcd", "clients_limit"] {
             assert_eq!(json.get(field), Some(&serde_json::Value::Null), "{field}");
         }
         assert_eq!(json["keys"], 7);

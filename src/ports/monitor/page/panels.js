@@ -100,6 +100,19 @@ function showNodes(cluster) {
   ], members, member => member.report ? "" : "bad"))
 }
 
+function showBudget({ members, own }) {
+  const consumer = name => ({ report }) => {
+    const [used, share] = report?.budget?.consumers[name] ?? []
+    return used == null ? null : bytes(used) + (share ? " of " + bytes(share) : "")
+  }
+  fill(panel("budget"), table([
+    ["node", ({ id }) => id, "left"],
+    ["budget", ({ report }) => bytes(report?.budget?.total || null)],
+    ["keys", ({ report }) => bytes(report?.key_memory?.used)],
+    ...Object.keys(own.budget.consumers).map(name => [name.replace("_", " "), consumer(name)]),
+  ], members))
+}
+
 function showShards({ shards }) {
   element("shards").hidden = !shards
   if (!shards) return

@@ -36,8 +36,8 @@ let shown = null
 function show(reply) {
   shown = summarize(reply)
   keepSamples(shown)
-  const panels = [showState, showTiles, showNodes, showShards, showCharts, showBusiest, showStreams, showEtcd,
-    showSlow, showChanges]
+  const panels = [showState, showTiles, showNodes, showBudget, showShards, showCharts, showBusiest, showStreams,
+    showEtcd, showSlow, showChanges]
   panels.forEach(showPanel => showPanel(shown))
   fill(element("cluster"), `cluster “${shown.own.cluster}”, cluster version ${shown.own.cluster_version}`)
   fill(element("updated"), `seen by node ${reply.node} at ${timeOfDay(shown.now / 1000)}`)

@@ -82,6 +82,7 @@
 //! * Followers that the majority does not need receive entries in batches (`batching`).
 //! * Optionally, no request waits for a single slow disk (`slow_disks`), and a follower commits the writes
 //!   that it has forwarded (`follower_commit`).
+//! * Optionally, the log in memory follows the free memory (`flow_control`).
 //!
 //! # Files
 //!
@@ -105,6 +106,7 @@ mod config;
 mod effects;
 mod election;
 mod failover;
+mod flow_control;
 mod follower_commit;
 mod invariants;
 mod leader;
@@ -128,6 +130,7 @@ pub use effects::{
     Committed, Effects, EntryRange, LogAppend, LogStart, LogWrite, SnapshotChunk, StorageRead, StoredData,
     WriteAck,
 };
+pub use flow_control::MemoryLimits;
 pub use follower_commit::LeaderProgress;
 pub use membership::{Change, ChangeRejection, MEMBERS_MAX, Member, MemberRole, Membership, VOTERS_MAX};
 pub use membership_change::ChangeOutcome;

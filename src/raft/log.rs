@@ -107,6 +107,11 @@ impl Log {
         Some(usize::try_from(distance).expect("the log fits in memory"))
     }
 
+    /// The size of the entries in memory, in bytes.
+    pub(super) fn size(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn durable(&self) -> Index {
         self.durable
     }

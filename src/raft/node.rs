@@ -10,6 +10,7 @@ use super::config::{Config, ConfigError, ReadMode};
 use super::effects::{Committed, Effects, LogStart, LogWrite, SnapshotChunk, WriteAck};
 use super::election::Campaign;
 use super::failover::Failover;
+use super::flow_control::MemoryLimits;
 use super::follower_commit::LeaderProgress;
 use super::leader::Leader;
 use super::log::Log;
@@ -47,6 +48,10 @@ pub struct Raft {
     pub(super) leader_progress: LeaderProgress,
     /// See [`Raft::limit_committed`].
     committed_bytes_max: usize,
+    /// See [`Raft::limit_memory`].
+    pub(super) memory_limits: MemoryLimits,
+    /// Whether the last flush has left acknowledgements in `send_after_write` (R37).
+    has_delayed_acknowledgements: bool,
     /// See [`Raft::pause`].
     pub(super) is_paused: bool,
     /// The latest snapshot on this node.
@@ -185,6 +190,8 @@ impl Raft {
             committed_before_start: None,
             leader_progress: LeaderProgress::default(),
             committed_bytes_max: usize::MAX,
+            memory_limits: MemoryLimits::default(),
+            has_delayed_acknowledgements: false,
             is_paused: false,
             snapshot,
             new_log_start: None,
@@ -438,6 +445,8 @@ impl Raft {
         } else {
             self.commit_as_follower();
         }
+        let delayed =
+            if self.must_delay_acknowledgements() { self.take_acknowledgements() } else { Vec::new() };
         let applied = self.applied;
         self.take_committed(effects);
         if self.is_leader() {
@@ -447,6 +456,8 @@ impl Raft {
         effects.snapshot_chunks.append(&mut self.snapshot_chunks);
         effects.invalid.append(&mut self.invalid);
         self.write(now, effects);
+        self.has_delayed_acknowledgements = !delayed.is_empty();
+        self.send_after_write.extend(delayed);
         // The caller can still return the entries after `applied`, see `return_unapplied`.
         self.discard_cached_entries(applied.min(self.log.durable()));
         self.memberships.compact(applied);
@@ -498,6 +509,9 @@ impl Raft {
 
     /// When [`Raft::flush`] must be called at the latest. This can be in the past.
     pub fn deadline(&self) -> Instant {
+        if self.has_delayed_acknowledgements && !self.must_delay_acknowledgements() {
+            return Instant(0);
+        }
         match &self.role {
             Role::Follower { deadline, .. } => *deadline,
             Role::PreCandidate(campaign) | Role::Candidate(campaign) => campaign.next_event(),
@@ -536,7 +550,7 @@ impl Raft {
         };
         let not_needed = followers.iter().map(|follower| follower.matched).fold(applied, Index::min);
         self.log.compact(not_needed, self.config.cached_log_bytes_max / divisor);
-        self.log.compact(applied, self.config.cached_log_bytes_max);
+        self.log.compact(applied, self.cached_bytes_max());
     }
 
     /// Handles the timeouts that have expired: starts elections, repeats messages that were not answered, and

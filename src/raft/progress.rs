@@ -60,6 +60,8 @@ pub(super) struct Progress {
     pub(super) next: Index,
     /// Appends without acknowledgement, oldest first.
     inflight: VecDeque<Inflight>,
+    /// A limit for their size beside that in [`Config`]. It follows the free memory.
+    pub(super) inflight_bytes_max: usize,
     pub(super) state: ProgressState,
     /// How many appends in a row the follower has rejected because the logs did not match.
     rejections: u32,
@@ -200,6 +202,7 @@ impl Progress {
             matched: Index(0),
             next,
             inflight: VecDeque::new(),
+            inflight_bytes_max: usize::MAX,
             state: ProgressState::Probe,
             rejections: 0,
             pending_read: None,
@@ -259,7 +262,8 @@ impl Progress {
         match self.state {
             ProgressState::Probe => self.inflight.is_empty(),
             ProgressState::Replicate => {
-                self.inflight.len() < appends_max && self.inflight_bytes() < config.inflight_bytes_max
+                let bytes_max = config.inflight_bytes_max.min(self.inflight_bytes_max);
+                self.inflight.len() < appends_max && self.inflight_bytes() < bytes_max
             }
             ProgressState::Snapshot(_) => false,
         }

@@ -42,6 +42,9 @@ impl Raft {
         self.confirm_reads(now, effects);
         let Role::Leader(leader) = &mut self.role else { return };
         leader.followers.retain(|follower| follower.is_active(now));
+        for follower in &mut leader.followers {
+            follower.inflight_bytes_max = self.memory_limits.inflight_bytes_max;
+        }
         for priority in 0..leader.followers.len() {
             self.send_to_follower(now, priority, self.is_batch_due(now, priority), effects);
         }
@@ -135,7 +138,7 @@ impl Raft {
         {
             return false;
         }
-        !self.log.fits_one_append(follower.next, self.config.append_bytes_max)
+        !self.log.fits_one_append(follower.next, self.append_bytes_max())
     }
 
     /// Sends a follower its next entries, which must be in memory.
@@ -144,7 +147,12 @@ impl Raft {
         let next = leader.followers[priority].next;
         let previous =
             self.log.position(next.previous()).expect("the entry before `next` is in the log (S20)");
-        self.send_append(now, priority, previous, self.log.slice(next, self.config.append_bytes_max));
+        self.send_append(now, priority, previous, self.log.slice(next, self.append_bytes_max()));
+    }
+
+    /// The maximum size of the entries in an append, unless it has only one.
+    fn append_bytes_max(&self) -> usize {
+        self.config.append_bytes_max.min(self.memory_limits.inflight_bytes_max)
     }
 
     /// Sends a follower the entries after `previous`, or an empty append if the follower will probably reject

@@ -10,6 +10,7 @@ mod catch_up;
 mod elections;
 mod failover;
 mod figure_two;
+mod flow_control;
 mod leadership_transfer;
 mod low_latency;
 mod membership;

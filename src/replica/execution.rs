@@ -161,7 +161,11 @@ impl Replica {
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
         let had_job = !self.store.precomputed().is_empty();
         let memory_before = (self.window.limit() > 0).then(|| self.store.databases().memory());
+        let keys_before = self.snapshot_backlog.as_ref().map(|_| self.store.databases().memory());
         let (mut values, rest) = execute_entry(&mut self.store, update)?;
+        if let Some((backlog, before)) = self.snapshot_backlog.as_mut().zip(keys_before) {
+            backlog.record_entry(bytes.len(), before, self.store.databases().memory());
+        }
         self.checkpoints.record(index, clock_before, &self.store);
         let (reply_to, whole) = self.recipient(at, update);
         let is_sealed = values.is_empty() && update.commands.clone().next().is_some();

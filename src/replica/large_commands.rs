@@ -364,13 +364,17 @@ impl Replica {
 
     /// Whether requests wait for a job or for memory; see [`Replica::delayed_requests`].
     pub fn has_delayed_requests(&self) -> bool {
-        self.large.request_count() > 0 || self.large.is_stalled || !self.held.requests.is_empty()
+        self.large.request_count() > 0
+            || self.large.is_stalled
+            || !self.held.requests.is_empty()
+            || !self.waiting.is_empty()
     }
 
     /// The requests that wait for a job or for memory. Their clients must not get a timeout.
     pub fn delayed_requests(&self) -> Vec<&ReplyTo> {
         let mut delayed: Vec<&ReplyTo> = self.large.reads.iter().map(|read| &read.reply_to).collect();
         delayed.extend(self.large.writes.iter().chain(&self.held.requests).map(|(reply_to, _)| reply_to));
+        delayed.extend(self.waiting.recipients());
         if self.large.is_stalled {
             delayed.extend(self.pending_writes.iter().map(|write| &write.reply_to));
             delayed.extend(self.pending_reads.iter().map(|read| &read.reply_to));

@@ -53,6 +53,28 @@ impl Leader {
 }
 
 #[test]
+fn writes_wait_for_a_snapshot_that_keeps_too_many_old_values_and_reads_do_not() {
+    let (mut leader, value) = (Leader::new(), "x".repeat(100_000));
+    // Returns whether the write was executed.
+    let write = |leader: &mut Leader, number: usize| {
+        leader.send(&["set", &number.to_string(), &value]);
+        let responses = leader.work(3);
+        leader.replica.limit_replication(quorate_base::budget::Budget::new(16 << 20));
+        responses == [done()]
+    };
+    assert!((0..30).all(|number| write(&mut leader, number)));
+    leader.replica.begin_snapshot();
+    assert_eq!((0..30).position(|number| !write(&mut leader, number)), Some(11));
+    assert_eq!(leader.execute(&["exists", "1"]), (Response::Done(vec![Value::Integer(1)]), 0));
+    assert_eq!(leader.work(2_100), [Response::Busy], "there is no progress");
+    assert!(!write(&mut leader, 11));
+    while leader.replica.next_snapshot_block().is_some_and(|block| block.len() < 100_000) {}
+    leader.replica.limit_replication(quorate_base::budget::Budget::new(16 << 20));
+    assert!(leader.replica.deadline() <= leader.now.monotonic);
+    assert_eq!(leader.work(3), [done()]);
+}
+
+#[test]
 fn a_write_that_changes_nothing_needs_no_log_entry() {
     let mut leader = Leader::new();
     assert_eq!(leader.execute(&["set", "lock", "a", "nx"]), (Response::Done(vec![Value::Okay]), 1));

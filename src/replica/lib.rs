@@ -28,6 +28,7 @@ mod events;
 mod execution;
 mod expiry;
 mod failover;
+mod flow_control;
 mod follower_reads;
 mod health;
 mod identity;
@@ -40,9 +41,12 @@ mod latency;
 mod leader_tests;
 mod memory;
 mod reads;
+mod replication_limits;
+mod snapshot_backlog;
 pub mod test_faults;
 #[cfg(test)]
 mod tests;
+mod waiting_writes;
 mod write_window;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -56,6 +60,7 @@ pub use events::{
 };
 pub use execution::EntryTime;
 pub use health::{Health, Incident, describe, execute_entry, skipped_by};
+use quorate_base::budget::Budget;
 use quorate_base::contain::contain;
 use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
 use quorate_base::time::{Instant, Now, WallClock};
@@ -69,6 +74,7 @@ use quorate_store::{
     BlockingEvent, ClusterTime, ClusterVersion, MemoryLimit, OutdatedKey, RequestId, Rule, Store, Value,
 };
 use quorate_wire::resp::number::parse_i64;
+pub use replication_limits::ReplicationLimits;
 
 use crate::checkpoints::Checkpoints;
 use crate::clock::ClusterClock;
@@ -77,6 +83,8 @@ use crate::follower_reads::AwaitedRead;
 use crate::large_commands::LargeCommands;
 use crate::memory::HeldWrites;
 use crate::reads::PendingRead;
+use crate::snapshot_backlog::SnapshotBacklog;
+use crate::waiting_writes::WaitingWrites;
 use crate::write_window::WriteWindow;
 
 /// An uncommitted log entry, and where to send its result.
@@ -148,6 +156,14 @@ pub struct Replica {
     last_unblocking: Option<Index>,
     /// The last entry with evicted keys that this replica has proposed as leader.
     last_eviction: Option<Index>,
+    /// The limits for the log in memory, and for messages.
+    limits: ReplicationLimits,
+    /// The capacity of the smallest voter when `limits` was set, and the budget that follows from it.
+    smallest_voter: (u64, Budget),
+    /// The writes that wait for room in the log.
+    waiting: WaitingWrites,
+    /// Set while a snapshot is in progress.
+    snapshot_backlog: Option<SnapshotBacklog>,
     /// The last forwarded write that its follower must not commit by itself.
     last_undelegated: Index,
     /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
@@ -199,6 +215,7 @@ impl Replica {
         let is_empty = recovered.snapshot.is_none() && recovered.entries.is_empty();
         let clock = ClusterClock::new(now, is_empty, config.election_timeout);
         let held = HeldWrites::new(config.election_timeout);
+        let waiting = WaitingWrites::new(config.election_timeout);
         let mut health = Health::default();
         health.note_entries(recovered.start.index.next(), &recovered.entries);
         let raft = Raft::new(config, recovered, now, seed);
@@ -238,6 +255,10 @@ impl Replica {
             last_internal: None,
             last_unblocking: None,
             last_eviction: None,
+            limits: ReplicationLimits::default(),
+            smallest_voter: (0, Budget::default()),
+            waiting,
+            snapshot_backlog: None,
             last_undelegated: Index(0),
             configured_memory_limit: MemoryLimit::default(),
             window: WriteWindow::new(0, 0),
@@ -353,6 +374,7 @@ impl Replica {
     /// Begins a snapshot of the store. Returns the position of the last log entry in it.
     pub fn begin_snapshot(&mut self) -> Position {
         self.store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
+        self.snapshot_backlog = Some(SnapshotBacklog::new(self.store.databases().memory()));
         self.raft.applied_position()
     }
 
@@ -363,7 +385,9 @@ impl Replica {
 
     /// The next block of the snapshot; `None` at its end.
     pub fn next_snapshot_block(&mut self) -> Option<Vec<u8>> {
-        self.store.next_snapshot_block()
+        let block = self.store.next_snapshot_block()?;
+        self.snapshot_backlog.iter_mut().for_each(|backlog| backlog.record_block(block.len()));
+        Some(block)
     }
 
     /// Cancels the snapshot.
@@ -419,6 +443,7 @@ impl Replica {
         self.propose_expiry(now);
         self.propose_eviction(now);
         self.release_held_writes(now);
+        self.release_waiting_writes(now);
         self.raft.pause(self.is_paused());
         let effects = &mut self.effects;
         self.raft.flush(now.monotonic, effects);
@@ -506,12 +531,16 @@ impl Replica {
     /// When the next turn is due, even if there is no event until then.
     pub fn deadline(&self) -> Instant {
         let core = self.raft.deadline();
-        [self.next_work_at, self.late_read_deadline()].into_iter().flatten().fold(core, Instant::min)
+        let others = [self.next_work_at, self.late_read_deadline(), self.waiting_writes_deadline()];
+        others.into_iter().flatten().fold(core, Instant::min)
     }
 
     /// Whether requests wait until their log entries are committed.
     pub fn has_waiting_writes(&self) -> bool {
-        !self.pending_writes.is_empty() || self.large.has_writes() || !self.held.requests.is_empty()
+        !self.pending_writes.is_empty()
+            || self.large.has_writes()
+            || !self.held.requests.is_empty()
+            || !self.waiting.is_empty()
     }
 
     /// The latest membership in the log, committed or not.
@@ -585,7 +614,7 @@ impl Replica {
         if let Some(errors) = self.refusal(now, &request.batch) {
             return self.reply(reply_to, Response::Done(errors));
         }
-        let delayed = self.large.request_count() + self.held.requests.len();
+        let delayed = self.large.request_count() + self.held.requests.len() + self.waiting.len();
         if self.pending_writes.len() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
             return self.reply(reply_to, Response::Busy);
         }
@@ -602,6 +631,10 @@ impl Replica {
             };
             return self.reply(reply_to, response);
         }
+        if is_write && self.must_wait_for_log() {
+            return self.wait_for_log(now, reply_to, request);
+        }
+        self.reject_oversized(&mut request.batch);
         request.batch = self.within_memory_limit(request.batch);
         let Request { once, batch, .. } = &request;
         // With a request id, a write goes through the log even if the memory limit has turned it into an

@@ -1,0 +1,104 @@
+//! How a node divides its share of the memory for [`Consumer::Replication`].
+//!
+//! Every entry passes through every node, so the limits follow the smallest voter. Each of them is the size
+//! from which nothing more is added, so one request can exceed it.
+
+use quorate_base::budget::{Budget, Consumer};
+use quorate_base::limits::ETCD_REQUEST_BYTES_MAX;
+
+/// The share is never smaller than this, in bytes, so that a node with a very small budget still works.
+const SHARE_BYTES_MIN: usize = 2 << 20;
+
+/// A request of this size is never too large, in bytes: one of etcd, and its encoding.
+const REQUEST_BYTES_MIN: usize = ETCD_REQUEST_BYTES_MAX + (512 << 10);
+
+/// A full node must have room for this many copies of a value: it reads it from the log for a follower, which
+/// takes two, while it writes it to a snapshot.
+const COPIES_ON_FULL_NODE: usize = 3;
+
+/// The limits, in bytes. The default has none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReplicationLimits {
+    /// The largest command that may enter the log.
+    pub command_bytes: usize,
+    /// The entries in memory.
+    pub log_bytes: usize,
+    /// The entries that a follower has not acknowledged.
+    pub inflight_bytes: usize,
+    /// The large writes that a follower has forwarded.
+    pub forwarded_bytes: usize,
+    /// The writes of all followers that wait on a leader for room in its log.
+    pub waiting_bytes: usize,
+    /// The unsent messages for another node.
+    pub output_bytes: usize,
+}
+
+impl ReplicationLimits {
+    /// The limits of a node with this budget.
+    pub fn of(budget: Budget) -> ReplicationLimits {
+        let share = budget.share(Consumer::Replication).max(SHARE_BYTES_MIN);
+        let on_full_node = budget.with_keys(budget.keys_max()).spare() / COPIES_ON_FULL_NODE;
+        ReplicationLimits {
+            // A node that receives a command has it twice for a moment: in the message, and in the entry.
+            command_bytes: (share / 2).min(on_full_node).max(REQUEST_BYTES_MIN),
+            log_bytes: share / 4,
+            inflight_bytes: share / 16,
+            forwarded_bytes: share / 8,
+            waiting_bytes: share,
+            output_bytes: share / 2,
+        }
+    }
+}
+
+impl Default for ReplicationLimits {
+    fn default() -> ReplicationLimits {
+        ReplicationLimits::of(Budget::default())
+    }
+}
+
+/// The smallest budget that allows keys and values of this size. Nodes report only that size to each other.
+/// 0 stands for no limit.
+pub(crate) fn budget_for_capacity(capacity: u64) -> Budget {
+    let (mut low, mut high) = (0, u64::MAX);
+    while low < high {
+        let middle = low.midpoint(high);
+        (low, high) =
+            if Budget::new(middle).keys_max() < capacity { (middle + 1, high) } else { (low, middle) };
+    }
+    Budget::new(low)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_base::limits::{COMMAND_BYTES_MAX, FOLLOWER_INFLIGHT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
+
+    use super::*;
+
+    fn limits(total_mebibytes: u64, keys_mebibytes: u64) -> ReplicationLimits {
+        ReplicationLimits::of(Budget::new(total_mebibytes << 20).with_keys(keys_mebibytes << 20))
+    }
+
+    #[test]
+    fn the_largest_command_follows_the_memory() {
+        let mebibytes = |total, keys| limits(total, keys).command_bytes >> 20;
+        assert_eq!([mebibytes(64, 0), mebibytes(64, 36)], [3, 2]);
+        assert_eq!([mebibytes(256, 0), mebibytes(256, 72), mebibytes(256, 144)], [27, 25, 12]);
+        assert_eq!([mebibytes(1_024, 0), mebibytes(1_024, 720)], [67, 31]);
+    }
+
+    #[test]
+    fn a_large_machine_keeps_the_fixed_limits() {
+        for limits in [limits(16_384, 8_192), ReplicationLimits::default()] {
+            assert!(limits.command_bytes > COMMAND_BYTES_MAX && limits.log_bytes > UNCOMMITTED_BYTES_MAX);
+            assert!(limits.inflight_bytes > FOLLOWER_INFLIGHT_BYTES_MAX);
+        }
+    }
+
+    #[test]
+    fn the_budget_of_a_node_follows_from_its_capacity() {
+        for total in [0, 64 << 20, 256 << 20, 1 << 40] {
+            let found = budget_for_capacity(Budget::new(total).keys_max()).total();
+            assert!(found <= total && total - found < 200, "{found} instead of {total}");
+        }
+    }
+}

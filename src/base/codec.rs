@@ -34,6 +34,19 @@ pub fn encode_into<T: Serialize>(value: &T, buffer: &mut Vec<u8>) {
         .expect("our types can be encoded, and writing to a vector cannot fail");
 }
 
+/// Passes the encoding of `value` to `take`, piece by piece. Binary data is one piece, and is not copied.
+pub fn encode_in_pieces<T: Serialize>(value: &T, take: impl FnMut(&[u8])) {
+    struct Pieces<F>(F);
+    impl<F: FnMut(&[u8])> bincode::enc::write::Writer for Pieces<F> {
+        fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
+            self.0(bytes);
+            Ok(())
+        }
+    }
+    bincode::serde::encode_into_writer(value, Pieces(take), bincode::config::legacy())
+        .expect("our types can be encoded");
+}
+
 /// The encoding of `value`.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let mut buffer = Vec::with_capacity(128);

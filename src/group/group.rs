@@ -22,6 +22,7 @@ use super::backup::{
 use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::capacity::Capacity;
+use crate::forwarded_writes::ForwardedWrites;
 use crate::request::{Requester, check_administration};
 use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
 use crate::{
@@ -58,6 +59,7 @@ pub struct Group {
     /// What is known about the stores of all nodes.
     pub integrity: Integrity,
     pub(crate) capacity: Capacity,
+    pub(crate) forwarded_writes: ForwardedWrites,
     /// The output of the replica's last turn, until it is delivered.
     pub output: Output,
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
@@ -121,6 +123,7 @@ impl Group {
             archives: Archives::default(),
             integrity: Integrity::default(),
             capacity: Capacity::default(),
+            forwarded_writes: ForwardedWrites::default(),
             output: Output::default(),
             has_flushed: false,
             has_new_requests: false,
@@ -239,10 +242,9 @@ impl Group {
             self.removed_candidates.extend(self.replica.removed_at(from).map(|index| (from, index)));
         }
         // A leader that serves will send a snapshot. Any other may have to commit `_skip`.
-        if self.integrity.is_full
-            && matches!(envelope.message, Message::Append { .. })
-            && self.is_serving(from)
-        {
+        let is_full =
+            self.integrity.is_full || self.replica.condition().is_halted() && self.replica.is_log_full();
+        if is_full && matches!(envelope.message, Message::Append { .. }) && self.is_serving(from) {
             return;
         }
         self.replica.on(now, Event::Peer(envelope));
@@ -371,6 +373,10 @@ impl Group {
         peers: &mut Peers,
     ) -> RequestNumber {
         let number = self.pending.next_number();
+        // With an id, an earlier attempt may be in the log, which only the leader knows.
+        if batch.request.once.is_none() {
+            self.replica.reject_oversized(&mut batch.request.batch);
+        }
         if batch.blocks_until.is_some() {
             // The store must know which client waits.
             let id = BlockedId { node: self.id.0, request: number.0 };
@@ -424,6 +430,9 @@ impl Group {
             return self.pending.enqueue(number, batch);
         };
         if leader != self.id && batch.is_write() {
+            if !self.admit_write(number, batch.bytes(), leader, peers) {
+                return self.pending.enqueue(number, batch);
+            }
             // This includes a script that only reads, if its mark asks for a log entry.
             return self.forward(now.monotonic, number, batch, leader, peers);
         }
@@ -664,6 +673,7 @@ impl Group {
         });
         self.check_sealed();
         self.check_timeouts(now.monotonic, peers);
+        self.limit_replication(now.monotonic, peers);
     }
 
     /// Passes replies to the clients of this node, or to the nodes that have forwarded their requests.
@@ -678,7 +688,7 @@ impl Group {
                     }
                     self.pending.respond_after(now.monotonic, number, response, Some(executed));
                 }
-                ReplyTo::Peer(node, number) | ReplyTo::Tracked(node, number, _) => {
+                ReplyTo::Peer(node, _) | ReplyTo::Tracked(node, ..) => {
                     if !informed.contains(&node) {
                         informed.push(node);
                         send_if_supported(
@@ -688,11 +698,7 @@ impl Group {
                             peers,
                         );
                     }
-                    // If too much output waits for that node, it only learns that the response was dropped.
-                    // Without a connection it learns nothing now, and finds out after the next connection.
-                    if !peers.send(node, &PeerMessage::Response(number, response)) {
-                        peers.send_short(node, &PeerMessage::Response(number, Response::Dropped));
-                    }
+                    peers.send_response(&reply_to, response);
                 }
                 // An entry of an earlier leader: no connection of this node waits for the reply. If the
                 // client repeats the request, it gets the recorded reply.

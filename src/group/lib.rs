@@ -10,6 +10,8 @@ mod buffers;
 mod capacity;
 mod clock_check;
 mod first_password;
+mod flow_control;
+mod forwarded_writes;
 mod group;
 mod info;
 mod integrity;

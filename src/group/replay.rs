@@ -99,13 +99,14 @@ impl Replay {
         Ok(replay)
     }
 
-    /// Applies the next entry. Commands are collected, and executed together.
+    /// Applies the next entry. Short commands are collected, and executed together.
     fn apply(&mut self, entry: Entry, is_left_out: bool, journal: &mut Journal) {
         self.applied = Position { index: self.applied.index.next(), term: entry.term };
         match entry.payload {
             Payload::Command(bytes) if !is_left_out => {
+                let is_large = bytes.len() > REPLAY_BYTES / PREFETCHED_COMMANDS;
                 self.commands.push((self.applied.index, Update::upgrade(bytes)));
-                if self.commands.len() >= PREFETCHED_COMMANDS {
+                if is_large || self.commands.len() >= PREFETCHED_COMMANDS {
                     self.execute(journal);
                 }
             }

@@ -80,6 +80,18 @@ pub fn append_frame_of(
     cluster: ClusterId,
     write: impl FnOnce(&mut Vec<u8>),
 ) {
+    append_frame_start(version, buffer, cluster, write, &[]);
+}
+
+/// Like [`append_frame_of`], but the body continues with the pieces in `rest`, which the caller sends itself.
+#[inline]
+pub fn append_frame_start(
+    version: u16,
+    buffer: &mut Vec<u8>,
+    cluster: ClusterId,
+    write: impl FnOnce(&mut Vec<u8>),
+    rest: &[&[u8]],
+) {
     let start = buffer.len();
     buffer.extend_from_slice(&[0; CHECKED_FROM]);
     buffer.extend_from_slice(&version.to_le_bytes());
@@ -87,12 +99,19 @@ pub fn append_frame_of(
     buffer.extend_from_slice(&cluster.0.to_le_bytes());
     write(buffer);
     let frame = &mut buffer[start..];
-    let body = frame.len() - FRAME_HEAD_BYTES;
+    let body = frame.len() - FRAME_HEAD_BYTES + rest.iter().map(|piece| piece.len()).sum::<usize>();
     assert!(body <= FRAME_BYTES_MAX, "a frame of {body} bytes exceeds the limit");
     let length = u32::try_from(body).expect("the limit is below 4 GiB");
-    let checksum = crc32c::crc32c(&frame[CHECKED_FROM..]);
+    let checksum = rest.iter().copied().fold(crc32c::crc32c(&frame[CHECKED_FROM..]), crc32c::crc32c_append);
     frame[..4].copy_from_slice(&length.to_le_bytes());
     frame[4..CHECKED_FROM].copy_from_slice(&checksum.to_le_bytes());
+}
+
+/// The size of the first frame with its header, if the header has arrived. It is not verified.
+pub fn claimed_frame_bytes(bytes: &[u8]) -> Option<usize> {
+    let head = bytes.first_chunk::<FRAME_HEAD_BYTES>()?;
+    let length = u32::from_le_bytes(head[..4].try_into().expect("four bytes")) as usize;
+    Some(FRAME_HEAD_BYTES + length.min(FRAME_BYTES_MAX))
 }
 
 /// The cluster id in the header of the first frame, if it has arrived. A node that waits to be added to a

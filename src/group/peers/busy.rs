@@ -3,17 +3,14 @@
 //! While the node executes commands, it lends the output of its connections to [`BusyHeartbeats`]. Another
 //! thread calls [`BusyHeartbeats::tick`] and sends that output. If the process is frozen, so is that thread.
 
-use quorate_base::codec;
 use quorate_base::identity::ClusterId;
-use quorate_base::limits::PEER_OUTPUT_BYTES_MAX;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_raft::Envelope;
 use quorate_replica::{ClockReading, Replica};
 use quorate_store::{ClusterTime, ClusterVersion, Rule};
-use quorate_wire::frame::append_frame_of;
 
-use super::{PeerMessage, Peers};
-use crate::{Buffers, ConnectionId};
+use super::{Outbox, PeerMessage, Peers};
+use crate::ConnectionId;
 
 /// A node whose turn takes longer than this, plus the time for the longest script, counts as hanging, and
 /// sends no more heartbeats.
@@ -31,6 +28,8 @@ pub struct BusyHeartbeats {
     election_timeout: Span,
     cluster: ClusterId,
     links: Vec<Link>,
+    /// The limit for the output of each link, in bytes.
+    output_bytes_max: usize,
     /// When the execution began, and the clocks of the node at that time.
     began: (Instant, ClockReading),
     last_tick: Instant,
@@ -45,7 +44,7 @@ pub struct BusyHeartbeats {
 struct Link {
     connection: ConnectionId,
     version: ClusterVersion,
-    buffers: Buffers,
+    outbox: Outbox,
     heartbeat: Envelope,
 }
 
@@ -56,6 +55,7 @@ impl BusyHeartbeats {
             election_timeout,
             cluster: ClusterId(0),
             links: Vec::new(),
+            output_bytes_max: usize::MAX,
             began: (Instant(0), ClockReading::default()),
             last_tick: Instant(0),
             busy_time: Span(0),
@@ -74,6 +74,7 @@ impl BusyHeartbeats {
         (self.last_tick, self.busy_time) = (now.monotonic, Span(0));
         self.busy_time_max =
             BUSY_TIME_MAX + Span((replica.store().script_steps_max() / STEPS_PER_MICROSECOND) as u64);
+        self.output_bytes_max = peers.output_bytes_max;
         // Nothing may be sent before new identities of other nodes are stored.
         if !peers.storing.is_empty() {
             return;
@@ -82,8 +83,8 @@ impl BusyHeartbeats {
             if let Some(outgoing) = peers.outgoing.get_mut(heartbeat.to)
                 && let Some(connection) = outgoing.connection().filter(|_| outgoing.is_connected())
             {
-                let (version, buffers) = (outgoing.version, std::mem::take(&mut outgoing.buffers));
-                self.links.push(Link { connection, version, buffers, heartbeat });
+                let (version, outbox) = (outgoing.version, std::mem::take(&mut outgoing.outbox));
+                self.links.push(Link { connection, version, outbox, heartbeat });
             }
         });
     }
@@ -102,15 +103,14 @@ impl BusyHeartbeats {
             self.busy_time = self.busy_time + gap;
         }
         let time = clocks.time.map(|(term, time)| (term, ClusterTime(time.0 + elapsed.0 / 1_000)));
-        for Link { version, buffers, heartbeat, .. } in &mut self.links {
-            if buffers.unsent().len() >= PEER_OUTPUT_BYTES_MAX {
+        for Link { version, outbox, heartbeat, .. } in &mut self.links {
+            if outbox.excess(self.output_bytes_max).is_some() {
                 continue;
             }
             let heartbeat = PeerMessage::Raft(heartbeat.clone(), ClockReading { time, wall: now.wall });
             let reason = version.has(Rule::ExecutingNotices).then_some(PeerMessage::Executing);
             for message in std::iter::once(heartbeat).chain(reason) {
-                let encode = |buffer: &mut Vec<u8>| codec::encode_into(&message, buffer);
-                append_frame_of(version.0, buffers.output(), self.cluster, encode);
+                outbox.push(*version, self.cluster, &message);
             }
         }
         true
@@ -122,15 +122,15 @@ impl BusyHeartbeats {
     }
 
     /// The connections, each with the output to send.
-    pub fn outputs(&mut self) -> impl Iterator<Item = (ConnectionId, &mut Buffers)> {
-        self.links.iter_mut().map(|link| (link.connection, &mut link.buffers))
+    pub fn outputs(&mut self) -> impl Iterator<Item = (ConnectionId, &mut Outbox)> {
+        self.links.iter_mut().map(|link| (link.connection, &mut link.outbox))
     }
 
     /// Returns the buffers to `peers`. The result is the time for which the process was certainly running.
     pub fn end(&mut self, peers: &mut Peers) -> Span {
-        for Link { connection, buffers, .. } in self.links.drain(..) {
+        for Link { connection, outbox, .. } in self.links.drain(..) {
             if let Some((_, outgoing)) = peers.outgoing_at(connection) {
-                outgoing.buffers = buffers;
+                outgoing.outbox = outbox;
             }
         }
         self.busy_time

@@ -15,7 +15,7 @@ use quorate_base::time::{Instant, Span};
 use quorate_raft::{Envelope, Index, NodeId};
 use quorate_replica::ClockReading;
 use quorate_store::{ClusterVersion, SupportedVersions};
-use quorate_wire::frame::cluster_of;
+use quorate_wire::frame::{claimed_frame_bytes, cluster_of};
 
 use super::cluster_key::{BETWEEN_SHARDS, ClusterKey, Mac};
 use super::encode;
@@ -37,6 +37,10 @@ const CHALLENGES_BYTES_MAX: usize = 1 << 10;
 /// From this size on, in bytes, an incomplete message counts as large: requests whose reply it may contain
 /// get more time.
 const LARGE_MESSAGE_BYTES: usize = 256 << 10;
+
+/// When this many bytes of a message have arrived, room for the rest is reserved. Otherwise the input would
+/// grow in steps, each of which copies it.
+const RESERVED_MESSAGE_BYTES: usize = 1 << 20;
 
 /// The reply to a Redis client that has connected to the port for nodes.
 const REPLY_TO_CLIENT: &[u8] =
@@ -206,6 +210,11 @@ impl Incoming {
 
     pub(super) fn buffers(&mut self, connection: ConnectionId) -> Option<&mut Buffers> {
         self.callers.get_mut(connection).map(|caller| &mut caller.buffers)
+    }
+
+    /// The size of the input that is not parsed yet, in bytes.
+    pub(super) fn input_bytes(&self) -> usize {
+        self.callers.values().map(|caller| caller.buffers.input().len()).sum()
     }
 
     /// The connections with unsent output.
@@ -423,6 +432,7 @@ impl Caller {
         loop {
             let (used, step) = self.stream.parse(self.buffers.input(), turn.key, take)?;
             self.buffers.consume(used);
+            self.fit_input(used);
             match (step, self.stream.hello()) {
                 // An accepted caller repeats its hello when it learns which entry added it.
                 (Step::Hello, Some(hello)) if self.stream.is_accepted() => {
@@ -458,6 +468,22 @@ impl Caller {
                 (Step::Proof(_), Some(hello)) => drop(turn.alive.insert(hello.from)),
                 _ => return Ok(()),
             }
+        }
+    }
+
+    /// Lets a large message use its own size in the input, and only until it is parsed. `used`: the number of
+    /// bytes that were just parsed.
+    fn fit_input(&mut self, used: usize) {
+        if used > RESERVED_MESSAGE_BYTES {
+            self.buffers.free_parsed();
+        }
+        let input = self.buffers.input();
+        if input.len() > RESERVED_MESSAGE_BYTES
+            && self.stream.is_accepted()
+            && let Some(bytes) = claimed_frame_bytes(input)
+        {
+            // The last read can contain further messages.
+            self.buffers.reserve_input(bytes.saturating_sub(input.len()) + READ_BYTES_PER_TURN);
         }
     }
 

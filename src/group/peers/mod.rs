@@ -29,7 +29,9 @@ pub mod handshake;
 pub mod identities;
 mod incoming;
 mod message;
+mod outbox;
 mod outgoing;
+mod output_limit;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,20 +46,18 @@ pub use incoming::Caller;
 use incoming::Changes;
 pub(crate) use incoming::Incoming;
 pub use message::PeerMessage;
+pub use outbox::Outbox;
 use outgoing::{Outgoing, OutgoingState, Response, Timeouts};
 use quorate_base::codec;
 use quorate_base::identity::ClusterId;
-use quorate_base::limits::{
-    CLIENT_ADDRESS_BYTES_MAX, FRAME_BYTES_MAX, PEER_OUTPUT_BYTES_MAX, PEER_OUTPUT_RESERVE_BYTES,
-    READ_BYTES_PER_TURN,
-};
+use quorate_base::limits::{CLIENT_ADDRESS_BYTES_MAX, PEER_OUTPUT_RESERVE_BYTES, READ_BYTES_PER_TURN};
 use quorate_base::prng::Prng;
 use quorate_base::small_map::SmallMap;
 use quorate_base::time::{Instant, Span};
 use quorate_net::Address;
 use quorate_raft::{Index, Membership, Message, NodeId, Term};
 use quorate_store::{ClusterVersion, Rule, SupportedVersions};
-use quorate_wire::frame::{FRAME_HEAD_BYTES, append_frame, append_frame_of};
+use quorate_wire::frame::append_frame;
 use serde::Serialize;
 use smallvec::SmallVec;
 
@@ -120,6 +120,8 @@ pub struct Peers {
     timeouts: Timeouts,
     /// The connections that this node opens, and on which it sends.
     outgoing: SmallMap<NodeId, Outgoing>,
+    /// The limit for the output of each of them that follows the free memory, in bytes.
+    output_bytes_max: usize,
     /// Nodes for which a missing address was reported. It is reported only once.
     without_address: BTreeSet<NodeId>,
     /// The connections that other nodes have opened, and on which this node receives.
@@ -169,6 +171,7 @@ impl Peers {
             addresses: PeerAddresses::new(&addresses),
             timeouts,
             outgoing: SmallMap::default(),
+            output_bytes_max: usize::MAX,
             without_address: BTreeSet::new(),
             has_lost_data: false,
             connected: Vec::new(),
@@ -537,8 +540,7 @@ impl Peers {
         };
         for outgoing in self.outgoing.values_mut().filter(|outgoing| must_know(outgoing)) {
             outgoing.announced_term = Some(term);
-            let encode = |buffer: &mut Vec<u8>| codec::encode_into(&PeerMessage::NoLeases(term), buffer);
-            append_frame_of(outgoing.version.0, outgoing.buffers.output(), self.key.cluster, encode);
+            outgoing.outbox.push(outgoing.version, self.key.cluster, &PeerMessage::NoLeases(term));
         }
     }
 
@@ -644,10 +646,9 @@ impl Peers {
         if let PeerMessage::Raft(envelope, clocks) = message {
             outgoing.keep_heartbeat(envelope, *clocks);
         }
-        let has_room = outgoing.buffers.unsent().len() < PEER_OUTPUT_BYTES_MAX;
+        let has_room = outgoing.outbox.excess(self.output_bytes_max).is_none();
         if has_room {
-            let (version, buffer) = (outgoing.version.0, outgoing.buffers.output());
-            append_frame_of(version, buffer, cluster, |buffer| codec::encode_into(message, buffer));
+            outgoing.outbox.push(outgoing.version, cluster, message);
         }
         has_room
     }
@@ -655,12 +656,10 @@ impl Peers {
     /// Sends a short message if the node is connected. Unlike [`Peers::send`], this also works when too much
     /// output waits for the node: [`PEER_OUTPUT_RESERVE_BYTES`] are reserved for such messages.
     pub(super) fn send_short(&mut self, to: NodeId, message: &PeerMessage) {
-        let cluster = self.key.cluster;
-        let limit = PEER_OUTPUT_BYTES_MAX + PEER_OUTPUT_RESERVE_BYTES;
-        if let Some(buffers) = self.buffers_to(to).filter(|buffers| buffers.unsent().len() < limit) {
-            encode(buffers, cluster, message);
-            let is_bounded = buffers.unsent().len() < limit + FRAME_HEAD_BYTES + FRAME_BYTES_MAX;
-            assert!(is_bounded, "the bytes that wait for another node are limited (B1)");
+        if let Some(Outgoing { outbox, .. }) = self.outgoing.get_mut(to).filter(|it| it.is_connected())
+            && outbox.excess(self.output_bytes_max).is_none_or(|bytes| bytes < PEER_OUTPUT_RESERVE_BYTES)
+        {
+            outbox.push(ClusterVersion::default(), self.key.cluster, message);
         }
     }
 
@@ -668,14 +667,6 @@ impl Peers {
     pub(super) fn send_to_all(&mut self, message: &PeerMessage) -> bool {
         let connected: Vec<NodeId> = self.outgoing.keys().filter(|id| self.is_connected(*id)).collect();
         connected.into_iter().filter(|id| !self.send(*id, message)).count() == 0
-    }
-
-    /// The buffers of the connection to a node, if this node can send to it.
-    fn buffers_to(&mut self, to: NodeId) -> Option<&mut Buffers> {
-        self.outgoing
-            .get_mut(to)
-            .filter(|outgoing| outgoing.is_connected())
-            .map(|outgoing| &mut outgoing.buffers)
     }
 
     /// Whether this node can send to another node.
@@ -724,19 +715,20 @@ impl Peers {
                     outgoing.unanswered = Some(header.stamp.sent);
                 }
             }
-            if !outgoing.buffers.unsent().is_empty() {
+            if !outgoing.outbox.is_empty() {
                 unsent.extend(outgoing.connection());
             }
         }
         unsent.extend(self.incoming.unsent());
     }
 
-    /// The buffers of a connection with another node, whichever of the two has opened it.
+    /// The buffers of a connection with another node, whichever of the two has opened it. When their
+    /// output was sent, the next call can return more.
     pub fn buffers(&mut self, connection: ConnectionId) -> Option<&mut Buffers> {
         if self.incoming.callers.contains_key(connection) {
             return self.incoming.buffers(connection);
         }
-        self.outgoing_at(connection).map(|(_, outgoing)| &mut outgoing.buffers)
+        self.outgoing_at(connection).map(|(_, outgoing)| outgoing.outbox.buffers())
     }
 
     /// Called after the attempt to store the identities. If it has failed, the new identities are forgotten
@@ -758,9 +750,7 @@ impl Peers {
 
     /// Whether every message was passed on to the operating system, so that the node can shut down.
     pub fn is_flushed(&self) -> bool {
-        self.outgoing
-            .values()
-            .all(|outgoing| !outgoing.is_connected() || outgoing.buffers.unsent().is_empty())
+        self.outgoing.values().all(|outgoing| !outgoing.is_connected() || outgoing.outbox.is_empty())
     }
 
     /// Whether there is work for a connection now, even if no event occurs.

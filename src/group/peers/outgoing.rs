@@ -8,11 +8,11 @@ use quorate_replica::ClockReading;
 use quorate_store::ClusterVersion;
 
 use super::cluster_key::ClusterKey;
-use super::encode;
 use super::handshake::{Greeting, Responses};
 use super::identities::Hello;
 use super::message::PeerMessage;
-use crate::{Buffers, ConnectionId, Received};
+use super::outbox::Outbox;
+use crate::{ConnectionId, Received};
 
 /// How long this node waits for others.
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +61,7 @@ pub(super) struct Outgoing {
     pub(super) state: OutgoingState,
     /// The latest version that both nodes support, after the handshake.
     pub(super) version: ClusterVersion,
-    pub(super) buffers: Buffers,
+    pub(super) outbox: Outbox,
     /// The first message on this connection.
     greeting: Option<Greeting>,
     is_readable: bool,
@@ -122,7 +122,7 @@ impl Outgoing {
             added_by,
             state: OutgoingState::Closed(Instant(0)),
             version: ClusterVersion::default(),
-            buffers: Buffers::default(),
+            outbox: Outbox::default(),
             greeting: None,
             is_readable: false,
             has_ended: false,
@@ -162,7 +162,7 @@ impl Outgoing {
     pub(super) fn repeat_hello(&mut self, key: &ClusterKey, hello: Hello) {
         if let Some(greeting) = &mut self.greeting {
             *greeting = greeting.with_hello(hello, key);
-            encode(&mut self.buffers, key.cluster, &PeerMessage::Hello(greeting.clone()));
+            self.outbox.push(ClusterVersion::default(), key.cluster, &PeerMessage::Hello(greeting.clone()));
         }
     }
 
@@ -181,7 +181,7 @@ impl Outgoing {
 
     /// Starts to connect.
     pub(super) fn open(&mut self, now: Instant, connection: ConnectionId, timeouts: &Timeouts) {
-        (self.buffers, self.is_readable, self.has_ended) = (Buffers::default(), false, false);
+        (self.outbox, self.is_readable, self.has_ended) = (Outbox::default(), false, false);
         if self.attempts == 0 {
             self.reported.clear();
         }
@@ -193,7 +193,7 @@ impl Outgoing {
     /// The connection is open. Sends the first message.
     pub(super) fn opened(&mut self, now: Instant, key: &ClusterKey, greeting: Greeting, timeouts: &Timeouts) {
         if let OutgoingState::Opening(connection, _) = self.state {
-            encode(&mut self.buffers, key.cluster, &PeerMessage::Hello(greeting.clone()));
+            self.outbox.push(ClusterVersion::default(), key.cluster, &PeerMessage::Hello(greeting.clone()));
             self.greeting = Some(greeting);
             self.state = OutgoingState::Greeting(connection, now + timeouts.connect);
             self.pause = timeouts.retry_min;
@@ -238,7 +238,7 @@ impl Outgoing {
 
     /// The connection is closed. The next attempt begins after a pause.
     pub(super) fn close(&mut self, now: Instant, timeouts: &Timeouts, prng: &mut Prng) {
-        (self.buffers, self.was_refused) = (Buffers::default(), false);
+        (self.outbox, self.was_refused) = (Outbox::default(), false);
         self.state = OutgoingState::Closed(now + self.pause + Span(prng.below(self.pause.0)));
         self.pause = self.pause.times(2).min(timeouts.retry_max);
     }
@@ -287,32 +287,32 @@ impl Outgoing {
     }
 
     pub(super) fn receive(&mut self, bytes: &[u8], received: Received) {
-        self.buffers.receive(bytes);
+        self.outbox.buffers().receive(bytes);
         self.is_readable = received == Received::More;
         self.has_ended = received == Received::End;
     }
 
     /// Whether [`Outgoing::process`] has work.
     pub(super) fn has_input(&self) -> bool {
-        self.has_sent_hello() && (self.has_ended || !self.buffers.input().is_empty())
+        self.has_sent_hello() && (self.has_ended || !self.outbox.input().is_empty())
     }
 
     /// Processes the input from the other node, and answers its challenges. After the first answer, this node
     /// can send messages.
     pub(super) fn process(&mut self, key: &ClusterKey) -> Response {
-        let responses = match Responses::parse(self.buffers.input(), key.cluster) {
+        let responses = match Responses::parse(self.outbox.input(), key.cluster) {
             Ok(responses) => responses,
             Err(reason) => return Response::Invalid(reason),
         };
         if let Some(reason) = responses.rejection {
             return Response::Rejected(reason.into());
         }
-        self.buffers.consume(responses.used);
+        self.outbox.buffers().consume(responses.used);
         let untrusted = || Response::Invalid(UNTRUSTED.to_owned());
         for challenge @ (_, latest_of_other, _) in responses.challenges {
             let Some(greeting) = &self.greeting else { return untrusted() };
             let Some(answer) = greeting.answer(key, challenge) else { return untrusted() };
-            encode(&mut self.buffers, key.cluster, &answer);
+            self.outbox.push(ClusterVersion::default(), key.cluster, &answer);
             self.version = greeting.hello.versions.supported.latest.min(latest_of_other);
             if let OutgoingState::Greeting(connection, until) = self.state {
                 (self.state, self.was_refused) = (OutgoingState::Connected(connection, until), false);

@@ -4,3 +4,4 @@ mod cluster;
 mod connections;
 mod network;
 mod requests;
+mod small_budgets;

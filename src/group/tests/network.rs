@@ -55,9 +55,10 @@ impl Network {
         let (mut unsent, mut messages) = (Vec::new(), Vec::new());
         sender.end_turn(self.now, &mut unsent);
         for connection in unsent {
-            let buffers = sender.buffers(connection).expect("it is open");
-            receiver.receive(connection, buffers.unsent(), Received::All);
-            buffers.mark_sent(buffers.unsent().len());
+            while let Some(buffers) = sender.buffers(connection).filter(|it| !it.unsent().is_empty()) {
+                receiver.receive(connection, buffers.unsent(), Received::All);
+                buffers.mark_sent(buffers.unsent().len());
+            }
         }
         receiver.turn(self.now, &mut |_, message| messages.push(message));
         receiver.identities_stored(&Ok(()));

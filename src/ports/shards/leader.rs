@@ -81,7 +81,7 @@ impl Leader {
             self.report_problem(now, shard, cluster);
         }
         self.sharing.proceed(now, shard, (&mut self.own, &mut self.contacts), cluster);
-        self.relay.send(cluster.time(now.monotonic), shard, cluster.store(), &mut self.contacts);
+        self.relay.send(cluster.time(now.monotonic), shard, cluster, &mut self.contacts);
         self.departures.is_held = self.sharing.holds_departure();
         self.departures.proceed(now, shard, (&mut self.own, &mut self.contacts), cluster);
         let claimed = shard.directory.claim(shard.id).map_or(&[][..], |claim| &claim.nodes);

@@ -5,15 +5,20 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::budget::Consumer;
 use quorate_base::limits::{SHARED_REQUEST_BYTES, VALUE_BYTES_MAX};
+use quorate_group::ClusterView;
 use quorate_store::shards::{Operation, RelayPosition, RelayedMessage, Shard, ShardId};
-use quorate_store::{ClusterTime, Store, Value};
+use quorate_store::{ClusterTime, Value};
 
 use crate::contacts::{Contacts, Purpose};
 use crate::link::decode_reply;
 
 /// Large messages wait while requests of this size are on the way, in bytes: each shard needs its own copy.
 const IN_FLIGHT_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+
+/// On a small node, that size is its share for replication divided by this.
+const SHARE_DIVISOR: usize = 8;
 
 /// The other shards to which this leader has sent messages.
 #[derive(Debug, Default)]
@@ -45,13 +50,22 @@ impl Relay {
             .for_each(|it| *it = Receiver::Unknown);
     }
 
-    pub(crate) fn send(&mut self, now: ClusterTime, shard: &Shard, store: &Store, contacts: &mut Contacts) {
+    pub(crate) fn send(
+        &mut self,
+        now: ClusterTime,
+        shard: &Shard,
+        cluster: &ClusterView<'_>,
+        contacts: &mut Contacts,
+    ) {
+        let store = cluster.store();
         if self.0.is_empty() && !store.has_messages_after(RelayPosition::default(), now) {
             return;
         }
         self.0.retain(|id, _| shard.directory.contains(*id));
         let sizes = self.0.values().map(|it| if let Receiver::Busy(bytes) = it { *bytes } else { 0 });
         let mut in_flight: usize = sizes.sum();
+        let in_flight_max =
+            IN_FLIGHT_BYTES_MAX.min(cluster.budget().share(Consumer::Replication) / SHARE_DIVISOR);
         for (to, _) in shard.directory.shards().filter(|(id, _)| *id != shard.id) {
             let messages = match self.0.get(&to) {
                 Some(&Receiver::At(position)) if store.has_messages_after(position, now) => {
@@ -62,7 +76,7 @@ impl Relay {
                 _ => continue,
             };
             let bytes = messages.iter().map(RelayedMessage::size).sum();
-            if bytes <= SHARED_REQUEST_BYTES || in_flight < IN_FLIGHT_BYTES_MAX {
+            if bytes <= SHARED_REQUEST_BYTES || in_flight < in_flight_max {
                 in_flight += bytes;
                 self.0.insert(to, Receiver::Busy(bytes));
                 contacts.send(to, Purpose::Relay, Operation::Publish(shard.id, messages));

@@ -15,7 +15,7 @@ use std::ops::Range;
 use quorate_raft::{Entry, EntryRange, Index, Position};
 
 use super::error::ReadError;
-use super::record::{EncodedEntry, Part, RECORD_HEADER_BYTES, Record, take_part};
+use super::record::{EncodedEntry, EncodedPayload, Part, RECORD_HEADER_BYTES, Record, take_part};
 use super::segment::SegmentNumber;
 use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
 use super::writer::{ActiveSegment, SealedSegment, Segment};
@@ -91,6 +91,14 @@ impl PendingRead {
     fn add_entry(&mut self, index: Index, entry: EncodedEntry<'_>) {
         if index < self.first {
             self.previous = Some(Position { index, term: entry.term });
+            return;
+        }
+        let room = self.bytes_max.saturating_sub(self.bytes);
+        if matches!(entry.payload, EncodedPayload::Command(bytes) if bytes.len() > room)
+            && !self.entries.is_empty()
+        {
+            // It is not copied, because it can be large.
+            self.is_full = true;
             return;
         }
         let entry = entry.decode();

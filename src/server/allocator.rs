@@ -39,6 +39,9 @@ const COLLECTED_BYTES_MAX: usize = 256 << 20;
 /// The allocator returns memory that was unused for four times as long, in milliseconds.
 const PURGE_DELAY_MS: c_long = 500;
 
+/// See [`Pages::save_memory`]; in KiB.
+const IMMEDIATE_PURGE_KIB: c_long = 1 << 10;
+
 /// The smallest piece of memory that the allocator returns without and with huge pages, in KiB.
 const SMALL_PURGE_KIB: c_long = 64;
 const HUGE_PURGE_KIB: c_long = 2 << 10;
@@ -105,6 +108,16 @@ impl Pages {
             }
         })?;
         Ok(pages)
+    }
+
+    /// For a process with little memory: forbids huge pages, whose gaps are resident, and returns large
+    /// blocks without a delay.
+    pub(super) fn save_memory(&mut self) {
+        if self.is_managed {
+            self.choose_size(false);
+            self.may_be_huge = false;
+            mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_immediate_size, IMMEDIATE_PURGE_KIB);
+        }
     }
 
     /// Leaves the allocator and the page size as they are.

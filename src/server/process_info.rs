@@ -37,6 +37,12 @@ pub(super) fn set_memory_budget(bytes: u64) {
     BUDGET.set(bytes);
 }
 
+/// Whether the node on this thread has so little memory that it saves memory instead of time.
+pub(super) fn has_little_memory() -> bool {
+    const LITTLE_MEMORY_BYTES: u64 = 512 << 20;
+    (1..LITTLE_MEMORY_BYTES).contains(&read().memory_max)
+}
+
 /// Sets the directory for whose disk the space is reported. To be called on the node thread.
 pub(super) fn set_data_directory(path: PathBuf) {
     DATA.set(path);

@@ -52,7 +52,11 @@ pub fn check_files(settings: &Settings) -> Result<(), Failure> {
 /// directory; with `--join`, it first waits until the node is added to a cluster.
 pub fn serve(settings: &Settings) -> Result<(), Failure> {
     let pages = Pages::start(snapshot_bytes(Path::new(&settings.data)));
-    let pages = pages.map_err(|error| Failure::io(format!("cannot start a thread: {error}")))?;
+    let mut pages = pages.map_err(|error| Failure::io(format!("cannot start a thread: {error}")))?;
+    crate::process_info::set_memory_budget(settings.memory_budget);
+    if crate::process_info::has_little_memory() {
+        pages.save_memory();
+    }
     start_log(&settings.id.to_string(), LevelFilter::Info)?;
     serve_in(Host::Process, settings, pages, crate::catch_signals())
 }
@@ -60,6 +64,7 @@ pub fn serve(settings: &Settings) -> Result<(), Failure> {
 /// Like [`serve`], but leaves the allocator, the logger and the signals to the program that contains the
 /// node.
 pub(super) fn serve_embedded(settings: &Settings, node: Arc<EmbeddedNode>) -> Result<(), Failure> {
+    crate::process_info::set_memory_budget(settings.memory_budget);
     serve_in(Host::Embedded(node), settings, Pages::unmanaged(), Signals::new([0; 0]))
 }
 
@@ -71,7 +76,6 @@ fn serve_in(
 ) -> Result<(), Failure> {
     let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
     let owns_process = matches!(host, Host::Process);
-    crate::process_info::set_memory_budget(settings.memory_budget);
     let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     settings.warn_of_missing_secret();
     let secret = read_peer_secret(settings)?;

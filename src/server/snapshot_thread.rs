@@ -34,7 +34,6 @@ impl<D: Disk> SnapshotThread<D> {
     ///
     /// If the disk fails, unless it is only full.
     pub(super) fn run(mut self) -> io::Result<()> {
-        quorate_runtime::run_in_background();
         let mut has_worked = false;
         loop {
             let pause = if has_worked { allocator::IDLE_AFTER } else { IDLE };

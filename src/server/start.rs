@@ -130,7 +130,7 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
     let log = start_log(&host, setup.placement, LogWorker::new(writer, ENTRY_READ_BYTES), &to_node, clock)?;
     let snapshots = SnapshotWorker::new(snapshots, SNAPSHOT_CHUNK_BYTES);
     let snapshot_thread = SnapshotThread::new(snapshots, for_snapshots, to_node.clone(), clock);
-    host.spawn("snapshots", move || snapshot_thread.run())?;
+    start_snapshots(&host, snapshot_thread)?;
     let (to_lookups, names) = mailbox(REPLICAS_MAX, None);
     let node = to_node.clone();
     host.spawn("host names", move || host_names::run(&names, &node, clock))?;
@@ -245,6 +245,19 @@ fn start_log(
     let thread = LogThread::new(worker, for_log, node.clone(), clock);
     host.spawn("log", move || thread.run())?;
     Ok(LogHandle::Split(log))
+}
+
+/// Starts the snapshot thread. It has a low priority, except with little memory: there, writes often wait for
+/// a snapshot (R37), so other processes must not be able to delay it.
+fn start_snapshots(host: &Host, thread: SnapshotThread<Directory>) -> io::Result<()> {
+    let is_background = !process_info::has_little_memory();
+    host.spawn("snapshots", move || {
+        if is_background {
+            quorate_runtime::run_in_background();
+        }
+        thread.run()
+    })?;
+    Ok(())
 }
 
 /// Starts the thread that reloads the certificates, if there are any. Returns its mailbox.

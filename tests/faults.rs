@@ -17,6 +17,7 @@ mod faults {
     mod random_commands;
     mod redis;
     mod relay;
+    mod soak_loads;
 
     mod access;
     mod archive;
@@ -91,6 +92,8 @@ mod faults {
     mod shards;
     mod signals;
     mod small_memory;
+    mod small_restarts;
+    mod soak;
     mod subscribers;
     mod switch;
     mod tls;

@@ -36,6 +36,7 @@ mod faults {
     mod databases;
     mod disk_errors;
     mod disk_writes;
+    mod entry_memory;
     mod etcd;
     mod etcd_delays;
     mod etcd_lists;

@@ -101,7 +101,7 @@ pub fn padding_of(store: &Store, batch: &Batch) -> usize {
 }
 
 /// Up to which byte a command fills its string.
-fn padded_length(invocation: &Invocation<'_>) -> Option<usize> {
+pub(crate) fn padded_length(invocation: &Invocation<'_>) -> Option<usize> {
     invocation.command.properties.padding?(&invocation.words)
 }
 

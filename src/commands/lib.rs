@@ -14,6 +14,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `spec`, `arguments`, `invocation`, `error` | the type of a row; what its function gets and returns |
+//! | `allowance` | how much memory a command may use to build its reply or its value |
 //! | `properties` | the optional parts of a row |
 //! | `context`, `subcommands` | the state of the node and of the connection; HELP |
 //! | `syntax`, `tips` | parts of the replies to COMMAND |
@@ -35,6 +36,7 @@
 //! on the words of the request. So all nodes that execute the same commands have the same data.
 
 mod acl;
+mod allowance;
 mod arguments;
 mod batch;
 mod clients;

@@ -7,7 +7,8 @@
 //!
 //! # Known limitations
 //!
-//! * A command, a transaction or a script is appended as a whole, so it can exceed the limit by its size.
+//! * A command, a transaction or a script is appended as a whole, so it can exceed the limit, up to the
+//!   [`Room`](quorate_store::Room) of its log entry.
 //! * In a transaction, Redis rejects commands when they are queued. Here EXEC returns the error.
 
 use quorate_store::{Database, Databases, EventClasses, Keyspace, Value};
@@ -29,6 +30,11 @@ pub(super) const COMMANDS: &[Command] = commands! {
 };
 
 pub(super) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+/// The error for a command that needs more than the room of its log entry.
+pub(super) fn does_not_fit() -> CommandError {
+    CommandError("OOM nothing was done: the request needs more memory than is left".into())
+}
 
 /// `_evict key...`
 fn evict(databases: &mut Databases, database: Database, args: &Arguments<'_>) -> Outcome {

@@ -147,7 +147,7 @@ impl ClusterView<'_> {
             version: self.group.replica.store().version(),
             events: self.group.replica.store().events(),
             script_steps_max: self.group.replica.store().script_steps_max(),
-            once_bytes_max: self.group.replica.store().databases().settings().once_bytes_max(),
+            once_bytes_max: self.group.replica.store().once_bytes_max(),
             shard: self.store().shard().cloned(),
         }
     }

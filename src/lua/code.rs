@@ -236,6 +236,12 @@ pub(super) struct Prototype {
 }
 
 impl Prototype {
+    /// The size that is counted for it without the functions in it, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        let parts = self.instructions.len() + self.constants.len() + self.origins.len() + self.upvalues.len();
+        256 + 24 * parts + self.source.len()
+    }
+
     /// The name of the script and the line of an instruction, as errors begin.
     pub(super) fn position(&self, instruction: usize) -> String {
         format!("{}:{}: ", self.source, self.line(instruction))

@@ -48,6 +48,20 @@ impl Coroutine {
         Coroutine { status: Status::Suspended, stack: vec![function], frames: Vec::new() }
     }
 
+    /// Frees the memory of calls that have returned, because only the present values are counted.
+    pub(super) fn shrink(&mut self) {
+        fn shrink<T>(items: &mut Vec<T>, spare: usize) {
+            if items.capacity() > 3 * items.len() + 2 * spare {
+                // A copy, because the allocator does not shrink a block to half of its size.
+                let mut smaller = Vec::with_capacity(items.len() + spare);
+                smaller.append(items);
+                *items = smaller;
+            }
+        }
+        shrink(&mut self.stack, 16);
+        shrink(&mut self.frames, 2);
+    }
+
     /// The values that it refers to.
     pub(super) fn values(&self) -> impl Iterator<Item = Value> {
         let functions = self.frames.iter().map(|frame| Value::Function(frame.function));

@@ -10,7 +10,7 @@
 //! The size of the memory is computed from the lengths of strings and tables, not measured, so a script
 //! reaches its limit at the same instruction on every node.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::code::Prototype;
 use super::coroutine::Coroutine;
@@ -46,6 +46,10 @@ pub struct Heap {
     bytes: usize,
     /// Garbage is collected when `bytes` reaches this size.
     collect_at: usize,
+    /// By how much the interval between collections is below [`MORE_BYTES_MAX`], for a low limit.
+    saved_bytes: usize,
+    /// The code that the script has compiled, with its size.
+    compiled: Vec<(Weak<Prototype>, usize)>,
     /// The number of steps for work on tables that was not counted yet.
     pub(super) work: usize,
     /// Empty arrays of the last script, whose memory the next one uses for KEYS and ARGV.
@@ -76,7 +80,7 @@ const EAGER_BYTES_MAX: usize = 128 << 10;
 const COROUTINE_BYTES: usize = 16 * OBJECT_BYTES;
 
 /// The size that is counted for a value in the stack of a coroutine that does not run.
-const STACK_VALUE_BYTES: usize = 16;
+pub(super) const STACK_VALUE_BYTES: usize = 16;
 
 impl Heap {
     /// The bytes of a string.
@@ -87,6 +91,36 @@ impl Heap {
     /// The size of all objects that are not permanent, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The size that remains at least when garbage is collected, or that has been added at once since.
+    pub(super) fn bytes_in_use_min(&self) -> usize {
+        self.bytes.saturating_sub(self.more_bytes_max())
+    }
+
+    /// Adapts the collections to the memory limit of the next script, in bytes.
+    pub(super) fn set_limit(&mut self, bytes: usize) {
+        self.saved_bytes = MORE_BYTES_MAX.saturating_sub(bytes / 8);
+    }
+
+    /// Garbage is collected at the latest after this many more bytes.
+    fn more_bytes_max(&self) -> usize {
+        MORE_BYTES_MAX - self.saved_bytes
+    }
+
+    /// Sets when garbage is collected next.
+    fn plan_collection(&mut self) {
+        self.collect_at = self.bytes + self.bytes.max(FIRST_COLLECTION_BYTES).min(self.more_bytes_max());
+    }
+
+    /// Counts code that the script has compiled, for as long as functions use it.
+    pub(super) fn count_code(&mut self, prototype: &Arc<Prototype>) {
+        let mut pending = vec![prototype];
+        while let Some(prototype) = pending.pop() {
+            self.bytes += prototype.bytes();
+            self.compiled.push((Arc::downgrade(prototype), prototype.bytes()));
+            pending.extend(&prototype.prototypes);
+        }
     }
 
     /// Adds a string.
@@ -191,8 +225,9 @@ impl Heap {
         self.strings.make_permanent();
         self.tables.make_permanent();
         self.functions.make_permanent();
+        self.compiled.clear();
         self.bytes = 0;
-        self.collect_at = FIRST_COLLECTION_BYTES;
+        self.plan_collection();
     }
 
     /// Everything that the last script has created becomes permanent and restorable.
@@ -252,8 +287,9 @@ impl Heap {
         self.functions.clear();
         self.cells.clear();
         self.coroutines.clear();
+        self.compiled = Vec::new();
         self.bytes = 0;
-        self.collect_at = FIRST_COLLECTION_BYTES;
+        self.plan_collection();
         // What the last script has left must not count for the next one.
         self.work = 0;
         self.checked_bytes = 0;
@@ -307,7 +343,9 @@ impl Heap {
             + self.functions.sweep(|_| OBJECT_BYTES)
             + self.cells.sweep(|_| OBJECT_BYTES)
             + self.coroutines.sweep(|it| COROUTINE_BYTES + STACK_VALUE_BYTES * it.stack.len());
-        self.collect_at = self.bytes + self.bytes.clamp(FIRST_COLLECTION_BYTES, MORE_BYTES_MAX);
+        self.compiled.retain(|(prototype, _)| prototype.strong_count() > 0);
+        self.bytes += self.compiled.iter().map(|(_, bytes)| bytes).sum::<usize>();
+        self.plan_collection();
         Some(visited)
     }
 

@@ -6,7 +6,7 @@ use super::code::{ALL, Prototype};
 use super::compiler;
 use super::coroutine::{Frame, Status};
 use super::error::{Error, LimitError, Thrown};
-use super::heap::{Function, Heap};
+use super::heap::{Function, Heap, STACK_VALUE_BYTES};
 use super::json_settings::JsonSettings;
 use super::names::Name;
 use super::value::{CoroutineId, FunctionId, TableId, Value};
@@ -21,6 +21,9 @@ const NESTED_CALLS_MAX: usize = 190;
 /// The maximum number of values in the stack when a function is called. Without it, a deep recursion with
 /// many arguments would need gigabytes.
 const STACK_VALUES_MAX: usize = 1 << 20;
+
+/// The stack keeps the memory for this many values between scripts.
+const KEPT_VALUES_MAX: usize = 4 << 10;
 
 /// One step is enough to copy this many arguments or results.
 pub(super) const VALUES_PER_STEP: usize = 8;
@@ -83,11 +86,23 @@ pub struct Rules {
     pub steps_follow_work: bool,
     /// Functions with `...` have the variable `arg`, and the library `bit` takes NaN for 0.
     pub redis_8_scripts: bool,
+    /// The buffers of library functions and the code of `loadstring` count for the memory.
+    pub counted_buffers: bool,
 }
 
 impl Rules {
-    const ALL: Rules = Rules { isolated_scripts: true, steps_follow_work: true, redis_8_scripts: true };
-    const NONE: Rules = Rules { isolated_scripts: false, steps_follow_work: false, redis_8_scripts: false };
+    const ALL: Rules = Rules {
+        isolated_scripts: true,
+        steps_follow_work: true,
+        redis_8_scripts: true,
+        counted_buffers: true,
+    };
+    const NONE: Rules = Rules {
+        isolated_scripts: false,
+        steps_follow_work: false,
+        redis_8_scripts: false,
+        counted_buffers: false,
+    };
 }
 
 /// What a script may use. The values must be equal on all nodes.
@@ -276,9 +291,11 @@ impl Machine {
     /// `math.random` returns numbers that follow from `seed`.
     pub fn begin(&mut self, limits: Limits, seed: u64) {
         self.stack.clear();
+        self.stack.shrink_to(KEPT_VALUES_MAX);
         self.frames.clear();
         self.coroutines.clear();
         self.json_settings.clone_from(&self.initial_json_settings);
+        self.heap.set_limit(limits.memory_bytes);
         self.heap.clear();
         (self.steps, self.memory_bytes_max) = (limits.steps, limits.memory_bytes);
         self.nested_calls = 0;
@@ -421,6 +438,34 @@ impl Machine {
             return Err(Error::Limit(LimitError::Memory));
         }
         self.charge(bytes / BYTES_PER_STEP)
+    }
+
+    /// Checks the memory where no garbage can be collected, and so allows for that garbage.
+    pub(super) fn check_growth(&self) -> Result<(), Error> {
+        if self.rules.counted_buffers && self.heap.bytes_in_use_min() > self.memory_bytes_max {
+            return Err(Error::Limit(LimitError::Memory));
+        }
+        Ok(())
+    }
+
+    /// How many bytes a library function may use for a buffer.
+    pub(super) fn buffer_bytes_max(&self) -> usize {
+        if self.rules.counted_buffers {
+            self.memory_bytes_max.saturating_sub(self.heap.bytes_in_use_min())
+        } else {
+            usize::MAX
+        }
+    }
+
+    /// Calls `call`, which may run a function of the script, while a buffer of this size counts as its memory.
+    pub(super) fn beside_buffer<R>(&mut self, bytes: usize, call: impl FnOnce(&mut Machine) -> R) -> R {
+        let bytes_max = self.memory_bytes_max;
+        if self.rules.counted_buffers {
+            self.memory_bytes_max = bytes_max.saturating_sub(bytes);
+        }
+        let result = call(self);
+        self.memory_bytes_max = bytes_max;
+        result
     }
 
     /// Collects garbage if there is much, and checks the memory limit. The interpreter calls this between
@@ -569,6 +614,9 @@ impl Machine {
         if self.frames.len() == CALLS_MAX || self.stack.len() > STACK_VALUES_MAX {
             return Err(Error::new("stack overflow"));
         }
+        if self.stack.len() > self.memory_bytes_max / STACK_VALUE_BYTES && self.rules.counted_buffers {
+            return Err(Error::Limit(LimitError::Memory));
+        }
         self.charge(count / VALUES_PER_STEP)?;
         let parameters = usize::from(prototype.parameters);
         let mut base = first;
@@ -640,6 +688,7 @@ impl Machine {
         if self.nested_calls == NESTED_CALLS_MAX {
             return Err(Error::new("C stack overflow"));
         }
+        self.check_growth()?;
         let passed = self.stack[arguments.first..][..arguments.count].to_vec();
         self.switch(id, Status::Running);
         self.coroutines.push(id);
@@ -678,6 +727,7 @@ impl Machine {
         let before = coroutine.stack.len();
         std::mem::swap(&mut coroutine.stack, &mut self.stack);
         std::mem::swap(&mut coroutine.frames, &mut self.frames);
+        coroutine.shrink();
         let after = coroutine.stack.len();
         self.heap.count_stack(before, after);
     }

@@ -121,6 +121,8 @@ impl Error for ReadError {}
 pub struct Reader<R> {
     input: R,
     at: u64,
+    /// Whether there is memory to decompress a string of this length.
+    has_room: fn(usize) -> bool,
 }
 
 /// What the first byte of a string says.
@@ -140,7 +142,13 @@ impl Reader<&[u8]> {
 impl<R: BufRead> Reader<R> {
     /// Reads this input from the start.
     pub fn new(input: R) -> Reader<R> {
-        Reader { input, at: 0 }
+        Reader { input, at: 0, has_room: |_| true }
+    }
+
+    /// The same reader, but it fails if `has_room` returns `false` for the length of a compressed string.
+    #[must_use]
+    pub fn with_room(self, has_room: fn(usize) -> bool) -> Reader<R> {
+        Reader { has_room, ..self }
     }
 
     /// Whether there is no more input. Waits for the next byte.
@@ -289,6 +297,9 @@ impl<R: BufRead> Reader<R> {
         let Some(length) = usize::try_from(length).ok().filter(|length| *length <= bytes_max) else {
             return self.skip(compressed).map(|()| None);
         };
+        if !(self.has_room)(length) {
+            return Err(self.error("there is no memory for a compressed string"));
+        }
         let compressed = self.take(compressed)?;
         let decompressed = decompress(&compressed, length);
         decompressed.map(Some).ok_or_else(|| self.error("a compressed string is damaged"))

@@ -43,6 +43,7 @@ mod memory;
 mod reads;
 mod replication_limits;
 mod snapshot_backlog;
+mod room;
 pub mod test_faults;
 #[cfg(test)]
 mod tests;
@@ -170,6 +171,8 @@ pub struct Replica {
     configured_memory_limit: MemoryLimit,
     /// How many bytes of keys and values the smallest voter can hold; 0 if that is unknown.
     memory_capacity: u64,
+    /// The budget of that voter.
+    smallest_budget: Budget,
     /// The memory that the writes in the log will need, if this replica leads and there is a limit.
     window: WriteWindow,
     held: HeldWrites,
@@ -249,6 +252,7 @@ impl Replica {
             health,
             checkpoints: Checkpoints::default(),
             memory_capacity: 0,
+            smallest_budget: Budget::default(),
             clock,
             expiry: ExpiryState::default(),
             leader_states: leader_states(),
@@ -742,12 +746,11 @@ impl Replica {
             (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
         let (time, once) = (self.clock.time(now.monotonic), request.once.as_ref());
         let batch = first.as_ref().unwrap_or(&request.batch);
-        let content = match reply_to {
-            ReplyTo::Tracked(node, number, _) => {
-                Update::encode_forwarded(time, Attempt { node: node.0, number: number.0 }, once, batch)
-            }
-            _ => Update::encode(time, once, batch),
+        let attempt = match reply_to {
+            ReplyTo::Tracked(node, number, _) => Some(Attempt { node: node.0, number: number.0 }),
+            _ => None,
         };
+        let content = Update::encode_with(time, attempt, once, self.room_for(batch), batch);
         let kept = matches!(reply_to, ReplyTo::Local(_)).then(|| Arc::clone(&content));
         match self.propose_encoded(time, content) {
             ProposalOutcome::Appended(position) => {

@@ -62,7 +62,10 @@ impl Replica {
 
     /// Sets how many bytes of keys and values the smallest voter can hold; 0 if that is unknown.
     pub fn set_memory_capacity(&mut self, bytes: u64) {
-        self.memory_capacity = bytes;
+        if bytes != self.memory_capacity {
+            (self.memory_capacity, self.smallest_budget) = (bytes, super::room::budget_for(bytes));
+        }
+        self.store.replace_room(self.room(0));
     }
 
     /// See [`Replica::set_memory_capacity`].
@@ -179,6 +182,8 @@ impl Replica {
         if limit != self.window.limit() || limit > 0 && !self.raft.is_leader() {
             self.window = WriteWindow::new(limit, self.store.databases().memory());
         }
+        let full_at = || self.window.full_at.unwrap_or(self.store.databases().memory());
+        self.window.full_at = (limit > 0 && self.is_out_of_memory()).then(full_at);
     }
 
     /// Handles the held writes like new requests, as far as there is room. Their clients get no timeout, so

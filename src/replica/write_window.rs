@@ -40,6 +40,8 @@ pub(super) struct WriteWindow {
     total: Growth,
     /// The estimate for a command of unpredictable size, in bytes: what recent ones have needed.
     unpredictable_bytes: usize,
+    /// The memory when writes began to be rejected; `None` while they are not.
+    pub(super) full_at: Option<usize>,
 }
 
 impl WriteWindow {
@@ -51,6 +53,7 @@ impl WriteWindow {
             appended: VecDeque::new(),
             total: Growth::default(),
             unpredictable_bytes: UNPREDICTABLE_BYTES_AT_FIRST,
+            full_at: None,
         }
     }
 

@@ -320,6 +320,12 @@ impl<'a> ScriptCall<'a> {
         Value::Error(format!("{text} {limit}. script: {}.", self.name).into())
     }
 
+    /// The reply if the script needs more memory than its log entry may use.
+    pub(super) fn stopped_by_room(&self) -> Value {
+        let text = "OOM nothing was done: the script was stopped, because it needs more memory than is left";
+        Value::Error(format!("{text}. script: {}.", self.name).into())
+    }
+
     /// The reply if the script or function is not stored.
     pub(super) fn missing(&self) -> Value {
         let text = if self.is_function() {

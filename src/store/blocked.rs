@@ -102,6 +102,11 @@ impl BlockedClients {
         self.clients.len()
     }
 
+    /// Their approximate size in memory, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// The nodes with clients that wait.
     pub fn nodes(&self) -> impl Iterator<Item = u16> {
         // Requests are sorted by node. Jumps from the first request of each node to that of the next node.
@@ -205,9 +210,18 @@ impl BlockedClients {
     ///
     /// If all clients together would use too much memory.
     pub fn add(&mut self, client: BlockedClient) -> Result<(), TooManyBlocked> {
+        self.add_within(client, BLOCKED_BYTES_MAX)
+    }
+
+    /// Like [`BlockedClients::add`], with a limit for all clients, in bytes.
+    ///
+    /// # Errors
+    ///
+    /// If they would exceed it.
+    pub fn add_within(&mut self, client: BlockedClient, bytes_max: usize) -> Result<(), TooManyBlocked> {
         let id = client.id;
         if !self.places.contains_key(&id) {
-            if self.bytes + memory(&client) > BLOCKED_BYTES_MAX {
+            if self.bytes + memory(&client) > bytes_max {
                 return Err(TooManyBlocked);
             }
             // The place only depends on the clients that wait, so it is the same on a node that has loaded a

@@ -164,6 +164,11 @@ impl Databases {
         self.spaces.iter_mut().for_each(|space| space.old_entries.begin());
     }
 
+    /// About the memory that the old entries need in addition to the present ones, in bytes.
+    pub(super) fn old_bytes(&self) -> u64 {
+        self.spaces.iter().map(|space| space.old_entries.bytes()).sum()
+    }
+
     /// Ends the recording that `record_old_entries` has begun, and keeps the changes.
     pub fn forget_old_entries(&mut self) {
         self.spaces.iter_mut().for_each(Keyspace::forget_old_entries);

@@ -35,8 +35,8 @@ pub(crate) trait Extension: Any + Debug + Send + Sync {
     /// Begins a snapshot of the present state.
     fn snapshot(&self) -> Box<dyn ExtensionSnapshot>;
 
-    /// Adds a block of a snapshot, other than the first one. `None` if it is invalid.
-    fn restore(&mut self, block: &[u8]) -> Option<()>;
+    /// Adds a block of a snapshot, other than the first one, after the keys. `None` if it is invalid.
+    fn restore(&mut self, block: &[u8], entries: &mut Table) -> Option<()>;
 
     /// A copy.
     fn duplicate(&self) -> Box<dyn Extension>;

@@ -681,7 +681,7 @@ impl Keyspace {
         let revision = Revision(self.revision.0 + 1);
         let (result, is_empty) = self.entries.change(key, slot, |entry| {
             let (view, before) = (key.view(), entry.view());
-            self.old_entries.save(key, Some(before));
+            self.old_entries.save_shared(key, Some(before));
             let (old_digest, old_sizes) = (before.digest(view), before.sizes(view));
             let (old_field_expiry, old_end) = (before.next_field_expiry(), HashEnd::of(before));
             // This copy is cheap: it shares its memory with the collection, except for what changes.
@@ -697,6 +697,9 @@ impl Keyspace {
             self.sizes += sizes;
             self.sizes -= old_sizes;
             self.garbage.free_for(sizes.counted.saturating_sub(old_sizes.counted));
+            if is_changed {
+                self.old_entries.count_change(key, old_sizes.counted.saturating_sub(sizes.counted));
+            }
             update_expirations(&mut self.field_expirations, key, old_field_expiry, after.next_field_expiry());
             self.hash_ends.update(old_end, HashEnd::of(after));
             self.digest = self.digest.wrapping_sub(old_digest).wrapping_add(after.digest(view));
@@ -1008,7 +1011,7 @@ impl Keyspace {
     /// Adds a block of the extension from a snapshot. `None` if it is invalid.
     pub(super) fn restore_extension(&mut self, block: &[u8], load: Load) -> Option<()> {
         match &mut self.extension {
-            Some(extension) => extension.restore(block),
+            Some(extension) => extension.restore(block, &mut self.entries),
             None => load(block).map(|extension| self.extension = Some(extension)),
         }
     }

@@ -11,6 +11,7 @@
 //! * An [`Object`] is the value of a key: a string, list, hash, set or sorted set.
 //! * Small entries are packed into bytes. So commands read them as an [`EntryRef`] with an [`ObjectRef`].
 //! * [`Settings`] apply to the whole cluster, such as the memory limit.
+//! * A [`Room`] says how much memory a log entry may use.
 //! * [`Users`] are the users and their permissions.
 //! * [`BlockedClients`] wait for elements of lists and sorted sets.
 //! * A [`Message`] was published in a channel, for the subscribers of this node.
@@ -48,6 +49,7 @@ mod messages;
 mod object;
 mod record;
 mod restored;
+mod room;
 mod rules;
 mod script_calls;
 mod script_reads;
@@ -84,6 +86,7 @@ pub use object::{
     AnyObject, Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, Map, MapRef, Name, Object,
     ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
 };
+pub use room::{Room, RoomUsage};
 pub use rules::Rule;
 pub use script_reads::{ScriptReads, UndeclaredKeys};
 pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};

@@ -170,6 +170,10 @@ rules! {
         ClaimsInOrder,
         /// The leader serves a client that waits with CLAIM when an entry has become idle.
         TimedClaims,
+        /// A log entry says how much memory it may use.
+        EntryRooms,
+        /// The buffers of library functions and the code of `loadstring` count for the memory of a script.
+        CountedScriptBuffers,
         /// A shard accepts an ACL SETUSER again whose change has arrived from another shard.
         RepeatableUserChanges,
         /// A shard without the present users of its set exchanges no published messages with it.

@@ -105,7 +105,12 @@ impl Scripts {
         let script = StoredScript { text: text.into(), number: self.next, is_shared };
         self.next += 1;
         self.insert(hash, script);
-        while self.script_bytes > SCRIPTS_BYTES_MAX && self.scripts.len() > 1
+        self.trim(SCRIPTS_BYTES_MAX);
+    }
+
+    /// Removes old scripts while there are too many, or they have more than this size, in bytes.
+    pub fn trim(&mut self, bytes_max: usize) {
+        while self.script_bytes > bytes_max && self.scripts.len() > 1
             || self.unshared() > UNSHARED_SCRIPTS_MAX
         {
             let (_, oldest) = self.removal.first_key_value().expect("there is a script");
@@ -175,17 +180,23 @@ impl Scripts {
         self.functions.get(&*function.to_ascii_lowercase()).map(|(library, _)| &**library)
     }
 
+    /// Whether all libraries have at most `bytes_max` with this one, or do not grow.
+    pub fn has_room_for(&self, name: &str, library: &Library, bytes_max: usize) -> bool {
+        let (old, new) = (self.libraries.get(name).map_or(0, |old| old.bytes(name)), library.bytes(name));
+        new <= old || self.library_bytes - old + new <= bytes_max
+    }
+
     /// Adds a library, or removes it with `None`. No other library may have a function with the same name.
     ///
     /// # Errors
     ///
     /// If all libraries together would be too large. Then nothing has changed.
     pub fn set_library(&mut self, name: &str, library: Option<Library>) -> Result<(), TooManyFunctions> {
-        let old = self.libraries.get(name).map_or(0, |old| old.bytes(name));
-        let new = library.as_ref().map_or(0, |new| new.bytes(name));
-        if new > old && self.library_bytes - old + new > FUNCTIONS_BYTES_MAX {
+        if library.as_ref().is_some_and(|new| !self.has_room_for(name, new, FUNCTIONS_BYTES_MAX)) {
             return Err(TooManyFunctions);
         }
+        let old = self.libraries.get(name).map_or(0, |old| old.bytes(name));
+        let new = library.as_ref().map_or(0, |new| new.bytes(name));
         self.library_bytes = self.library_bytes - old + new;
         let added = library.as_ref().map_or(0, |library| library.digest(name));
         for function in self.libraries.get(name).into_iter().flat_map(|old| &old.functions) {

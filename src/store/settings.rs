@@ -258,6 +258,11 @@ impl Settings {
         self.once_bytes_max.unwrap_or(ONCE_BYTES_MAX)
     }
 
+    /// The same if it was changed.
+    pub(super) fn chosen_once_bytes_max(&self) -> Option<usize> {
+        self.once_bytes_max
+    }
+
     /// The settings for a snapshot; empty if none was changed.
     pub(super) fn encode(&self) -> String {
         let mut lines = String::new();

@@ -14,6 +14,7 @@ use super::entry::Revision;
 use super::event_classes::EventClasses;
 use super::excerpt::Precomputed;
 use super::messages::{Message, Messages};
+use super::room::{Room, RoomUsage};
 use super::scripts::{Interpreter, Scripts};
 use super::session::ClientSessions;
 use super::settings::Settings;
@@ -55,6 +56,9 @@ pub struct Store {
     keeps_outdated: bool,
     /// Results that another thread has computed for the log entry that is being applied.
     precomputed: Vec<Precomputed>,
+    room: Room,
+    /// `None` outside of [`Store::attempt`].
+    room_usage: Option<RoomUsage>,
 }
 
 /// A snapshot in progress.
@@ -232,6 +236,29 @@ impl Store {
         &mut self.precomputed
     }
 
+    /// The room of the log entry that is being applied. Between entries, that for reads and jobs.
+    #[inline]
+    pub fn room(&self) -> Room {
+        self.room
+    }
+
+    /// Sets the room, and returns the previous one.
+    pub fn replace_room(&mut self, room: Room) -> Room {
+        std::mem::replace(&mut self.room, room)
+    }
+
+    /// What [`Store::attempt`] has used of the room; `None` outside of it.
+    pub fn room_usage(&self) -> Option<RoomUsage> {
+        self.room_usage
+    }
+
+    /// Changes that, if there is an attempt.
+    pub fn change_room_usage(&mut self, change: impl FnOnce(&mut RoomUsage)) {
+        if let Some(usage) = &mut self.room_usage {
+            change(usage);
+        }
+    }
+
     /// The active version of the cluster.
     pub fn version(&self) -> ClusterVersion {
         self.version
@@ -310,14 +337,17 @@ impl Store {
         std::mem::take(&mut self.outdated)
     }
 
-    /// Calls `change`, which runs a script. If it returns an error, undoes its changes of keys and its
+    /// Calls `change`, such as a script. If it returns an error, undoes its changes of keys and its
     /// messages. Returns its result, and a flag that is `false` only if the changes could not be undone (see
     /// [`Databases::undo`]).
     pub fn attempt<R, E>(&mut self, change: impl FnOnce(&mut Store) -> Result<R, E>) -> (Result<R, E>, bool) {
         let (messages, ready) = (self.messages.len(), self.blocked.ready_count());
         let relayed = self.relay.positions.published;
         self.databases.record_old_entries();
+        let keys_before = self.databases.counted_bytes() as u64;
+        self.room_usage = Some(RoomUsage { keys_before, ..RoomUsage::default() });
         let result = change(self);
+        let lacks_memory = self.room_usage.take().is_some_and(|usage| usage.is_exceeded);
         if result.is_ok() {
             self.databases.forget_old_entries();
             return (result, true);
@@ -330,6 +360,8 @@ impl Store {
             self.relay.truncate(relayed);
             self.blocked.truncate_ready(ready);
         }
+        // The next command may need as much memory again.
+        while lacks_memory && self.databases.free_garbage() {}
         (result, is_undone)
     }
 

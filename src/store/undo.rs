@@ -5,6 +5,9 @@
 //!
 //! A copy of a collection is cheap, but that of a long string is not. So if a script changes only parts of a
 //! string, such as a bit, only these parts are saved.
+//!
+//! The memory of the old entries counts for the [`Room`](crate::Room) of a log entry. So it is estimated from
+//! the changes, and is equal on all nodes.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -23,6 +26,15 @@ const LISTED_MAX: usize = 8;
 /// Strings up to this length are always copied, in bytes.
 const COPIED_BYTES_MAX: usize = 1 << 10;
 
+/// The memory for an old entry besides its key and its value, in bytes.
+const ENTRY_BYTES: usize = 160;
+
+/// A change of a collection copies about this many bytes that it has shared with its old entry.
+const CHANGE_BYTES: usize = 2 << 10;
+
+/// The memory for a saved part of a string besides its bytes.
+const PART_BYTES: usize = quorate_base::portable::counted_size::<(usize, Bytes)>(48);
+
 /// What is needed to restore one key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OldEntry {
@@ -30,6 +42,8 @@ pub(super) struct OldEntry {
     /// `None` if there were no other changes.
     copy: Option<Option<Entry>>,
     parts: Option<Box<OldParts>>,
+    /// How much of `copy` is not counted yet, because it is shared with the present entry, in bytes.
+    shared_bytes: usize,
 }
 
 /// The parts of a string that were overwritten.
@@ -76,6 +90,8 @@ pub(super) struct OldEntries {
     listed: Vec<(Key, OldEntry)>,
     /// The entries after them.
     more: BTreeMap<Key, OldEntry>,
+    /// About the memory that they need in addition to the present entries.
+    bytes: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -92,7 +108,12 @@ enum Recording {
 impl OldEntries {
     /// Must be called before a script runs.
     pub(super) fn begin(&mut self) {
-        self.recording = Recording::On;
+        (self.recording, self.bytes) = (Recording::On, 0);
+    }
+
+    /// About the memory that the old entries need in addition to the present ones, in bytes.
+    pub(super) fn bytes(&self) -> u64 {
+        if self.is_recording() { self.bytes } else { 0 }
     }
 
     /// Whether a script is running, even if the recording was given up.
@@ -100,12 +121,39 @@ impl OldEntries {
         self.recording != Recording::Off
     }
 
-    /// Must be called before the entry of a key changes. Only the first call for a key has an effect. The
-    /// copy is cheap: a collection shares its memory with it, except for what changes.
+    /// Must be called before the entry of a key is replaced or removed.
     pub(super) fn save(&mut self, key: &Key, old: Option<EntryRef<'_>>) {
         if self.recording == Recording::On {
-            self.of(key).copy.get_or_insert_with(|| old.map(|old| old.to_entry(key.view())));
+            self.bytes += mem::take(&mut self.with_copy(key, old).shared_bytes) as u64;
         }
+    }
+
+    /// Must be called before a collection changes in place. The copy is cheap: the collection shares its
+    /// memory with it, except for what changes.
+    pub(super) fn save_shared(&mut self, key: &Key, old: Option<EntryRef<'_>>) {
+        if self.recording == Recording::On {
+            self.with_copy(key, old);
+        }
+    }
+
+    /// Must be called after such a change, with the size of the elements that it has removed.
+    pub(super) fn count_change(&mut self, key: &Key, removed_bytes: usize) {
+        if self.recording == Recording::On {
+            let shared = &mut self.of(key).shared_bytes;
+            let copied = (CHANGE_BYTES + removed_bytes).min(*shared);
+            *shared -= copied;
+            self.bytes += copied as u64;
+        }
+    }
+
+    /// What is saved of a key. The first call copies its entry.
+    fn with_copy(&mut self, key: &Key, old: Option<EntryRef<'_>>) -> &mut OldEntry {
+        let saved = self.of(key);
+        if saved.copy.is_none() {
+            saved.shared_bytes = ENTRY_BYTES + old.map_or(key.as_bytes().len(), |old| old.counted_bytes(key));
+            saved.copy = Some(old.map(|old| old.to_entry(key.view())));
+        }
+        saved
     }
 
     /// Like `save`, before a change of only the expiry time and these bytes of a string, which may also grow.
@@ -115,20 +163,21 @@ impl OldEntries {
             ObjectRef::String(string) if string.len() > COPIED_BYTES_MAX => string,
             _ => return self.save(key, Some(old)),
         };
-        let OldEntry { copy: copy @ None, parts } = self.of(key) else { return };
+        let OldEntry { copy: None, parts, .. } = self.of(key) else { return };
         let (length, expires_at) = (string.len(), old.expires_at());
         let saved = parts
             .get_or_insert_with(|| Box::new(OldParts { length, expires_at, parts: Vec::new(), bytes: 0 }));
+        let before = saved.bytes;
         for range in ranges.iter().filter(|range| range.start < saved.length) {
             let part = &string[range.start..range.end.min(saved.length)];
-            saved.bytes += size_of::<(usize, Bytes)>() + part.len();
+            saved.bytes += PART_BYTES + part.len();
             if saved.bytes > saved.length {
                 // A copy needs less memory than ever more parts.
-                *copy = Some(Some(old.to_entry(key.view())));
-                return;
+                return self.save(key, Some(old));
             }
             saved.parts.push((range.start, part.into()));
         }
+        self.bytes += (saved.bytes - before) as u64;
     }
 
     /// Saves nothing from a call with `true` until one with `false`.

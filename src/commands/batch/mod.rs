@@ -48,7 +48,7 @@ use quorate_base::limits::{
     COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, RESP_ARGUMENTS_MAX,
     VALUE_BYTES_MAX_V3,
 };
-use quorate_store::{ClusterVersion, Database, Origin, Rule, UserId};
+use quorate_store::{ClusterVersion, Database, Origin, Room, Rule, UserId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use update::{Attempt, Update};
@@ -98,6 +98,8 @@ pub struct Batch {
     pub(crate) may_pad: bool,
     /// Whether one of the commands has a token.
     has_tokens: bool,
+    /// Whether one of the commands can need much more memory than its size.
+    needs_room: bool,
     /// The cluster version that the commands need.
     version: ClusterVersion,
 }
@@ -110,6 +112,8 @@ pub struct Commands<'a> {
     database: Database,
     origin: Option<Origin>,
     is_memory_full: bool,
+    /// The encoded room, if these are the commands of a log entry that has one.
+    room: Option<&'a [u8; Room::ENCODED_BYTES]>,
     /// The encoded mark of the command that is being read.
     mark: &'a [u8],
     bytes: &'a [u8],
@@ -235,6 +239,7 @@ impl Batch {
         self.may_be_large |= command.may_be_large();
         self.may_change_items |= may_have_scope(command);
         self.may_pad |= command.may_pad();
+        self.needs_room |= command.needs_room(self.database);
         self.version = self.version.max(needed_version(command, self.database, arguments));
     }
 
@@ -279,6 +284,11 @@ impl Batch {
         self.has_tokens
     }
 
+    /// Whether the log entry with these commands needs a [`Room`].
+    pub fn needs_room(&self) -> bool {
+        self.needs_room || self.has_tokens
+    }
+
     /// Allocates memory for encoded commands of this size.
     pub fn reserve(&mut self, bytes: usize) {
         self.bytes.reserve(bytes);
@@ -298,6 +308,7 @@ impl Batch {
         self.may_change_items |= other.may_change_items;
         self.may_pad |= other.may_pad;
         self.has_tokens |= other.has_tokens;
+        self.needs_room |= other.needs_room;
         self.version = self.version.max(other.version);
     }
 
@@ -441,6 +452,11 @@ impl<'a> Commands<'a> {
             commands.user = Some(UserId { name, created: read_u64(&mut commands.bytes)? });
         }
         Ok(commands)
+    }
+
+    /// How much memory their log entry may use.
+    pub fn room(&self) -> Room {
+        self.room.copied().map(Room::decode).unwrap_or_default()
     }
 
     /// Looks up the first command and returns it, so that copies of this iterator need not look it up again.

@@ -6,11 +6,13 @@
 //!
 //! From cluster version 6 on, the entry for a forwarded request has the format byte 3, which is followed by
 //! its [`Attempt`]: the node (u16) and the number (u64), both little-endian.
+//!
+//! From cluster version 7 on, a [`Room`] can precede the batch, after the bytes [`ROOM`].
 
 use std::sync::Arc;
 
 use quorate_base::limits::TOKEN_BYTES_MAX;
-use quorate_store::{ClientId, ClusterTime, RequestId, Token};
+use quorate_store::{ClientId, ClusterTime, RequestId, Room, Token};
 
 use super::{Batch, Commands, Malformed, legacy, read_bytes, read_length, read_u64, write_length};
 
@@ -27,6 +29,9 @@ const CONVERTED: u8 = 2;
 
 /// The format of log entries that name their [`Attempt`].
 const FORWARDED: u8 = 3;
+
+/// Precedes a [`Room`]. Together they look like a command with one word, and no name begins with 4.
+const ROOM: &[u8] = &[1, 21, 4];
 
 /// The size of an encoded [`Attempt`].
 const ATTEMPT_BYTES: usize = 10;
@@ -66,7 +71,7 @@ pub struct Update<'a> {
 impl Update<'_> {
     /// The content of a log entry.
     pub fn encode(stamp: ClusterTime, once: Option<&RequestId>, batch: &Batch) -> Arc<[u8]> {
-        Update::encode_as(FORMAT, stamp, &[], once, batch)
+        Update::encode_with(stamp, None, once, None, batch)
     }
 
     /// The content of a log entry for a request that another node has forwarded. Needs cluster version 6.
@@ -76,10 +81,22 @@ impl Update<'_> {
         once: Option<&RequestId>,
         batch: &Batch,
     ) -> Arc<[u8]> {
+        Update::encode_with(stamp, Some(attempt), once, None, batch)
+    }
+
+    /// The content of a log entry with all optional parts. A room needs cluster version 7.
+    pub fn encode_with(
+        stamp: ClusterTime,
+        attempt: Option<Attempt>,
+        once: Option<&RequestId>,
+        room: Option<Room>,
+        batch: &Batch,
+    ) -> Arc<[u8]> {
+        let Some(attempt) = attempt else { return Update::encode_as(FORMAT, stamp, &[], once, room, batch) };
         let mut encoded = [0; ATTEMPT_BYTES];
         encoded[..2].copy_from_slice(&attempt.node.to_le_bytes());
         encoded[2..].copy_from_slice(&attempt.number.to_le_bytes());
-        Update::encode_as(FORWARDED, stamp, &encoded, once, batch)
+        Update::encode_as(FORWARDED, stamp, &encoded, once, room, batch)
     }
 
     /// Encodes a log entry with this format byte. It replaces the highest byte of the timestamp, which would
@@ -89,6 +106,7 @@ impl Update<'_> {
         stamp: ClusterTime,
         attempt: &[u8],
         once: Option<&RequestId>,
+        room: Option<Room>,
         batch: &Batch,
     ) -> Arc<[u8]> {
         let mut head = stamp.0.to_le_bytes();
@@ -100,12 +118,14 @@ impl Update<'_> {
             id.extend_from_slice(token.0.as_bytes());
             id
         });
-        let parts = [&head[..], attempt, id.as_deref().unwrap_or(&[0]), &batch.bytes];
+        let room = room.map(Room::encode);
+        let (prefix, room): (&[u8], &[u8]) = room.as_ref().map_or((&[], &[]), |room| (ROOM, room));
+        let parts = [&head[..], attempt, id.as_deref().unwrap_or(&[0]), prefix, room, &batch.bytes];
         // Write directly into the allocation that is returned, because a batch can be large.
         let mut entry: Arc<[u8]> =
             std::iter::repeat_n(0, parts.iter().map(|part| part.len()).sum()).collect();
         let mut rest = Arc::get_mut(&mut entry).expect("it is not shared yet");
-        for part in parts {
+        for part in parts.into_iter().filter(|part| !part.is_empty()) {
             rest.split_off_mut(..part.len()).expect("it has room for all parts").copy_from_slice(part);
         }
         entry
@@ -135,7 +155,11 @@ impl Update<'_> {
                 Some(RequestId { client, token: Token(token.into()) })
             }
         };
-        Ok(Update { stamp, once, commands: Commands::read(rest)?, is_converted })
+        let (room, rest) = match rest.strip_prefix(ROOM).and_then(<[u8]>::split_first_chunk) {
+            Some((room, batch)) => (Some(room), batch),
+            None => (None, rest),
+        };
+        Ok(Update { stamp, once, commands: Commands { room, ..Commands::read(rest)? }, is_converted })
     }
 
     /// Converts a log entry that was written by build b60ec73 to the present format. Other entries, and
@@ -145,7 +169,9 @@ impl Update<'_> {
             return bytes;
         }
         match legacy::convert(&bytes) {
-            Some((stamp, once, batch)) => Update::encode_as(CONVERTED, stamp, &[], once.as_ref(), &batch),
+            Some((stamp, once, batch)) => {
+                Update::encode_as(CONVERTED, stamp, &[], once.as_ref(), None, &batch)
+            }
             None => bytes,
         }
     }

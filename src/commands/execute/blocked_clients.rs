@@ -69,9 +69,10 @@ fn take_or_wait(
     }
     let (keys, command) = (request.keys()?, batch.as_bytes().into());
     let client = BlockedClient { id, database: database.number(), keys, command };
+    let bytes_max = store.room().blocked_bytes_max();
     store
         .blocked_mut()
-        .add(client)
+        .add_within(client, bytes_max)
         .map_err(|_| CommandError::new("nothing was done: too many clients wait for elements"))?;
     Ok(None)
 }

@@ -14,7 +14,7 @@
 //!
 //! * Commands of scripts, commands that wait (BLMPOP), XREADGROUP, and SORT with patterns are always executed
 //!   by the thread of the node. So is KEYS in a log entry, and a command whose keys an earlier one of its
-//!   transaction has changed.
+//!   transaction has changed. On a small machine, so are RESTORE, SORT and the reads in a log entry.
 
 use quorate_base::limits::{
     JOB_COMMANDS_MAX, JOB_RESULT_BYTES_MAX, LARGE_COMMAND_STEPS, REPLY_BYTES_MAX, STEPS_PER_TURN,
@@ -22,7 +22,7 @@ use quorate_base::limits::{
 use quorate_base::lower_limits;
 use quorate_store::{Database, Excerpt, Key, Precomputed, Store, Value};
 
-use super::{check, is_too_long, reply};
+use super::{check, is_too_long, reply, room};
 use crate::batch::{Batch, Commands};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
@@ -108,6 +108,8 @@ pub fn visit_keys(invocation: &Invocation<'_>, visit: &mut dyn FnMut(Database, K
 pub struct Job {
     /// Each command, the limit for its reply in bytes, and its keys.
     commands: Vec<(Batch, usize, Excerpt)>,
+    /// When the results have this size, in bytes, the other commands are left out.
+    bytes_max: usize,
 }
 
 impl Job {
@@ -121,16 +123,24 @@ impl Job {
 
     /// The job for the commands of a log entry. `None` if it would be empty.
     pub fn of_entry<'a>(store: &Store, commands: impl Iterator<Item = Invocation<'a>>) -> Option<Job> {
-        let mut job = Job::default();
+        let mut job = Job { bytes_max: store.room().job_bytes_max(JOB_RESULT_BYTES_MAX), ..Job::default() };
+        // The room of the entry is not known yet, or not exactly that of this node.
+        let memory_for_reply = Some(store.room().reply_bytes_max()).filter(|bytes| *bytes < REPLY_BYTES_MAX);
         // In a transaction, the limit for a reply depends on the earlier ones. The result is still valid if
         // these use up to a sixteenth of the room.
         let inner_limit = store.version().reply_bytes_max() / 16 * 15;
-        let mut add = |invocation: &Invocation<'_>, reply_bytes_max| {
+        let mut add = |invocation: &Invocation<'_>, reply_bytes_max: usize| {
             let needs_entry = invocation.command.flags.has(Flags::NEEDS_ENTRY);
             // A transaction can be large although each of its commands is below the limit.
             let is_worthwhile = is_large(own_steps(store, invocation).saturating_mul(8));
-            if is_worthwhile && !needs_entry && job.commands.len() < JOB_COMMANDS_MAX {
-                job.add(store, invocation, reply_bytes_max);
+            let fits =
+                || room::allowance_of(store, invocation.command).is_none() && room::fits(store, invocation);
+            if is_worthwhile && !needs_entry && job.commands.len() < JOB_COMMANDS_MAX && fits() {
+                job.add(
+                    store,
+                    invocation,
+                    memory_for_reply.map_or(reply_bytes_max, |it| reply_bytes_max.min(it / 2)),
+                );
             }
         };
         for invocation in commands {
@@ -152,7 +162,7 @@ impl Job {
     pub fn run(self) -> Vec<Precomputed> {
         let (mut results, mut bytes) = (Vec::new(), 0);
         for (command, reply_bytes_max, excerpt) in self.commands {
-            if bytes > JOB_RESULT_BYTES_MAX {
+            if bytes > self.bytes_max {
                 break;
             }
             let invocation = command.commands().next().expect("it was added");
@@ -205,7 +215,8 @@ pub fn finish_read(store: &Store, result: Precomputed) -> Value {
 
 /// If a job has executed this command with the same keys, repeats its writes and returns its outcome.
 pub(super) fn take_result(store: &mut Store, invocation: &Invocation<'_>) -> Option<Outcome> {
-    if store.precomputed().is_empty() || invocation.is_in_script {
+    let has_allowance = || room::allowance_of(store, invocation.command).is_some();
+    if store.precomputed().is_empty() || invocation.is_in_script || has_allowance() {
         return None;
     }
     let (command, space) = (encode(invocation), store.databases().get(invocation.database));

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `checks` | whether a command may run: cluster version, permission and memory |
+//! | `room` | refuses or undoes what needs too much memory |
 //! | `once` | commands with a token |
 //! | `cached_scripts` | the keys that scripts read, for CLIENT TRACKING |
 //! | `routing` | whether a shard serves the keys of a command |
@@ -24,6 +25,7 @@ pub mod large;
 mod lookups;
 mod notifications;
 mod once;
+mod room;
 mod routing;
 mod scripts;
 mod transaction;
@@ -45,6 +47,7 @@ use quorate_wire::resp::errors::ErrorKind;
 pub use routing::{Slots, common_slot, must_wait, redirection, slots_of};
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
+use super::allowance;
 use super::batch::{Commands, Update};
 use super::error::CommandError;
 use super::invocation::Invocation;
@@ -63,6 +66,14 @@ pub fn apply(store: &mut Store, update: &Update<'_>) -> Vec<Value> {
 /// If an update with the same request id was applied before, this one only advances the clock, and returns
 /// the replies of the first one. If it has keys of sealed slots, no command is executed ([`must_wait`]).
 pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Commands<'a>) {
+    let room_of_node = store.replace_room(update.commands.room());
+    let result = apply_in_room(store, update);
+    store.replace_room(room_of_node);
+    result
+}
+
+/// The part of [`apply_some`] in which the store has the room of the update.
+fn apply_in_room<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Commands<'a>) {
     // The node then calls `take_events` to learn which blocked clients this update has affected. So remove
     // the events of earlier updates.
     store.blocked_mut().clear_events();
@@ -129,6 +140,7 @@ fn execute_some<'a>(
     // The commands that have no reply yet, including the present one.
     let mut rest = commands;
     let steps_before = store.interpreter().steps();
+    let memory_for_replies = store.room().reply_bytes_max();
     while let Some(mut invocation) = commands.next() {
         let is_first = replies.is_empty();
         // A write cannot be undone, so there must be room for its reply before it is executed. Most commands
@@ -142,13 +154,14 @@ fn execute_some<'a>(
         };
         // Other entries can follow, and heartbeats, before the next script.
         let has_long_script = store.interpreter().steps() - steps_before > SCRIPT_STEPS_PER_ENTRY;
-        if !is_first && (room < needed || has_long_script) {
+        let has_filled_memory = version.reply_bytes_max() - room > memory_for_replies / 2;
+        if !is_first && (room < needed || has_long_script || has_filled_memory) {
             return (replies, rest);
         }
         if version.has(Rule::ReplyRoomChecks) && invocation.transaction().is_none() {
             // A command that removes several elements can have a reply longer than `value_reply_max`. So the
             // command itself checks the size before it removes them.
-            invocation.reply_bytes_max = reply_limit(room);
+            invocation.reply_bytes_max = reply_limit(room).min(memory_for_replies);
         }
         let once = Once::of(&invocation, request);
         if let Some(reply) = once.as_ref().and_then(|it| it.reply_without_execution(store, &invocation)) {
@@ -205,7 +218,11 @@ pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
         return reply;
     }
     let outcome = check(store, invocation).and_then(|()| match invocation.command.run {
-        Run::Read(run) => lookups::read(store, invocation, run, !invocation.is_in_script),
+        Run::Read(run) if invocation.is_in_script => {
+            let bytes = room::allowance_of(store, invocation.command);
+            allowance::within(bytes, || lookups::read(store, invocation, run, false))
+        }
+        Run::Read(run) => lookups::read(store, invocation, run, true),
         Run::ReadGuarded(run) => {
             // The etcd API finds keys with an index of its own.
             store.databases().get(Database::ETCD).see_all_keys();
@@ -274,6 +291,10 @@ fn is_too_long(reply: &Value) -> bool {
 pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>, mut more: usize) -> Vec<Value> {
     let version = store.version();
     let (mut room, mut long_replies) = (version.reply_bytes_max().saturating_sub(more * ERROR_BYTES), 0);
+    if store.room().reply_bytes_max() < REPLY_BYTES_MAX {
+        // Short replies need less memory than the errors that would replace them.
+        room = room.min(store.room().reply_bytes_max() + commands.count() * ERROR_BYTES);
+    }
     let replies = commands.map(|mut invocation| {
         if long_replies >= LONG_REPLIES_MAX && !invocation.command.is_write() {
             return CommandError::reply_too_long().into();
@@ -301,6 +322,14 @@ pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>, mut more: u
 /// have cached, and publishes keyspace notifications. Expired keys are missing for every command.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     check(store, invocation)?;
+    match store.room().is_limited() {
+        true => room::execute(store, invocation, execute_permitted),
+        false => execute_permitted(store, invocation),
+    }
+}
+
+/// The part of [`execute`] after the checks.
+fn execute_permitted(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     if store.shard().is_some() && invocation.command.flags.has(Flags::EVICTS) {
         invocation.arguments().keys(0)?.iter().for_each(|key| store.note_eviction(key));
     }

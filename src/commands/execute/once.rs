@@ -15,6 +15,7 @@ use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::geo;
 use crate::mark::Mark;
+use crate::memory_limit::does_not_fit;
 use crate::spec::{Command, Flags, Run};
 use crate::table::find_name;
 
@@ -67,7 +68,7 @@ impl<'a> Once<'a> {
         invocation: &Invocation<'_>,
     ) -> Option<Value> {
         self.stored_reply(store).or_else(|| {
-            let (now, bytes_max) = (store.clock(), store.databases().settings().once_bytes_max());
+            let (now, bytes_max) = (store.clock(), store.once_bytes_max());
             if store.tokens_mut().make_room(now, bytes_max) {
                 return None;
             }
@@ -149,6 +150,9 @@ pub fn is_remembered(store: &Store, id: &RequestId) -> bool {
 /// the client has received an error for the first entry, the second one must not take effect.
 pub(super) fn has_invalid_arguments(store: &Store, invocation: &Invocation<'_>, reply: &Value) -> bool {
     let (Value::Error(_), Run::Write(run)) = (reply, invocation.command.run) else { return false };
+    if *reply == Value::from(does_not_fit()) {
+        return false;
+    }
     // Invalid arguments cause the same error in a database without keys.
     let mut empty = store.databases().get(Database::default()).without_keys();
     run(&mut empty, &invocation.arguments())

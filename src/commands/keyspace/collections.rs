@@ -9,6 +9,7 @@ use quorate_base::prng::Prng;
 use quorate_store::{ClusterVersion, Collection, Key, Keyspace, Name, Rule, Value};
 use quorate_wire::resp::number::matches;
 
+use crate::allowance;
 use crate::arguments::{Arguments, to_integer, to_keys, to_option, to_pattern};
 use crate::error::CommandError;
 use crate::spec::Outcome;
@@ -33,7 +34,7 @@ pub(super) fn reply_within(
     let (mut values, mut bytes) = (Vec::new(), 0);
     for value in elements {
         bytes += value.size();
-        if bytes > bytes_max {
+        if allowance::exceeds(bytes, bytes_max) {
             return Err(CommandError::reply_too_long());
         }
         values.push(value);
@@ -44,7 +45,8 @@ pub(super) fn reply_within(
 /// Checks that a reply with this number of elements is not too long even without their contents. Must be
 /// called before all elements of a collection are visited, because there can be many millions.
 pub(super) fn check_count(elements: usize, bytes_max: usize) -> Result<(), CommandError> {
-    if elements > bytes_max / Value::OWN_BYTES { Err(CommandError::reply_too_long()) } else { Ok(()) }
+    let bytes = elements.saturating_mul(Value::OWN_BYTES);
+    if allowance::exceeds(bytes, bytes_max) { Err(CommandError::reply_too_long()) } else { Ok(()) }
 }
 
 /// Checks the size of a reply before a command removes or replaces what it returns.

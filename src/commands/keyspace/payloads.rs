@@ -234,7 +234,7 @@ fn decode(store: &Keyspace, payload: &[u8]) -> Result<Object, CommandError> {
     let (content, dialect) =
         opened.ok_or_else(|| CommandError::new("DUMP payload version or checksum are wrong"))?;
     let mut builder = ObjectBuilder::new(store);
-    let mut reader = Reader::new(content);
+    let mut reader = Reader::new(content).with_room(|bytes| !crate::allowance::exceeds(bytes, usize::MAX));
     let read_value = if store.version().has(Rule::Redis8Payloads) { read_value } else { read_value_v5 };
     let skipped = reader
         .byte()
@@ -315,7 +315,7 @@ impl<'a> ObjectBuilder<'a> {
                 group.name.len() + group.consumers.iter().map(consumer).sum::<usize>()
             }
         };
-        if self.bytes > RESTORED_BYTES_MAX {
+        if crate::allowance::exceeds(self.bytes, RESTORED_BYTES_MAX) {
             return None;
         }
         if self.first.offsets.len() < FIRST_ELEMENTS_MAX && self.collect(part)? {

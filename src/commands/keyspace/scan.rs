@@ -87,7 +87,7 @@ pub(crate) fn keys(space: &Keyspace, pattern: &[u8]) -> Outcome {
     for (key, _) in space.walk(Bound::Unbounded).filter(|(key, entry)| filter.accepts(space, *key, *entry)) {
         let name = Value::bytes(key.as_bytes());
         bytes += name.size();
-        if bytes > REPLY_BYTES_MAX {
+        if crate::allowance::exceeds(bytes, REPLY_BYTES_MAX) {
             return Err(CommandError::reply_too_long());
         }
         found.push(name);

@@ -289,7 +289,7 @@ fn mget(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         let value = value_of(store, &key).unwrap_or(Value::Nil);
         // MGET can name the same large key many times, so the size of the reply is limited.
         bytes += value.size();
-        if bytes > REPLY_BYTES_MAX {
+        if crate::allowance::exceeds(bytes, REPLY_BYTES_MAX) {
             return Err(CommandError::reply_too_long());
         }
         values.push(value);

@@ -20,6 +20,7 @@ mod large;
 mod notifications;
 mod once;
 mod replay;
+mod room;
 mod script_costs;
 mod script_isolation;
 mod scripts;

@@ -1,7 +1,7 @@
 //! Functions without a library, such as `pcall` and `pairs`.
 
 use crate::coroutine::Frame;
-use crate::error::{Error, Thrown};
+use crate::error::{Error, LimitError, Thrown};
 use crate::heap::Function;
 use crate::machine::{Arguments, Host, Machine};
 use crate::names::Name;
@@ -17,6 +17,9 @@ const SKIPPED_PER_STEP: usize = 8;
 
 /// The number of steps for which the compilation of a text counts, in addition to its length.
 const COMPILATION_STEPS: usize = 64;
+
+/// The compiler needs about this many bytes for each byte of a text.
+const COMPILER_BYTES: usize = 32;
 
 pub(super) fn add(machine: &mut Machine) {
     let globals = machine.globals();
@@ -191,8 +194,14 @@ pub(super) fn next_field(
 fn load_text(machine: &mut Machine, name: &str, text: &[u8]) -> Result<usize, Error> {
     machine.check_room(8 * text.len())?;
     machine.charge(COMPILATION_STEPS + 4 * text.len())?;
+    if text.len() > machine.buffer_bytes_max() / COMPILER_BYTES {
+        return Err(Error::Limit(LimitError::Memory));
+    }
     match machine.compile_function(name, text) {
         Ok(prototype) => {
+            if machine.rules.counted_buffers {
+                machine.heap.count_code(&prototype);
+            }
             let function = machine.heap.function(Function::Script(prototype, Box::default()));
             machine.return_one(function)
         }
@@ -238,7 +247,8 @@ fn load(machine: &mut Machine, host: &mut dyn Host, arguments: Arguments) -> Res
     };
     let mut text = Vec::new();
     loop {
-        let part = machine.call_for_value(host, machine.argument(arguments, 0), &[])?;
+        let reader = machine.argument(arguments, 0);
+        let part = machine.beside_buffer(text.len(), |machine| machine.call_for_value(host, reader, &[]))?;
         match (part, machine.to_bytes(part)) {
             (Value::Nil, _) => break,
             (_, Some(part)) if part.is_empty() => break,

@@ -463,6 +463,7 @@ impl Decoder<'_> {
     /// begins with the new token.
     fn value(&mut self, machine: &mut Machine, token: &mut (Token, usize)) -> Result<Option<Value>, Error> {
         machine.charge(VALUE_STEPS)?;
+        machine.check_growth()?;
         Ok(Some(match &token.0 {
             Token::String(text) => machine.new_string(text)?,
             Token::Number(number) => Value::Number(*number),

@@ -267,6 +267,7 @@ impl Decoder<'_> {
     fn value(&mut self, machine: &mut Machine) -> Result<Value, Error> {
         loop {
             machine.charge(VALUE_STEPS)?;
+            machine.check_growth()?;
             let mut complete = match self.item(machine)? {
                 Item::Value(value) => Some(value),
                 Item::Array(count) => self.begin(machine, count, Next::Element(1))?,

@@ -15,6 +15,9 @@ const CAPTURES_MAX: usize = 32;
 /// The number of bytes that are scanned in one step where that is fast.
 const BYTES_PER_STEP: usize = 8;
 
+/// The size that is counted for an alternative, in a list that doubles its memory.
+const ALTERNATIVE_BYTES: usize = 64;
+
 /// Matches a pattern at positions of a subject.
 #[derive(Debug)]
 pub(super) struct Matcher<'a> {
@@ -25,6 +28,9 @@ pub(super) struct Matcher<'a> {
     alternatives: Vec<Alternative>,
     /// How many more steps the script may take.
     steps: usize,
+    /// For how many alternatives the script has memory, and how many there have been.
+    alternatives_max: usize,
+    alternatives_peak: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +61,8 @@ enum Alternative {
     Fewer { least: usize, most: usize, next: usize },
     /// `-` with one more repetition, which would begin at this position.
     More { at: usize, item: usize, end: usize },
+    /// No alternative: items with `-` that cannot be repeated. Trying them takes this many steps.
+    Exhausted(usize),
     /// No alternative: the capture that was closed is open again.
     Reopen(usize),
     /// No alternative: the last capture does not exist.
@@ -77,7 +85,15 @@ impl<'a> Matcher<'a> {
     ) -> Result<Matcher<'a>, Error> {
         machine.charge(pattern.len() / BYTES_PER_STEP)?;
         let pattern = until_zero(pattern);
-        Ok(Matcher { subject, pattern, captures: Vec::new(), alternatives: Vec::new(), steps: 0 })
+        Ok(Matcher {
+            subject,
+            pattern,
+            captures: Vec::new(),
+            alternatives: Vec::new(),
+            steps: 0,
+            alternatives_max: 0,
+            alternatives_peak: 0,
+        })
     }
 
     /// Removes `^` from the start of the pattern. Returns whether it was there.
@@ -93,13 +109,18 @@ impl<'a> Matcher<'a> {
         machine: &mut Machine,
         mut starts: Range<usize>,
     ) -> Result<Option<Range<usize>>, Error> {
-        self.steps = machine.steps;
+        (self.steps, self.alternatives_max) = (machine.steps, machine.buffer_bytes_max() / ALTERNATIVE_BYTES);
         let found = starts.find_map(|start| match self.match_at(start) {
             Ok(end) => end.map(|end| Ok(start..end)),
             Err(error) => Some(Err(error)),
         });
         machine.steps = self.steps;
         found.transpose()
+    }
+
+    /// The size of its memory, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.alternatives_peak * ALTERNATIVE_BYTES
     }
 
     /// The number of captures. With `has_whole`, the whole match counts as one if the pattern has none, as in
@@ -126,6 +147,12 @@ impl<'a> Matcher<'a> {
         self.alternatives.clear();
         let mut place = (start, 0);
         loop {
+            if self.alternatives.len() > self.alternatives_peak {
+                self.alternatives_peak = self.alternatives.len();
+                if self.alternatives_peak > self.alternatives_max {
+                    return Err(Error::Limit(LimitError::Memory));
+                }
+            }
             place = match self.match_part(place)? {
                 Outcome::Continue(next) => next,
                 Outcome::Matched(end) => return Ok(Some(end)),
@@ -176,7 +203,11 @@ impl<'a> Matcher<'a> {
                 Outcome::Continue((at + 1, end + 1))
             }
             b'-' => {
-                self.alternatives.push(Alternative::More { at, item, end });
+                match self.alternatives.last_mut() {
+                    _ if is_match => self.alternatives.push(Alternative::More { at, item, end }),
+                    Some(Alternative::Exhausted(steps)) => *steps += comparison_steps(item, end),
+                    _ => self.alternatives.push(Alternative::Exhausted(comparison_steps(item, end))),
+                }
                 Outcome::Continue((at, end + 1))
             }
             b'+' if !is_match => Outcome::Failed,
@@ -219,6 +250,7 @@ impl<'a> Matcher<'a> {
                         return Ok(Some((at + 1, end + 1)));
                     }
                 }
+                Alternative::Exhausted(steps) => self.charge(steps)?,
                 Alternative::Reopen(index) => {
                     if let Capture::Text(start, _) = self.captures[index] {
                         self.captures[index] = Capture::Open(start);
@@ -333,7 +365,7 @@ impl<'a> Matcher<'a> {
 
     /// Whether the subject has a byte at this position that matches a character or a class.
     fn is_match(&mut self, at: usize, item: usize, end: usize) -> Result<bool, Error> {
-        self.charge(1 + (end - item) / BYTES_PER_STEP)?;
+        self.charge(comparison_steps(item, end))?;
         let Some(byte) = self.subject.get(at).copied() else { return Ok(false) };
         Ok(match self.pattern[item] {
             b'.' => true,
@@ -364,6 +396,11 @@ impl<'a> Matcher<'a> {
         }
         !is_positive
     }
+}
+
+/// The steps to compare a byte with the character or class between these positions of the pattern.
+fn comparison_steps(item: usize, end: usize) -> usize {
+    1 + (end - item) / BYTES_PER_STEP
 }
 
 /// Whether a byte is in a class such as `%a`, or not in it if the letter is large.

@@ -307,16 +307,17 @@ fn replace(
     result: &mut Vec<u8>,
 ) -> Result<(), Error> {
     let at = machine.stack.len();
-    let value = if let Value::Table(_) = replacement {
-        let key = capture(machine, matcher, text, found, 0)?;
-        machine.push(key);
-        machine.index(host, replacement, key).map_err(|error| machine.without_position(error))?
-    } else {
+    let value = machine.beside_buffer(result.len() + matcher.bytes(), |machine| {
+        if let Value::Table(_) = replacement {
+            let key = capture(machine, matcher, text, found, 0)?;
+            machine.push(key);
+            return machine.index(host, replacement, key).map_err(|error| machine.without_position(error));
+        }
         machine.push(replacement);
         let count = push_captures(machine, matcher, text, found, true)?;
         let results = machine.call_at(host, at, count).map_err(|error| machine.without_position(error))?;
-        machine.argument(results, 0)
-    };
+        Ok(machine.argument(results, 0))
+    })?;
     machine.stack.truncate(at);
     match value {
         Value::Nil | Value::Boolean(false) => machine.append(result, &text[found.clone()])?,

@@ -3,3 +3,4 @@
 mod encodings;
 mod language;
 mod libraries;
+mod memory;

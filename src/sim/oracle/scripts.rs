@@ -123,6 +123,8 @@ impl ReferenceModel {
             Behaviour::ExceedsSteps => nothing(too_long),
             // The model does not count steps, but either all or nothing must have happened.
             Behaviour::NearsStepLimit if *actual == too_long => nothing(actual.clone()),
+            // A small machine lowers the limit.
+            Behaviour::ExceedsMemory if *actual == call.stopped_by_room() => nothing(actual.clone()),
             Behaviour::ExceedsMemory => {
                 nothing(stopped("much memory", format!("{SCRIPT_MEMORY_BYTES_MAX} bytes")))
             }

@@ -3,7 +3,7 @@
 //! The history is limited. When it is full, the changes of the oldest revisions are deleted. That is the same
 //! as a compaction, which clients can also request. Changes of the last minutes have a higher limit than
 //! older ones: clients such as kube-apiserver request a compaction every five minutes, and need all changes
-//! since the last one.
+//! since the last one. The [`Room`](crate::Room) of a log entry can lower both limits.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use quorate_base::limits::{ETCD_HISTORY_BYTES_MAX, ETCD_HISTORY_CHANGES_MAX, ETC
 use super::change::Change;
 use super::change_index::ChangeIndex;
 use super::{KeyRange, RangeEnd};
+use crate::bytes::Bytes;
 use crate::types::ClusterTime;
 
 /// The latest changes, in the order of their revisions.
@@ -78,6 +79,23 @@ impl History {
     /// The size of the keys and values that the changes have replaced, in bytes.
     pub(super) fn old_bytes(&self) -> usize {
         self.old_bytes
+    }
+
+    /// The size of all changes, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The value of a key after its latest change.
+    pub(super) fn last_value(&self, key: &Bytes) -> Option<&Bytes> {
+        Some(&self.index.of_key(key).back()?.new.as_ref()?.value)
+    }
+
+    /// Deletes the oldest revisions while all changes have more than this size, in bytes.
+    pub(super) fn trim(&mut self, bytes_max: usize) {
+        while let Some(first) = self.changes.front().filter(|_| self.bytes > bytes_max) {
+            self.compact(first.revision + 1);
+        }
     }
 
     /// Adds the latest change.
@@ -162,7 +180,6 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bytes::Bytes;
 
     /// Adds a change of this size, one second after the previous one, and returns the number of changes.
     fn push(history: &mut History, revision: u64, bytes: usize, has_times: bool) -> usize {

@@ -54,8 +54,8 @@ impl Extension for EtcdKeys {
         Box::new(EtcdKeys::snapshot(self))
     }
 
-    fn restore(&mut self, block: &[u8]) -> Option<()> {
-        EtcdKeys::restore(self, codec::decode(block).ok()?)
+    fn restore(&mut self, block: &[u8], entries: &mut Table) -> Option<()> {
+        EtcdKeys::restore(self, codec::decode(block).ok()?, entries)
     }
 
     fn duplicate(&self) -> Box<dyn Extension> {
@@ -116,7 +116,7 @@ impl Keyspace {
     ) {
         let mut etcd = EtcdKeys::with_revision(revision);
         leases.into_iter().for_each(|(id, seconds)| etcd.renew_lease(id, seconds, self.clock()));
-        etcd.restore(Part::Keys(keys)).expect("keys are valid at any position");
+        etcd.restore(Part::Keys(keys), &mut self.entries).expect("keys are valid at any position");
         self.extension = Some(Box::new(etcd));
     }
 

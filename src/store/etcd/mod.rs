@@ -34,6 +34,7 @@ mod history;
 mod keyspace;
 mod leases;
 mod renewals;
+mod shared_values;
 mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -257,6 +258,11 @@ impl EtcdKeys {
     /// Deletes the changes before a revision. Then the keys can no longer be read as they were before it.
     pub fn compact(&mut self, revision: u64) {
         self.history.compact(revision);
+    }
+
+    /// Deletes the oldest revisions while the history has more than this size, in bytes.
+    pub(super) fn trim_history(&mut self, bytes_max: usize) {
+        self.history.trim(bytes_max);
     }
 
     /// The leases.

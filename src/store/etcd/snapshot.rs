@@ -13,6 +13,7 @@ use super::leases::{Lease, LeaseId};
 use super::{EtcdKeys, KeyVersion};
 use crate::bytes::Bytes;
 use crate::object::OrderedMap;
+use crate::table::Table;
 use crate::types::ClusterTime;
 
 /// The content of a block.
@@ -108,7 +109,7 @@ impl EtcdKeys {
 
     /// Adds another part of a snapshot. `None` if it is not valid at this position. The caller must compare
     /// the digest of the result with that in the snapshot.
-    pub(crate) fn restore(&mut self, part: Part) -> Option<()> {
+    pub(crate) fn restore(&mut self, part: Part, entries: &mut Table) -> Option<()> {
         match part {
             Part::Revisions(..) => return None,
             Part::Leases(leases) => {
@@ -121,7 +122,9 @@ impl EtcdKeys {
                 }
             }
             Part::Times(times) => self.history.set_times(times),
-            Part::Changes(changes) => changes.into_iter().for_each(|change| self.history.push(change)),
+            Part::Changes(changes) => {
+                changes.into_iter().for_each(|change| self.restore_change(change, entries));
+            }
         }
         Some(())
     }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use quorate_base::hexadecimal;
 use quorate_base::limits::COMMAND_BYTES_MAX;
 use quorate_lua as lua;
-use quorate_lua::{Arguments, Error, Host, Machine, Name, format_general};
+use quorate_lua::{Arguments, Error, Host, LimitError, Machine, Name, format_general};
 use quorate_store::{ClusterVersion, Database, Rule, Store, Value};
 use smallvec::SmallVec;
 
@@ -148,7 +148,10 @@ pub(super) struct ScriptHost<'a, 'b> {
     is_readonly: bool,
     /// Whether commands may need more memory. After its first write, a script may finish its work even if the
     /// memory is full, as in Redis: a value that it has removed from one key can still be added to another.
+    /// The room of its log entry still limits it.
     may_grow: bool,
+    /// Whether the script has the flag `allow-oom`.
+    allows_oom: bool,
     /// The steps of the latest command.
     work: usize,
     /// The steps that were left at the first call of `os.clock`.
@@ -169,13 +172,15 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         is_readonly: bool,
         flags: Option<u8>,
     ) -> ScriptHost<'a, 'b> {
+        let allows_oom = flags.is_some_and(|flags| flags & ALLOW_OOM != 0);
         ScriptHost {
             access,
             script,
             database: script.database,
             is_resp3: false,
             is_readonly,
-            may_grow: !script.is_memory_full || flags.is_some_and(|flags| flags & ALLOW_OOM != 0),
+            may_grow: !script.is_memory_full || allows_oom,
+            allows_oom,
             work: 0,
             clock_start: None,
             attempted_write: false,
@@ -232,6 +237,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         }
         let mut invocation = Invocation::in_script(self.script, command, self.database, arguments);
         invocation.is_memory_full = !self.may_grow;
+        invocation.reply_bytes_max = self.access.store().room().reply_bytes_max();
         if command.is_write() {
             self.attempted_write = true;
             if self.is_readonly {
@@ -256,6 +262,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         let outcome = match &mut self.access {
             Access::Write(store) => {
                 let before = store.databases().counted_bytes();
+                store.change_room_usage(|usage| usage.ignores_maxmemory = self.allows_oom);
                 let outcome = execute::execute(store, invocation);
                 let steps =
                     work::of_memory_change(store.version(), before, store.databases().counted_bytes());
@@ -304,6 +311,9 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
                 }
             }
         };
+        if execute::room::is_exceeded(self.access.store()) {
+            return Err(Error::Limit(LimitError::Memory));
+        }
         let reply = outcome.unwrap_or_else(Value::from);
         machine.charge(self.work.saturating_add(work::of_reply(self.access.store().version(), &reply)))?;
         to_script(machine, &reply, self.is_resp3)

@@ -4,9 +4,9 @@
 //! server restarts, and can differ between replicas. In cluster version 5, each call executes the library
 //! first, and then the function. Later versions use [`loaded`](super::loaded) libraries.
 
-use quorate_base::limits::{LIBRARY_STEPS_MAX, SCRIPT_BYTES_MAX};
+use quorate_base::limits::{FUNCTIONS_BYTES_MAX, LIBRARY_STEPS_MAX, SCRIPT_BYTES_MAX};
 use quorate_base::text::without_byte_order_mark;
-use quorate_lua::{Failure, Machine, Script, Thrown};
+use quorate_lua::{Failure, LimitError, Machine, Script, Thrown};
 use quorate_rdb::{OPCODE_FUNCTION, encoding};
 use quorate_store::scripts::{CompiledScripts, KnownScript, Library, LibraryFunction, ScriptHash};
 use quorate_store::{Rule, Store, Value};
@@ -19,6 +19,7 @@ use crate::arguments::{Arguments, to_option};
 use crate::batch::Batch;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
+use crate::memory_limit::does_not_fit;
 use crate::scripts::shebang;
 use crate::sharing::is_name_taken;
 use crate::spec::Outcome;
@@ -120,11 +121,18 @@ fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, Command
     if !replaces && is_name_taken(store, &name, code) {
         return Err(CommandError::new(&format!("Library '{name}' already exists")));
     }
+    if !store.room().can_compile(code.len()) {
+        return Err(does_not_fit());
+    }
     let library = read_library(store, code)?;
     for function in &library.functions {
         if store.scripts().library_of(&function.name).is_some_and(|other| other != name) {
             return Err(CommandError::new(&format!("Function {} already exists", function.name)));
         }
+    }
+    let bytes_max = store.room().functions_bytes_max();
+    if bytes_max < FUNCTIONS_BYTES_MAX && !store.scripts().has_room_for(&name, &library, bytes_max) {
+        return Err(does_not_fit());
     }
     let stored = store.scripts_mut().set_library(&name, Some(library));
     stored.map_err(|_| CommandError::new("nothing was done: all functions together would be too large"))?;
@@ -200,7 +208,7 @@ fn registered_functions(
     let is_isolated = store.version().has(Rule::IsolatedScripts);
     let steps =
         if is_isolated { store.script_steps_left().min(LIBRARY_STEPS_MAX) } else { LIBRARY_STEPS_MAX };
-    machine.begin(machine::limits(steps), LOADING_SEED);
+    machine.begin(machine::limits_in(store, steps), LOADING_SEED);
     machine::set_arguments(machine, [quorate_lua::Value::Nil; 2]);
     let outcome = machine.run(&mut host, library);
     let refusal = |text: &str| CommandError::new(&format!("Error registering functions: {text}"));
@@ -221,6 +229,7 @@ fn registered_functions(
     match outcome {
         Ok(_) if functions.is_empty() => Err(CommandError::new("No functions registered")),
         Ok(_) => Ok(functions),
+        Err(Failure::Limit(LimitError::Memory)) if machine::is_short_of_memory(store) => Err(does_not_fit()),
         Err(Failure::Limit(_)) => Err(too_slow()),
         Err(Failure::Thrown(thrown)) => Err(refusal(&machine::error_text(store, machine, thrown.value))),
     }

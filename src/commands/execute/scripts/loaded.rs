@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_base::limits::{LIBRARY_STEPS_MAX, LOADED_LIBRARIES_BYTES_MAX};
+use quorate_base::limits::LIBRARY_STEPS_MAX;
 use quorate_store::scripts::{LoadedLibraries, LoadedLibrary, ScriptHash};
 use quorate_store::{Store, Value};
 
@@ -70,7 +70,7 @@ fn load(
     let mut host = ScriptHost::new(&mut access, invocation, true, None);
     host.registry = Some(Registry::default());
     // A library that was stored in cluster version 5 may use random numbers. With the same ones as then, it
-    // registers the same functions.
+    // registers the same functions. The room must not limit it: other nodes have loaded it already.
     machine.begin(machine::limits(LIBRARY_STEPS_MAX), LOADING_SEED);
     let outcome = machine.run(&mut host, &script);
     let is_reusable = outcome.is_ok() && !host.has_checked_permission;
@@ -87,7 +87,7 @@ fn load(
 /// Adds a library. Removes those that are not stored any more, and others if there is no room.
 fn keep(loaded: &mut LoadedLibraries, store: &Store, hash: ScriptHash, library: LoadedLibrary) {
     let stored: BTreeSet<&ScriptHash> = store.scripts().libraries().values().map(|it| &it.hash).collect();
-    let mut room = LOADED_LIBRARIES_BYTES_MAX.saturating_sub(library.bytes);
+    let mut room = store.room().loaded_bytes_max().saturating_sub(library.bytes);
     loaded.retain(|hash, other| {
         let stays = stored.contains(hash) && other.bytes <= room;
         room -= if stays { other.bytes } else { 0 };

@@ -12,6 +12,7 @@ use quorate_store::{ClusterVersion, Database, Rule, Setting, Store, Value};
 use super::host::{Access, HostFunction, ScriptHost};
 use super::{check_text, reply, values};
 use crate::error::CommandError;
+use crate::execute::room;
 use crate::invocation::Invocation;
 use crate::scripts::missing_script;
 use crate::scripts::shebang::{
@@ -22,9 +23,17 @@ use crate::scripts::shebang::{
 /// removed from the interpreter, and compiled again when they are needed.
 const OUTDATED_BYTES_MAX: usize = 4 << 20;
 
+/// The values of a script stay until the next one begins, unless they have more than this size, in bytes.
+const LEFT_BYTES_MAX: usize = 1 << 20;
+
 /// What a script with this number of steps may use.
 pub(super) fn limits(steps: usize) -> Limits {
     Limits { steps, memory_bytes: SCRIPT_MEMORY_BYTES_MAX }
+}
+
+/// The same within the room of the present log entry or read.
+pub(super) fn limits_in(store: &Store, steps: usize) -> Limits {
+    Limits { steps, memory_bytes: store.room().script_memory_max() }
 }
 
 /// What is executed.
@@ -73,6 +82,7 @@ fn rules_of(version: ClusterVersion) -> lua::Rules {
         isolated_scripts: version.has(Rule::IsolatedScripts),
         steps_follow_work: version.has(Rule::StepsFollowWork),
         redis_8_scripts: version.has(Rule::Redis8Scripts),
+        counted_buffers: version.has(Rule::CountedScriptBuffers),
     }
 }
 
@@ -116,7 +126,7 @@ pub(super) fn set_arguments(machine: &mut Machine, values: [lua::Value; 2]) {
 /// not stored.
 pub(super) fn take(store: &Store) -> Box<CompiledScripts> {
     let taken = store.interpreter().take().filter(|compiled| {
-        compiled.bytes <= store.scripts().bytes() + OUTDATED_BYTES_MAX
+        compiled.bytes <= store.scripts().bytes() + OUTDATED_BYTES_MAX.min(store.room().scripts_bytes_max())
             && compiled.machine.rules() == rules_of(store.version())
     });
     taken.unwrap_or_else(|| {
@@ -225,13 +235,16 @@ pub(super) fn run_in(
 ) -> Result<Value, ScriptError> {
     let is_readonly = call.is_readonly || flags.is_some_and(|flags| flags & NO_WRITES != 0);
     let seed = access.store().databases().get(Database::default()).random().next_u64();
-    let limits = limits(access.store().script_steps_left());
+    let limits = limits_in(access.store(), access.store().script_steps_left());
     machine.begin(limits, seed);
     // A read runs on one node only, so it must leave nothing in the interpreter.
     let saved = if let Access::Read(_) = access { machine.heap.save_writable() } else { None };
     let result = run(machine, &mut ScriptHost::new(access, invocation, is_readonly, flags));
     let (outcome, reply_steps) = match result {
-        Ok(value) => reply::of_result(machine, access.store().version(), value, invocation.reply_bytes_max),
+        Ok(value) => {
+            let bytes_max = invocation.reply_bytes_max.min(access.store().room().reply_bytes_max());
+            reply::of_result(machine, access.store().version(), value, bytes_max)
+        }
         Err(failure) => (Err(explain(access.store(), machine, failure, &call.source)), 0),
     };
     // The reply cannot stop this script, but leaves fewer steps for the later ones of a transaction.
@@ -239,6 +252,9 @@ pub(super) fn run_in(
     access.store().interpreter().count_steps(limits.steps - machine.steps() + later_steps);
     if let Some(saved) = saved {
         machine.heap.restore(saved);
+    }
+    if machine.heap.bytes() > LEFT_BYTES_MAX {
+        machine.begin(limits, seed);
     }
     outcome
 }
@@ -276,6 +292,12 @@ pub(super) fn explain(
     };
     let Thrown { value, line } = match failure {
         Failure::Thrown(thrown) => thrown,
+        Failure::Limit(LimitError::Memory) if is_short_of_memory(store) => {
+            let reason = "it needs more memory than is left";
+            let text =
+                format!("OOM nothing was done: the script was stopped, because {reason}. script: {shown}.");
+            return ScriptError { error: CommandError(text.into()), undoes: true };
+        }
         Failure::Limit(limit) => {
             let (reason, limit) = match limit {
                 LimitError::Steps => {
@@ -295,6 +317,11 @@ pub(super) fn explain(
     };
     let text = error_text(store, machine, value);
     CommandError(format!("{text} script: {shown}, on {place}:{line}.").into()).into()
+}
+
+/// Whether the room has stopped a script that needs too much memory, and not the limit for all machines.
+pub(super) fn is_short_of_memory(store: &Store) -> bool {
+    room::is_exceeded(store) || store.room().script_memory_max() < SCRIPT_MEMORY_BYTES_MAX
 }
 
 /// The text of an error that a script has not caught. It is cut off after `SCRIPT_ERROR_BYTES_MAX`.

@@ -39,7 +39,7 @@ mod work;
 use host::Access;
 use machine::{Call, Source};
 use quorate_base::hexadecimal;
-use quorate_base::limits::SCRIPT_BYTES_MAX;
+use quorate_base::limits::{SCRIPT_BYTES_MAX, SCRIPTS_BYTES_MAX};
 use quorate_base::portable::to_usize;
 use quorate_store::scripts::ScriptHash;
 use quorate_store::{Store, Value};
@@ -48,6 +48,7 @@ use ring::digest;
 use crate::arguments::{Arguments, to_integer};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
+use crate::memory_limit::does_not_fit;
 use crate::properties::{Code, ScriptSource};
 use crate::scripts::missing_script;
 use crate::sharing::change_libraries;
@@ -85,7 +86,11 @@ fn find_source<'a>(
 ) -> Result<Source<'a>, CommandError> {
     Ok(match command.properties.script {
         Some(ScriptSource::Function) => Source::Function(libraries::find(store, args[0])?),
-        Some(ScriptSource::Text) => Source::Script { hash: hash_of(args[0]), text: Some(args[0]) },
+        Some(ScriptSource::Text) => {
+            let hash = hash_of(args[0]);
+            check_room(store, &hash, args[0])?;
+            Source::Script { hash, text: Some(args[0]) }
+        }
         _ => {
             let hash = hexadecimal::decode(args[0]).filter(|hash| store.scripts().get(hash).is_some());
             Source::Script { hash: hash.ok_or_else(missing_script)?, text: None }
@@ -100,7 +105,7 @@ fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), 
         Some(text) if store.scripts().get(&hash).is_none() => {
             // Compile it first: a text with an error is not stored.
             machine::compile(store, hash, text)?;
-            store.scripts_mut().add(hash, text, false);
+            add(store, hash, text, false);
         }
         None if !store.scripts().is_shared(&hash) => {
             let text = store.scripts().get(&hash).cloned().ok_or_else(missing_script)?;
@@ -109,6 +114,24 @@ fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), 
         _ => {}
     }
     Ok(())
+}
+
+/// Stores a script, after it has removed old ones to make room for it.
+fn add(store: &mut Store, hash: ScriptHash, text: &[u8], is_shared: bool) {
+    let bytes_max = store.room().scripts_bytes_max();
+    if bytes_max < SCRIPTS_BYTES_MAX && store.scripts().get(&hash).is_none() {
+        store.scripts_mut().trim(bytes_max.saturating_sub(text.len()));
+    }
+    store.scripts_mut().add(hash, text, is_shared);
+}
+
+/// Checks that there is memory to compile a text, unless it is a stored script. The result must not depend on
+/// whether this node has compiled it before.
+fn check_room(store: &Store, hash: &ScriptHash, text: &[u8]) -> Result<(), CommandError> {
+    if store.room().can_compile(text.len()) || store.scripts().get(hash).is_some() {
+        return Ok(());
+    }
+    check_text(text).and(Err(does_not_fit()))
 }
 
 /// Executes a script or a function, as part of a log entry.
@@ -180,8 +203,9 @@ pub(super) fn try_read(store: &Store, invocation: &Invocation<'_>) -> Option<Val
 /// `SCRIPT LOAD text`
 fn load_script(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let hash = hash_of(args[0]);
+    check_room(store, &hash, args[0])?;
     machine::compile(store, hash, args[0])?;
-    store.scripts_mut().add(hash, args[0], true);
+    add(store, hash, args[0], true);
     Ok(Value::bytes(hexadecimal::encode(&hash).as_bytes()))
 }
 

@@ -1,0 +1,167 @@
+//! Keeps commands within the [`Room`](quorate_store::Room) of their log entry.
+//!
+//! A short command can need much memory. It is refused if that is known in advance. Otherwise it is executed
+//! and measured, and undone if it does not fit. So are scripts and transactions, as a whole.
+//!
+//! # Known limitations
+//!
+//! * A transaction cannot be undone if it has a script, deletes all keys, changes users, functions or
+//!   settings, or uses the database of the etcd API while that is in use. Each of its commands is then refused
+//!   on its own.
+//! * What a read needs besides its reply, such as the members that SUNION combines, does not count.
+
+use quorate_base::limits::{REPLY_BYTES_MAX, RESTORED_BYTES_MAX};
+use quorate_store::{Database, Store};
+
+use crate::allowance;
+use crate::error::CommandError;
+use crate::growth::padded_length;
+use crate::invocation::Invocation;
+use crate::keyspace::work;
+use crate::memory_limit::does_not_fit;
+use crate::spec::{Command, Flags, Outcome, Run};
+
+/// In one of its estimated steps, a command creates at most about this many bytes.
+const BYTES_PER_STEP: usize = 16;
+
+/// The memory of a message for subscribers besides its channel and its content, in bytes.
+const MESSAGE_BYTES: usize = 96;
+
+/// Executes a command that has passed all other checks.
+type Execute = fn(&mut Store, &Invocation<'_>) -> Outcome;
+
+/// Calls `execute` for a command, unless it does not fit. Then nothing has changed, or the caller must undo
+/// its [`Store::attempt`].
+pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> Outcome {
+    if store.room_usage().is_some() {
+        return execute_and_measure(store, invocation, execute);
+    }
+    let outcome = if must_be_attempted(store, invocation) {
+        attempt(store, invocation, execute)
+    } else if fits(store, invocation) {
+        allowance::within(allowance_of(store, invocation.command), || execute(store, invocation))
+    } else {
+        Err(does_not_fit())
+    };
+    store.trim_etcd_history();
+    outcome
+}
+
+/// Executes a command or a transaction, and undoes it if it does not fit.
+fn attempt(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> Outcome {
+    let is_transaction = invocation.transaction().is_some();
+    let (outcome, _) = store.attempt(|store| {
+        // As in Redis, a single command may exceed `maxmemory` by its size.
+        store.change_room_usage(|usage| usage.ignores_maxmemory = !is_transaction);
+        let outcome = execute_and_measure(store, invocation, execute);
+        if is_exceeded(store) { Err(does_not_fit()) } else { Ok(outcome) }
+    });
+    outcome.unwrap_or_else(|CommandError(error)| {
+        let prefix = if is_transaction { "EXECABORT Transaction discarded because of: " } else { "" };
+        Err(CommandError(format!("{prefix}{error}").into()))
+    })
+}
+
+/// Whether the changes of the present script or transaction must be undone.
+pub(super) fn is_exceeded(store: &Store) -> bool {
+    store.room_usage().is_some_and(|usage| usage.is_exceeded)
+}
+
+/// Executes a command as a part of [`Store::attempt`], and records whether it has exceeded the room.
+fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> Outcome {
+    if !is_exceeded(store) && fits(store, invocation) {
+        let outcome =
+            allowance::within(allowance_of(store, invocation.command), || execute(store, invocation));
+        let bytes = message_bytes(store, invocation) as u64;
+        store.change_room_usage(|usage| usage.message_bytes += bytes);
+        let is_refused = outcome.as_ref().is_err_and(|error| *error == does_not_fit());
+        let has_grown_too_much = invocation.may_grow() && store.has_grown_too_much();
+        if !is_refused && !has_grown_too_much && (!invocation.command.is_write() || store.has_room_for(0)) {
+            return outcome;
+        }
+    }
+    store.change_room_usage(|usage| usage.is_exceeded = true);
+    Err(does_not_fit())
+}
+
+/// About the size of the messages that a command causes, in bytes.
+fn message_bytes(store: &Store, invocation: &Invocation<'_>) -> usize {
+    let length = |count| invocation.words.iter().take(count).map(|word| word.len()).sum::<usize>();
+    match invocation.command.run {
+        Run::Publish { .. } => MESSAGE_BYTES + length(2),
+        Run::Write(_) | Run::WriteDatabases(_) if store.events().is_enabled() => {
+            2 * (MESSAGE_BYTES + length(1))
+        }
+        _ => 0,
+    }
+}
+
+/// Whether it is only known afterwards if a command or a transaction fits, and it can be undone.
+fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
+    let Some(commands) = invocation.transaction() else { return invocation.command.builds_value() };
+    let can_be_undone = |inner: Invocation<'_>| match inner.command.run {
+        // Watches of the etcd API would miss all but the last change of a key.
+        _ if inner.database == Database::ETCD && store.databases().is_extended(Database::ETCD) => false,
+        Run::Write(_) | Run::WriteDatabases(_) => !inner.command.changes_all_keys(),
+        Run::Publish { .. } => true,
+        Run::Script { .. } => false,
+        _ => !inner.command.is_write(),
+    };
+    commands.clone().any(|inner| inner.command.builds_value() || inner.command.may_pad())
+        && commands.clone().all(can_be_undone)
+}
+
+/// Whether there is room for what a command is known to need.
+pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
+    let (command, space) = (invocation.command, store.databases().get(invocation.database));
+    let sizes = || {
+        let keys = work::keys(command, &invocation.words).into_iter();
+        keys.map(|key| space.peek(&key).map_or(0, |entry| entry.counted_bytes(&key)))
+    };
+    if let Some(length) = padded_length(invocation).filter(|length| *length <= space.value_bytes_max()) {
+        let keys = store.databases().counted_bytes() as u64;
+        // Usually the size of the key does not matter.
+        let fits = |padding: usize| padding == 0 || keys + padding as u64 <= store.room().keys_max();
+        return fits(length) || fits(length.saturating_sub(sizes().sum()));
+    }
+    if !command.flags.has(Flags::COPIES_VALUES) {
+        return true;
+    }
+    if command.properties.work.is_none() {
+        // The result is as large as the largest value.
+        return store.has_room_for(sizes().max().unwrap_or(0));
+    }
+    let steps = || work::steps(space, command, &invocation.arguments());
+    store.has_room_for(sizes().fold(0, usize::saturating_add))
+        || store.has_room_for(steps().saturating_mul(BYTES_PER_STEP))
+}
+
+/// The [`allowance`] of a command in a log entry or a script, in bytes; `None` if it has the usual limits.
+pub(super) fn allowance_of(store: &Store, command: &Command) -> Option<usize> {
+    let room = store.room();
+    if command.flags.has(Flags::DECODES_PAYLOAD) {
+        // The elements are collected before the value is built.
+        let free = room.keys_max().saturating_sub(store.databases().counted_bytes() as u64) / 2;
+        let bytes = usize::try_from(free).ok()?.max(room.reply_bytes_max() / 2);
+        return Some(bytes).filter(|bytes| *bytes < RESTORED_BYTES_MAX);
+    }
+    let builds_reply = matches!(command.run, Run::Read(_)) || command.flags.has(Flags::KEY_PATTERNS);
+    Some(room.reply_bytes_max()).filter(|bytes| builds_reply && *bytes < REPLY_BYTES_MAX)
+}
+
+impl Command {
+    /// Whether it stores a value that can be much larger than its arguments, other than by padding a string.
+    fn builds_value(&self) -> bool {
+        self.flags.has(Flags::COPIES_VALUES) || self.flags.has(Flags::DECODES_PAYLOAD)
+    }
+
+    /// Whether its log entry needs a room. Plain writes such as SET need no more memory than their size
+    /// suggests, and get none.
+    pub(crate) fn needs_room(&self, database: Database) -> bool {
+        !matches!(self.run, Run::Write(_))
+            || self.builds_value()
+            || self.may_pad()
+            || self.may_be_large()
+            || database == Database::ETCD
+    }
+}

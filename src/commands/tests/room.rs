@@ -1,0 +1,224 @@
+//! Log entries that need more memory than their room.
+
+use quorate_base::budget::Budget;
+use quorate_store::{BlockedId, Database, Keyspace, Room};
+
+use super::scripts::of_words;
+use super::snapshots::{restore, snapshot};
+use super::*;
+
+const MIB: u64 = 1 << 20;
+
+/// A store whose entries have the smallest shares. `maxmemory` allows 2 MiB of keys, and the machine 4 MiB.
+struct SmallMachine {
+    store: Store,
+    room: Room,
+}
+
+impl SmallMachine {
+    fn new() -> SmallMachine {
+        let room = Room::new(Budget::new(64 * MIB).with_keys(u64::MAX), 2 * MIB, 4 * MIB);
+        SmallMachine { store: Store::latest(), room }
+    }
+
+    /// Applies an entry. A node that has loaded a snapshot, has another room of its own and uses a job must
+    /// get the same result.
+    fn apply(&mut self, batch: &Batch) -> Vec<Value> {
+        assert!(batch.needs_room(), "{batch:?}");
+        let entry = Update::encode_with(ClusterTime(1), None, None, Some(self.room), batch);
+        let mut other = restore(&snapshot(&mut self.store, 1 << 16)).expect("it is valid");
+        other.replace_room(Room::new(Budget::new(1 << 40), u64::MAX, 1 << 39));
+        let results = crate::large::Job::of_entry(&other, batch.commands()).map(crate::large::Job::run);
+        *other.precomputed_mut() = results.unwrap_or_default();
+        let replies = apply_entry(&mut self.store, &entry);
+        assert!(apply_entry(&mut other, &entry) == replies && other.digest() == self.store.digest());
+        replies
+    }
+
+    fn run(&mut self, words: &[&str]) -> String {
+        format_reply(&self.apply(&of_words(words))[0])
+    }
+
+    fn eval(&mut self, script: &str) -> String {
+        self.run(&["eval", script, "0"])
+    }
+
+    fn transaction(&mut self, commands: &Batch) -> String {
+        format_reply(&self.apply(&transaction(&[], commands).expect("it is short"))[0])
+    }
+
+    /// Applies an entry without a room.
+    fn prepare(&mut self, batch: &Batch) -> Vec<Value> {
+        apply_entry(&mut self.store, &Update::encode(ClusterTime(1), None, batch))
+    }
+
+    fn keys(&self) -> usize {
+        self.store.databases().stored().map(|(keys, _)| keys).sum()
+    }
+}
+
+/// A command `count` times, with its number for each `#`.
+fn repeated(count: usize, command: &str) -> Batch {
+    let mut batch = Batch::default();
+    for number in 0..count {
+        batch.append(&parse(&command.replace('#', &number.to_string())).expect("it is valid"));
+    }
+    batch
+}
+
+#[track_caller]
+fn assert_oom(reply: &str) {
+    assert!(reply.contains("OOM nothing was done"), "{}", &reply[..reply.len().min(200)]);
+}
+
+#[test]
+fn a_script_that_does_not_fit_is_undone() {
+    let mut machine = SmallMachine::new();
+    for script in [
+        "while true do redis.pcall('rpush', 'l', ('x'):rep(1000)) end",
+        "for i = 1, 3 do redis.call('setrange', i, 1e6, 'x') end",
+        "#!lua flags=allow-oom\nfor i = 1, 5 do redis.call('setrange', i, 1e6, 'x') end",
+        "for i = 1, 100 do redis.call('publish', 'c', ('x'):rep(1e5)) end",
+        "for i = 1, 50000 do redis.call('set', i, 1) redis.call('del', i) end",
+        "redis.call('set', 'a', 1) return #('x'):rep(2e6)",
+        "redis.call('sadd', 'a', 1) redis.call('srandmember', 'a', -100000)",
+        &format!("return 1 --{}", "x".repeat(100_000)),
+    ] {
+        assert_oom(&machine.eval(script));
+        assert_eq!(machine.keys(), 0, "{script}");
+    }
+    assert_eq!(
+        machine.eval("#!lua flags=allow-oom\nreturn redis.call('setrange', 'a', 3e6, 'x')"),
+        "3000001"
+    );
+}
+
+#[test]
+fn above_the_limit_scripts_can_delete_and_replace_but_not_add() {
+    let mut machine = SmallMachine::new();
+    machine.prepare(&repeated(60, "setrange k# 100000 x"));
+    assert_oom(&machine.eval("redis.call('del', 'missing') return redis.call('zadd', 'z', 1, 'a')"));
+    assert_eq!(machine.eval("redis.call('del', 'k0') return redis.call('zadd', 'z', 1, 'a')"), "1");
+    let replacing = "for i = 1, 59 do redis.call('set', 'k' .. i, ('y'):rep(90000)) end";
+    assert_oom(&machine.eval(replacing));
+    assert_eq!(machine.eval("for i = 1, 59 do redis.call('del', 'k' .. i) end"), "nil");
+    assert_eq!(machine.keys(), 1);
+}
+
+#[test]
+fn only_the_changed_parts_of_a_collection_count_for_its_undo() {
+    let mut machine = SmallMachine::new();
+    machine.prepare(&repeated(5_000, &format!("rpush l {}", "x".repeat(1_000))));
+    let rotating = |count| format!("for i = 1, {count} do redis.call('lset', 'l', i, ('y'):rep(1000)) end");
+    assert_eq!(machine.eval(&rotating(10)), "nil");
+    assert_oom(&machine.eval(&rotating(4_000)));
+}
+
+#[test]
+fn the_commands_of_a_pipeline_are_refused_once_the_memory_is_full() {
+    for command in ["copy a k#", "bitop not k# a", "setrange k# 999999 x", "setbit k# 7999999 1"] {
+        let mut machine = SmallMachine::new();
+        machine.prepare(&of_words(&["setrange", "a", "999999", "x"]));
+        let replies = machine.apply(&repeated(8, command));
+        replies[3..].iter().for_each(|reply| assert_oom(&format_reply(reply)));
+        assert_eq!((replies.len(), machine.keys()), (8, 4), "{command}");
+        assert_eq!(machine.run(&["setbit", "a", "7", "1"]), "0");
+    }
+}
+
+#[test]
+fn a_transaction_is_undone_as_a_whole() {
+    let mut machine = SmallMachine::new();
+    machine.prepare(&repeated(1_000, &format!("zadd z # #{}", "x".repeat(400))));
+    for command in ["zunionstore k# 1 z", "sort z alpha store k#", "copy z k#", "setrange k# 299999 x"] {
+        let reply = machine.transaction(&repeated(12, command));
+        assert!(reply.starts_with("-EXECABORT Transaction discarded because of: OOM"), "{command}: {reply}");
+        assert_eq!(machine.keys(), 1);
+    }
+    assert_eq!(machine.transaction(&repeated(3, "zunionstore k 1 z")), "[1000 1000 1000]");
+    let mut with_script = of_words(&["eval", "return 1", "0"]);
+    with_script.append(&repeated(12, "copy z k#"));
+    assert_oom(&machine.transaction(&with_script));
+    assert!(machine.store.databases().counted_bytes() as u64 <= 4 * MIB);
+}
+
+#[test]
+fn commands_stop_while_they_build_a_large_result() {
+    let mut machine = SmallMachine::new();
+    machine.prepare(&repeated(1, "setrange a 99999 x"));
+    machine.prepare(&repeated(100, "sadd s #"));
+    machine.prepare(&repeated(100, "setrange w# 19999 x"));
+    assert_oom(&machine.run(&["sort", "s", "get", "w*", "store", "k"]));
+    for read in [format!("mget{}", " a".repeat(20)), "srandmember s -1000000".into()] {
+        assert_oom(&machine.transaction(&repeated(1, &read)));
+    }
+    let replies = machine.apply(&transaction(&[], &repeated(20, "get a")).expect("it is short"));
+    assert!(replies[0].size() < 1_100_000);
+    assert!(machine.apply(&repeated(20, "get a")).len() < 10, "the others are proposed again");
+    machine.prepare(&repeated(30, &format!("rpush l {}", "x".repeat(100_000))));
+    let Value::Bytes(payload) = machine.prepare(&of_words(&["dump", "l"])).remove(0) else { panic!() };
+    machine.prepare(&of_words(&["del", "l"]));
+    let restoring = Batch::one(&[&b"restore"[..], b"l", b"0", &payload]);
+    assert_oom(&format_reply(&machine.apply(&restoring)[0]));
+    // A compressed string of 8 MB. It is damaged, which would only be noticed with memory for it.
+    let lengths = [100_000_u32, 8_000_000].map(|length| [&[0x80][..], &length.to_be_bytes()].concat());
+    let payload =
+        quorate_rdb::encoding::seal([&[0, 0xC3][..], &lengths.concat(), &vec![0; 100_000]].concat(), 10);
+    let restoring = Batch::one(&[&b"restore"[..], b"l", b"0", &payload]);
+    assert_oom(&format_reply(&machine.apply(&restoring)[0]));
+}
+
+#[test]
+fn the_history_of_etcd_stays_within_its_share() {
+    let mut machine = SmallMachine::new();
+    machine.store.databases_mut().change(Database::ETCD, Keyspace::enable_etcd);
+    machine.apply(&repeated(60, &format!("15> set k #{}", "x".repeat(60_000))));
+    assert!((3 << 20..=4 << 20).contains(&machine.store.etcd_history_bytes()));
+}
+
+#[test]
+fn the_state_of_clients_stays_within_its_share() {
+    let mut machine = SmallMachine::new();
+    let comment = "x".repeat(60_000);
+    let [mut scripts, mut libraries, mut waiting] = [(); 3].map(|()| Batch::default());
+    for number in 0..30 {
+        scripts.append(&of_words(&["script", "load", &format!("return {number} --{comment}")]));
+        let code =
+            format!("#!lua name=l{number}\nredis.register_function('f{number}', function() end) --{comment}");
+        libraries.append(&of_words(&["function", "load", &code]));
+        waiting
+            .append(&blocking(BlockedId { node: 1, request: number }, &of_words(&["blpop", &comment, "0"])));
+    }
+    assert_oom(&format_reply(&machine.apply(&libraries)[29]));
+    assert!(format_reply(&machine.apply(&waiting)[29]).contains("too many clients wait"));
+    assert!(machine.apply(&scripts).iter().all(|reply| matches!(reply, Value::Bytes(_))));
+    assert!(machine.store.scripts().usage().1 < 1_100_000);
+}
+
+#[test]
+fn tokens_stay_within_their_share_unless_it_was_set() {
+    let (mut machine, value) = (SmallMachine::new(), "x".repeat(400_000));
+    let (command, arguments) = (find_name(b"getset").expect("it is in the table"), [b"a", value.as_bytes()]);
+    let is_refused = |machine: &mut SmallMachine, token: u8| {
+        let (mut batch, token) = (Batch::default(), [token]);
+        let mark = Mark::Token(&token, fingerprint(Database::default(), command, &arguments));
+        batch.push_marked(Some(mark), command, &arguments).expect("it is short");
+        matches!(&machine.apply(&batch)[0], Value::Error(text) if text.starts_with("TRYAGAIN"))
+    };
+    assert_eq!(b"abcde".map(|token| is_refused(&mut machine, token)), [false, false, false, false, true]);
+    machine.prepare(&Batch::one(&["_config", "once-bytes-max", "2000000"]));
+    assert!(!is_refused(&mut machine, b'e'));
+}
+
+#[test]
+fn a_room_belongs_to_its_entry_only() {
+    let (room, batch) = (SmallMachine::new().room, of_words(&["copy", "a", "b"]));
+    let attempt = Attempt { node: 1, number: 2 };
+    let entry = Update::encode_with(ClusterTime(1), Some(attempt), None, Some(room), &batch);
+    let commands = Update::decode(&entry).expect("it was just encoded").commands;
+    assert_eq!(
+        (commands.room(), Batch::from(commands), Attempt::of_entry(&entry)),
+        (room, batch, Some(attempt))
+    );
+    assert!(!of_words(&["set", "a", "1"]).needs_room());
+}

@@ -1,0 +1,77 @@
+//! Decides how much memory a log entry may use; see [`Room`].
+//!
+//! `maxmemory` and the capacity stop requests that arrive when the memory is full. The room stops those that
+//! fill it themselves, so it lies above both.
+
+use quorate_base::budget::Budget;
+use quorate_commands::Batch;
+use quorate_store::{Room, Rule};
+
+use crate::Replica;
+
+/// A script or a transaction may exceed `maxmemory` by a quarter, or by this many bytes if that is more.
+const EXCESS_BYTES_MIN: u64 = 16 << 20;
+
+/// Once the memory is full, scripts that delete before they add may still add a tenth of the limit, or this
+/// many bytes if that is more. So the consumers of a queue can continue to empty it.
+const EXCESS_WHEN_FULL_BYTES_MIN: u64 = 1 << 20;
+
+/// The smallest budget that holds this many bytes of keys and values. Nodes only report the latter.
+pub(super) fn budget_for(capacity: u64) -> Budget {
+    let (mut low, mut high) = (0, capacity.saturating_mul(4));
+    while low < high {
+        let middle = low.midpoint(high);
+        if Budget::new(middle).keys_max() < capacity { low = middle + 1 } else { high = middle }
+    }
+    Budget::new(low)
+}
+
+impl Replica {
+    /// The room for the log entry with these commands. `None` if it needs none.
+    pub(super) fn room_for(&self, batch: &Batch) -> Option<Room> {
+        let needs_room = batch.needs_room() && self.version().has(Rule::EntryRooms);
+        needs_room.then(|| self.room(batch.size())).filter(|room| room.is_limited())
+    }
+
+    /// The room for a request of this size, in bytes.
+    pub(super) fn room(&self, request_bytes: usize) -> Room {
+        let databases = self.store.databases();
+        let (memory, counted) = (databases.memory() as u64, databases.counted_bytes() as u64);
+        // The present keys count with their real size, and only the growth with its counted one.
+        let to_counted = |bytes: u64| bytes.saturating_add(counted).saturating_sub(memory);
+        let allowed = self.allowed_memory(memory, request_bytes as u64).map_or(u64::MAX, to_counted);
+        let survivable = self.survivable_memory().map_or(u64::MAX, to_counted);
+        Room::new(self.smallest_budget.with_keys(memory), allowed, survivable)
+    }
+
+    /// Up to which size a script or a transaction may raise the keys, because of `maxmemory` or the capacity.
+    fn allowed_memory(&self, memory: u64, request_bytes: u64) -> Option<u64> {
+        if let Some(full_at) = self.window.full_at {
+            return Some(full_at as u64 + (self.window.limit() as u64 / 10).max(EXCESS_WHEN_FULL_BYTES_MIN));
+        }
+        let limit = Some(self.memory_limit().bytes).filter(|bytes| *bytes > 0)?;
+        Some(limit.max(memory).saturating_add((limit / 4).max(EXCESS_BYTES_MIN) + 2 * request_bytes))
+    }
+
+    /// The size of the keys that the smallest voter survives, if that is known.
+    fn survivable_memory(&self) -> Option<u64> {
+        let capacity = Some(self.memory_capacity).filter(|bytes| *bytes > 0)?;
+        // A higher `maxmemory` counts as far as the machine can have room for it.
+        let limit = self.memory_limit().bytes.min(self.smallest_budget.total() / 5 * 4).max(capacity);
+        Some(limit.saturating_add(limit / 8))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_budget_follows_from_the_capacity() {
+        assert_eq!(budget_for(0), Budget::default());
+        for total in [1 << 20, 64 << 20, 256 << 20, 1 << 40] {
+            let found = budget_for(Budget::new(total).keys_max()).total();
+            assert!((total - 1_000..=total).contains(&found), "{found} for {total}");
+        }
+    }
+}

@@ -1,10 +1,13 @@
 //! How much data the memory of the voters can hold. Without `maxmemory`, the leader refuses writes above it.
 //!
-//! Only voters that report count: one that is down or cut off must not stop the writes of the others.
+//! Only voters that report count: one that is down or cut off must not stop the writes of the others. But a
+//! voter is also silent while it is busy or restarts, and executes all entries afterwards. So it limits the
+//! room of each entry for a while longer.
 
 use quorate_base::budget::Budget;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::ProcessInfo;
+use quorate_raft::NodeId;
 
 use crate::{Group, Notice};
 
@@ -21,6 +24,9 @@ const WARNING_PERCENT: (u64, u64) = (80, 70);
 /// How often the memory of the process is measured, if there is much data, and if there is little.
 const INTERVALS: (Span, Span) = (Span::milliseconds(50), Span::milliseconds(10_000));
 
+/// How long the smallest voter limits the rooms of log entries after it has stopped reporting.
+const SILENCE_MAX: Span = Span::milliseconds(120_000);
+
 /// What this node can hold, in bytes of keys and values.
 #[derive(Debug, Default)]
 pub(crate) struct Capacity {
@@ -32,6 +38,8 @@ pub(crate) struct Capacity {
     under_pressure: Option<u64>,
     measured_at: Option<Instant>,
     has_warned: bool,
+    /// The capacity and the id of the smallest voter, and when they were last known.
+    smallest: Option<((u64, NodeId), Instant)>,
 }
 
 impl Capacity {
@@ -52,6 +60,21 @@ impl Capacity {
         } else if free < headroom {
             self.under_pressure.get_or_insert(data);
         }
+    }
+
+    /// The capacity for the rooms of log entries; 0 if it is unknown. `present` is that of the smallest voter
+    /// that reports.
+    fn for_rooms(
+        &mut self,
+        now: Instant,
+        present: Option<(u64, NodeId)>,
+        is_silent: impl Fn(NodeId) -> bool,
+    ) -> u64 {
+        let silent = self.smallest.filter(|(known, at)| {
+            present.is_none_or(|present| *known < present) && now - *at < SILENCE_MAX && is_silent(known.1)
+        });
+        self.smallest = silent.or(present.map(|present| (present, now)));
+        self.smallest.map_or(0, |((bytes, _), _)| bytes)
     }
 
     /// Whether a snapshot of this size can be loaded while the present data is still in memory.
@@ -86,7 +109,14 @@ impl Group {
         let all = self.integrity.capacities().chain([(capacity.own(), id)]);
         let smallest = all.filter(|(bytes, node)| *bytes > 0 && membership.will_vote(*node)).min();
         let (bytes, node) = smallest.unwrap_or((0, id));
+        let is_silent = |voter| {
+            voter != id
+                && membership.will_vote(voter)
+                && self.integrity.capacities().all(|(_, it)| it != voter)
+        };
+        let for_rooms = capacity.for_rooms(now, smallest, is_silent);
         self.replica.set_memory_capacity(bytes);
+        self.replica.update_room(for_rooms);
         let threshold = if capacity.has_warned { WARNING_PERCENT.1 } else { WARNING_PERCENT.0 };
         let is_low = bytes > 0 && data > bytes / 100 * threshold;
         if !std::mem::replace(&mut capacity.has_warned, is_low) && is_low {
@@ -98,6 +128,21 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_silent_voter_limits_the_rooms_for_a_while() {
+        let (small, large) = (Some((100, NodeId(1))), Some((900, NodeId(2))));
+        let (mut capacity, start) = (Capacity::default(), Instant(0));
+        assert_eq!(capacity.for_rooms(start, small, |_| false), 100);
+        assert_eq!(capacity.for_rooms(start + Span::milliseconds(60_000), large, |_| true), 100);
+        assert_eq!(capacity.for_rooms(start + SILENCE_MAX, large, |_| true), 900);
+        assert_eq!(capacity.for_rooms(start + SILENCE_MAX, small, |_| false), 100);
+        assert_eq!(
+            capacity.for_rooms(start + SILENCE_MAX, large, |_| false),
+            900,
+            "it has grown, or has left"
+        );
+    }
 
     #[test]
     fn the_capacity_follows_the_limit_and_the_real_use_of_the_memory() {

@@ -457,7 +457,7 @@ impl Machine {
         }
     }
 
-    /// Calls `call`, which may run a function of the script, while a buffer of this size counts as its memory.
+    /// Calls `call`, which may run a function of the script, while a buffer of this size counts.
     pub(super) fn beside_buffer<R>(&mut self, bytes: usize, call: impl FnOnce(&mut Machine) -> R) -> R {
         let bytes_max = self.memory_bytes_max;
         if self.rules.counted_buffers {

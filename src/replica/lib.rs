@@ -171,8 +171,8 @@ pub struct Replica {
     configured_memory_limit: MemoryLimit,
     /// How many bytes of keys and values the smallest voter can hold; 0 if that is unknown.
     memory_capacity: u64,
-    /// The budget of that voter.
-    smallest_budget: Budget,
+    /// The capacity from which the rooms of log entries follow, and a budget with that capacity.
+    smallest_voter: (u64, Budget),
     /// The memory that the writes in the log will need, if this replica leads and there is a limit.
     window: WriteWindow,
     held: HeldWrites,
@@ -252,7 +252,7 @@ impl Replica {
             health,
             checkpoints: Checkpoints::default(),
             memory_capacity: 0,
-            smallest_budget: Budget::default(),
+            smallest_voter: Default::default(),
             clock,
             expiry: ExpiryState::default(),
             leader_states: leader_states(),

@@ -62,10 +62,7 @@ impl Replica {
 
     /// Sets how many bytes of keys and values the smallest voter can hold; 0 if that is unknown.
     pub fn set_memory_capacity(&mut self, bytes: u64) {
-        if bytes != self.memory_capacity {
-            (self.memory_capacity, self.smallest_budget) = (bytes, super::room::budget_for(bytes));
-        }
-        self.store.replace_room(self.room(0));
+        self.memory_capacity = bytes;
     }
 
     /// See [`Replica::set_memory_capacity`].

@@ -17,7 +17,7 @@ const EXCESS_BYTES_MIN: u64 = 16 << 20;
 const EXCESS_WHEN_FULL_BYTES_MIN: u64 = 1 << 20;
 
 /// The smallest budget that holds this many bytes of keys and values. Nodes only report the latter.
-pub(super) fn budget_for(capacity: u64) -> Budget {
+fn budget_for(capacity: u64) -> Budget {
     let (mut low, mut high) = (0, capacity.saturating_mul(4));
     while low < high {
         let middle = low.midpoint(high);
@@ -27,6 +27,15 @@ pub(super) fn budget_for(capacity: u64) -> Budget {
 }
 
 impl Replica {
+    /// Sets the capacity of the smallest voter that will execute the next entries, in bytes; 0 if it is
+    /// unknown. Also updates the room for reads and jobs, so it must be called in each turn.
+    pub fn update_room(&mut self, capacity: u64) {
+        if capacity != self.smallest_voter.0 {
+            self.smallest_voter = (capacity, budget_for(capacity));
+        }
+        self.store.replace_room(self.room(0));
+    }
+
     /// The room for the log entry with these commands. `None` if it needs none.
     pub(super) fn room_for(&self, batch: &Batch) -> Option<Room> {
         let needs_room = batch.needs_room() && self.version().has(Rule::EntryRooms);
@@ -34,14 +43,14 @@ impl Replica {
     }
 
     /// The room for a request of this size, in bytes.
-    pub(super) fn room(&self, request_bytes: usize) -> Room {
+    fn room(&self, request_bytes: usize) -> Room {
         let databases = self.store.databases();
         let (memory, counted) = (databases.memory() as u64, databases.counted_bytes() as u64);
         // The present keys count with their real size, and only the growth with its counted one.
         let to_counted = |bytes: u64| bytes.saturating_add(counted).saturating_sub(memory);
         let allowed = self.allowed_memory(memory, request_bytes as u64).map_or(u64::MAX, to_counted);
         let survivable = self.survivable_memory().map_or(u64::MAX, to_counted);
-        Room::new(self.smallest_budget.with_keys(memory), allowed, survivable)
+        Room::new(self.smallest_voter.1.with_keys(memory), allowed, survivable)
     }
 
     /// Up to which size a script or a transaction may raise the keys, because of `maxmemory` or the capacity.
@@ -55,9 +64,9 @@ impl Replica {
 
     /// The size of the keys that the smallest voter survives, if that is known.
     fn survivable_memory(&self) -> Option<u64> {
-        let capacity = Some(self.memory_capacity).filter(|bytes| *bytes > 0)?;
+        let (capacity, budget) = Some(self.smallest_voter).filter(|(capacity, _)| *capacity > 0)?;
         // A higher `maxmemory` counts as far as the machine can have room for it.
-        let limit = self.memory_limit().bytes.min(self.smallest_budget.total() / 5 * 4).max(capacity);
+        let limit = self.memory_limit().bytes.min(budget.total() / 5 * 4).max(capacity);
         Some(limit.saturating_add(limit / 8))
     }
 }

@@ -169,6 +169,15 @@ impl Databases {
         self.spaces.iter().map(|space| space.old_entries.bytes()).sum()
     }
 
+    /// Drops the old entries of all databases if one of them cannot be restored. Returns whether that is so.
+    pub(super) fn drop_incomplete_old_entries(&mut self) -> bool {
+        let is_incomplete = self.spaces.iter().any(|space| !space.old_entries.is_complete());
+        if is_incomplete {
+            self.spaces.iter_mut().for_each(|space| space.old_entries.give_up());
+        }
+        is_incomplete
+    }
+
     /// Ends the recording that `record_old_entries` has begun, and keeps the changes.
     pub fn forget_old_entries(&mut self) {
         self.spaces.iter_mut().for_each(Keyspace::forget_old_entries);

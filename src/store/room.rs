@@ -6,7 +6,7 @@
 //! node would give an entry.
 //!
 //! Keys count with [`Databases::counted_bytes`](crate::Databases::counted_bytes), which is equal on all nodes
-//! and in all releases. How a share is divided decides results, too, so a change needs a [`Rule`](crate::Rule).
+//! and in all releases. How a share is divided decides results, too, so a change needs a new rule.
 
 use quorate_base::budget::{Budget, Consumer};
 use quorate_base::limits::{
@@ -164,8 +164,10 @@ impl Room {
 pub struct RoomUsage {
     /// The size of all keys at the beginning, in counted bytes.
     pub(super) keys_before: u64,
+    /// Whether all keys of a database were deleted or replaced, so that nothing can be undone.
+    pub(super) is_final: bool,
     /// The size of the messages for subscribers, in bytes. They count on nodes without subscribers, too.
-    pub message_bytes: u64,
+    pub(super) message_bytes: u64,
     /// Whether only the memory of the machine limits the keys.
     pub ignores_maxmemory: bool,
     /// Whether a command did not fit, so that all changes must be undone.
@@ -183,11 +185,22 @@ impl Store {
         needed <= usage.keys_before.max(room.keys_max()) + room.execution.bytes() / 4
     }
 
+    /// Must be called after each command in [`Store::attempt`], with the size of its messages in bytes.
+    pub fn count_command(&mut self, message_bytes: usize) {
+        // Without this, the old entries would depend on which empty databases exist on this node.
+        let is_final = self.databases_mut().drop_incomplete_old_entries();
+        self.change_room_usage(|usage| {
+            (usage.is_final, usage.message_bytes) = (is_final, usage.message_bytes + message_bytes as u64);
+        });
+    }
+
     /// Whether the changes in [`Store::attempt`] have raised the keys above their limit.
     pub fn has_grown_too_much(&self) -> bool {
         self.room_usage().is_some_and(|usage| {
             let limit = if usage.ignores_maxmemory { self.room().keys_max } else { self.room().keys_allowed };
-            self.databases().counted_bytes() as u64 > limit.bytes().max(usage.keys_before)
+            // Otherwise each such script could add one more value that remains.
+            let kept = if usage.is_final { 0 } else { usage.keys_before };
+            self.databases().counted_bytes() as u64 > limit.bytes().max(kept)
         })
     }
 
@@ -211,7 +224,7 @@ impl Store {
         self.databases().get(Database::ETCD).etcd().map_or(0, |etcd| etcd.history().bytes())
     }
 
-    /// The size of the tokens of `ONCE`, the blocked clients, and the texts of scripts and functions, in bytes.
+    /// The size of the tokens of `ONCE`, the blocked clients, and the stored scripts and functions, in bytes.
     pub fn sessions_bytes(&self) -> usize {
         self.tokens().bytes() + self.blocked().bytes() + self.scripts().bytes()
     }

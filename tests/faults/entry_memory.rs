@@ -15,9 +15,16 @@ fn all_nodes_refuse_what_does_not_fit_into_the_smallest_one() {
     wait_until("the leader knows the small node", || (1..64 << 20).contains(&capacity(&nodes)));
     wait_until("the cluster has its version", || nodes.info(leader, "cluster_version") != "3");
     let mut client = nodes.client(followers[1]);
-    assert!(client.run(&["EVAL", ENDLESS, "0"]).is_error("OOM"));
+    assert!(
+        client
+            .run(&["EVAL", "for key = 1, 99 do redis.call('setrange', key, 2e7, 'x') end", "0"])
+            .is_error("OOM")
+    );
     assert!(client.run(&["EVAL_RO", "return #('x'):rep(2e7)", "0"]).is_error("OOM"));
     assert_eq!(client.run(&["SETRANGE", "a", "1999999", "x"]), Reply::Integer(2_000_000));
+    // It still counts while it restarts.
+    nodes.kill(followers[0]);
+    wait_until("the leader misses the small node", || capacity(&nodes) > 64 << 20);
     let copies: Vec<u8> = (0..30).flat_map(|key| command(&["COPY", "a", &key.to_string()])).collect();
     client.send(&[command(&["MULTI"]), copies.clone()].concat()).unwrap();
     (0..=30).for_each(|_| drop(client.read_reply().unwrap()));
@@ -27,14 +34,12 @@ fn all_nodes_refuse_what_does_not_fit_into_the_smallest_one() {
     let copied = (0..30).filter(|_| client.read_reply().unwrap() == Reply::Integer(1)).count();
     assert!((15..22).contains(&copied), "{copied}");
     // With more memory, the node still gets the same results from its log.
-    nodes.kill(followers[0]);
     nodes.start(followers[0], &[]);
-    wait_until("the small node has grown", || capacity(&nodes) > 64 << 20);
     wait_until("the nodes agree", || {
         let state = |id| [nodes.info(id, "applied"), nodes.info(id, "used_memory")];
         followers.iter().all(|id| state(*id) == state(leader))
     });
-    assert_eq!(client.run(&["COPY", "a", "new"]), Reply::Integer(1));
+    wait_until("there is room again", || client.run(&["COPY", "a", "new"]) == Reply::Integer(1));
 }
 
 #[test]

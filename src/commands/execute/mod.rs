@@ -133,14 +133,13 @@ fn execute_some<'a>(
     mut commands: Commands<'a>,
     request: Option<&RequestId>,
 ) -> (Vec<Value>, Commands<'a>) {
-    let version = store.version();
+    let (version, memory_for_replies) = (store.version(), store.room().reply_bytes_max());
     let (mut replies, mut room) = (Vec::new(), version.reply_bytes_max());
     // The maximum size of a reply with one value.
     let value_reply_max = version.value_bytes_max() + Value::OWN_BYTES;
     // The commands that have no reply yet, including the present one.
     let mut rest = commands;
     let steps_before = store.interpreter().steps();
-    let memory_for_replies = store.room().reply_bytes_max();
     while let Some(mut invocation) = commands.next() {
         let is_first = replies.is_empty();
         // A write cannot be undone, so there must be room for its reply before it is executed. Most commands
@@ -193,9 +192,8 @@ fn execute_some<'a>(
             size = reply.size();
         }
         once.iter().for_each(|once| once.record(store, &invocation, &reply));
-        room = room.saturating_sub(size);
+        (room, rest) = (room.saturating_sub(size), commands);
         replies.push(reply);
-        rest = commands;
     }
     // All commands were executed. Malformed bytes after them are ignored: no correct leader writes them (rule
     // R27 in docs/internals/raft.md).

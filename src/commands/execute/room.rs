@@ -6,8 +6,8 @@
 //! # Known limitations
 //!
 //! * A transaction cannot be undone if it has a script, deletes all keys, changes users, functions or
-//!   settings, or uses the database of the etcd API while that is in use. Each of its commands is then refused
-//!   on its own.
+//!   settings, or uses the database of the etcd API while that is in use. Each of its commands is then
+//!   refused on its own.
 //! * What a read needs besides its reply, such as the members that SUNION combines, does not count.
 
 use quorate_base::limits::{REPLY_BYTES_MAX, RESTORED_BYTES_MAX};
@@ -69,14 +69,16 @@ pub(super) fn is_exceeded(store: &Store) -> bool {
 
 /// Executes a command as a part of [`Store::attempt`], and records whether it has exceeded the room.
 fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> Outcome {
-    if !is_exceeded(store) && fits(store, invocation) {
+    let has_grown_too_much = |store: &Store| invocation.may_grow() && store.has_grown_too_much();
+    if !is_exceeded(store) && !has_grown_too_much(store) && fits(store, invocation) {
         let outcome =
             allowance::within(allowance_of(store, invocation.command), || execute(store, invocation));
-        let bytes = message_bytes(store, invocation) as u64;
-        store.change_room_usage(|usage| usage.message_bytes += bytes);
+        store.count_command(message_bytes(store, invocation));
         let is_refused = outcome.as_ref().is_err_and(|error| *error == does_not_fit());
-        let has_grown_too_much = invocation.may_grow() && store.has_grown_too_much();
-        if !is_refused && !has_grown_too_much && (!invocation.command.is_write() || store.has_room_for(0)) {
+        if !is_refused
+            && !has_grown_too_much(store)
+            && (!invocation.command.is_write() || store.has_room_for(0))
+        {
             return outcome;
         }
     }

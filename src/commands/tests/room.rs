@@ -106,6 +106,20 @@ fn above_the_limit_scripts_can_delete_and_replace_but_not_add() {
 }
 
 #[test]
+fn a_script_that_cannot_be_undone_adds_nothing_above_the_limit() {
+    let mut machine = SmallMachine::new();
+    machine.prepare(&repeated(30, "setrange k# 100000 x"));
+    assert_oom(&machine.eval("redis.call('swapdb', 1, 2) redis.call('set', 'new', 1)"));
+    assert_eq!(machine.keys(), 30);
+    // Only one node has the empty database 5.
+    machine.prepare(&repeated(1, "5> del a"));
+    machine.prepare(&repeated(30, "del k#"));
+    let script = "redis.call('swapdb', 1, 2) redis.call('select', 5) local name = ('x'):rep(60000) \
+                  for i = 1, 100 do redis.call('set', name .. i, 1) redis.call('del', name .. i) end";
+    assert_eq!(machine.eval(script), "nil");
+}
+
+#[test]
 fn only_the_changed_parts_of_a_collection_count_for_its_undo() {
     let mut machine = SmallMachine::new();
     machine.prepare(&repeated(5_000, &format!("rpush l {}", "x".repeat(1_000))));

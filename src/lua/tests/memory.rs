@@ -26,13 +26,14 @@ fn buffers_and_compiled_code_count() {
          string.gsub('ab', '.', function(c) if c == 'a' then return s end f(n - 1) error() end) end end \
          pcall(f, 20)",
         "local s = ('x'):rep(200000) local function f(n) local part = s load(function() \
-         local next = part part = nil if not next and n > 0 then f(n - 1) end return next end) end pcall(f, 5)",
+         local next = part part = nil if not next and n > 0 then f(n - 1) end return next end) end \
+         pcall(f, 5)",
         "local text, all = ('a = b '):rep(1000), {} for i = 1, 100 do all[i] = loadstring(text) end",
         "loadstring(('a = b '):rep(10000))",
         "local function f(n, ...) if n > 0 then f(n - 1, n, ...) end end f(600)",
         "local all, k = {}, 0 local function f(n, ...) if n > 0 then f(n - 1, n, ...) else k = k + 1 \
-         coroutine.resume(all[k]) end end for i = 1, 9 do all[i] = coroutine.create(function() f(250) end) end \
-         f(0)",
+         coroutine.resume(all[k]) end end \
+         for i = 1, 9 do all[i] = coroutine.create(function() f(250) end) end f(0)",
     ] {
         assert!(run(source, true).1, "{source}");
     }

@@ -100,7 +100,7 @@ impl Heap {
 
     /// Adapts the collections to the memory limit of the next script, in bytes.
     pub(super) fn set_limit(&mut self, bytes: usize) {
-        self.saved_bytes = MORE_BYTES_MAX.saturating_sub(bytes / 8);
+        self.saved_bytes = MORE_BYTES_MAX.saturating_sub(bytes / 4);
     }
 
     /// Garbage is collected at the latest after this many more bytes.

@@ -88,6 +88,13 @@ impl Budget {
         Budget { total, keys: 0 }
     }
 
+    /// The smallest budget whose [`Budget::keys_max`] is at least this size. Nodes report only that size to
+    /// each other.
+    pub fn for_keys_max(bytes: u64) -> Budget {
+        let rest = bytes.div_ceil(KEYS_PERCENT).saturating_mul(100);
+        Budget::new(rest.saturating_add(RESERVED_BYTES.min(rest.div_ceil(3))))
+    }
+
     /// The same budget while the keys and values use this many bytes.
     #[must_use]
     pub const fn with_keys(self, keys: u64) -> Budget {
@@ -168,6 +175,15 @@ mod tests {
                 let shares: usize = Consumer::ALL.map(|consumer| budget.share(consumer)).iter().sum();
                 assert!(PROGRAM_BYTES + keys + shares as u64 <= total, "{shares} beside {keys} of {total}");
             }
+        }
+    }
+
+    #[test]
+    fn the_budget_follows_from_its_limit_for_keys() {
+        for total in [0, 1 << 20, 64 << 20, 256 << 20, 1 << 40] {
+            let keys_max = Budget::new(total).keys_max();
+            let found = Budget::for_keys_max(keys_max);
+            assert!(found.keys_max() == keys_max && found.total.abs_diff(total) < 200, "{found:?} for {total}");
         }
     }
 

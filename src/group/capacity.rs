@@ -15,6 +15,9 @@ use crate::{Group, Notice};
 /// use. This leaves room for the writes that are accepted until the leader knows.
 const HEADROOM_BYTES: u64 = 48 << 20;
 
+/// About this much of the code is in use, and must stay in memory.
+const CODE_BYTES: u64 = 5 << 20;
+
 /// Small values need up to this many times as much memory as space in a snapshot.
 const LOADED_FACTOR: u64 = 4;
 
@@ -38,6 +41,8 @@ pub(crate) struct Capacity {
     under_pressure: Option<u64>,
     measured_at: Option<Instant>,
     has_warned: bool,
+    /// The last `maxmemory` that was reported as too high for this node; 0 if there is none.
+    excessive_limit: u64,
     /// The capacity and the id of the smallest voter, and when they were last known.
     smallest: Option<((u64, NodeId), Instant)>,
 }
@@ -49,17 +54,25 @@ impl Capacity {
     }
 
     fn measure(&mut self, process: &ProcessInfo, data: u64) {
-        let ProcessInfo { memory_max, memory_available, resident, .. } = *process;
+        let ProcessInfo { memory_max, memory_available, resident, resident_files, .. } = *process;
         self.budget = Budget::new(memory_max);
         self.planned = self.budget.keys_max();
         // Other processes may use the memory of the machine. That only matters if the data has a part in it.
-        let free = memory_max.saturating_sub(resident).min(memory_available);
+        let needed = resident.saturating_sub(resident_files.saturating_sub(CODE_BYTES));
+        let free = memory_max.saturating_sub(needed).min(memory_available);
         let headroom = HEADROOM_BYTES.clamp(memory_max / 10, memory_max / 5);
         if free > headroom + headroom / 4 || data < self.planned / 8 {
             self.under_pressure = None;
         } else if free < headroom {
             self.under_pressure.get_or_insert(data);
         }
+    }
+
+    /// Warns once of a `maxmemory` that is more than this node can hold.
+    fn check_limit(&mut self, limit: u64) -> Option<Notice> {
+        let excessive = if self.planned > 0 && limit > self.planned { limit } else { 0 };
+        let is_new = std::mem::replace(&mut self.excessive_limit, excessive) != excessive && excessive > 0;
+        is_new.then_some(Notice::LimitAboveBudget { limit, capacity: self.planned })
     }
 
     /// The capacity for the rooms of log entries; 0 if it is unknown. `present` is that of the smallest voter
@@ -105,6 +118,7 @@ impl Group {
             self.snapshots.free_bytes = process.disk.1;
             self.integrity.must_report |= capacity.own() != before;
         }
+        notices.extend(capacity.check_limit(self.replica.memory_limit().bytes));
         let membership = self.replica.membership();
         let all = self.integrity.capacities().chain([(capacity.own(), id)]);
         let smallest = all.filter(|(bytes, node)| *bytes > 0 && membership.will_vote(*node)).min();
@@ -128,6 +142,14 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_limit_above_the_capacity_is_reported_once() {
+        let mut capacity = Capacity { planned: 100, ..Capacity::default() };
+        let warnings = [0, 100, 101, 101, 200, 50, 200].map(|limit| capacity.check_limit(limit).is_some());
+        assert_eq!(warnings, [false, false, true, false, true, false, true]);
+        assert!(Capacity::default().check_limit(100).is_none());
+    }
 
     #[test]
     fn a_silent_voter_limits_the_rooms_for_a_while() {

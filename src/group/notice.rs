@@ -47,6 +47,7 @@ pub enum Notice {
     DisputeEnded,
     MemoryLow { data: u64, capacity: u64, node: NodeId },
     MayBeAcknowledged(Index),
+    LimitAboveBudget { limit: u64, capacity: u64 },
 }
 
 /// Why a node no longer has a leader.
@@ -98,6 +99,7 @@ impl Notice {
                 | Notice::Diverged { .. }
                 | Notice::Disputed { .. }
                 | Notice::MemoryLow { .. }
+                | Notice::LimitAboveBudget { .. }
                 | Notice::MayBeAcknowledged(_)
                 | Notice::ShardProblem(_)
         )
@@ -228,6 +230,12 @@ impl Notice {
                 index.0
             ),
             Notice::DisputeEnded => "the data of this node is right, and is used again".to_owned(),
+            Notice::LimitAboveBudget { limit, capacity } => format!(
+                "maxmemory is {} MiB, but the memory of this node can hold only {} MiB of keys; lower \
+                 maxmemory, or the system may kill this process",
+                limit >> 20,
+                capacity >> 20
+            ),
             Notice::MemoryLow { data, capacity, node } => format!(
                 "the data needs {} MiB, and the memory of node {} can hold {} MiB; without maxmemory, writes \
                  are refused above that",

@@ -11,17 +11,14 @@ use quorate_store::Rule;
 
 use crate::Replica;
 use crate::events::{ReplyTo, Request, Response};
-use crate::replication_limits::{ReplicationLimits, budget_for_capacity};
+use crate::replication_limits::ReplicationLimits;
 use crate::snapshot_backlog::SnapshotBacklog;
 
 impl Replica {
     /// Adapts the limits to the budget of this node, and to that of the smallest voter. To be called after
     /// each turn.
     pub fn limit_replication(&mut self, own: Budget) {
-        if self.smallest_voter.0 != self.memory_capacity() {
-            self.smallest_voter = (self.memory_capacity(), budget_for_capacity(self.memory_capacity()));
-        }
-        let (keys, other) = (self.store.databases().memory(), self.smallest_voter.1);
+        let (keys, other) = (self.store.databases().memory(), Budget::for_keys_max(self.memory_capacity()));
         let is_smaller = other.total() > 0 && (other.total() < own.total() || own.total() == 0);
         self.limits = ReplicationLimits::of(if is_smaller { other } else { own }.with_keys(keys as u64));
         self.snapshot_backlog.take_if(|_| !self.store.is_taking_snapshot());

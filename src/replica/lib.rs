@@ -159,8 +159,6 @@ pub struct Replica {
     last_eviction: Option<Index>,
     /// The limits for the log in memory, and for messages.
     limits: ReplicationLimits,
-    /// The capacity of the smallest voter when `limits` was set, and the budget that follows from it.
-    smallest_voter: (u64, Budget),
     /// The writes that wait for room in the log.
     waiting: WaitingWrites,
     /// Set while a snapshot is in progress.
@@ -171,8 +169,8 @@ pub struct Replica {
     configured_memory_limit: MemoryLimit,
     /// How many bytes of keys and values the smallest voter can hold; 0 if that is unknown.
     memory_capacity: u64,
-    /// The capacity from which the rooms of log entries follow, and a budget with that capacity.
-    smallest_voter: (u64, Budget),
+    /// The budget from which the rooms of log entries follow.
+    smallest_voter: Budget,
     /// The memory that the writes in the log will need, if this replica leads and there is a limit.
     window: WriteWindow,
     held: HeldWrites,
@@ -252,7 +250,7 @@ impl Replica {
             health,
             checkpoints: Checkpoints::default(),
             memory_capacity: 0,
-            smallest_voter: Default::default(),
+            smallest_voter: Budget::default(),
             clock,
             expiry: ExpiryState::default(),
             leader_states: leader_states(),
@@ -260,7 +258,6 @@ impl Replica {
             last_unblocking: None,
             last_eviction: None,
             limits: ReplicationLimits::default(),
-            smallest_voter: (0, Budget::default()),
             waiting,
             snapshot_backlog: None,
             last_undelegated: Index(0),

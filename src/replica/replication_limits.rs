@@ -56,18 +56,6 @@ impl Default for ReplicationLimits {
     }
 }
 
-/// The smallest budget that allows keys and values of this size. Nodes report only that size to each other.
-/// 0 stands for no limit.
-pub(crate) fn budget_for_capacity(capacity: u64) -> Budget {
-    let (mut low, mut high) = (0, u64::MAX);
-    while low < high {
-        let middle = low.midpoint(high);
-        (low, high) =
-            if Budget::new(middle).keys_max() < capacity { (middle + 1, high) } else { (low, middle) };
-    }
-    Budget::new(low)
-}
-
 #[cfg(test)]
 mod tests {
     use quorate_base::limits::{COMMAND_BYTES_MAX, FOLLOWER_INFLIGHT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
@@ -91,14 +79,6 @@ mod tests {
         for limits in [limits(16_384, 8_192), ReplicationLimits::default()] {
             assert!(limits.command_bytes > COMMAND_BYTES_MAX && limits.log_bytes > UNCOMMITTED_BYTES_MAX);
             assert!(limits.inflight_bytes > FOLLOWER_INFLIGHT_BYTES_MAX);
-        }
-    }
-
-    #[test]
-    fn the_budget_of_a_node_follows_from_its_capacity() {
-        for total in [0, 64 << 20, 256 << 20, 1 << 40] {
-            let found = budget_for_capacity(Budget::new(total).keys_max()).total();
-            assert!(found <= total && total - found < 200, "{found} instead of {total}");
         }
     }
 }

@@ -16,23 +16,11 @@ const EXCESS_BYTES_MIN: u64 = 16 << 20;
 /// many bytes if that is more. So the consumers of a queue can continue to empty it.
 const EXCESS_WHEN_FULL_BYTES_MIN: u64 = 1 << 20;
 
-/// The smallest budget that holds this many bytes of keys and values. Nodes only report the latter.
-fn budget_for(capacity: u64) -> Budget {
-    let (mut low, mut high) = (0, capacity.saturating_mul(4));
-    while low < high {
-        let middle = low.midpoint(high);
-        if Budget::new(middle).keys_max() < capacity { low = middle + 1 } else { high = middle }
-    }
-    Budget::new(low)
-}
-
 impl Replica {
     /// Sets the capacity of the smallest voter that will execute the next entries, in bytes; 0 if it is
     /// unknown. Also updates the room for reads and jobs, so it must be called in each turn.
     pub fn update_room(&mut self, capacity: u64) {
-        if capacity != self.smallest_voter.0 {
-            self.smallest_voter = (capacity, budget_for(capacity));
-        }
+        self.smallest_voter = Budget::for_keys_max(capacity);
         self.store.replace_room(self.room(0));
     }
 
@@ -50,7 +38,7 @@ impl Replica {
         let to_counted = |bytes: u64| bytes.saturating_add(counted).saturating_sub(memory);
         let allowed = self.allowed_memory(memory, request_bytes as u64).map_or(u64::MAX, to_counted);
         let survivable = self.survivable_memory().map_or(u64::MAX, to_counted);
-        Room::new(self.smallest_voter.1.with_keys(memory), allowed, survivable)
+        Room::new(self.smallest_voter.with_keys(memory), allowed, survivable)
     }
 
     /// Up to which size a script or a transaction may raise the keys, because of `maxmemory` or the capacity.
@@ -64,23 +52,9 @@ impl Replica {
 
     /// The size of the keys that the smallest voter survives, if that is known.
     fn survivable_memory(&self) -> Option<u64> {
-        let (capacity, budget) = Some(self.smallest_voter).filter(|(capacity, _)| *capacity > 0)?;
+        let budget = Some(self.smallest_voter).filter(|budget| budget.total() > 0)?;
         // A higher `maxmemory` counts as far as the machine can have room for it.
-        let limit = self.memory_limit().bytes.min(budget.total() / 5 * 4).max(capacity);
+        let limit = self.memory_limit().bytes.min(budget.total() / 5 * 4).max(budget.keys_max());
         Some(limit.saturating_add(limit / 8))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_budget_follows_from_the_capacity() {
-        assert_eq!(budget_for(0), Budget::default());
-        for total in [1 << 20, 64 << 20, 256 << 20, 1 << 40] {
-            let found = budget_for(Budget::new(total).keys_max()).total();
-            assert!((total - 1_000..=total).contains(&found), "{found} for {total}");
-        }
     }
 }

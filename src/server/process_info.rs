@@ -67,6 +67,7 @@ pub(super) fn read() -> ProcessInfo {
         system: std::env::consts::OS,
         id: std::process::id(),
         resident: kilobytes(&status, "VmRSS:").unwrap_or(0) * 1024,
+        resident_files: kilobytes(&status, "RssFile:").unwrap_or(0) * 1024,
         peak: kilobytes(&status, "VmHWM:").unwrap_or(0) * 1024,
         system_memory,
         memory_max: limits.into_iter().flatten().filter(|limit| *limit > 0).min().unwrap_or(0),

@@ -257,6 +257,8 @@ pub struct ProcessInfo {
     pub id: u32,
     /// Resident memory in bytes.
     pub resident: u64,
+    /// The part of it that is mapped from files, such as the code. The system can take it back.
+    pub resident_files: u64,
     /// The highest resident memory so far, in bytes.
     pub peak: u64,
     /// The memory of the machine, in bytes.

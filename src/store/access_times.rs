@@ -1,9 +1,11 @@
 //! When the keys of a database were last accessed, or how often, for the eviction policies LRU and LFU.
 //!
-//! This is only recorded while such a policy is in use, and takes no memory otherwise. It is in an array with
-//! about one slot for each key. The first bits of the key's hash select the slot. If several keys share a
-//! slot, it counts the accesses to all of them. So some keys are evicted later than they should be, and never
-//! earlier.
+//! This is only recorded while such a policy is in use, and takes no memory otherwise. It is in a table of
+//! its own, which needs 10 to 12 bytes for each key. The first bits of the key's hash select a row, and the
+//! key has a cell in that row. If the row is full, its least valuable key loses its cell. That key then
+//! counts as never accessed, which is harmless: it would be among the next to be evicted anyway.
+//!
+//! The table has several parts, which are resized one after the other, so no single operation is slow.
 //!
 //! A frequency is a counter as in Redis with its default settings: it grows with the square root of the
 //! accesses, up to 255, and drops by one for each minute without an access.
@@ -12,14 +14,28 @@
 //!
 //! * Followers do not learn of reads. A new leader first evicts keys that were not written recently.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::types::ClusterTime;
 
-/// Minimum number of slots.
-const SLOTS_MIN: usize = 1 << 10;
+/// The number of bits of a hash that select a part of the table.
+const PART_BITS: u32 = 6;
+
+const PARTS: usize = 1 << PART_BITS;
+
+/// The number of cells in a row. They fill two cache lines.
+const CELLS: usize = 16;
+
+/// The table grows when it has this many keys for each row. Then one key in thirty has no cell.
+const KEYS_PER_ROW_MAX: usize = 13;
+
+/// One step of resizing ends when it has created this many rows.
+const ROWS_PER_STEP: usize = 1 << 10;
+
+/// While keys are added, a step of resizing follows each time after this many.
+const KEYS_PER_STEP: usize = 256;
 
 /// The frequency of a key after its first access.
 const NEW_FREQUENCY: u8 = 5;
@@ -30,25 +46,58 @@ const ACCESSES_PER_STEP: u64 = 10;
 /// What is recorded about the accesses to keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Usage {
-    /// The time of the latest access. A slot contains it in units of 64 ms.
+    /// The time of the latest access. A cell contains it in units of 64 ms.
     Recency,
-    /// How often keys are accessed. A slot contains the frequency in its lowest byte, and in the others the
-    /// minute of the latest access.
+    /// How often keys are accessed. A cell contains the frequency in its lowest byte, and in the next three
+    /// the minute of the latest access.
     Frequency,
 }
 
+/// The hash of a key in the upper half, and its accesses in the lower one; 0 if the cell is empty. It is
+/// atomic, because reads change it, too.
+#[derive(Debug, Default)]
+struct Cell(AtomicU64);
+
+/// The cells of keys whose hashes are close to each other, in no particular order.
+#[derive(Clone, Debug, Default)]
+#[repr(align(128))]
+struct Row([Cell; CELLS]);
+
 /// The accesses to the keys of a database.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct AccessTimes {
     pub(super) usage: Usage,
-    /// The number of slots is a power of two. Slots are atomic, because reads change them, too.
-    slots: Vec<AtomicU32>,
+    parts: [Vec<Row>; PARTS],
+    /// The part that is resized next.
+    next_part: usize,
 }
 
-impl Clone for AccessTimes {
-    fn clone(&self) -> AccessTimes {
-        let slots = self.slots.iter().map(|slot| AtomicU32::new(slot.load(Ordering::Relaxed)));
-        AccessTimes { usage: self.usage, slots: slots.collect() }
+impl Cell {
+    /// The hash and the accesses.
+    fn get(&self) -> (u32, u32) {
+        let bits = self.0.load(Ordering::Relaxed);
+        let half = |bits: u64| u32::try_from(bits & u64::from(u32::MAX)).expect("the upper half was removed");
+        (half(bits >> 32), half(bits))
+    }
+
+    fn set(&self, hash: u32, accesses: u32) {
+        self.0.store(u64::from(hash) << 32 | u64::from(accesses), Ordering::Relaxed);
+    }
+
+    fn is_empty(&self) -> bool {
+        self.get() == (0, 0)
+    }
+}
+
+impl Clone for Cell {
+    fn clone(&self) -> Cell {
+        Cell(AtomicU64::new(self.0.load(Ordering::Relaxed)))
+    }
+}
+
+impl Row {
+    fn find(&self, hash: u32) -> Option<&Cell> {
+        self.0.iter().find(|cell| cell.get().0 == hash)
     }
 }
 
@@ -69,57 +118,106 @@ fn elapsed(access: u32, now: u32) -> u32 {
     if access != 0 && elapsed.cast_signed() < 0 { 0 } else { elapsed }
 }
 
+/// The frequency in a cell, for [`Usage::Frequency`].
+fn frequency(accesses: u32, now: ClusterTime) -> u8 {
+    let idle_minutes = elapsed(accesses & !0xFF, minute(now)) >> 8;
+    accesses.to_le_bytes()[0].saturating_sub(u8::try_from(idle_minutes).unwrap_or(u8::MAX))
+}
+
+/// The least number of rows of each part for this number of keys.
+fn rows_needed(keys: usize) -> usize {
+    keys / (PARTS * KEYS_PER_ROW_MAX) + 2
+}
+
+/// An empty part of a table for this number of keys, and a quarter more.
+fn new_part(keys: usize) -> Vec<Row> {
+    vec![Row::default(); rows_needed(keys + keys / 4)]
+}
+
 impl AccessTimes {
-    /// Creates slots for this number of keys. All of them count as never accessed.
+    /// A table for this number of keys. All of them count as never accessed.
     pub(super) fn new(keys: usize, usage: Usage) -> AccessTimes {
-        let count = keys.next_power_of_two().max(SLOTS_MIN);
-        AccessTimes { usage, slots: (0..count).map(|_| AtomicU32::new(0)).collect() }
+        AccessTimes { usage, parts: std::array::from_fn(|_| new_part(keys)), next_part: 0 }
     }
 
-    /// The slot that the keys with this hash share.
-    fn slot(&self, hash: u32) -> &AtomicU32 {
-        let slot = (u64::from(hash) * self.slots.len() as u64) >> 32;
-        &self.slots[usize::try_from(slot).expect("it is below the number of slots")]
+    fn row(&self, hash: u32) -> &Row {
+        let part = &self.parts[(hash >> (32 - PART_BITS)) as usize];
+        let row = (u64::from(hash << PART_BITS) * part.len() as u64) >> 32;
+        &part[usize::try_from(row).expect("it is below the number of rows")]
+    }
+
+    /// The accesses in the cell of a key with this hash; 0 if it has none.
+    fn accesses(&self, hash: u32) -> u32 {
+        self.row(hash).find(hash).map_or(0, |cell| cell.get().1)
+    }
+
+    /// Gives a cell to a key that has none: an empty one, or that of the least valuable key in its row.
+    fn insert(&self, hash: u32, accesses: u32, now: ClusterTime) {
+        let Row(cells) = self.row(hash);
+        let dispensability = |cell: &&Cell| match self.usage {
+            Usage::Recency => elapsed(cell.get().1, units(now)),
+            Usage::Frequency => (u8::MAX - frequency(cell.get().1, now)).into(),
+        };
+        let cell =
+            cells.iter().find(|cell| cell.is_empty()).or_else(|| cells.iter().max_by_key(dispensability));
+        cell.expect("a row has cells").set(hash, accesses);
     }
 
     /// Records an access to a key with this hash. `number` differs from that of the previous access.
     pub(super) fn record(&self, hash: u32, now: ClusterTime, number: u64) {
+        let cell = self.row(hash).find(hash);
+        let old = cell.map_or(0, |cell| cell.get().1);
         let new = match self.usage {
             Usage::Recency => units(now),
             Usage::Frequency => {
-                let old = self.frequency(hash, now).max(NEW_FREQUENCY - 1);
+                let old = frequency(old, now).max(NEW_FREQUENCY - 1);
                 let accesses = 1 + u64::from(old.saturating_sub(NEW_FREQUENCY)) * ACCESSES_PER_STEP;
                 let grows = xxh3_64_with_seed(&hash.to_le_bytes(), number).is_multiple_of(accesses);
                 minute(now) | u32::from(old.saturating_add(grows.into()))
             }
         };
-        // Most accesses change nothing, and then need not write to memory.
-        let slot = self.slot(hash);
-        if slot.load(Ordering::Relaxed) != new {
-            slot.store(new, Ordering::Relaxed);
+        match cell {
+            // Most accesses change nothing, and then need not write to memory.
+            Some(_) if new == old => {}
+            Some(cell) => cell.set(hash, new),
+            None => self.insert(hash, new, now),
+        }
+    }
+
+    /// Frees the cell of a deleted key with this hash.
+    pub(super) fn forget(&self, hash: u32) {
+        if let Some(cell) = self.row(hash).find(hash) {
+            cell.set(0, 0);
         }
     }
 
     /// The frequency of a key with this hash. Only for [`Usage::Frequency`].
     pub(super) fn frequency(&self, hash: u32, now: ClusterTime) -> u8 {
-        let slot = self.slot(hash).load(Ordering::Relaxed);
-        let idle_minutes = elapsed(slot & !0xFF, minute(now)) >> 8;
-        slot.to_le_bytes()[0].saturating_sub(u8::try_from(idle_minutes).unwrap_or(u8::MAX))
+        frequency(self.accesses(hash), now)
     }
 
     /// The time since the latest access to a key with this hash, in units of 64 ms. Only for
     /// [`Usage::Recency`].
     pub(super) fn idle(&self, hash: u32, now: ClusterTime) -> u32 {
-        elapsed(self.slot(hash).load(Ordering::Relaxed), units(now))
+        elapsed(self.accesses(hash), units(now))
     }
 
-    /// Doubles the number of slots if there are more keys than slots. Then one more bit of a hash selects the
-    /// slot. So each old slot is replaced by two adjacent ones with the same time.
-    pub(super) fn grow(&mut self, keys: usize) {
-        if keys > self.slots.len() {
-            let two_copies =
-                |slot: &AtomicU32| [(); 2].map(|()| AtomicU32::new(slot.load(Ordering::Relaxed)));
-            self.slots = self.slots.iter().flat_map(two_copies).collect();
+    /// To be called for each write, with the number of keys.
+    pub(super) fn grow(&mut self, keys: usize, now: ClusterTime) {
+        if keys.is_multiple_of(KEYS_PER_STEP) {
+            self.resize(keys, now);
+        }
+    }
+
+    /// Resizes some of the parts that are too small or too large for this number of keys.
+    pub(super) fn resize(&mut self, keys: usize, now: ClusterTime) {
+        let (suitable, mut created) = (rows_needed(keys)..=2 * rows_needed(keys), 0);
+        while created < ROWS_PER_STEP && !suitable.contains(&self.parts[self.next_part].len()) {
+            let old = std::mem::replace(&mut self.parts[self.next_part], new_part(keys));
+            let cells = old.iter().flat_map(|row| &row.0).filter(|cell| !cell.is_empty());
+            cells.map(Cell::get).for_each(|(hash, accesses)| self.insert(hash, accesses, now));
+            created += old.len().max(self.parts[self.next_part].len());
+            self.next_part = (self.next_part + 1) % PARTS;
         }
     }
 }
@@ -140,19 +238,38 @@ mod tests {
         assert_eq!(times.frequency(0, ClusterTime(300 * 60_000)), 0);
     }
 
+    fn hash(number: u64) -> u32 {
+        crate::Key::hash_of(&number.to_le_bytes())
+    }
+
+    fn bytes(times: &AccessTimes) -> usize {
+        times.parts.iter().map(|part| size_of_val(&part[..])).sum()
+    }
+
     #[test]
-    fn times_are_kept_when_the_number_of_keys_grows() {
-        let mut times = AccessTimes::new(1, Usage::Recency);
-        let count = u32::try_from(SLOTS_MIN).expect("a small number");
-        // There are 1024 slots, so the first ten bits of a hash select one.
-        let hash = |slot: u32| slot << 22;
-        for number in 0..count {
-            times.record(hash(number), ClusterTime(u64::from(number) << 6), 0);
+    fn each_key_keeps_its_own_time_while_the_table_grows_and_shrinks() {
+        const KEYS: u64 = 50_000;
+        let (mut times, time) =
+            (AccessTimes::new(0, Usage::Recency), |number: u64| ClusterTime((number + 1) << 6));
+        for (count, number) in (0..KEYS).enumerate() {
+            times.record(hash(number), time(number), 0);
+            times.grow(count, time(number));
         }
-        times.grow(SLOTS_MIN + 1);
-        assert_eq!(times.slots.len(), 2 * SLOTS_MIN);
-        for number in 0..count {
-            assert_eq!(times.idle(hash(number), ClusterTime(5_000 << 6)), 5_000 - number);
-        }
+        let count_known = |times: &AccessTimes, numbers: std::ops::Range<u64>| {
+            numbers.filter(|number| u64::from(times.idle(hash(*number), time(KEYS))) == KEYS - number).count()
+        };
+        assert!(count_known(&times, 0..KEYS) > 46_000 && bytes(&times) < 13 * 50_000, "{}", bytes(&times));
+        assert!(count_known(&times, KEYS / 2..KEYS) > 24_900, "only old keys lose their cells");
+        (0..KEYS - 1_000).for_each(|number| times.forget(hash(number)));
+        (0..PARTS).for_each(|_| times.resize(1_000, time(KEYS)));
+        assert_eq!((count_known(&times, 0..KEYS), bytes(&times)), (1_000, 24 << 10));
+    }
+
+    #[test]
+    fn one_step_resizes_only_a_part_of_a_large_table() {
+        let mut times = AccessTimes::new(1_000_000, Usage::Recency);
+        let before = bytes(&times);
+        times.resize(2_000_000, ClusterTime(0));
+        assert!((before + 1..before + before / 32).contains(&bytes(&times)));
     }
 }

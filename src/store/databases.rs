@@ -312,6 +312,11 @@ impl Databases {
         self.spaces.iter().map(Keyspace::memory).sum()
     }
 
+    /// The same, as this cluster version counts it.
+    pub fn memory_in(&self, version: ClusterVersion) -> usize {
+        self.spaces.iter().map(|space| space.memory_in(version)).sum()
+    }
+
     /// The size of all keys for the steps of scripts, in bytes. It is equal in all releases.
     pub fn counted_bytes(&self) -> usize {
         self.spaces.iter().map(Keyspace::counted_bytes).sum()

@@ -2,26 +2,47 @@
 //!
 //! Only the leader does this. It writes the names of the keys to the log, so all nodes evict the same ones.
 //!
-//! For LRU, LFU and LRM, it compares a few keys, as Redis does, and evicts the least valuable one. Keys are
-//! in the order of their hashes, so neighbours are a random sample, and are close to each other in memory. If
-//! too few of them have an expiry time for a `volatile` policy, the index of expiry times provides more.
+//! For LRU, LFU and LRM, it draws a sample with several keys for each victim, and evicts the least valuable
+//! ones. Keys are in the order of their hashes, so a few neighbours are as random as one key, and are close
+//! to each other in memory. But a sample must have keys from many places: otherwise some ranges of hashes
+//! would lose all their keys, while unused keys accumulate in others. If too few neighbours have an expiry
+//! time for a `volatile` policy, the index of expiry times provides more.
+//!
+//! LFU evicts the keys that were written last only if the sample has no others. Otherwise keys that were once
+//! popular would fill the memory, and new ones would be evicted before their second access.
 //!
 //! Keys of the etcd API are never evicted, because they can be locks.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use quorate_base::limits::{EVICTED_KEY_BYTES_MAX, EVICTED_PER_COMMAND_MAX};
 use quorate_base::prng::Prng;
 
+use super::access_times::Usage;
 use super::databases::Databases;
+use super::entry::EntryRef;
 use super::key::{Key, KeyRef};
 use super::keyspace::Keyspace;
 use super::settings::EvictionPolicy;
 use super::types::Database;
 
-/// The number of keys that are compared, like `maxmemory-samples` in Redis.
-const SAMPLES: usize = 10;
+/// The number of keys in a sample for each victim, like `maxmemory-samples` in Redis.
+const SAMPLES_PER_VICTIM: usize = 8;
+
+/// The number of further keys in a sample. Without them, a single victim would often be a valuable key.
+const EXTRA_SAMPLES: usize = 40;
+
+/// The number of keys that a sample has from one place.
+const NEIGHBOURS: usize = 4;
+
+/// For LFU, a key is new until the store has had as many changes as its number of keys divided by this. Each
+/// new key causes two changes in a full memory, so a sixth of the keys are new.
+const NEW_KEYS_DIVISOR: usize = 3;
+
+/// A key in a sample.
+type Sampled<'a> = (Database, KeyRef<'a>, EntryRef<'a>);
 
 /// Keys to evict, in the order of their databases.
 pub type Victims = BTreeSet<(Database, Key)>;
@@ -63,10 +84,7 @@ impl Databases {
         match policy {
             EvictionPolicy::NoEviction => {}
             EvictionPolicy::VolatileTtl => self.choose_expiring(&mut selection),
-            EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom => {
-                self.choose_random(&mut selection, policy, 1);
-            }
-            _ => self.choose_random(&mut selection, policy, SAMPLES),
+            _ => self.choose_sampled(&mut selection, policy),
         }
         selection.victims
     }
@@ -89,33 +107,73 @@ impl Databases {
         }
     }
 
-    /// Repeatedly compares this number of random keys, and chooses the least valuable one.
-    fn choose_random(&self, selection: &mut Selection, policy: EvictionPolicy, samples: usize) {
-        let (mut prng, entries) = (self.get(Database::default()).random(), self.candidates(policy));
-        // Some attempts fail, because all keys that they visit are already chosen.
-        for _ in 0..2 * EVICTED_PER_COMMAND_MAX {
-            if selection.is_complete() || selection.victims.len() == entries {
+    /// Chooses the least valuable keys of one sample after the other.
+    fn choose_sampled(&self, selection: &mut Selection, policy: EvictionPolicy) {
+        let mut prng = self.get(Database::default()).random();
+        let average_bytes = (self.memory() / self.entries().max(1)).max(1);
+        let is_random = matches!(policy, EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom);
+        let new_revisions = (self.candidates(policy) / NEW_KEYS_DIVISOR) as u64;
+        while !selection.is_complete() {
+            let chosen_before = selection.victims.len();
+            let wanted =
+                selection.missing_bytes.div_ceil(average_bytes).min(EVICTED_PER_COMMAND_MAX - chosen_before);
+            let size =
+                if is_random { wanted + NEIGHBOURS } else { wanted * SAMPLES_PER_VICTIM + EXTRA_SAMPLES };
+            let mut sample = self.sample(policy, size, &mut prng);
+            sample.sort_by_cached_key(|sampled| {
+                let rank = if is_random { None } else { Some(self.rank(sampled, policy, new_revisions)) };
+                (rank, prng.next_u64())
+            });
+            for (database, key, _) in sample {
+                if selection.is_complete() || selection.victims.len() == chosen_before + wanted {
+                    break;
+                }
+                selection.add(self, database, &key.to_key());
+            }
+            if selection.victims.len() == chosen_before {
                 return;
             }
-            let database = self.random_database(policy, &mut prng);
-            let space = self.get(database);
-            let random_hash = u32::try_from(prng.next_u64() >> 32).expect("half of 64 bits");
-            let first = Key::first_of(random_hash);
-            // After the last key, continues with the first one.
-            let neighbours = space.walk(Bound::Included(&first)).chain(space.walk(Bound::Unbounded));
-            // Visits more keys than it compares, because some may already be chosen.
-            let neighbours = neighbours.take(4 * SAMPLES);
-            let neighbours =
-                neighbours.filter(|(_, entry)| !policy.is_volatile() || entry.expires_at().is_some());
-            let expiring =
-                policy.is_volatile().then(|| space.expiring_from_random(&mut prng).take(4 * SAMPLES));
-            let neighbours =
-                neighbours.map(|(key, _)| key).chain(expiring.into_iter().flatten()).map(KeyRef::to_key);
-            let is_new = |key: &Key| !selection.victims.contains(&(database, key.clone()));
-            let sample = neighbours.filter(is_new).take(samples);
-            if let Some(key) = sample.max_by_key(|key| dispensability(space, key, policy)) {
-                selection.add(self, database, &key);
+        }
+    }
+
+    /// About this number of random keys that a policy may evict, or all if there are no more. A key can occur
+    /// several times.
+    fn sample(&self, policy: EvictionPolicy, size: usize, prng: &mut Prng) -> Vec<Sampled<'_>> {
+        let mut sample = Vec::new();
+        if self.candidates(policy) > size {
+            for _ in 0..size.div_ceil(NEIGHBOURS) {
+                let database = self.random_database(policy, prng);
+                let keys = neighbours(self.get(database), policy, prng);
+                sample.extend(keys.map(|(key, entry)| (database, key, entry)));
             }
+            return sample;
+        }
+        for database in self.evictable() {
+            let space = self.get(database);
+            let add = |(key, entry)| sample.push((database, key, entry));
+            if policy.is_volatile() {
+                with_entries(space, space.expirations().map(|(_, key)| key)).for_each(add);
+            } else {
+                space.walk(Bound::Unbounded).for_each(add);
+            }
+        }
+        sample
+    }
+
+    /// The lower this is, the sooner a policy evicts the key. Keys that were written within the last
+    /// `new_revisions` changes are new.
+    fn rank(&self, (database, key, entry): &Sampled<'_>, policy: EvictionPolicy, new_revisions: u64) -> Rank {
+        let (space, revision) = (self.get(*database), entry.revision().0);
+        match policy {
+            EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => Rank::Frequency {
+                is_new: space.revision().0 - revision < new_revisions,
+                frequency: space.accesses(Usage::Frequency).map(|it| it.frequency(key.hash(), space.clock())),
+                revision,
+            },
+            EvictionPolicy::AllKeysLrm | EvictionPolicy::VolatileLrm => Rank::Revision(revision),
+            _ => Rank::Idle(Reverse(
+                space.accesses(Usage::Recency).map(|it| it.idle(key.hash(), space.clock())),
+            )),
         }
     }
 
@@ -133,17 +191,39 @@ impl Databases {
     }
 }
 
-/// The higher this number is, the sooner a policy evicts the key.
-fn dispensability(space: &Keyspace, key: &Key, policy: EvictionPolicy) -> u64 {
-    match policy {
-        EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => {
-            (u8::MAX - space.frequency(key).unwrap_or(0)).into()
-        }
-        EvictionPolicy::AllKeysLrm | EvictionPolicy::VolatileLrm => {
-            u64::MAX - space.peek(key).map_or(0, |entry| entry.revision().0)
-        }
-        _ => space.idle(key).into(),
-    }
+/// A few keys from a random place that a policy may evict.
+fn neighbours<'a>(
+    space: &'a Keyspace,
+    policy: EvictionPolicy,
+    prng: &mut Prng,
+) -> impl Iterator<Item = (KeyRef<'a>, EntryRef<'a>)> + use<'a> {
+    let is_volatile = policy.is_volatile();
+    let first = Key::first_of(u32::try_from(prng.next_u64() >> 32).expect("half of 64 bits"));
+    // After the last key, continues with the first one.
+    let visited = space
+        .entries
+        .range(Bound::Included(&first))
+        .chain(space.entries.range(Bound::Unbounded))
+        .take(4 * NEIGHBOURS);
+    let expiring = is_volatile.then(|| with_entries(space, space.expiring_from_random(prng)));
+    let evictable = visited.filter(move |(_, entry)| !is_volatile || entry.expires_at().is_some());
+    evictable.chain(expiring.into_iter().flatten()).take(NEIGHBOURS)
+}
+
+/// Adds the entries to stored keys.
+fn with_entries<'a>(
+    space: &'a Keyspace,
+    keys: impl Iterator<Item = KeyRef<'a>>,
+) -> impl Iterator<Item = (KeyRef<'a>, EntryRef<'a>)> {
+    keys.filter_map(|key| Some((key, space.entries.get(&key.to_key())?)))
+}
+
+/// The value of a key for LRU, LFU or LRM. What is not recorded is `None`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Rank {
+    Idle(Reverse<Option<u32>>),
+    Frequency { is_new: bool, frequency: Option<u8>, revision: u64 },
+    Revision(u64),
 }
 
 /// The keys that were chosen so far.
@@ -163,11 +243,12 @@ impl Selection {
             || self.victims.len() == EVICTED_PER_COMMAND_MAX
     }
 
-    /// Chooses a key.
+    /// Chooses a key, unless it is chosen already.
     fn add(&mut self, databases: &Databases, database: Database, key: &Key) {
-        self.missing_bytes = self.missing_bytes.saturating_sub(databases.memory_of(database, key));
-        self.name_bytes += key.as_bytes().len();
-        self.victims.insert((database, key.clone()));
+        if self.victims.insert((database, key.clone())) {
+            self.missing_bytes = self.missing_bytes.saturating_sub(databases.memory_of(database, key));
+            self.name_bytes += key.as_bytes().len();
+        }
     }
 }
 

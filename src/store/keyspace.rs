@@ -289,6 +289,11 @@ impl Keyspace {
         self.sizes.memory(self.version)
     }
 
+    /// The same, as this cluster version counts it.
+    pub(super) fn memory_in(&self, version: ClusterVersion) -> usize {
+        self.sizes.memory(version)
+    }
+
     /// The size of all entries for the steps of scripts, in bytes.
     pub(super) fn counted_bytes(&self) -> usize {
         self.sizes.counted
@@ -323,20 +328,22 @@ impl Keyspace {
         self.expirations.iter_from(ClusterTime(0), &self.entries)
     }
 
-    /// Sets what is recorded about the accesses to keys.
+    /// Sets what is recorded about the accesses to keys, and adapts its memory to their number.
     pub(super) fn track_usage(&mut self, usage: Option<Usage>) {
         if usage != self.access_times.as_ref().map(|times| times.usage) {
             self.access_times = usage.map(|usage| Box::new(AccessTimes::new(self.entries.len(), usage)));
         }
+        self.access_times.iter_mut().for_each(|times| times.resize(self.entries.len(), self.clock));
     }
 
-    fn accesses(&self, usage: Usage) -> Option<&AccessTimes> {
+    pub(super) fn accesses(&self, usage: Usage) -> Option<&AccessTimes> {
         self.access_times.as_deref().filter(|times| times.usage == usage)
     }
 
-    /// How long a key was not accessed, in units of 64 ms. 0 if that is not recorded.
+    /// How long a key was not accessed, in units of 64 ms. 0 if that is not recorded, or the key is deleted.
     pub fn idle(&self, key: &Key) -> u32 {
-        self.accesses(Usage::Recency).map_or(0, |times| times.idle(key.hash(), self.clock))
+        let times = self.accesses(Usage::Recency).filter(|_| self.entries.find(key).is_some());
+        times.map_or(0, |times| times.idle(key.hash(), self.clock))
     }
 
     /// How often a key is accessed, as OBJECT FREQ returns it. `None` if that is not recorded. It differs
@@ -616,7 +623,7 @@ impl Keyspace {
         let (revision, clock) = (self.revision, self.clock);
         if let Some(times) = &mut self.access_times {
             times.record(key.hash(), clock, self.revision.0);
-            times.grow(self.entries.len());
+            times.grow(self.entries.len(), clock);
         }
         let slot = self.entries.find(&key);
         let (view, found) = (key.view(), slot.map(|slot| self.entries.at(slot)));
@@ -839,6 +846,7 @@ impl Keyspace {
             writes.push(Write::Take(key.clone()));
         }
         let entry = self.remove(key)?;
+        self.access_times.iter().for_each(|times| times.forget(key.hash()));
         if self.version.has(Rule::DeletionMarks) {
             self.deleted.add(key.hash(), entry.revision());
         }
@@ -912,6 +920,7 @@ impl Keyspace {
         self.garbage.add_expirations(mem::take(&mut self.expirations));
         self.garbage.add_expirations(mem::take(&mut self.field_expirations).into());
         self.hash_ends = HashEnds::default();
+        self.access_times.iter_mut().for_each(|times| **times = AccessTimes::new(0, times.usage));
     }
 
     /// Frees a part of the memory of deleted entries. Returns whether there is more.

@@ -38,6 +38,8 @@ mod entry;
 pub mod etcd;
 mod event_classes;
 mod eviction;
+#[cfg(test)]
+mod eviction_tests;
 mod excerpt;
 mod expirations;
 mod extension;

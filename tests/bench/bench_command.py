@@ -14,7 +14,7 @@ from developer.command_options import (
 )
 
 from . import build_size, commands, compare, io_threads, limited, loads, pauses, scaling, variants
-from . import memory, rounds, usage
+from . import eviction, memory, rounds, usage
 from .latency import hardware, measure, plan, report
 from .latency import loads as mixed_loads
 from .latency.results import LatencyResults
@@ -44,6 +44,7 @@ sections:
   small     the comparison on one CPU core, with 64 MiB of memory per server
   scaling   the CPU cost of a quorate write with more keys, connections, data and nodes
   memory    the memory for each key or element, compared with Valkey
+  eviction  how often a cache misses with LRU and LFU, compared with Valkey (about 4 minutes)
   pauses    how long a client waits while another one runs a large command
 """
 
@@ -62,7 +63,7 @@ def parser() -> Parser:
                   formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("section", metavar="SECTION", nargs="?", default=None,
                       choices=("compare", "commands", "threads", "small", "scaling", "pauses",
-                               "memory", *SIMULATED),
+                               "memory", "eviction", *SIMULATED),
                       help="one of the sections above (default compare)")
     made.add_argument("--profile", metavar="NAME", action="append", default=[],
                       choices=list(hardware.PROFILES),
@@ -124,12 +125,13 @@ def parse(arguments: List[str]) -> argparse.Namespace:
         found.against = os.path.abspath(found.against)
         if not os.access(found.against, os.X_OK):
             raise UsageError("--against: is %s, must be an executable file" % found.against)
-    if found.section in ("scaling", "pauses", "threads", "memory") and (
+    if found.section in ("scaling", "pauses", "threads", "memory", "eviction") and (
             found.source or found.json or found.picture or found.only):
         raise UsageError("%s takes no --from, --json, --picture and --only" % found.section)
     if found.section == "commands" and (found.source or found.json or found.picture):
         raise UsageError("commands takes no --from, --json and --picture")
-    if found.section in ("commands", "threads", "memory") and (found.gate or found.against):
+    if found.section in ("commands", "threads", "memory", "eviction") and (
+            found.gate or found.against):
         raise UsageError("%s takes no --gate and --against" % found.section)
     return found
 
@@ -283,9 +285,17 @@ def run_memory(options: argparse.Namespace) -> bool:
     return True
 
 
+def run_eviction(options: argparse.Namespace) -> bool:
+    table, sizes = in_temporary_directory(options, lambda home, progress: eviction.run(
+        home, options.options, options.quick, progress))
+    pages.publish("eviction", [table], [sizes], options)
+    return True
+
+
 def main(arguments: List[str]) -> int:
     options = parse(arguments)
     sections = {"compare": run_compare, "small": run_small, "scaling": run_scaling,
                 "pauses": run_pauses, "commands": run_commands, "threads": run_threads,
-                "latency": run_latency, "goals": run_latency, "memory": run_memory}
+                "latency": run_latency, "goals": run_latency, "memory": run_memory,
+                "eviction": run_eviction}
     return EXIT_PASSED if sections[options.section](options) else EXIT_FAILED

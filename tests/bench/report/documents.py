@@ -10,7 +10,7 @@ PICTURE = os.path.join(FOLDER, "latency.svg")
 PAGES = {"comparison": "benchmarks.md", "small": "small-machines.md", "scaling": "scaling.md",
          "pauses": "scaling.md", "commands": "benchmarks.md", "threads": "benchmarks.md",
          "cloud": "latency.md", "profiles": "latency.md", "goals": "latency.md",
-         "memory": "scaling.md"}
+         "memory": "scaling.md", "eviction": "eviction.md"}
 
 
 class NoMarks(Exception):

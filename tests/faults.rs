@@ -100,6 +100,7 @@ mod faults {
     mod tls;
     mod unread_replies;
     mod untrusted_text;
+    mod upgraded_limit;
     mod upgrades;
     mod users;
 }

@@ -134,6 +134,10 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "1.0.0" "O(1)"
         "Gives the cluster its random id, unless it has one."
         => Run::WriteStore(identify);
+    "_maxmemory" 2 [WRITE INTERNAL VERSION_7] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Sets the memory limit for a cluster version that counts the memory differently."
+        => Run::WriteStore(set_memory_limit);
     "_skip" 2 [WRITE INTERNAL VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Says that an earlier log entry is not executed. It has no effect of its own."
@@ -154,6 +158,14 @@ pub(super) fn to_version(args: &Arguments<'_>) -> Result<ClusterVersion, Command
 /// and the behavior of that version at the same entry.
 fn activate_version(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     store.activate(to_version(args)?);
+    Ok(Value::Okay)
+}
+
+/// `_maxmemory bytes`. Unlike `_config`, it needs no permission, and applies only to this shard.
+fn set_memory_limit(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    let mut settings = *store.databases().settings();
+    settings.set("maxmemory", &String::from_utf8_lossy(args[0])).map_err(|it| CommandError::new(&it))?;
+    store.change_settings(settings);
     Ok(Value::Okay)
 }
 

@@ -87,7 +87,7 @@ pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
     Attempt, Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password,
     identification, identified, new_version, new_wall_offset, password_reset, replica_count, skipped_entry,
-    skipping, transaction, unblocking, without_growth, without_growth_of,
+    skipping, transaction, unblocking, without_growth, without_growth_of, without_growth_on_disk,
 };
 pub use cluster_settings::{cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};

@@ -36,15 +36,21 @@ pub(super) fn does_not_fit() -> CommandError {
     CommandError("OOM nothing was done: the request needs more memory than is left".into())
 }
 
+const OUT_OF_DISK: &str =
+    "OOM command not allowed when the data is too large for the disks; delete keys, or use larger disks";
+
 /// `_evict key...`
 fn evict(databases: &mut Databases, database: Database, args: &Arguments<'_>) -> Outcome {
     args.keys(0)?.iter().for_each(|key| databases.evict(database, key));
     Ok(Value::Okay)
 }
 
-/// `_oom [exec]`, where `exec` means that the rejected command was a transaction.
+/// `_oom [exec] [disk]`, where `exec` means that the rejected command was a transaction, and `disk` that the
+/// limit is that of the disks.
 fn reject(_: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let is_transaction = !args.is_empty();
+    let is_disk = args.last().is_some_and(|last| *last == b"disk");
+    let is_transaction = args.len() > usize::from(is_disk);
     let prefix = if is_transaction { "EXECABORT Transaction discarded because of: " } else { "" };
-    Err(CommandError(format!("{prefix}{OUT_OF_MEMORY}").into()))
+    let error = if is_disk { OUT_OF_DISK } else { OUT_OF_MEMORY };
+    Err(CommandError(format!("{prefix}{error}").into()))
 }

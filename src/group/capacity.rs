@@ -115,7 +115,6 @@ impl Group {
             let before = capacity.own();
             let process = read();
             capacity.measure(&process, data);
-            self.snapshots.free_bytes = process.disk.1;
             self.integrity.must_report |= capacity.own() != before;
         }
         notices.extend(capacity.check_limit(self.replica.memory_limit().bytes));

@@ -23,6 +23,7 @@ use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::capacity::Capacity;
 use crate::forwarded_writes::ForwardedWrites;
+use crate::disk_capacity::DiskCapacities;
 use crate::request::{Requester, check_administration};
 use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
 use crate::{
@@ -74,6 +75,7 @@ pub struct Group {
     must_report_disk: bool,
     /// The other nodes whose disks are full.
     full_peers: BTreeSet<NodeId>,
+    pub(crate) disk_capacities: DiskCapacities,
     /// Whether clients of this node cache values (CLIENT TRACKING), wait for changes at the etcd port, or
     /// wait until this node has executed their writes.
     has_caches: bool,
@@ -131,6 +133,7 @@ impl Group {
             is_disk_full: false,
             must_report_disk: false,
             full_peers: BTreeSet::new(),
+            disk_capacities: DiskCapacities::default(),
             has_caches: false,
             peers_with_caches: BTreeSet::new(),
             unresponsive: None,
@@ -299,6 +302,7 @@ impl Group {
             PeerMessage::Executing => self.wait_for_busy_node(now.monotonic, from, peers),
             PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
             PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
+            PeerMessage::DiskCapacity(bytes) => self.disk_capacities.set(from, bytes),
             PeerMessage::HasCaches(true) => drop(self.peers_with_caches.insert(from)),
             PeerMessage::HasCaches(false) => drop(self.peers_with_caches.remove(&from)),
             PeerMessage::Executed(index) => self.executed_by_leader = Some((from, index)),
@@ -332,6 +336,7 @@ impl Group {
         // If this node leads, the other node gets the present report.
         self.reported_unresponsive = None;
         peers.send(peer, &PeerMessage::DiskFull(self.is_disk_full));
+        self.disk_capacities.connected(peer);
         if self.has_caches {
             send_if_supported(peer, Rule::CacheAnnouncements, &PeerMessage::HasCaches(true), peers);
         }
@@ -548,7 +553,7 @@ impl Group {
         if self.has_flushed {
             self.has_new_requests = false;
             self.replica.flush(now, &mut self.output);
-            storage.write = self.output.write.take();
+            storage.write = self.snapshots.admit(self.output.write.take());
             self.activity += storage.write.as_ref().map_or(0, LogWrite::entry_count);
         }
         for StorageRead { to, wanted } in self.output.storage_reads.drain(..) {
@@ -587,7 +592,8 @@ impl Group {
         storage.snapshots.append(&mut self.backups.requests);
         storage.reads.extend(self.archives.requests.drain(..).map(|first| (self.id, first)));
         let mut next = self.snapshots.next(&mut self.replica);
-        if let Some(SnapshotRequest::Finish { pinned }) = &mut next {
+        if let Some(SnapshotRequest::Finish { pinned } | SnapshotRequest::DeleteOlder { pinned }) = &mut next
+        {
             // Backups in progress still read these snapshots, so they must not be deleted.
             pinned.extend(self.backups.pinned(now.monotonic));
         }
@@ -629,7 +635,8 @@ impl Group {
 
     /// Handles a report of the snapshot worker.
     pub fn snapshot_report(&mut self, now: Now, mut report: SnapshotReport, storage: &mut StorageRequests) {
-        self.archives.keep_needed_entries(now.monotonic, self.is_disk_full, &mut report);
+        let is_short = self.snapshots.free_log_if_short(&self.replica, &mut report);
+        self.archives.keep_needed_entries(now.monotonic, self.is_disk_full || is_short, &mut report);
         if let SnapshotReport::ReadForBackup { request, bytes } = report {
             self.backups.read_completed(now.wall, RequestNumber(request), bytes.as_ref().map_or(0, Vec::len));
             let value =
@@ -743,7 +750,8 @@ impl Group {
     /// The time at which the group needs a turn if no event occurs before. While the log worker has not
     /// accepted the last write, the deadline of the replica does not count, because its turns are skipped.
     pub fn deadline(&self, now: Instant, storage: &StorageRequests) -> Option<Instant> {
-        let replica = if self.has_new_requests { now } else { self.replica.deadline() };
+        let has_work = self.has_new_requests || self.snapshots.can_release_write();
+        let replica = if has_work { now } else { self.replica.deadline() };
         let replica = storage.write.is_none().then_some(replica);
         replica
             .into_iter()

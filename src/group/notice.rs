@@ -46,6 +46,8 @@ pub enum Notice {
     Disputed { index: Index },
     DisputeEnded,
     MemoryLow { data: u64, capacity: u64, node: NodeId },
+    MemoryLimitRaised(u64),
+    DiskLow { data: u64, capacity: u64 },
     MayBeAcknowledged(Index),
     LimitAboveBudget { limit: u64, capacity: u64 },
 }
@@ -100,6 +102,8 @@ impl Notice {
                 | Notice::Disputed { .. }
                 | Notice::MemoryLow { .. }
                 | Notice::LimitAboveBudget { .. }
+                | Notice::MemoryLimitRaised(_)
+                | Notice::DiskLow { .. }
                 | Notice::MayBeAcknowledged(_)
                 | Notice::ShardProblem(_)
         )
@@ -241,6 +245,15 @@ impl Notice {
                  are refused above that",
                 data >> 20,
                 node.0,
+                capacity >> 20
+            ),
+            Notice::MemoryLimitRaised(bytes) => format!(
+                "the new cluster version counts more memory for the same keys, so maxmemory is now {bytes} \
+                 for the whole cluster; CONFIG SET changes it"
+            ),
+            Notice::DiskLow { data, capacity } => format!(
+                "the data needs {} MiB, and the disks can hold {} MiB; writes are refused above that",
+                data >> 20,
                 capacity >> 20
             ),
             _ => return None,

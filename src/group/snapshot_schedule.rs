@@ -7,17 +7,23 @@
 //!
 //! While data is loaded, most of the log is data that a snapshot would only write again. So a snapshot also
 //! waits until the log has grown by twice as much as the store, unless the store has grown only a little.
-//! But only snapshots let the log shrink, and they need space. So they wait only while the disk has plenty.
+//!
+//! But only snapshots let the log shrink, and they need space. So they are due earlier on a small disk (see
+//! `disk_plan`), and writes wait for a snapshot if they would take too much space.
 //!
 //! A short entry can contain a long script, which a restart executes again. So the steps of scripts count in
 //! the same way as bytes, with a minimum of their own. So does the time that entries of any kind have taken,
 //! beyond what is usual for their size.
 
+use std::collections::VecDeque;
+
+use quorate_base::limits::SNAPSHOT_CHUNK_BYTES;
 use quorate_base::time::{Now, Span};
 use quorate_commands::Condition;
-use quorate_raft::{Index, Position, Status};
+use quorate_raft::{Index, LogWrite, Position, Status};
 use quorate_replica::Replica;
 
+use crate::disk_plan::{DataSizes, DiskPlan, MeasureDisk, Waiting};
 use crate::recovery::ReplicatedState;
 use crate::workers::{SnapshotReport, SnapshotRequest};
 
@@ -27,10 +33,6 @@ const GROWTH_FACTOR: u64 = 2;
 
 /// Less growth of the store than this, in bytes, does not postpone a snapshot.
 const LOADED_BYTES_MIN: u64 = 32 << 20;
-
-/// A snapshot is only postponed while the free space is this multiple of the store and of the least growth of
-/// the log. That is enough for three snapshots and the log between them, as if the disk were empty.
-const FREE_SPACE_FACTOR: u64 = 7;
 
 /// Steps of scripts in the log that trigger a snapshot of a small store. They take one or two seconds.
 const STEPS_MIN: u64 = 50_000_000;
@@ -57,9 +59,15 @@ pub struct SnapshotSchedule {
     /// The memory of the store when the last snapshot was begun or received, in bytes. `None` until the first
     /// call of `next` after a start with a snapshot, and after a received one.
     memory_at_start: Option<u64>,
-    /// The free space on the disk when it was last measured, minus what was written since, in bytes. 0 if it
-    /// is unknown.
-    pub(crate) free_bytes: u64,
+    pub(crate) disk: DiskPlan,
+    /// Whether the disk may have a snapshot beside the newest one.
+    may_have_older: bool,
+    /// The size of the blocks of the present snapshot so far, in bytes.
+    block_bytes: u64,
+    /// Whether log writes must wait for the present snapshot.
+    holds_log: bool,
+    /// The log writes that wait, oldest first. To the consensus core, this is like a slow disk.
+    held_writes: VecDeque<LogWrite>,
     /// The least number of steps of scripts between two snapshots. Only the simulator changes it.
     pub steps_min: u64,
     /// The value of `Replica::entry_steps` when the last snapshot was begun or received.
@@ -108,7 +116,11 @@ impl SnapshotSchedule {
             log_bytes_at_start,
             log_bytes: log_bytes_at_start,
             memory_at_start: (last_bytes == 0).then_some(0),
-            free_bytes: 0,
+            disk: DiskPlan::default(),
+            may_have_older: last_bytes > 0,
+            block_bytes: 0,
+            holds_log: false,
+            held_writes: VecDeque::new(),
             steps_min: STEPS_MIN,
             steps_at_start: 0,
             time_at_start: Span(0),
@@ -129,6 +141,44 @@ impl SnapshotSchedule {
     /// log have been written.
     pub fn count_recovery(&mut self, time: Span, log_bytes: u64) {
         (self.recovery_time, self.log_bytes) = (time, log_bytes);
+    }
+
+    /// Plans for the space that this function measures. Otherwise the disk has no limit.
+    pub fn watch_disk(&mut self, measure: MeasureDisk) {
+        self.disk.source = Some(measure);
+    }
+
+    fn set_waiting(&mut self, waiting: Waiting, replica: &mut Replica) {
+        // A new start of the log frees space, so it does not wait.
+        self.holds_log =
+            waiting == Waiting::LogWrites && self.held_writes.iter().all(|it| it.start.is_none());
+        replica.delay_growth(waiting >= Waiting::Requests);
+    }
+
+    /// Takes the next log write, if there is one. Returns the write that the log worker gets now.
+    pub(super) fn admit(&mut self, write: Option<LogWrite>) -> Option<LogWrite> {
+        if self.held_writes.is_empty() && !self.holds_log {
+            return write;
+        }
+        self.held_writes.extend(write);
+        self.held_writes.pop_front_if(|_| !self.holds_log)
+    }
+
+    /// Whether `admit` would return a write that has waited.
+    pub(super) fn can_release_write(&self) -> bool {
+        !self.holds_log && !self.held_writes.is_empty()
+    }
+
+    /// If the disk is short of space after a snapshot, changes its report so that all entries in the snapshot
+    /// are deleted from the log. Returns whether it has done so.
+    pub(super) fn free_log_if_short(&mut self, replica: &Replica, report: &mut SnapshotReport) -> bool {
+        let SnapshotReport::Taken(id, keep_after) = report else { return false };
+        self.disk.measure(memory_of(replica));
+        let is_short = self.disk.is_short(memory_of(replica));
+        if is_short {
+            *keep_after = Some(id.last);
+        }
+        is_short
     }
 
     /// Whether the entries since the last snapshot have taken much longer than their size suggests.
@@ -179,7 +229,7 @@ impl SnapshotSchedule {
     }
 
     fn begin(&mut self, replica: &mut Replica, is_copy: bool) -> SnapshotRequest {
-        (self.state, self.is_copy) = (SnapshotState::Writing, is_copy);
+        (self.state, self.is_copy, self.block_bytes) = (SnapshotState::Writing, is_copy, 0);
         self.position = replica.begin_snapshot();
         self.awaited = if is_copy { Index(0) } else { self.position.index };
         SnapshotRequest::Begin(self.position, replica.applied_membership().clone())
@@ -187,12 +237,13 @@ impl SnapshotSchedule {
 
     /// The log worker has written to the log. `bytes` is the new value of `log_bytes`.
     pub(super) fn log_written(&mut self, bytes: u64) {
-        self.free_bytes = self.free_bytes.saturating_sub(bytes.saturating_sub(self.log_bytes));
+        self.disk.count_written(bytes.saturating_sub(self.log_bytes));
         self.log_bytes = bytes;
     }
 
     /// The next request to the snapshot worker, if there is one now.
     pub(super) fn next(&mut self, replica: &mut Replica) -> Option<SnapshotRequest> {
+        self.set_waiting(Waiting::Nothing, replica);
         self.needs_copy &= replica.condition() == Condition::Diverged;
         if replica.condition() != Condition::Serving && !(self.is_copy && self.is_in_progress()) {
             return self.next_in_doubt(replica);
@@ -201,11 +252,23 @@ impl SnapshotSchedule {
         let steps = replica.entry_steps - self.steps_at_start;
         let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
         let is_expensive = has_long_scripts || self.has_slow_entries(replica);
-        let memory = replica.store().databases().memory() as u64;
-        self.memory_at_start.get_or_insert(memory);
+        let memory = memory_of(replica);
+        if self.memory_at_start.is_none() {
+            (self.memory_at_start, self.disk.last) =
+                (Some(memory), DataSizes { memory, snapshot: self.last_bytes });
+        }
+        self.disk.keep_current(memory);
+        if self.is_in_progress() && durable >= self.awaited {
+            let growth = self.log_bytes - self.log_bytes_at_start;
+            self.set_waiting(self.disk.waiting(self.block_bytes, growth, memory), replica);
+        }
         match self.state {
             SnapshotState::Writing => None,
             SnapshotState::Ready if durable < self.awaited => None,
+            SnapshotState::Idle if self.may_have_older && self.disk.is_short(memory) => {
+                self.may_have_older = false;
+                Some(SnapshotRequest::DeleteOlder { pinned: replica.pinned_snapshots() })
+            }
             SnapshotState::Idle if !is_expensive && !self.is_due(applied, memory) => None,
             // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
             // this is so until the replica knows which entries are committed. But if the last snapshot is
@@ -220,8 +283,13 @@ impl SnapshotSchedule {
             }
             SnapshotState::Ready => {
                 self.state = SnapshotState::Writing;
-                let block = replica.next_snapshot_block().map(SnapshotRequest::Block);
-                let block = block.or(self.is_copy.then_some(SnapshotRequest::FinishDiverged));
+                let block = replica.next_snapshot_block();
+                let bytes = block.as_ref().map_or(0, Vec::len) as u64;
+                self.block_bytes += bytes;
+                self.disk.count_written(bytes);
+                let block = block
+                    .map(SnapshotRequest::Block)
+                    .or(self.is_copy.then_some(SnapshotRequest::FinishDiverged));
                 Some(block.unwrap_or_else(|| SnapshotRequest::Finish { pinned: replica.pinned_snapshots() }))
             }
         }
@@ -231,9 +299,10 @@ impl SnapshotSchedule {
     /// the store, in bytes.
     fn is_due(&self, applied: Index, memory: u64) -> bool {
         let loaded = memory.saturating_sub(self.memory_at_start.unwrap_or(memory));
-        let has_space = self.free_bytes / FREE_SPACE_FACTOR >= memory.saturating_add(self.growth_min);
-        let bytes = self.last_bytes.max(if loaded >= LOADED_BYTES_MIN && has_space { loaded } else { 0 });
-        self.log_bytes - self.log_bytes_at_start >= self.growth_min.max(GROWTH_FACTOR * bytes)
+        let is_loading = loaded >= LOADED_BYTES_MIN && self.disk.is_known();
+        let (bytes, growth) = (if is_loading { loaded } else { 0 }, self.log_bytes - self.log_bytes_at_start);
+        growth >= self.growth_min.max(GROWTH_FACTOR * bytes.max(self.last_bytes))
+            || self.disk.needs_snapshot(growth, memory)
             || self.requested.is_some_and(|index| index <= applied)
     }
 
@@ -253,10 +322,14 @@ impl SnapshotSchedule {
             }
             SnapshotReport::Taken(id, keep_after) => {
                 self.complete(id.last, id.bytes);
+                // The writes that have waited continue, even if the next snapshot begins at once.
+                self.set_waiting(Waiting::Nothing, replica);
+                self.disk.last = DataSizes { memory: self.memory_at_start.unwrap_or(0), snapshot: id.bytes };
                 replica.took_snapshot(id, keep_after);
             }
             SnapshotReport::NotTaken(position) => {
                 self.cancelled = Some(position.index).filter(|_| !self.is_copy);
+                self.disk.free_after_failure = self.cancelled.map(|_| self.disk.measure(memory_of(replica)));
                 self.cancel(position, replica);
             }
             SnapshotReport::Read { to, id, offset, bytes } => {
@@ -273,7 +346,10 @@ impl SnapshotSchedule {
             SnapshotReport::ReadForBackup { .. } | SnapshotReport::NotLoaded => {
                 unreachable!("the group handles it")
             }
-            SnapshotReport::Stored(id, offset) => replica.snapshot_chunk_stored(id, offset),
+            SnapshotReport::Stored(id, offset) => {
+                self.disk.count_written(SNAPSHOT_CHUNK_BYTES as u64);
+                replica.snapshot_chunk_stored(id, offset);
+            }
             SnapshotReport::Received(id, state) => {
                 // This node cancels its own snapshot, because the leader's is newer.
                 let was_in_progress = self.is_in_progress();
@@ -292,14 +368,15 @@ impl SnapshotSchedule {
     /// Called when the snapshot that ends at `position` is durable. If this node has cancelled it too late,
     /// the next snapshot may be in progress already, and continues.
     fn complete(&mut self, position: Position, bytes: u64) {
-        (self.last_bytes, self.free_bytes) = (bytes, self.free_bytes.saturating_sub(bytes));
+        (self.last_bytes, self.may_have_older, self.disk.free_after_failure) = (bytes, true, None);
+        self.disk.age_seconds = 0;
         if position == self.position {
             self.state = SnapshotState::Idle;
         }
     }
 
     /// Ends the snapshot up to `position`, which was not completed. The next one is due when the log has
-    /// grown by as much again.
+    /// grown by as much again, or the disk has more space.
     fn cancel(&mut self, position: Position, replica: &mut Replica) {
         if position == self.position && self.is_in_progress() {
             replica.cancel_snapshot();
@@ -323,6 +400,11 @@ impl SnapshotSchedule {
     }
 }
 
+/// The size of the store, in bytes.
+fn memory_of(replica: &Replica) -> u64 {
+    replica.store().databases().memory() as u64
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_base::time::{Instant, WallClock};
@@ -330,11 +412,12 @@ mod tests {
     use quorate_store::Store;
 
     use super::*;
+    use crate::DiskSpace;
 
-    /// Whether the first snapshot is due. Sizes are in MiB; `free` was measured before the log was written.
-    fn is_due(log: u64, loaded: u64, free: u64) -> bool {
+    /// Whether the first snapshot is due. Sizes are in MiB.
+    fn is_due(log: u64, loaded: u64, room: u64) -> bool {
         let mut schedule = SnapshotSchedule::new(16 << 20, 0, 0);
-        schedule.free_bytes = free << 20;
+        schedule.disk.set_space(DiskSpace { free: room << 20, used: 0 });
         schedule.log_written(log << 20);
         schedule.is_due(Index(1), loaded << 20)
     }
@@ -347,8 +430,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_does_not_wait_if_the_free_space_is_small_or_unknown() {
-        let needed = 7 * (100 + 16);
-        assert!(!is_due(110, 100, needed + 110) && is_due(111, 100, needed + 110));
+        assert!(!is_due(110, 100, 8 * 110) && is_due(111, 100, 8 * 110));
         assert!(is_due(110, 100, 0) && !is_due(15, 100, 0));
     }
 

@@ -28,8 +28,8 @@ use quorate_commands::{Member, NodeProcess, ProcessInfo};
 use quorate_group::peers::{PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
-    Action, Buffers, ConnectionId, ConnectionKind, Group, Job, JobResult, LeaderLoss, Notice, Read, Received,
-    SnapshotSchedule, StorageRequests, peers, recovery, test_faults, workers,
+    Action, Buffers, ConnectionId, ConnectionKind, DiskSpace, Group, Job, JobResult, LeaderLoss, Notice,
+    Read, Received, SnapshotSchedule, StorageRequests, peers, recovery, test_faults, workers,
 };
 use quorate_group::{ClientPort, ClockCheck, ClusterView, FirstPassword, Integrity, Port, Shared, Silence};
 use quorate_raft::{Config, NodeId, Recovered};

@@ -24,6 +24,7 @@ mod administration;
 mod attempts;
 mod checkpoints;
 mod clock;
+mod disk_capacity;
 mod events;
 mod execution;
 mod expiry;
@@ -48,6 +49,7 @@ pub mod test_faults;
 #[cfg(test)]
 mod tests;
 mod waiting_writes;
+mod upgrade;
 mod write_window;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -171,6 +173,10 @@ pub struct Replica {
     memory_capacity: u64,
     /// The budget from which the rooms of log entries follow.
     smallest_voter: Budget,
+    /// The same for the disks of a majority.
+    disk_capacity: u64,
+    /// See [`Replica::delay_growth`].
+    is_growth_delayed: bool,
     /// The memory that the writes in the log will need, if this replica leads and there is a limit.
     window: WriteWindow,
     held: HeldWrites,
@@ -251,6 +257,8 @@ impl Replica {
             checkpoints: Checkpoints::default(),
             memory_capacity: 0,
             smallest_voter: Budget::default(),
+            disk_capacity: 0,
+            is_growth_delayed: false,
             clock,
             expiry: ExpiryState::default(),
             leader_states: leader_states(),
@@ -691,18 +699,6 @@ impl Replica {
     /// The version of the cluster. New proposals of this replica may use all features of this version.
     pub fn version(&self) -> ClusterVersion {
         self.store.version().max(self.proposed_version)
-    }
-
-    /// Activates a version of the cluster, if this replica leads. All members must support it.
-    pub fn activate(&mut self, now: Now, version: ClusterVersion) {
-        self.supports_later_version = version > ClusterVersion::default();
-        let is_due = self.raft.is_leader() && version > self.version();
-        if is_due && self.has_applied_term() && self.can_propose_writes(now) {
-            let outcome = self.propose(now, None, &commands::new_version(version));
-            if let ProposalOutcome::Appended(_) = outcome {
-                self.proposed_version = version;
-            }
-        }
     }
 
     /// Proposes a log entry with these commands.

@@ -75,9 +75,9 @@ impl Replica {
     fn enforced_limit(&self) -> MemoryLimit {
         let (limit, bytes) = (self.memory_limit(), self.memory_capacity);
         if limit.bytes > 0 || (self.store.databases().memory() as u64) < bytes / 8 {
-            return limit;
+            return self.within_disk(limit);
         }
-        MemoryLimit { bytes, ..MemoryLimit::default() }
+        self.within_disk(MemoryLimit { bytes, ..MemoryLimit::default() })
     }
 
     /// The memory limit in bytes. 0 if there is none, and before version 4 of the cluster, which introduced
@@ -122,12 +122,17 @@ impl Replica {
     /// If the memory is full and no key can be evicted, or is too small for this batch, replaces commands
     /// that could need more memory by an error. Otherwise returns the batch unchanged.
     pub(super) fn within_memory_limit(&self, batch: Batch) -> Batch {
-        if !batch.is_read_only() && (self.is_out_of_memory() || self.is_too_large(&batch)) {
+        let exceeds_disk =
+            !batch.is_read_only() && self.exceeds_disk(&batch) && self.version().has(Rule::DiskCapacities);
+        if exceeds_disk || !batch.is_read_only() && (self.is_out_of_memory() || self.is_too_large(&batch)) {
             // A client must learn that a slot has moved, even if this shard is still full.
             let is_served = |invocation: &Invocation<'_>| match (self.store.shard(), slots_of(invocation)) {
                 (Some(shard), Slots::One(slot)) => shard.state_of(slot) == SlotState::Owned,
                 _ => true,
             };
+            if exceeds_disk {
+                return quorate_commands::without_growth_on_disk(&batch, is_served);
+            }
             return quorate_commands::without_growth_of(&batch, is_served);
         }
         batch
@@ -135,7 +140,7 @@ impl Replica {
 
     /// Whether a write that may need more memory can be handled now: appended to the log, or rejected.
     fn can_handle_growth(&self) -> bool {
-        self.window.has_room(self.store.databases().memory())
+        self.window.has_room(self.store.databases().memory()) && !self.is_growth_delayed
             || self.is_out_of_memory()
             || !self.raft.is_leader()
             || !self.is_serving()

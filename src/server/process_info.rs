@@ -8,10 +8,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_commands::ProcessInfo;
+use quorate_node::DiskSpace;
 use quorate_runtime::Clock;
 use rustix::fs::statvfs;
 
 use crate::control_group;
+use crate::data_directory::space;
 
 /// Clock ticks per second in /proc; a constant since Linux 2.6.
 const TICKS_PER_SECOND: u64 = 100;
@@ -46,6 +48,11 @@ pub(super) fn has_little_memory() -> bool {
 /// Sets the directory for whose disk the space is reported. To be called on the node thread.
 pub(super) fn set_data_directory(path: PathBuf) {
     DATA.set(path);
+}
+
+/// The space for that directory; see [`space::measure`].
+pub(super) fn disk_space(plenty: u64) -> DiskSpace {
+    DATA.with_borrow(|data| space::measure(data, plenty))
 }
 
 /// When this process was started, in seconds since 1970. Calculated only once, because the result depends on

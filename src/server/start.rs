@@ -113,15 +113,23 @@ pub fn run(setup: Setup) -> io::Result<()> {
     run_in(Host::Process, setup, default_threads())
 }
 
+/// The schedule for the snapshots of a node that has just recovered.
+fn snapshot_schedule(growth_min: u64, storage: &Storage<Directory>) -> SnapshotSchedule {
+    let last_bytes = storage.recovered.snapshot.map_or(0, |id| id.bytes);
+    let mut schedule = SnapshotSchedule::new(growth_min, last_bytes, storage.written_at_snapshot);
+    schedule.count_recovery(storage.findings.duration, storage.writer.written_bytes());
+    schedule.watch_disk(process_info::disk_space);
+    schedule
+}
+
 /// Runs a node on this thread until it has shut down or halted.
 pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<()> {
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
-    let Storage { recovered, store, written_at_snapshot, writer, snapshots, findings } = storage;
-    let (last_bytes, log_bytes) = (recovered.snapshot.map_or(0, |id| id.bytes), writer.stored_bytes());
-    let mut schedule = SnapshotSchedule::new(setup.snapshot_bytes, last_bytes, written_at_snapshot);
-    schedule.count_recovery(findings.duration, writer.written_bytes());
+    let schedule = snapshot_schedule(setup.snapshot_bytes, &storage);
+    let Storage { recovered, store, writer, snapshots, findings, .. } = storage;
+    let log_bytes = writer.stored_bytes();
     let (clients_max, sockets_max) = limit_clients(&listeners, &peers, io_threads, setup.clients_max);
     let poll = Poll::new()?;
     let waker = Waker::new(poll.registry(), WAKE)?;

@@ -178,6 +178,8 @@ rules! {
         RepeatableUserChanges,
         /// A shard without the present users of its set exchanges no published messages with it.
         MessagesNeedSharedUsers,
+        /// Nodes report how much data their disks can hold, and the error for more data names the disk.
+        DiskCapacities,
         /// A shard that has never got the items of its set can join another set.
         SecondJoin,
         /// Every node records how far it has executed the log, and reports a failure at such an entry.

@@ -1,7 +1,7 @@
 //! Full disks: small file systems in memory, which only root can mount.
 //!
 //! A write is rejected before anything is proposed, reads continue, and when there is space again, writes
-//! continue without manual action.
+//! continue without manual action. A node does not fill a small disk by itself.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use super::client::Reply;
+use super::client::{Client, Reply, command};
 use super::load::Load;
 use super::nodes::{Nodes, is_root, wait_until};
 
@@ -17,10 +17,11 @@ use super::nodes::{Nodes, is_root, wait_until};
 struct Mount(PathBuf);
 
 impl Mount {
-    fn new(folder: &Path) -> Option<Mount> {
+    fn new(folder: &Path, mebibytes: usize) -> Option<Mount> {
         fs::create_dir_all(folder).expect("a folder that this test created");
         let mut command = Command::new("mount");
-        let status = command.args(["-t", "tmpfs", "-o", "size=256m", "tmpfs"]).arg(folder).status();
+        let size = format!("size={mebibytes}m");
+        let status = command.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(folder).status();
         if status.is_ok_and(|status| status.success()) {
             return Some(Mount(folder.to_owned()));
         }
@@ -51,20 +52,26 @@ impl Drop for Mount {
     }
 }
 
-/// Nodes of which some have small data directories. The mounts must be dropped after the nodes.
-fn small(name: &str, size: u16, which: &[u16]) -> Option<(Nodes, Vec<Mount>)> {
+/// Nodes with disks of these sizes in MiB, which are not started. The mounts must be dropped after the nodes.
+fn on_disks(name: &str, sizes: &[usize]) -> Option<(Nodes, Vec<Mount>)> {
     if !is_root("a file system of one's own") {
         return None;
     }
-    let mut nodes = Nodes::new(name, size).with(&["--snapshot-bytes", "1g"]).with_long_timeouts();
-    let mounts = which.iter().map(|id| Mount::new(&nodes.data(*id))).collect::<Option<Vec<_>>>()?;
-    nodes.start_all();
+    let nodes = Nodes::new(name, u16::try_from(sizes.len()).unwrap()).with_long_timeouts();
+    let mounts =
+        (1..).zip(sizes).map(|(id, size)| Mount::new(&nodes.data(id), *size)).collect::<Option<_>>()?;
     Some((nodes, mounts))
+}
+
+/// Running nodes whose disks can hold all that a test writes, until it fills them.
+fn small(name: &str, size: usize) -> Option<(Nodes, Vec<Mount>)> {
+    let (nodes, mounts) = on_disks(name, &vec![768; size])?;
+    Some((nodes.started(), mounts))
 }
 
 #[test]
 fn a_single_node_rejects_writes_until_there_is_space() {
-    let Some((mut nodes, mounts)) = small("full-alone", 1, &[1]) else { return };
+    let Some((mut nodes, mounts)) = small("full-alone", 1) else { return };
     assert_eq!(nodes.client(1).run(&["SET", "early", "v"]), Reply::ok());
     wait_until("the next segment is prepared", || nodes.data(1).join("log/spare").exists());
     mounts[0].fill();
@@ -88,38 +95,103 @@ fn a_single_node_rejects_writes_until_there_is_space() {
     drop(nodes);
 }
 
-#[test]
-#[ignore = "slow"]
-fn a_load_takes_snapshots_on_a_small_disk_and_the_node_starts_again_when_it_is_full() {
-    if !is_root("a file system of one's own") {
-        return;
-    }
-    let mut nodes = Nodes::new("full-of-log", 1).with_long_timeouts();
-    let Some(_mount) = Mount::new(&nodes.data(1)) else { return };
-    nodes.start_all();
-    let (mut client, value) = (nodes.client(1), "v".repeat(512 << 10));
-    let mut replies = (0..1_000).map(|key| {
-        // Otherwise the log can take the space of a snapshot that has begun in time.
-        wait_until("no snapshot is in progress", || nodes.info(1, "rdb_bgsave_in_progress") == "0");
-        client.run(&["SET", &key.to_string(), &value])
+const VALUE_BYTES: usize = 100_000;
+
+const TOO_LARGE: &str = "OOM command not allowed when the data is too large for the disks";
+
+/// Writes these keys in a pipeline, and returns the errors.
+fn write(client: &mut Client, keys: impl Iterator<Item = usize>) -> Vec<Reply> {
+    let value = "v".repeat(VALUE_BYTES);
+    let requests: Vec<_> = keys.map(|key| command(&["SET", &key.to_string(), &value])).collect();
+    client.send(&requests.concat()).expect("the node reads");
+    let replies = requests.iter().map(|_| client.read_reply().expect("a reply"));
+    replies.filter(|reply| *reply != Reply::ok()).collect()
+}
+
+/// Writes new keys until one is refused, and returns their number.
+fn load_until_refused(client: &mut Client) -> usize {
+    let refused = (0..).step_by(10).find_map(|first| write(client, first..first + 10).pop());
+    assert!(refused.as_ref().is_some_and(|reply| reply.is_error(TOO_LARGE)), "{refused:?}");
+    let Reply::Integer(keys) = client.run(&["DBSIZE"]) else { panic!("DBSIZE is a number") };
+    usize::try_from(keys).unwrap()
+}
+
+/// Several clients overwrite this number of keys as fast as they can, with this many MiB in all.
+fn overwrite(nodes: &Nodes, keys: usize, mebibytes: usize) {
+    const CLIENTS: usize = 8;
+    let send = |mut client: Client| {
+        for first in (0..(mebibytes << 20) / VALUE_BYTES / CLIENTS).step_by(20) {
+            assert_eq!(write(&mut client, (first..first + 20).map(|key| key % keys)), []);
+        }
+    };
+    std::thread::scope(|scope| {
+        for client in (0..CLIENTS).map(|_| nodes.client(1)) {
+            scope.spawn(move || send(client));
+        }
     });
-    let stored = replies.position(|reply| reply != Reply::ok()).expect("the disk is smaller than the data");
-    assert_eq!(nodes.info(1, "log_is_full"), "1");
-    let has_snapshot = |file: fs::DirEntry| file.path().extension().is_some_and(|end| end == "snapshot");
-    let files = fs::read_dir(nodes.data(1).join("snapshots")).expect("the node has created it");
-    assert!(files.flatten().any(has_snapshot), "a snapshot was postponed until there was no space for it");
+    assert!(!nodes.log(1).contains("full"), "{}", nodes.log(1));
+}
+
+#[test]
+fn overwriting_little_data_does_not_fill_a_small_disk() {
+    let Some((mut nodes, _mounts)) = on_disks("overwritten", &[160]) else { return };
+    nodes = nodes.with_election_timeout(20_000).started();
+    overwrite(&nodes, 10, 180);
+    assert_eq!(nodes.client(1).run(&["DEL", "0"]), Reply::Integer(1));
+    assert!(nodes.files(1, "snapshots", ".snapshot").len() >= 2, "there is space for the previous one");
+    drop(nodes);
+}
+
+#[test]
+fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
+    let Some((mut nodes, mounts)) = on_disks("too-much-data", &[64]) else { return };
+    // Writes are rejected if they wait for a snapshot for two election timeouts.
+    nodes = nodes.with_election_timeout(20_000);
+    nodes = nodes.with(&["--maxmemory", "1g", "--maxmemory-policy", "allkeys-lru"]).started();
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["SET", "0", "v"]), Reply::ok());
+    for command in [&["SETRANGE", "large", "30000000", "v"][..], &["SET", "large", &"v".repeat(10 << 20)]] {
+        assert!(client.run(command).is_error(TOO_LARGE), "{}", command[0]);
+    }
+    let keys = load_until_refused(&mut client);
+    assert!((130..180).contains(&keys), "{keys} values fit");
+    assert!(nodes.log(1).contains("writes are refused above that"));
+    // The snapshots are as large as they can be, and the log grows faster than they are written.
+    (keys - 20..keys).for_each(|key| drop(client.run(&["DEL", &key.to_string()])));
+    overwrite(&nodes, keys - 20, 80);
+    assert_eq!(nodes.info(1, "evicted_keys"), "0");
+    assert_eq!(client.run(&["FLUSHALL"]), Reply::ok());
+    let newest = || nodes.files(1, "snapshots", ".snapshot").pop().and_then(|file| file.metadata().ok());
+    wait_until("a snapshot has no keys", || newest().is_some_and(|file| file.len() < 10_000));
+    let keys = load_until_refused(&mut client);
+    wait_until("no snapshot is in progress", || nodes.info(1, "rdb_bgsave_in_progress") == "0");
     for _ in 0..2 {
+        mounts[0].fill();
         nodes.kill(1);
         nodes.restart(1);
-        let last = ["STRLEN", &(stored - 1).to_string()];
-        wait_until("reads continue", || nodes.client(1).run(&last) == Reply::Integer(512 << 10));
+        let expected = Reply::Integer(i64::try_from(keys).unwrap());
+        wait_until("reads continue", || nodes.client(1).run(&["DBSIZE"]) == expected);
     }
     drop(nodes);
 }
 
 #[test]
+fn a_leader_with_a_large_disk_refuses_what_its_followers_cannot_hold() {
+    let Some((mut nodes, _mounts)) = on_disks("small-followers", &[1_024, 64, 64]) else { return };
+    nodes.start_all();
+    wait_until("node 1 leads", || nodes.client(1).run(&["RAFT.TRANSFER", "1"]) == Reply::ok());
+    // The key has another type, so this writes nothing.
+    let probe = ["SETRANGE", "list", "30000000", "v"];
+    assert_eq!(nodes.client(1).run(&["RPUSH", "list", "v"]), Reply::Integer(1));
+    wait_until("the leader knows the disks", || nodes.client(1).run(&probe).is_error(TOO_LARGE));
+    assert!(load_until_refused(&mut nodes.client(2)) < 180);
+    assert_eq!(nodes.client(3).run(&["DEL", "0"]), Reply::Integer(1));
+    drop(nodes);
+}
+
+#[test]
 fn a_follower_with_a_full_disk_does_not_block_writes() {
-    let Some((mut nodes, mounts)) = small("full-follower", 3, &[1, 2, 3]) else { return };
+    let Some((mut nodes, mounts)) = small("full-follower", 3) else { return };
     let full = nodes.followers()[0];
     let rest: Vec<u16> = (1..=3).filter(|id| *id != full).collect();
     wait_until("the next segment is prepared", || nodes.data(full).join("log/spare").exists());
@@ -140,7 +212,7 @@ fn a_follower_with_a_full_disk_does_not_block_writes() {
 
 #[test]
 fn a_leader_with_a_full_disk_transfers_its_leadership() {
-    let Some((nodes, mounts)) = small("full-leader", 3, &[1, 2, 3]) else { return };
+    let Some((nodes, mounts)) = small("full-leader", 3) else { return };
     let full = nodes.leader();
     wait_until("the next segment is prepared", || nodes.data(full).join("log/spare").exists());
     mounts[usize::from(full) - 1].fill();
@@ -160,7 +232,7 @@ fn a_leader_with_a_full_disk_transfers_its_leadership() {
 
 #[test]
 fn if_no_majority_has_space_writes_are_rejected_at_once() {
-    let Some((nodes, mounts)) = small("full-majority", 3, &[1, 2, 3]) else { return };
+    let Some((nodes, mounts)) = small("full-majority", 3) else { return };
     let (leader, full) = (nodes.leader(), nodes.followers());
     let once = ["ONCE", "id", "APPEND", "once", "v"];
     assert_eq!(nodes.client(leader).run(&once), Reply::Integer(1));

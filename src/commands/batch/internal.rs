@@ -81,6 +81,21 @@ pub fn without_growth(batch: &Batch) -> Batch {
 /// Like [`without_growth`], but keeps the commands that are not selected.
 #[must_use]
 pub fn without_growth_of(batch: &Batch, is_selected: impl Fn(&Invocation<'_>) -> bool) -> Batch {
+    replace_growth(batch, is_selected, None)
+}
+
+/// Like [`without_growth_of`], but the error says that the disks are too small. Needs cluster version 7.
+#[must_use]
+pub fn without_growth_on_disk(batch: &Batch, is_selected: impl Fn(&Invocation<'_>) -> bool) -> Batch {
+    replace_growth(batch, is_selected, Some(b"disk"))
+}
+
+/// `cause` is the last argument of `_oom`.
+fn replace_growth(
+    batch: &Batch,
+    is_selected: impl Fn(&Invocation<'_>) -> bool,
+    cause: Option<&[u8]>,
+) -> Batch {
     let (oom, mut altered) = (find_name(b"_oom").expect("it is in the table"), batch.for_same_client());
     for invocation in batch.commands() {
         let is_script = |invocation: &Invocation<'_>| matches!(invocation.command.run, Run::Script { .. });
@@ -97,8 +112,8 @@ pub fn without_growth_of(batch: &Batch, is_selected: impl Fn(&Invocation<'_>) ->
         };
         let pushed = if is_rejected && is_selected(&invocation) {
             // With the argument `exec`, `_oom` returns the error of a transaction.
-            let arguments: &[&[u8]] = if invocation.transaction().is_some() { &[b"exec"] } else { &[] };
-            altered.push_marked(invocation.mark(), oom, arguments)
+            let exec = invocation.transaction().map(|_| &b"exec"[..]);
+            altered.push_marked(invocation.mark(), oom, &exec.into_iter().chain(cause).collect::<Vec<_>>())
         } else {
             altered.push_marked(invocation.mark(), invocation.command, &invocation.arguments())
         };

@@ -42,7 +42,7 @@ use std::fmt;
 pub use internal::{
     activated_version, blocking, eviction, first_password, identification, identified, new_version,
     new_wall_offset, password_reset, replica_count, skipped_entry, skipping, transaction, unblocking,
-    without_growth, without_growth_of,
+    without_growth, without_growth_of, without_growth_on_disk,
 };
 use quorate_base::limits::{
     COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, RESP_ARGUMENTS_MAX,

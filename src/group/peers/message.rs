@@ -98,4 +98,7 @@ pub enum PeerMessage {
     /// How far the sender, the leader, is. Sent while clients of the receiver wait for that (R35). Needs
     /// cluster version 7.
     Progress(LeaderProgress),
+    /// How many bytes of keys and values the sender's disk can hold. Sent on every new connection, and after
+    /// a change. Needs cluster version 7.
+    DiskCapacity(u64),
 }

@@ -59,6 +59,11 @@ pub enum SnapshotRequest {
     Store(SnapshotChunk),
     /// The same, but the memory has no room to load the snapshot beside the present store.
     StoreOnly(SnapshotChunk),
+    /// Delete all snapshots but the newest, because the disk is short of space.
+    DeleteOlder {
+        /// Snapshots that are kept, as for `Finish`.
+        pinned: Vec<SnapshotId>,
+    },
 }
 
 /// A report of the snapshot worker.
@@ -153,6 +158,10 @@ impl<D: Disk> SnapshotWorker<D> {
             },
             SnapshotRequest::Cancel => {
                 self.snapshots.abandon();
+                Ok(None)
+            }
+            SnapshotRequest::DeleteOlder { pinned } => {
+                self.snapshots.delete_older(pinned);
                 Ok(None)
             }
             SnapshotRequest::Read { to, id, offset } => self.read(to, id, offset),

@@ -3,7 +3,7 @@
 use quorate_base::time::Now;
 use quorate_commands::Member;
 use quorate_group::peers::PeerMessage;
-use quorate_group::{ClientPort, ConnectionKind};
+use quorate_group::{ClientPort, ConnectionKind, Notice};
 use quorate_store::NodeVersions;
 
 use crate::Node;
@@ -59,7 +59,8 @@ impl Node {
             None => active.unwrap_or(supported.latest),
         };
         let common = self.shared.members.iter().map(latest).min();
-        self.group.replica.activate(now, common.unwrap_or_default());
+        let raised = self.group.replica.upgrade(now, common.unwrap_or_default());
+        self.shared.notices.extend(raised.map(Notice::MemoryLimitRaised));
     }
 
     /// Handles the messages of other nodes, and the changes of the connections to them.

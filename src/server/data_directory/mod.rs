@@ -12,6 +12,7 @@
 mod journal;
 pub mod new_cluster;
 pub mod recover;
+pub(crate) mod space;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -231,7 +232,7 @@ pub(super) fn format(
     // The data directory may be new. If it were missing after a power failure, the node could vote again.
     sync_directories_above(data).map_err(cannot_create)?;
     let disk = Directory::open(&data.join(LOG_DIRECTORY)).map_err(|error| lock_failure(&error))?;
-    drop(wal::create(disk, node.identity, wal::LogSizes::default()).map_err(|error| wal_failure(&error))?);
+    drop(wal::create(disk, node.identity, space::log_sizes(data)).map_err(|error| wal_failure(&error))?);
     // The identity marks the directory as formatted, so it is written last.
     files.write_identity(node).map_err(|error| file_failure(data, &error))
 }
@@ -279,8 +280,7 @@ pub(super) fn open_storage(
         created.map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
         Directory::open(&path).map_err(|error| lock_failure(&error))
     };
-    let (log, snapshots, options) =
-        (open(LOG_DIRECTORY)?, open(SNAPSHOT_DIRECTORY)?, wal::LogSizes::default());
+    let (log, snapshots, options) = (open(LOG_DIRECTORY)?, open(SNAPSHOT_DIRECTORY)?, space::log_sizes(data));
     if cfg!(debug_assertions) && std::env::var_os("TEST_FAULTS").is_some() {
         quorate_node::test_faults::enable(identity.node);
     }

@@ -237,7 +237,8 @@ impl ReferenceModel {
     /// B8, at the end of a run: the memory does not exceed its limit, if there are keys to evict. Returns the
     /// number of evicted keys, for the statistics of the run.
     pub(super) fn check_memory(&self) -> Result<u64, Violation> {
-        let MemoryLimit { bytes, policy } = self.memory_limit;
+        // An upgrade can raise the limit.
+        let MemoryLimit { bytes, policy } = self.store.databases().settings().memory_limit(self.memory_limit);
         let (databases, memory) = (self.store.databases(), self.store.databases().memory());
         let has_eviction = bytes > 0 && self.store.version().has(Rule::Eviction);
         if has_eviction && databases.can_evict(policy) && memory as u64 > bytes {

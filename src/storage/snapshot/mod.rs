@@ -21,7 +21,8 @@
 //! # Deleting files
 //!
 //! The two newest snapshots are kept, so that there is another snapshot if the newest is damaged. A damaged
-//! file is reported, and deleted after two newer valid ones exist.
+//! file is reported, and deleted after two newer valid ones exist. A disk that is short of space keeps only
+//! one.
 //!
 //! # Errors
 //!

@@ -82,7 +82,7 @@ impl<D: Disk> Snapshots<D> {
             Snapshots { disk, cluster, stored, pinned: Vec::new(), building: None, transfer: None };
         if found.snapshots.len() > SNAPSHOTS_KEPT {
             // An earlier process ended before it deleted old snapshots (B3).
-            snapshots.purge();
+            snapshots.purge(SNAPSHOTS_KEPT);
             snapshots.disk.sync_directory().during("sync", "the directory of snapshots")?;
             found.snapshots.truncate(SNAPSHOTS_KEPT);
         }
@@ -264,14 +264,19 @@ impl<D: Disk> Snapshots<D> {
         if self.transfer.as_ref().is_some_and(|transfer| transfer.id.last.index <= id.last.index) {
             self.stop_receiving();
         }
-        self.purge();
+        self.purge(SNAPSHOTS_KEPT);
     }
 
-    /// Deletes all snapshots except the newest ones and those that are pinned, and also old damaged files.
-    /// Errors are ignored: what remains is deleted the next time.
-    fn purge(&mut self) {
-        let Some(oldest_kept) = self.stored.get(SNAPSHOTS_KEPT - 1).map(|stored| sort_key(stored.last))
-        else {
+    /// Deletes all snapshots except the newest one and those in `pinned`.
+    pub fn delete_older(&mut self, pinned: Vec<SnapshotId>) {
+        self.pinned = pinned;
+        self.purge(1);
+    }
+
+    /// Deletes all snapshots except the `kept` newest ones and those that are pinned, and also old damaged
+    /// files. Errors are ignored: what remains is deleted the next time.
+    fn purge(&mut self, kept: usize) {
+        let Some(oldest_kept) = self.stored.get(kept - 1).map(|stored| sort_key(stored.last)) else {
             return;
         };
         let pinned = &self.pinned;

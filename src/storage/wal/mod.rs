@@ -117,6 +117,13 @@ pub struct LogSizes {
 /// log of 1 GB needs less than 1 MB. Verifying the records between two index entries takes about 10 µs.
 const INDEX_INTERVAL_BYTES: u64 = 64 << 10;
 
+/// A segment is at most the room on the disk divided by this. Up to six segments have no entries: the next
+/// one, the placeholder, and recycled ones.
+const SEGMENTS_PER_DISK: u64 = 64;
+
+/// The size of a segment on the smallest disks.
+const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+
 impl Default for LogSizes {
     fn default() -> LogSizes {
         LogSizes {
@@ -129,6 +136,14 @@ impl Default for LogSizes {
 }
 
 impl LogSizes {
+    /// The sizes for a disk on which the log and the snapshots can use this many bytes; 0 if that is unknown.
+    /// A log can be opened with other sizes than before.
+    pub fn for_room(bytes: u64) -> LogSizes {
+        let share = if bytes == 0 { WAL_SEGMENT_BYTES } else { bytes / SEGMENTS_PER_DISK };
+        let segment_bytes = 1 << share.clamp(SEGMENT_BYTES_MIN, WAL_SEGMENT_BYTES).ilog2();
+        LogSizes { segment_bytes, ..LogSizes::default() }
+    }
+
     /// Panics if a segment has no room for its header, its first record and `reserve_bytes`.
     fn assert_valid(&self) {
         let first_record_bytes = record::record_bytes(record::PREAMBLE_BYTES);

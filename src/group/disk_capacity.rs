@@ -1,0 +1,113 @@
+//! How much data the disks of a majority can hold. The leader refuses writes above it.
+//!
+//! A minority of smaller disks does not count: they can become full without stopping the cluster.
+
+use std::collections::BTreeMap;
+
+use quorate_base::time::{Instant, Span};
+use quorate_raft::{Membership, NodeId};
+use quorate_store::Rule;
+
+use crate::peers::{PeerMessage, Peers};
+use crate::{Group, Notice};
+
+/// How often the disk is measured while little is written.
+const INTERVAL: Span = Span::milliseconds(1_000);
+
+/// A node reports its capacity again when it has changed by the capacity divided by this.
+const CHANGE_DIVISOR: u64 = 64;
+
+/// A warning is logged above the first share of the capacity, and again after the data was below the second.
+const WARNING_PERCENT: (u64, u64) = (80, 70);
+
+/// How many bytes of keys and values the disk of each node can hold.
+#[derive(Debug, Default)]
+pub(crate) struct DiskCapacities {
+    /// Of this node, and of those that have reported it.
+    known: BTreeMap<NodeId, u64>,
+    /// What this node has reported to the others on the present connections.
+    reported: BTreeMap<NodeId, u64>,
+    measured_at: Option<Instant>,
+    /// Whether the capacity of the majority must be determined again, or another node needs a report.
+    has_news: bool,
+    has_warned: bool,
+}
+
+impl DiskCapacities {
+    /// Records the capacity of a node; 0 if that is unknown.
+    pub(crate) fn set(&mut self, node: NodeId, bytes: u64) {
+        if bytes > 0 {
+            self.has_news |= self.known.insert(node, bytes) != Some(bytes);
+        }
+    }
+
+    /// Called when a connection to another node was opened.
+    pub(crate) fn connected(&mut self, peer: NodeId) {
+        self.reported.remove(&peer);
+        self.has_news = true;
+    }
+
+    /// The largest capacity that a majority has; 0 if a majority has not reported any.
+    fn of_majority(&self, membership: &Membership) -> u64 {
+        let is_held = |bytes: u64| {
+            membership.has_quorum(|node| self.known.get(&node).is_none_or(|capacity| *capacity >= bytes))
+        };
+        let held = self.known.values().copied().filter(|bytes| is_held(*bytes)).max();
+        held.filter(|_| !is_held(u64::MAX)).unwrap_or(0)
+    }
+}
+
+impl Group {
+    /// Measures the disk if that is due, reports its capacity, and updates the limit for the data.
+    pub fn check_disk(&mut self, now: Instant, peers: &mut Peers, notices: &mut Vec<Notice>) {
+        let (id, disk, capacities) = (self.id(), &mut self.snapshots.disk, &mut self.disk_capacities);
+        let data = self.replica.store().databases().memory() as u64;
+        if capacities.measured_at.is_none_or(|at| now - at >= INTERVAL) {
+            disk.measure(data);
+            disk.age_seconds += 1;
+            (capacities.measured_at, capacities.has_news) = (Some(now), true);
+        }
+        let own = disk.capacity();
+        capacities.set(id, own);
+        if !std::mem::take(&mut capacities.has_news) {
+            return;
+        }
+        let membership = self.replica.membership();
+        for peer in membership.members().iter().map(|member| member.id).filter(|peer| own > 0 && *peer != id)
+        {
+            let is_reported = capacities
+                .reported
+                .get(&peer)
+                .is_some_and(|bytes| bytes.abs_diff(own) <= own / CHANGE_DIVISOR);
+            if !is_reported
+                && peers.supports(peer, Rule::DiskCapacities)
+                && peers.send(peer, &PeerMessage::DiskCapacity(own))
+            {
+                capacities.reported.insert(peer, own);
+            }
+        }
+        let capacity = capacities.of_majority(membership);
+        self.replica.set_disk_capacity(capacity);
+        let threshold = if capacities.has_warned { WARNING_PERCENT.1 } else { WARNING_PERCENT.0 };
+        let is_low = capacity > 0 && data > capacity / 100 * threshold;
+        if !std::mem::replace(&mut capacities.has_warned, is_low) && is_low {
+            notices.push(Notice::DiskLow { data, capacity });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_minority_of_small_or_unknown_disks_does_not_decide() {
+        let voters = [1, 2, 3].map(NodeId);
+        for (reported, expected) in [([1, 5, 9], 5), ([1, 5, 0], 5), ([1, 0, 0], 0), ([0, 0, 0], 0)] {
+            let mut capacities = DiskCapacities::default();
+            voters.into_iter().zip(reported).for_each(|(node, bytes)| capacities.set(node, bytes));
+            capacities.set(NodeId(4), 7);
+            assert_eq!(capacities.of_majority(&Membership::of_voters(&voters)), expected, "{reported:?}");
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! How a node divides its disk.
+//!
+//! The *room* is the free space plus what the log and the snapshots use. Half of it is for two snapshots: the
+//! newest one, and the one that is being written. So the data may need a quarter. The log grows by at most an
+//! eighth between two snapshots. Segments without entries need a tenth, and the rest is for the writes during
+//! a snapshot. A large disk changes nothing, because snapshots are due earlier there.
+//!
+//! The disk is *short* of space if the next snapshot would leave less than an eighth free. Then the node
+//! gives up what it only keeps as a precaution, which is the previous snapshot and the log after it.
+
+/// A snapshot may need the room divided by this.
+const SNAPSHOT_DIVISOR: u64 = 4;
+
+/// Between two snapshots, the log may grow by the room divided by this.
+const GROWTH_DIVISOR: u64 = 8;
+
+/// The same while the disk is short of space.
+const SHORT_GROWTH_DIVISOR: u64 = 64;
+
+/// During a snapshot, the log must leave the space for it, and the room divided by this.
+const MARGIN_DIVISOR: u64 = 16;
+
+/// The writes of clients wait when the log may only grow by the room divided by this.
+const LAST_ALLOWANCE_DIVISOR: u64 = 32;
+
+/// The disk is measured again when the room divided by this was written.
+const MEASURING_DIVISOR: u64 = 256;
+
+/// The node's own files do not matter if this many times a snapshot is free, and [`PLENTY_BYTES`] more.
+const PLENTY_FACTOR: u64 = 16;
+
+const PLENTY_BYTES: u64 = 1 << 30;
+
+/// Data needs at most this many times as much space in a snapshot as in memory, in percent. A larger snapshot
+/// has other contents, such as the tokens of `ONCE`.
+const EXPANSION_PERCENT_MAX: u64 = 800;
+
+/// This is added to both sizes of the data before they are compared, because little data says little about
+/// the data that follows.
+const SMALL_DATA_BYTES: u64 = 1 << 20;
+
+/// While the data exceeds the capacity, a snapshot is repeated after this many seconds, and one more for each
+/// MiB of it. Its other contents may have shrunk.
+const REPEAT_SECONDS: u64 = 5;
+
+/// The space for a node on its disk, in bytes. Both are 0 if that is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct DiskSpace {
+    /// What is free.
+    pub free: u64,
+    /// What the log and the snapshots use.
+    pub used: u64,
+}
+
+impl DiskSpace {
+    /// What the log and the snapshots could use.
+    pub fn room(self) -> u64 {
+        self.free.saturating_add(self.used)
+    }
+}
+
+/// Measures the disk of this node. It may leave out the used space if at least this many bytes are free.
+pub type MeasureDisk = fn(u64) -> DiskSpace;
+
+/// What waits for the snapshot that is being written, because the log would take too much space.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Waiting {
+    Nothing,
+    /// Requests that add data wait on the leader.
+    Requests,
+    /// All log writes wait, too.
+    LogWrites,
+}
+
+/// The sizes of the same data, in bytes.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct DataSizes {
+    pub(crate) memory: u64,
+    pub(crate) snapshot: u64,
+}
+
+/// The space on the disk, and what follows from it. Arguments named `memory` are the size of the store.
+#[derive(Debug, Default)]
+pub(crate) struct DiskPlan {
+    pub(crate) source: Option<MeasureDisk>,
+    space: DiskSpace,
+    /// The largest room since the start. The capacity follows from it, so that it does not vary with the
+    /// files of other programs.
+    room_max: u64,
+    /// How many bytes were written since the last measurement.
+    unmeasured: u64,
+    /// The data of the last snapshot.
+    pub(crate) last: DataSizes,
+    /// About how many seconds have passed since then.
+    pub(crate) age_seconds: u64,
+    /// The free space after the last attempt to take a snapshot, if it has failed.
+    pub(crate) free_after_failure: Option<u64>,
+}
+
+impl DiskPlan {
+    /// Measures the disk, and returns the free space.
+    pub(crate) fn measure(&mut self, memory: u64) -> u64 {
+        if let Some(source) = self.source {
+            self.set_space(source(PLENTY_BYTES + PLENTY_FACTOR * self.snapshot_bytes(memory)));
+        }
+        self.space.free
+    }
+
+    pub(crate) fn set_space(&mut self, space: DiskSpace) {
+        (self.space, self.room_max, self.unmeasured) = (space, self.room_max.max(space.room()), 0);
+    }
+
+    /// Records that this many bytes were written to the log or to a snapshot.
+    pub(crate) fn count_written(&mut self, bytes: u64) {
+        self.unmeasured += bytes;
+    }
+
+    /// Measures the disk if much was written since the last time.
+    pub(crate) fn keep_current(&mut self, memory: u64) {
+        if self.unmeasured > self.space.room() / MEASURING_DIVISOR {
+            self.measure(memory);
+        }
+    }
+
+    pub(crate) fn is_known(&self) -> bool {
+        self.space.room() > 0
+    }
+
+    /// How much space further data needs in a snapshot, in percent of its memory.
+    fn expansion_percent(&self) -> u64 {
+        let DataSizes { memory, snapshot } = self.last;
+        (100 * (snapshot + SMALL_DATA_BYTES) / (memory + SMALL_DATA_BYTES)).clamp(100, EXPANSION_PERCENT_MAX)
+    }
+
+    /// About the size of the next snapshot.
+    fn snapshot_bytes(&self, memory: u64) -> u64 {
+        let expanded = |bytes: u64| bytes * self.expansion_percent() / 100;
+        (self.last.snapshot + expanded(memory)).saturating_sub(expanded(self.last.memory)).max(memory)
+    }
+
+    /// How many bytes of keys and values the disk can hold; 0 if that is unknown.
+    pub(crate) fn capacity(&self) -> u64 {
+        let (allowed, shrunk) =
+            (self.room_max / SNAPSHOT_DIVISOR, |bytes: u64| bytes / self.expansion_percent() * 100);
+        let memory = (self.last.memory + shrunk(allowed)).saturating_sub(shrunk(self.last.snapshot));
+        memory.max(1).min(allowed)
+    }
+
+    /// Whether the disk is short of space.
+    pub(crate) fn is_short(&self, memory: u64) -> bool {
+        self.is_known() && self.space.free < self.snapshot_bytes(memory) + self.space.room() / GROWTH_DIVISOR
+    }
+
+    /// Whether the disk needs a snapshot, after the log has grown by `growth` bytes since the last attempt.
+    pub(crate) fn needs_snapshot(&self, growth: u64, memory: u64) -> bool {
+        if !self.is_known() {
+            return false;
+        }
+        let (room, free) = (self.space.room(), self.space.free);
+        let is_useful = match self.free_after_failure {
+            // The log of a full disk cannot grow, so more space is a reason of its own.
+            Some(before) => free > before + room / SHORT_GROWTH_DIVISOR,
+            // Near the capacity, the size of changed data must be known, and deleted data must free its
+            // space.
+            None => {
+                let has_changed = memory.abs_diff(self.last.memory) > memory.max(self.last.memory) / 4;
+                let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
+                memory > self.capacity() && (has_changed || is_old)
+                    || has_changed && self.last.snapshot > room / GROWTH_DIVISOR
+            }
+        };
+        let is_urgent = growth > room / SHORT_GROWTH_DIVISOR && self.is_short(memory);
+        growth > room / GROWTH_DIVISOR || (is_useful || is_urgent) && free >= self.snapshot_bytes(memory)
+    }
+
+    /// What must wait for a snapshot, of which `written` bytes are written, and since whose start the log has
+    /// grown by `growth` bytes. That part of the log remains until the next snapshot, so both must fit.
+    pub(crate) fn waiting(&self, written: u64, growth: u64, memory: u64) -> Waiting {
+        let (room, snapshot) = (self.space.room(), self.snapshot_bytes(memory));
+        let (rest, margin) = (snapshot.saturating_sub(written), room / MARGIN_DIVISOR);
+        if !self.is_known() || self.space.free < rest / 2 {
+            // If far too little is free, waiting would be useless.
+            return Waiting::Nothing;
+        }
+        let planned = room / GROWTH_DIVISOR + 2 * (room / SNAPSHOT_DIVISOR);
+        let for_next = planned.saturating_sub(2 * snapshot).max(margin).saturating_sub(growth);
+        match self.space.free.saturating_sub(rest + margin).min(for_next) {
+            0 => Waiting::LogWrites,
+            allowance if allowance < room / LAST_ALLOWANCE_DIVISOR => Waiting::Requests,
+            _ => Waiting::Nothing,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MB: u64 = 1_000_000;
+
+    /// A disk with 1,600 MB of room. All sizes are in MB.
+    fn plan(free: u64, memory: u64, snapshot: u64) -> DiskPlan {
+        let last = DataSizes { memory: memory * MB, snapshot: snapshot * MB };
+        let mut plan = DiskPlan { last, ..DiskPlan::default() };
+        plan.set_space(DiskSpace { free: free * MB, used: (1_600 - free) * MB });
+        plan
+    }
+
+    #[test]
+    fn the_capacity_is_the_data_whose_snapshot_needs_a_quarter_of_the_room() {
+        let capacity = |memory, snapshot| plan(1_000, memory, snapshot).capacity().div_ceil(10 * MB) * 10;
+        assert_eq!([capacity(0, 0), capacity(100, 50), capacity(100, 390)], [400, 400, 110]);
+        assert_eq!(capacity(0, 240), 20, "the snapshot has other contents");
+        assert_eq!((plan(0, 0, 800).capacity(), DiskPlan::default().capacity()), (1, 0));
+        let mut filled = plan(1_000, 0, 0);
+        filled.set_space(DiskSpace { free: 0, used: MB });
+        assert_eq!(filled.capacity(), 400 * MB, "another program has filled the disk");
+    }
+
+    #[test]
+    fn a_snapshot_is_due_before_the_log_takes_its_space() {
+        let is_due = |free, growth: u64| plan(free, 100, 100).needs_snapshot(growth * MB, 100 * MB);
+        assert!(!is_due(1_000, 200) && is_due(1_000, 201));
+        assert!(!is_due(300, 26) && is_due(299, 26) && !is_due(299, 25));
+        assert!(!is_due(99, 26), "it would not fit");
+        assert!(!DiskPlan::default().needs_snapshot(u64::MAX, MB));
+    }
+
+    #[test]
+    fn a_snapshot_frees_the_space_of_deleted_data_only_on_a_small_disk() {
+        assert!(plan(600, 400, 400).needs_snapshot(0, 299 * MB));
+        assert!(!plan(600, 400, 400).needs_snapshot(0, 300 * MB));
+        assert!(!plan(600, 200, 200).needs_snapshot(0, 0));
+    }
+
+    #[test]
+    fn a_snapshot_whose_other_contents_prevent_writes_is_repeated() {
+        for (snapshot, age_seconds, is_due) in [(500, 100, false), (500, 500, true), (300, 500, false)] {
+            let plan = DiskPlan { age_seconds, ..plan(1_000, 1, snapshot) };
+            assert_eq!(plan.needs_snapshot(0, MB), is_due, "{snapshot} MB after {age_seconds} s");
+        }
+    }
+
+    #[test]
+    fn a_failed_snapshot_is_repeated_when_there_is_more_space() {
+        for (free, is_due) in [(500, false), (525, false), (526, true)] {
+            let failed = DiskPlan { free_after_failure: Some(500 * MB), ..plan(free, 400, 400) };
+            assert_eq!(failed.needs_snapshot(0, 100 * MB), is_due);
+        }
+    }
+
+    #[test]
+    fn the_log_leaves_the_space_for_the_rest_of_a_snapshot_and_for_the_next_one() {
+        use Waiting::{LogWrites, Nothing, Requests};
+        for (free, written, growth, data, expected) in [
+            (550, 0, 0, 400, Nothing),
+            (549, 0, 0, 400, Requests),
+            (500, 0, 0, 400, LogWrites),
+            (500, 100, 0, 400, Nothing),
+            (199, 0, 0, 400, Nothing),
+            (900, 0, 151, 400, Requests),
+            (900, 0, 200, 400, LogWrites),
+            (900, 0, 700, 100, Nothing),
+        ] {
+            let waiting = plan(free, data, data).waiting(written * MB, growth * MB, data * MB);
+            assert_eq!(waiting, expected, "{free} free, {written} of {data} written, {growth} of log");
+        }
+    }
+}

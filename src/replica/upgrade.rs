@@ -1,0 +1,64 @@
+//! Activates a cluster version.
+//!
+//! A later version can count more memory for the same keys, although the nodes need no more than before the
+//! activation. Above `maxmemory`, keys would then be evicted or writes refused. So the leader raises the
+//! limit by the difference, in the log entry after the activation. Like a CONFIG SET, that holds for all
+//! nodes, and through restarts.
+
+use quorate_base::time::Now;
+use quorate_commands::{self as commands, Batch};
+use quorate_raft::ProposalOutcome;
+use quorate_store::ClusterVersion;
+
+use super::Replica;
+
+/// The limit that leaves as much memory free as before, if the memory of the keys changes from `before` to
+/// `after`. `None`: there is no limit, or at least half of the free memory remains. All are in bytes.
+fn raised_limit(limit: u64, before: u64, after: u64) -> Option<u64> {
+    let rise = after.saturating_sub(before);
+    (limit > 0 && rise > limit.saturating_sub(before) / 2).then(|| limit.saturating_add(rise))
+}
+
+impl Replica {
+    /// Activates a version of the cluster, if this replica leads. All members must support it.
+    pub fn activate(&mut self, now: Now, version: ClusterVersion) {
+        self.upgrade(now, version);
+    }
+
+    /// Like [`Replica::activate`]. Returns the new `maxmemory`, if it was raised.
+    pub fn upgrade(&mut self, now: Now, version: ClusterVersion) -> Option<u64> {
+        self.supports_later_version = version > ClusterVersion::default();
+        let is_due = self.raft.is_leader() && version > self.version();
+        if !(is_due && self.has_applied_term() && self.can_propose_writes(now)) {
+            return None;
+        }
+        let ProposalOutcome::Appended(_) = self.propose(now, None, &commands::new_version(version)) else {
+            return None;
+        };
+        self.proposed_version = version;
+        let databases = self.store.databases();
+        let (before, after) = (databases.memory() as u64, databases.memory_in(version) as u64);
+        let limit = raised_limit(self.memory_limit().bytes, before, after)?;
+        // This is an entry of its own, because earlier releases must be able to decode the activation.
+        let batch =
+            Some(Batch::one(&["_maxmemory", &limit.to_string()])).filter(|it| it.version() <= version)?;
+        let ProposalOutcome::Appended(position) = self.propose(now, None, &batch) else { return None };
+        // No key is evicted until this entry is applied.
+        self.last_eviction = Some(position.index);
+        Some(limit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_limit_that_would_become_tight_is_raised() {
+        assert_eq!(raised_limit(100, 100, 149), Some(149));
+        assert_eq!(raised_limit(100, 80, 100), Some(120));
+        for (limit, before, after) in [(100, 80, 90), (100, 100, 100), (100, 110, 60), (0, 100, 149)] {
+            assert_eq!(raised_limit(limit, before, after), None, "{limit}: from {before} to {after}");
+        }
+    }
+}

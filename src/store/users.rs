@@ -7,7 +7,8 @@
 //! permissions, and no checks are made: see [`Users::is_open`].
 
 use std::collections::BTreeMap;
-use std::{fmt, mem};
+use std::fmt;
+use std::sync::OnceLock;
 
 use quorate_base::codec::{
     DecodeError, {self},
@@ -23,15 +24,62 @@ use super::types::Database;
 pub const DEFAULT_USER: &str = "default";
 
 /// All users.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct Users {
     users: BTreeMap<Box<str>, User>,
     /// The number of changes so far.
     revision: u64,
     /// Whether clients that have not authenticated may do everything.
     is_open: bool,
-    /// A hash of everything above; 0 before the first change.
-    digest: u64,
+    /// A hash of everything above; 0 before the first change. It is calculated when it is needed, so that the
+    /// time of a change does not depend on the number of users.
+    digest: OnceLock<u64>,
+    size: EncodedSize,
+}
+
+impl PartialEq for Users {
+    fn eq(&self, other: &Users) -> bool {
+        (self.revision, &self.users) == (other.revision, &other.users)
+    }
+}
+
+impl Eq for Users {}
+
+/// What the length of [`Users::encode`] follows from.
+#[derive(Clone, Copy, Default, Debug)]
+struct EncodedSize {
+    /// The bytes for the users with their names.
+    users: usize,
+    /// The bytes for the selectors with the names of their users.
+    selectors: usize,
+    /// The number of all [`Permissions`].
+    permissions: usize,
+    /// The number of those that forbid a database.
+    restricted: usize,
+}
+
+impl EncodedSize {
+    /// The size after the part of one user was added or subtracted with `combine`.
+    fn with(self, combine: fn(usize, usize) -> usize, name: &str, user: &User) -> EncodedSize {
+        let selectors =
+            if user.selectors.is_empty() { 0 } else { codec::encode(&(name, &user.selectors)).len() };
+        let restricted = user.all_permissions().filter(|it| it.forbidden_databases != DatabaseSet::default());
+        EncodedSize {
+            users: combine(self.users, codec::encode(&(name, user)).len()),
+            selectors: combine(self.selectors, selectors),
+            permissions: combine(self.permissions, user.all_permissions().count()),
+            restricted: combine(self.restricted, restricted.count()),
+        }
+    }
+
+    fn bytes(self) -> usize {
+        // The revision and the length of each list.
+        const NUMBER: usize = size_of::<u64>();
+        let selectors = if self.selectors + self.restricted > 0 { NUMBER + self.selectors } else { 0 };
+        let databases =
+            if self.restricted > 0 { NUMBER + self.permissions * size_of::<DatabaseSet>() } else { 0 };
+        2 * NUMBER + self.users + selectors + databases
+    }
 }
 
 /// Identifies a user on whose behalf a command runs. A user that was deleted and created again is a different
@@ -210,11 +258,16 @@ impl Users {
     ///
     /// If all users together would be too large. Then nothing changes.
     pub fn put(&mut self, name: &str, mut user: User) -> Result<(), TooManyUsers> {
-        let revision = self.revision + 1;
-        user.created = self.get(name).map_or(revision, |known| known.created);
-        let mut users = self.users.clone();
-        users.insert(name.into(), user);
-        *self = Users::of(users, revision).ok_or(TooManyUsers)?;
+        let (revision, known) = (self.revision + 1, self.get(name));
+        user.created = known.map_or(revision, |known| known.created);
+        let others = known.map_or(self.size, |known| self.size.with(usize::strict_sub, name, known));
+        let size = others.with(usize::strict_add, name, &user);
+        if size.bytes() > USERS_BYTES_MAX {
+            return Err(TooManyUsers);
+        }
+        self.users.insert(name.into(), user);
+        self.is_open = self.default_user() == &User::unrestricted();
+        (self.revision, self.size, self.digest) = (revision, size, OnceLock::new());
         Ok(())
     }
 
@@ -239,27 +292,34 @@ impl Users {
     ///
     /// If one of them is the default user.
     pub fn remove<'a>(&mut self, names: impl Iterator<Item = &'a str>) -> usize {
-        let count = names.filter(|name| self.users.remove(*name).is_some()).count();
-        if count > 0 {
-            let (users, revision) = (mem::take(&mut self.users), self.revision + count as u64);
-            *self = Users::of(users, revision).expect("the default user remains, and the others still fit");
+        let mut count = 0;
+        for name in names {
+            assert!(name != DEFAULT_USER, "the default user remains");
+            let Some(user) = self.users.remove(name) else { continue };
+            (self.size, self.digest) = (self.size.with(usize::strict_sub, name, &user), OnceLock::new());
+            self.revision += 1;
+            count += 1;
         }
         count
     }
 
     /// A hash of all users that is equal on all nodes; 0 before the first change.
     pub(super) fn digest(&self) -> u64 {
-        self.digest
+        *self.digest.get_or_init(|| xxh3_64(&self.encode()))
     }
 
-    /// Creates the set of all users and calculates its digest. `None` if the users are too large together, or
-    /// the default user is missing.
+    /// Creates the set of all users. `None` if they are too large together, or the default user is missing.
     fn of(users: BTreeMap<Box<str>, User>, revision: u64) -> Option<Users> {
         let is_open = users.get(DEFAULT_USER)? == &User::unrestricted();
-        let mut users = Users { users, revision, is_open, digest: 0 };
-        let encoded = users.encode();
-        users.digest = xxh3_64(&encoded);
-        (encoded.len() <= USERS_BYTES_MAX).then_some(users)
+        let add = |size: EncodedSize, (name, user): (&str, _)| size.with(usize::strict_add, name, user);
+        let size = users.iter().map(|(name, user)| (&**name, user)).fold(EncodedSize::default(), add);
+        (size.bytes() <= USERS_BYTES_MAX).then(|| Users {
+            users,
+            revision,
+            is_open,
+            digest: OnceLock::new(),
+            size,
+        })
     }
 
     /// The encoding in snapshots.
@@ -352,7 +412,7 @@ struct NamedUser {
 impl Default for Users {
     fn default() -> Users {
         let users = [(DEFAULT_USER.into(), User::unrestricted())].into();
-        Users { users, revision: 0, is_open: true, digest: 0 }
+        Users { digest: 0.into(), ..Users::of(users, 0).expect("one user is small") }
     }
 }
 
@@ -467,5 +527,44 @@ mod tests {
         let before = users.clone();
         assert_eq!(users.put("b", large), Err(TooManyUsers));
         assert_eq!(users, before);
+    }
+
+    /// Nodes of all releases must refuse the same change.
+    #[test]
+    fn the_counted_size_is_that_of_the_encoding() {
+        let restricted = Permissions {
+            forbidden_databases: Database::new(3).into_iter().collect(),
+            ..Permissions::default()
+        };
+        let variants = [
+            Some(User::unrestricted()),
+            Some(User { selectors: vec![User::unrestricted().permissions; 2], ..User::default() }),
+            Some(User { permissions: restricted.clone(), ..User::default() }),
+            Some(User { selectors: vec![restricted], ..User::default() }),
+            None,
+        ];
+        let mut users = Users::default();
+        for (first, second) in variants.iter().flat_map(|first| variants.iter().map(move |it| (first, it))) {
+            for (name, user) in [("a", first), ("another", second)] {
+                match user {
+                    Some(user) => users.put(name, user.clone()).expect("small"),
+                    None => assert!(users.remove([name].into_iter()) <= 1),
+                }
+                assert_eq!(
+                    (users.size.bytes(), users.digest()),
+                    (users.encode().len(), xxh3_64(&users.encode()))
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_change_does_not_visit_the_other_users() {
+        let mut users = Users::default();
+        users.put("a", User::unrestricted()).expect("small");
+        let address = |users: &Users| users.default_user().permissions.keys.as_ptr();
+        let before = address(&users);
+        users.put("b", User::default()).expect("small");
+        assert_eq!((address(&users), users.digest.get()), (before, None));
     }
 }

@@ -30,6 +30,7 @@ mod faults {
     mod capacity;
     mod catch_up;
     mod claims;
+    mod client_budget;
     mod clocks;
     mod connections;
     mod damage;

@@ -39,6 +39,10 @@ pub const COMMAND_BYTES_MAX: usize = VALUE_BYTES_MAX + REQUEST_ROOM_BYTES;
 /// times, and every node that applies it has to store the replies.
 pub const REPLY_BYTES_MAX: usize = VALUE_BYTES_MAX + (16 << 20);
 
+/// Maximum size of the reply to a large read that the node of its client executes, in bytes. Each element
+/// counts with 40 bytes more than its content.
+pub const LOCAL_REPLY_BYTES_MAX: usize = 512 << 20;
+
 /// Maximum size of the replies before those of a transaction in the same log entry, in bytes. The transaction
 /// can have replies of [`REPLY_BYTES_MAX`], and one message to another node contains all of them.
 pub const REPLY_BYTES_BEFORE_TRANSACTION: usize = 8 << 20;
@@ -70,8 +74,7 @@ pub const SCAN_VISITED_MAX: u64 = 10_000;
 /// One SCAN call ends after returning this many bytes.
 pub const SCAN_BYTES_MAX: usize = 1 << 20;
 
-/// Maximum number of keys in the store for which KEYS is allowed. In a transaction or a script, KEYS visits
-/// all keys at once, and all other clients wait meanwhile.
+/// Maximum number of keys in the store for which KEYS is allowed while the version of the cluster is below 7.
 pub const KEYS_VISITED_MAX: usize = 1_000_000;
 
 /// Maximum number of expired keys that one log entry deletes. The next entry deletes more, and commands of

@@ -73,6 +73,11 @@ impl Invocation<'_> {
         }
     }
 
+    /// Sets the limit for the reply to a read that is not part of a log entry, in bytes.
+    pub fn limit_reply(&mut self, bytes_max: usize) {
+        self.reply_bytes_max = bytes_max;
+    }
+
     /// The arguments.
     pub fn arguments(&self) -> Arguments<'_> {
         let mut arguments = Arguments::of(self.command, &self.words);

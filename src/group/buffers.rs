@@ -122,6 +122,22 @@ impl Buffers {
         }
     }
 
+    /// The memory of both buffers, in bytes.
+    pub fn capacity(&self) -> usize {
+        self.input.capacity() + self.output.capacity()
+    }
+
+    /// Frees the memory of a buffer that is mostly unused, even if it is small. Afterwards,
+    /// [`Buffers::parsed_since`] returns nothing.
+    pub fn shrink(&mut self) {
+        if self.input.capacity() > 2 * self.input().len() {
+            (self.input, self.consumed) = (self.input().to_vec(), 0);
+        }
+        if self.output.capacity() > 2 * self.unsent().len() {
+            (self.output, self.sent) = (self.unsent().to_vec(), 0);
+        }
+    }
+
     /// Frees all memory if there is neither input nor output.
     pub fn free_empty(&mut self) {
         if self.input().is_empty() && self.unsent().is_empty() {

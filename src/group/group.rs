@@ -388,7 +388,8 @@ impl Group {
             batch.request.batch = quorate_commands::blocking(id, &batch.request.batch);
         }
         // Commands that change what this node reads itself, such as settings and users, end their batch.
-        let changes_node = batch.admin.is_some() || batch.is_complete && batch.blocks_until.is_none();
+        let changes_node =
+            batch.admin.is_some() || batch.changes_users || batch.is_complete && batch.blocks_until.is_none();
         self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
         if (reads_own_node || changes_node) && batch.is_write() {
             self.pending.update(number, |pending| pending.reads_own_node = true);

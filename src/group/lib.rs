@@ -8,6 +8,7 @@ mod archive;
 mod backup;
 mod buffers;
 mod capacity;
+mod client_budget;
 mod clock_check;
 mod disk_capacity;
 mod disk_plan;

@@ -49,6 +49,9 @@ pub struct ClientBatch {
     /// commands of a batch are executed in the same turn; or later commands depend on its reply, as after
     /// AUTH.
     pub is_complete: bool,
+    /// Whether it changes users although further commands may follow. The next batch of its client must find
+    /// the change on this node.
+    pub changes_users: bool,
 }
 
 /// How long a client waits until its node has executed all confirmed writes.

@@ -82,7 +82,8 @@ pub struct Request {
     pub batch: Batch,
     /// The maximum size of the reply in bytes, if the request only reads. Reads that do not fit are returned
     /// in [`Response::Partial`], to be sent again. If this is `READ_REPLY_BYTES` or more, the last value
-    /// may exceed it, so that values of any size can be read.
+    /// may exceed `READ_REPLY_BYTES`, so that values of any size can be read. A higher number is then the
+    /// limit for a reply with several elements, which is otherwise `REPLY_BYTES_MAX`.
     pub reply_bytes_max: usize,
 }
 

@@ -96,7 +96,7 @@ impl Replica {
             if !self.apply_entry(Position { term, index }, bytes, &update, may_be_large) {
                 return false;
             }
-            if self.is_turn_long(steps_before) {
+            if self.is_turn_long(steps_before) || self.large.has_many_replies() {
                 self.raft.return_unapplied(index);
                 return false;
             }
@@ -184,6 +184,9 @@ impl Replica {
         let is_blocked = self.collect_blocking_events(reply_to.is_some(), &values);
         // The attempt, if this node has forwarded the request.
         let own = Attempt::of_entry(bytes).filter(|attempt| attempt.node == self.raft.id().0);
+        if own.is_some() || reply_to.is_some() {
+            self.large.count_replies(&values);
+        }
         if own.is_some() && !self.is_serving() {
             // The replies may be wrong.
             self.attempts.has_gap = true;

@@ -33,6 +33,9 @@ use super::events::{Job, Output, Purpose, Reply, ReplyTo, Request, Response};
 /// The speed that the estimates of [`large::steps`] assume.
 const STEPS_PER_MICROSECOND: u64 = 100;
 
+/// When the replies to writes have reached this size, in bytes, the next turn applies the other entries.
+const WRITE_REPLY_BYTES_PER_TURN: usize = 4 << 20;
+
 /// The results of a job, until their log entry is applied.
 #[derive(Debug)]
 struct EntryResults {
@@ -97,9 +100,21 @@ pub struct LargeCommands {
     jobs: Vec<Job>,
     /// The estimated steps of the commands that this thread has executed in this turn.
     pub(super) turn_steps: usize,
+    /// The size of the replies to writes in this turn, in bytes.
+    turn_reply_bytes: usize,
 }
 
 impl LargeCommands {
+    /// Counts replies to a write, which stay in memory at least until the end of the turn.
+    pub(super) fn count_replies(&mut self, values: &[Value]) {
+        self.turn_reply_bytes += values.iter().map(Value::size).sum::<usize>();
+    }
+
+    /// Whether the next entries must wait until the ports have got these replies.
+    pub(super) fn has_many_replies(&self) -> bool {
+        self.turn_reply_bytes >= WRITE_REPLY_BYTES_PER_TURN
+    }
+
     /// The number of requests that wait for a job.
     pub(super) fn request_count(&self) -> usize {
         self.reads.len() + self.writes.len()
@@ -170,8 +185,9 @@ impl LargeCommands {
 impl Replica {
     /// Copies the keys for a confirmed read whose first command is large. However long the read waits for its
     /// job, it sees the keys and the permissions of this moment.
-    pub(super) fn add_large_read(&mut self, reply_to: ReplyTo, batch: Batch) {
-        let first = batch.commands().next().expect("it has a command");
+    pub(super) fn add_large_read(&mut self, reply_to: ReplyTo, batch: Batch, reply_bytes_max: usize) {
+        let mut first = batch.commands().next().expect("it has a command");
+        first.limit_reply(reply_bytes_max);
         let work = match KeyListing::of(&first) {
             Some(listing) => ReadWork::Listing(listing),
             None => ReadWork::Waiting(large::Job::of_read(&self.store, &first)),
@@ -358,6 +374,7 @@ impl Replica {
         if !self.large.is_stalled && !self.raft.has_unapplied() {
             self.raft.limit_committed(usize::MAX);
         }
+        self.large.turn_reply_bytes = 0;
         output.jobs.append(&mut self.large.jobs);
         output.read_replies.append(&mut self.large.read_replies);
     }

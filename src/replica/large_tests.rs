@@ -231,3 +231,16 @@ fn keys_in_steps_checks_its_pattern_and_later_changes_of_permissions() {
     let replies = format!("{:?}", leader.output.read_replies);
     assert!(replies.contains("NOPERM"), "{replies}");
 }
+
+#[test]
+fn writes_with_large_replies_are_applied_in_several_turns() {
+    let mut leader = Leader::new();
+    leader.send(1, "setrange k 3000000 x");
+    assert_eq!(leader.replies().len(), 1);
+    (2..7).for_each(|number| leader.send(number, "incr n, get k"));
+    let turns = (0..8).map(|_| {
+        leader.turn();
+        leader.output.replies.drain(..).count()
+    });
+    assert_eq!(turns.filter(|replies| *replies > 0).collect::<Vec<_>>(), [2, 2, 1]);
+}

@@ -1,7 +1,7 @@
 //! Requests that only read: a leader executes them without a log entry.
 
 use quorate_base::contain::contain;
-use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN, STEPS_PER_TURN};
+use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_MAX, REPLY_BYTES_PER_TURN, STEPS_PER_TURN};
 use quorate_base::time::{Instant, Now};
 use quorate_commands as commands;
 use quorate_commands::{Batch, Run, large};
@@ -19,6 +19,11 @@ pub struct PendingRead {
     pub(super) request: Request,
     /// Cluster time at its first execution. It must not see what has expired until then; see `expiry`.
     pub time: Option<ClusterTime>,
+}
+
+/// The limit for a single reply to a request with this `reply_bytes_max`, in bytes.
+fn single_reply_max(reply_bytes_max: usize) -> usize {
+    if reply_bytes_max == READ_REPLY_BYTES { REPLY_BYTES_MAX } else { reply_bytes_max }
 }
 
 impl Replica {
@@ -118,7 +123,12 @@ impl Replica {
         }
         match response {
             Some(response) => self.reply(reply_to.clone(), response),
-            None => self.add_large_read(reply_to.clone(), request.batch.clone()),
+            None => {
+                // The reply for another node has to fit into a message.
+                let sendable = if let ReplyTo::Local(_) = reply_to { usize::MAX } else { REPLY_BYTES_MAX };
+                let bytes_max = single_reply_max(request.reply_bytes_max).min(sendable);
+                self.add_large_read(reply_to.clone(), request.batch.clone(), bytes_max);
+            }
         }
         Some(bytes)
     }
@@ -132,11 +142,12 @@ impl Replica {
             return (Some(Response::to_first(values, batch)), 0);
         }
         let bytes_max = reply_bytes_max.min(READ_REPLY_BYTES);
+        let single_max = single_reply_max(reply_bytes_max).min(REPLY_BYTES_MAX);
         if batch.len() > 1 {
             commands::prefetch(&self.store, std::iter::once(batch.commands()));
         }
         let (mut values, mut bytes) = (Vec::with_capacity(batch.len()), 0);
-        for invocation in batch.commands() {
+        for mut invocation in batch.commands() {
             let steps = large::steps(&self.store, &invocation);
             if large::is_large(steps) {
                 // The client needs room for a reply of any size. If it has none, it waits for a permit.
@@ -166,7 +177,11 @@ impl Replica {
                     };
                     value
                 }
-                _ => commands::read(&self.store, &invocation),
+                _ => match commands::read_within(&self.store, &mut invocation, single_max) {
+                    Ok(value) => value,
+                    Err(error) if bytes_max == READ_REPLY_BYTES => error.into(),
+                    Err(_) => break,
+                },
             };
             test_faults::after_command(&invocation);
             bytes += value.size();

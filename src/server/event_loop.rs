@@ -224,6 +224,7 @@ impl EventLoop {
     /// Runs a turn of the node, and the work that follows from it.
     fn turn(&mut self, now: Now) -> io::Result<()> {
         turn::run(self, now)?;
+        self.io.set_budget(&self.node);
         self.io.flush(now.monotonic, self.state.spin.is_busy());
         self.note_readiness();
         let databases = self.node.group.replica.store().databases();

@@ -156,6 +156,10 @@ rules! {
     V7 {
         /// The leader gives the cluster a random id, which snapshots contain.
         UniqueIds,
+        /// KEYS works with any number of keys in the database.
+        KeysInLargeDatabases,
+        /// A deletion of the etcd API can return as many old values as a read.
+        LargeEtcdDeletions,
         /// Renewing and listing leases needs permissions for their keys.
         LeasePermissions,
         /// Expired fields of a hash are missing for all commands, even before they are deleted.

@@ -51,6 +51,10 @@ pub struct Modes {
     pub clients_limit: Cell<i64>,
     /// The setting `maxmemory`, as of the latest requests.
     pub memory_bytes_max: Cell<u64>,
+    /// The largest request or transaction for which the node has memory at present, in bytes.
+    pub request_bytes_max: Cell<Option<usize>>,
+    /// The memory of the Redis port and that of the etcd port as of the latest turn, in bytes.
+    pub buffer_bytes: [Cell<usize>; 2],
     /// The settings without an effect that CONFIG SET has changed, by their names.
     pub internals: RefCell<BTreeMap<&'static str, i64>>,
     /// Whether a client has asked for a snapshot of this node.
@@ -63,6 +67,11 @@ pub struct Modes {
 pub type SharedModes = Rc<Modes>;
 
 impl Modes {
+    /// The memory for the requests, replies and messages of all clients, in bytes.
+    pub fn client_bytes(&self) -> usize {
+        self.buffer_bytes.iter().map(Cell::get).sum()
+    }
+
     /// The limit for all clients that do not read at present, in bytes, and the setting that causes it.
     pub fn unread_limit(&self) -> (usize, &'static str) {
         let limit = self.clients_limit.get();

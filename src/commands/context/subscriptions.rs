@@ -20,6 +20,8 @@ pub struct Subscriptions {
     names: BTreeMap<u64, [BTreeSet<Rc<[u8]>>; 3]>,
     /// The approximate size of all subscriptions, in bytes.
     bytes: usize,
+    /// The limit for [`Subscriptions::memory`] that the budget of the node sets.
+    memory_max: Option<usize>,
 }
 
 /// What a client can subscribe to.
@@ -44,7 +46,20 @@ pub type SubscriptionCounts = [usize; 3];
 /// maps.
 const SUBSCRIPTION_BYTES: usize = 128;
 
+/// With partly filled nodes of the trees, a subscription needs up to this many times its size.
+const MEMORY_FACTOR: usize = 2;
+
 impl Subscriptions {
+    /// The approximate memory of all subscriptions, in bytes.
+    pub fn memory(&self) -> usize {
+        MEMORY_FACTOR * self.bytes
+    }
+
+    /// Sets how many bytes the node has for subscriptions. Existing ones remain.
+    pub fn set_memory_max(&mut self, bytes: usize) {
+        self.memory_max = Some(bytes);
+    }
+
     /// Whether no client has a subscription.
     pub fn is_empty(&self) -> bool {
         self.names.is_empty()
@@ -53,7 +68,8 @@ impl Subscriptions {
     /// Whether the size limit permits subscriptions to these channels or patterns.
     pub(crate) fn has_room_for(&self, names: &[&[u8]]) -> bool {
         let added: usize = names.iter().map(|name| name.len() + SUBSCRIPTION_BYTES).sum();
-        self.bytes + added <= SUBSCRIPTIONS_BYTES_MAX
+        self.bytes + added
+            <= SUBSCRIPTIONS_BYTES_MAX.min(self.memory_max.unwrap_or(usize::MAX) / MEMORY_FACTOR)
     }
 
     /// Adds a subscription of a client, unless it exists.

@@ -60,6 +60,8 @@ pub struct Tracking {
     reader_count: usize,
     /// The approximate size of `prefixes`, in bytes.
     prefix_bytes: usize,
+    /// The limit for the sum of both sizes that the budget of the node sets.
+    memory_max: usize,
     /// The largest number of keys in `readers`. 0: only their size is limited.
     pub(crate) keys_max: usize,
     /// The last key that was removed because there were too many. The next removal takes the key after it.
@@ -165,6 +167,7 @@ impl Tracking {
             reader_bytes: 0,
             reader_count: 0,
             prefix_bytes: 0,
+            memory_max: usize::MAX,
             keys_max: KEYS_MAX,
             last_removed: None,
             has_readers: false,
@@ -198,6 +201,16 @@ impl Tracking {
         (self.reader_count, self.prefixes.len())
     }
 
+    /// The approximate memory of the tracked keys and prefixes, in bytes.
+    pub fn memory(&self) -> usize {
+        self.reader_bytes + self.prefix_bytes
+    }
+
+    /// Sets how many bytes the node has for them. Prefixes can use half of that.
+    pub fn set_memory_max(&mut self, bytes: usize) {
+        self.memory_max = bytes;
+    }
+
     /// Changes the setting `tracking-table-max-keys`.
     pub(crate) fn set_keys_max(&mut self, keys_max: usize) {
         self.keys_max = keys_max;
@@ -226,7 +239,7 @@ impl Tracking {
                 }
                 let options = options.merged_with(old)?;
                 let added: usize = options.prefixes.iter().map(|prefix| prefix.len() + KEY_BYTES).sum();
-                if self.prefix_bytes + added > SUBSCRIPTIONS_BYTES_MAX {
+                if self.prefix_bytes + added > SUBSCRIPTIONS_BYTES_MAX.min(self.memory_max / 2) {
                     let text = "the clients of this node have too many prefixes; connect to another node";
                     return Err(CommandError::new(text));
                 }
@@ -359,7 +372,8 @@ impl Tracking {
     /// their caches, because later changes will not be reported.
     fn enforce_limits(&mut self) {
         let keys_max = if self.keys_max == 0 { usize::MAX } else { self.keys_max };
-        while self.readers.len() > keys_max || self.reader_bytes > TRACKED_BYTES_MAX {
+        let bytes_max = TRACKED_BYTES_MAX.min(self.memory_max.saturating_sub(self.prefix_bytes));
+        while self.readers.len() > keys_max || self.reader_bytes > bytes_max {
             // Continue after the key that was removed last, so that no key is removed more often than others.
             let start = self.last_removed.take().map_or(Bound::Unbounded, Bound::Excluded);
             let next =
@@ -448,6 +462,8 @@ impl Tracking {
         if self.clients.is_empty() {
             return;
         }
+        // The data may have grown, and left less memory for the tracked keys.
+        self.enforce_limits();
         let outdated = || entries.iter().flat_map(|(index, keys)| keys.iter().map(move |key| (*index, key)));
         // After FLUSHALL, for example, all keys are outdated.
         if outdated().any(|(_, outdated)| outdated.key.is_none()) {

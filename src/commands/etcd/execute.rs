@@ -225,7 +225,11 @@ impl<'a> Step<'a> {
             Step::Range(request) => room.reserve(space, etcd(space), request, changes)?,
             Step::Invalid(error) => return Err(*error),
             Step::Delete(request) => {
-                if request.prev_kv {
+                if request.prev_kv && space.version().has(Rule::LargeEtcdDeletions) {
+                    let mut old_values = changes.old_values.take().unwrap_or_else(Room::of_read);
+                    old_values.reserve_all(space, etcd(space), &request.range, changes)?;
+                    changes.old_values = Some(old_values);
+                } else if request.prev_kv {
                     room.reserve_all(space, etcd(space), &request.range, changes)?;
                 }
                 changes.deleted += etcd(space).range(&request.range).len();

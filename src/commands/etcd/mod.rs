@@ -43,7 +43,7 @@ pub use requests::{
     Comparison, DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation,
     PutRequest, RangeRequest, SortTarget, Txn,
 };
-pub use selection::{Selection, estimate_response};
+pub use selection::{Selection, estimate_old_values, estimate_response};
 
 use super::arguments::Arguments;
 use super::error::CommandError;

@@ -19,6 +19,9 @@ pub(super) struct Changes<'a> {
     pub(super) puts: BTreeMap<&'a Bytes, &'a PutRequest>,
     /// The number of keys that will be deleted.
     pub(super) deleted: usize,
+    /// The room that is left for the values of deleted keys, once there are any. They have a higher limit
+    /// than the rest of the response, which can contain the same value many times.
+    pub(super) old_values: Option<Room>,
 }
 
 /// A key in the result.
@@ -38,8 +41,7 @@ impl Default for Room {
 }
 
 impl Room {
-    /// The limit for a request that only reads, and is no log entry. All nodes have to reject the same log
-    /// entries, also those of earlier releases, so their limit is lower.
+    /// The limit for a request that only reads and is no log entry, and for the values of deleted keys.
     pub(super) fn of_read() -> Room {
         Room(ETCD_READ_BYTES_MAX)
     }

@@ -11,7 +11,7 @@ use quorate_store::etcd::{EtcdKeys, KeyRange, KeyVersion, KeysAtRevision, RangeE
 use super::range::{
     METADATA_BYTES, {self},
 };
-use super::requests::{EtcdError, RangeRequest, SortTarget};
+use super::requests::{EtcdError, Operation, RangeRequest, SortTarget};
 
 /// A copy of a key with its metadata has at least this many bytes.
 const COPY_BYTES_MIN: usize = 32;
@@ -155,13 +155,42 @@ fn needed_range(etcd: &EtcdKeys, request: &RangeRequest, revision: u64) -> KeyRa
     }
 }
 
+/// Estimates the size of the deleted values that an operation can return, in bytes. Stops as soon as it
+/// exceeds `bytes_max`.
+pub fn estimate_old_values(space: &Keyspace, operation: &Operation, bytes_max: usize) -> usize {
+    let of_all = |operations: &[Operation]| {
+        operations.iter().fold(0, |sum: usize, inner| match bytes_max.checked_sub(sum) {
+            Some(left) => sum + estimate_old_values(space, inner, left),
+            None => sum,
+        })
+    };
+    match operation {
+        Operation::Delete(request) if request.prev_kv => {
+            estimate_keys(space, &request.range, (usize::MAX, true), bytes_max)
+        }
+        Operation::Txn(txn) => of_all(&txn.success).max(of_all(&txn.failure)),
+        _ => 0,
+    }
+}
+
 /// Estimates the size of the response to a request from the first present keys in its range, in bytes. Stops
 /// as soon as it exceeds `bytes_max`.
 pub fn estimate_response(space: &Keyspace, request: &RangeRequest, bytes_max: usize) -> usize {
-    let Some(etcd) = space.etcd().filter(|_| !request.count_only) else { return 0 };
+    let limit = if request.count_only { 0 } else { request.limit() };
+    estimate_keys(space, &request.range, (limit, !request.keys_only), bytes_max)
+}
+
+/// The same for up to `limit` keys of a range.
+fn estimate_keys(
+    space: &Keyspace,
+    keys: &KeyRange,
+    (limit, has_values): (usize, bool),
+    bytes_max: usize,
+) -> usize {
+    let Some(etcd) = space.etcd() else { return 0 };
     let mut bytes = 0;
-    for (key, _) in etcd.range(&request.range).take(request.limit()) {
-        let value_bytes = if request.keys_only { 0 } else { range::value(space, key).len() };
+    for (key, _) in etcd.range(keys).take(limit) {
+        let value_bytes = if has_values { range::value(space, key).len() } else { 0 };
         bytes += key.len() + value_bytes + METADATA_BYTES;
         if bytes > bytes_max {
             break;

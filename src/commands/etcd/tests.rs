@@ -351,7 +351,6 @@ fn a_request_whose_response_is_too_large_changes_nothing() {
     };
     let txn = |success| EtcdRequest::Keys(Operation::Txn(Txn { success, ..Txn::default() }));
     for request in [
-        EtcdRequest::Keys(delete("b", "c", true)),
         txn(vec![put("c", 1), read("b", 0)]),
         txn(vec![put("c", 1 << 20), read("c", 0), read("c", 0), read("c", 0), read("c", 0)]),
         // Before the deletion, the first five keys are small. After it, they are large.
@@ -363,6 +362,23 @@ fn a_request_whose_response_is_too_large_changes_nothing() {
     let request = txn(vec![put("a", 1), delete("a0", "a3", true), read("a", 3), read("b", 3)]);
     assert!(cluster.request(&request).is_ok());
     assert_eq!(cluster.keys().len(), before.len() - 2);
+}
+
+#[test]
+fn a_deletion_returns_more_old_values_from_version_7_on() {
+    for (version, count, remaining) in
+        [(ClusterVersion::V6, 5, 5), (ClusterVersion::V7, 5, 0), (ClusterVersion::V7, 32, 32)]
+    {
+        let mut cluster = Cluster::with_version(version);
+        (0..count).for_each(|number| drop(cluster.put(&format!("k{number}"), &"x".repeat(1 << 20), None)));
+        let delete = Operation::Delete(DeleteRequest { range: KeyRange::all(), prev_kv: true });
+        match cluster.request(&EtcdRequest::Keys(delete)) {
+            Ok(EtcdResponse::Delete(_, _, old)) => assert_eq!((old.len(), remaining), (count, 0)),
+            other => assert_eq!((other, remaining), (Err(EtcdError::ResponseTooLarge), count)),
+        }
+        let space = cluster.store.databases().get(quorate_store::Database::ETCD);
+        assert_eq!(space.len(), remaining);
+    }
 }
 
 #[test]

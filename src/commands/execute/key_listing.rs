@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use quorate_base::limits::{KEYS_VISITED_MAX, LISTED_KEYS_PER_TURN, REPLY_BYTES_MAX};
+use quorate_base::limits::LISTED_KEYS_PER_TURN;
 use quorate_base::lower_limits;
 use quorate_store::{ClusterTime, Database, EntryRef, Key, KeyRef, Keyspace, Store, Value};
 use quorate_wire::resp::number::matches;
@@ -14,7 +14,8 @@ use quorate_wire::resp::number::matches;
 use super::{check, reply};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::scan::too_many_keys;
+use crate::keyspace::scan::check_key_count;
+use crate::reply_room;
 use crate::spec::{Flags, Outcome};
 
 /// After this many restarts, a listing visits all keys in one step. Otherwise it might never end.
@@ -33,6 +34,7 @@ pub struct KeyListing {
     found: BTreeMap<Key, Option<ClusterTime>>,
     /// Their size in a reply, in bytes.
     bytes: usize,
+    bytes_max: usize,
     restarts: usize,
 }
 
@@ -58,6 +60,7 @@ impl KeyListing {
             phase: Phase::Visiting(None),
             found: BTreeMap::new(),
             bytes: 0,
+            bytes_max: invocation.reply_bytes_max,
             restarts: 0,
         })
     }
@@ -107,12 +110,12 @@ impl KeyListing {
     fn visit(&mut self, store: &Store, last: Option<&Key>, mut count: usize) -> Result<(), CommandError> {
         let space = store.databases().get(self.database);
         // SWAPDB can replace the database.
-        if last.is_none() && space.len() > KEYS_VISITED_MAX {
-            return Err(too_many_keys());
+        if last.is_none() {
+            check_key_count(space, || space.len())?;
         }
         for (key, entry) in space.walk(last.map_or(Bound::Unbounded, Bound::Excluded)) {
             self.look_at(space, key, Some(entry).filter(|_| !space.is_hidden(key.as_bytes())));
-            if self.bytes > REPLY_BYTES_MAX {
+            if self.bytes > self.bytes_max {
                 break;
             }
             count = count.saturating_sub(1 + key.as_bytes().len() * self.pattern.len() / COMPARISONS_PER_KEY);
@@ -121,8 +124,8 @@ impl KeyListing {
                 return Ok(());
             }
         }
-        if self.bytes > REPLY_BYTES_MAX {
-            return Err(CommandError::reply_too_long());
+        if self.bytes > self.bytes_max {
+            return Err(reply_room::exceeded(self.bytes_max));
         }
         self.phase = Phase::Replying { clock: space.clock(), names: Vec::with_capacity(self.found.len()) };
         Ok(())

@@ -27,6 +27,7 @@ use crate::batch::{Batch, Commands};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::{payloads, work};
+use crate::reply_room;
 use crate::spec::{Flags, Outcome, Run};
 
 /// Whether work with this number of steps is done by another thread.
@@ -110,14 +111,16 @@ pub struct Job {
     commands: Vec<(Batch, usize, Excerpt)>,
     /// When the results have this size, in bytes, the other commands are left out.
     bytes_max: usize,
+    /// Whether the commands are not part of a log entry.
+    is_read: bool,
 }
 
 impl Job {
     /// The job for a command that only reads. [`steps`] must have found it large in this state of the store,
     /// which includes the check of its permissions.
     pub fn of_read(store: &Store, invocation: &Invocation<'_>) -> Job {
-        let mut job = Job::default();
-        job.add(store, invocation, REPLY_BYTES_MAX);
+        let mut job = Job { is_read: true, ..Job::default() };
+        job.add(store, invocation, invocation.reply_bytes_max);
         job
     }
 
@@ -171,6 +174,9 @@ impl Job {
                 reply(match invocation.command.run {
                     _ if invocation.command.flags.has(Flags::DECODES_PAYLOAD) => {
                         payloads::store_decoded(space, &invocation.arguments())
+                    }
+                    Run::Read(run) if self.is_read => {
+                        reply_room::within(reply_bytes_max, || reply(run(space, &invocation.arguments())))
                     }
                     Run::Read(run) => run(space, &invocation.arguments()),
                     Run::Write(run) => run(space, &invocation.arguments()),

@@ -247,6 +247,21 @@ pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
     value
 }
 
+/// Like [`read`], but gives up when the reply exceeds `bytes_max`. A script keeps the limit of log entries,
+/// because it could catch the error.
+///
+/// # Errors
+///
+/// The reply for the client, if the limit was exceeded.
+#[inline]
+pub fn read_within(store: &Store, invocation: &mut Invocation<'_>, bytes_max: usize) -> Outcome {
+    if let Run::Script { .. } = invocation.command.run {
+        return Ok(read(store, invocation));
+    }
+    invocation.limit_reply(bytes_max);
+    crate::reply_room::within(bytes_max, || read(store, invocation))
+}
+
 /// Loads the entries for the first keys of these commands into the CPU caches. Otherwise the CPU would wait
 /// for the memory of one key after the other. Returns whether one of the commands can be large, which saves
 /// another pass over them.

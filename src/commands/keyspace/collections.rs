@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use quorate_base::limits::{REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
+use quorate_base::limits::{SCAN_BYTES_MAX, SCAN_VISITED_MAX};
 use quorate_base::portable::to_usize;
 use quorate_base::prng::Prng;
 use quorate_store::{ClusterVersion, Collection, Key, Keyspace, Name, Rule, Value};
@@ -12,6 +12,7 @@ use quorate_wire::resp::number::matches;
 use crate::allowance;
 use crate::arguments::{Arguments, to_integer, to_keys, to_option, to_pattern};
 use crate::error::CommandError;
+use crate::reply_room;
 use crate::spec::Outcome;
 
 /// HSCAN, SSCAN and ZSCAN return a collection with up to this many elements in one call, whatever COUNT is.
@@ -20,7 +21,7 @@ pub(super) const SCANNED_AT_ONCE_MAX: usize = 128;
 
 /// Collects the elements of a reply. Fails if they exceed the size limit.
 pub(super) fn reply(elements: impl Iterator<Item = Value>) -> Result<Vec<Value>, CommandError> {
-    reply_within(REPLY_BYTES_MAX, elements)
+    reply_within(reply_room::bytes_max(), elements)
 }
 
 /// Like [`reply`], with another limit. For commands that remove the elements that they return: the limit is

@@ -9,12 +9,13 @@
 
 use std::ops::Bound;
 
-use quorate_base::limits::{KEYS_VISITED_MAX, REPLY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
+use quorate_base::limits::{KEYS_VISITED_MAX, SCAN_BYTES_MAX, SCAN_VISITED_MAX};
 use quorate_store::{EntryRef, Key, KeyRef, Keyspace, Rule, Value};
 use quorate_wire::resp::hash_slot::hash_slot;
 use quorate_wire::resp::number::matches;
 
 use crate::error::CommandError;
+use crate::reply_room;
 use crate::spec::Outcome;
 
 /// Which keys are returned.
@@ -72,22 +73,21 @@ pub(super) fn visit(space: &Keyspace, cursor: u64, count: u64, filter: &Filter<'
     (next_cursor, found)
 }
 
-/// The error of KEYS in a database with more than [`KEYS_VISITED_MAX`] keys.
-pub(crate) fn too_many_keys() -> CommandError {
-    CommandError::new("too many keys for KEYS, use SCAN")
+/// Fails if the cluster version does not allow KEYS in a database with this number of keys.
+pub(crate) fn check_key_count(space: &Keyspace, count: impl FnOnce() -> usize) -> Result<(), CommandError> {
+    let is_allowed = space.version().has(Rule::KeysInLargeDatabases) || count() <= KEYS_VISITED_MAX;
+    if is_allowed { Ok(()) } else { Err(CommandError::new("too many keys for KEYS, use SCAN")) }
 }
 
-/// All keys that match a pattern, for KEYS. Fails if the database has too many keys to visit at once.
+/// All keys that match a pattern, for KEYS.
 pub(crate) fn keys(space: &Keyspace, pattern: &[u8]) -> Outcome {
-    if space.len() > KEYS_VISITED_MAX {
-        return Err(too_many_keys());
-    }
+    check_key_count(space, || space.len())?;
     let filter = Filter { pattern: Some(pattern), ..Filter::default() };
     let (mut found, mut bytes) = (Vec::new(), 0);
     for (key, _) in space.walk(Bound::Unbounded).filter(|(key, entry)| filter.accepts(space, *key, *entry)) {
         let name = Value::bytes(key.as_bytes());
         bytes += name.size();
-        if crate::allowance::exceeds(bytes, REPLY_BYTES_MAX) {
+        if crate::allowance::exceeds(bytes, reply_room::bytes_max()) {
             return Err(CommandError::reply_too_long());
         }
         found.push(name);

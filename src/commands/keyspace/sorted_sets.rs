@@ -1,6 +1,5 @@
 //! Sorted sets: members with scores.
 
-use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_store::{Key, Keyspace, Rule, Score, SortedSet, SortedSetRef, Value};
 use quorate_wire::resp::number::format_f64;
 
@@ -415,7 +414,7 @@ fn count(store: &Keyspace, args: &Arguments<'_>, by: By) -> Outcome {
 fn range(store: &Keyspace, args: &Arguments<'_>, query: &Query<'_>) -> Outcome {
     let Some(set) = set_of(store, args)? else { return Ok(Value::Array(vec![])) };
     let members = set.range(query.positions(set, store.version()));
-    check_count(members.len(), REPLY_BYTES_MAX)?;
+    check_count(members.len(), crate::reply_room::bytes_max())?;
     let mut members: Vec<(&[u8], Score)> = members.collect();
     if query.is_reversed {
         members.reverse();

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_base::limits::{LCS_BYTES_MAX, LCS_PAIRS_MAX_V3, REPLY_BYTES_MAX};
+use quorate_base::limits::{LCS_BYTES_MAX, LCS_PAIRS_MAX_V3};
 use quorate_base::portable::to_usize;
 use quorate_store::{Bytes, Expiry, Key, Keyspace, Object, Rule, Value};
 use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
@@ -173,7 +173,9 @@ pub(super) fn bytes_of<'a>(store: &'a Keyspace, key: &Key) -> Result<&'a [u8], C
 }
 
 fn get(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    value_of(store, &args.key(0)?)
+    let Some(bytes) = store.string(&args.key(0)?)? else { return Ok(Value::Nil) };
+    crate::reply_room::check_string(bytes.len())?;
+    Ok(Value::bytes(bytes))
 }
 
 /// Sets a key, with the events of SET.
@@ -289,7 +291,7 @@ fn mget(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         let value = value_of(store, &key).unwrap_or(Value::Nil);
         // MGET can name the same large key many times, so the size of the reply is limited.
         bytes += value.size();
-        if crate::allowance::exceeds(bytes, REPLY_BYTES_MAX) {
+        if crate::allowance::exceeds(bytes, crate::reply_room::bytes_max()) {
             return Err(CommandError::reply_too_long());
         }
         values.push(value);

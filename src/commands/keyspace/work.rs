@@ -4,13 +4,13 @@
 //! But it must take little time, and a command that touches a few elements of a large value must not count as
 //! large. Scripts count these steps, too, so all nodes must agree: a change needs a new cluster version.
 
-use quorate_base::limits::{KEYS_VISITED_MAX, LARGE_COMMAND_STEPS};
+use quorate_base::limits::LARGE_COMMAND_STEPS;
 use quorate_base::lower_limits;
 use quorate_store::{Key, Keyspace, List, SortedSet};
 
 use super::collections::{numbered_keys, positions, to_count};
 use super::score_ranges::{By, Query};
-use super::sets;
+use super::{scan, sets};
 use crate::arguments::{Arguments, to_key, to_pattern};
 use crate::error::CommandError;
 use crate::spec::Command;
@@ -127,11 +127,9 @@ pub(super) fn of_field_sample(space: &Keyspace, args: &Arguments<'_>) -> Estimat
     Ok(of_sample(space, args).unwrap_or(0).saturating_add(visited.saturating_mul(SORT)))
 }
 
-/// Comparing all keys with a pattern. With too many keys, the command is refused.
+/// Comparing all keys with a pattern.
 pub(super) fn of_key_listing(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
-    if space.stored().0 > KEYS_VISITED_MAX {
-        return Ok(0);
-    }
+    scan::check_key_count(space, || space.stored().0)?;
     space.see_all_keys();
     Ok(space.stored().0 * (COPY + to_pattern(args[0])?.len() / BYTES_PER_STEP))
 }

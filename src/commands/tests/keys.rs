@@ -130,3 +130,24 @@ fn an_iteration_in_small_steps_returns_all_keys() {
     found.dedup();
     assert_eq!(found.len(), 100);
 }
+
+#[test]
+#[ignore = "slow"]
+fn keys_works_with_more_than_a_million_keys_from_version_7_on() {
+    let mut shell = Shell::with_version(ClusterVersion::V6);
+    for first in (0..=quorate_base::limits::KEYS_VISITED_MAX).step_by(10_000) {
+        let pairs: String = (first..first + 10_000).map(|key| format!(" {key} v")).collect();
+        assert_eq!(shell.execute(&format!("mset{pairs}")), Value::Okay);
+    }
+    shell.run_script(&[("keys 77", "-ERR too many keys for KEYS, use SCAN")]);
+    shell.apply(&new_version(ClusterVersion::V7));
+    let (batch, found) = (Batch::one(&["keys", "77"]), Value::Array(vec![Value::bytes(b"77")]));
+    let invocation = batch.commands().next().expect("one command");
+    assert!(crate::large::is_large(crate::large::steps(&shell.store, &invocation)));
+    let mut listing = KeyListing::of(&invocation).expect("it is KEYS");
+    assert_eq!(
+        std::iter::repeat_with(|| listing.step(&shell.store, &invocation)).flatten().next(),
+        Some(found.clone())
+    );
+    assert_eq!(shell.apply(&batch), found);
+}

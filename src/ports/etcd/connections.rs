@@ -21,6 +21,9 @@ use super::watch_index::WatchIndex;
 const HTTP2_OUTPUT_BYTES: usize = 256 << 10;
 const HTTP2_OUTPUT_BYTES_MAX: usize = 512 << 10;
 
+/// What is read from a connection in one turn when the buffers are nearly full, in bytes.
+const READ_BYTES_MIN: usize = 2 << 10;
+
 /// All connections of the etcd port.
 #[derive(Debug, Default)]
 pub(crate) struct EtcdConnections {
@@ -46,6 +49,8 @@ pub(crate) struct EtcdConnections {
     pub(super) delivered: Revisions,
     /// The size of the buffers of all connections, in bytes.
     held: usize,
+    /// How many bytes the budget of the node allows for them.
+    pub(super) budget: Option<usize>,
 }
 
 /// The revisions that decide whether clients with watches have to be sent something.
@@ -235,7 +240,13 @@ impl EtcdConnections {
     pub(crate) fn reads(&self, reads: &mut Vec<Read>) {
         let wanted =
             self.busy.iter().filter(|id| self.connections.get(id).is_some_and(Connection::wants_input));
-        reads.extend(wanted.map(|id| Read { connection: *id, budget: READ_BYTES_PER_TURN }));
+        // Half of the memory is left for the responses.
+        let free = (self.budget.unwrap_or(usize::MAX) / 2).saturating_sub(self.used());
+        let share = (free / self.busy.len().max(1)).clamp(READ_BYTES_MIN, READ_BYTES_PER_TURN);
+        // If all large requests grew equally, the memory could run out before one of them is complete.
+        let first = wanted.clone().max_by_key(|id| self.connections[id].accounted);
+        let budget = |id| if Some(id) == first { READ_BYTES_PER_TURN } else { share };
+        reads.extend(wanted.map(|id| Read { connection: *id, budget: budget(id) }));
     }
 
     /// Bytes were received.
@@ -260,6 +271,17 @@ impl EtcdConnections {
     /// The memory of all connections, in bytes.
     pub(super) fn used(&self) -> usize {
         self.held + self.events.size()
+    }
+
+    /// The limit for [`EtcdConnections::used`], in bytes.
+    pub(super) fn bytes_max(&self) -> usize {
+        ETCD_BUFFERS_BYTES_MAX.min(self.budget.unwrap_or(usize::MAX))
+    }
+
+    /// Whether a response of this size can be added now. One that never fits must not wait forever.
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        let bytes_max = self.bytes_max();
+        self.used() + bytes.min(bytes_max - bytes_max / 4) <= bytes_max
     }
 
     /// Updates `held` after a change of this connection.
@@ -315,7 +337,7 @@ impl EtcdConnections {
             }
             self.account(id);
         }
-        while self.used() > ETCD_BUFFERS_BYTES_MAX
+        while self.used() > self.bytes_max()
             && let Some((id, _)) =
                 self.connections.iter().max_by_key(|(_, it)| it.accounted + it.shared_bytes())
         {

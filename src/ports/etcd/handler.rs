@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_base::limits::{ETCD_BUFFERS_BYTES_MAX, ETCD_REQUEST_BYTES_MAX};
+use quorate_base::limits::ETCD_REQUEST_BYTES_MAX;
 use quorate_base::time::Now;
 use quorate_group::{
     Administration, ClientBatch, ClusterView, ConnectionId, ConnectionKind, RequestNumber, Requester,
@@ -43,6 +43,8 @@ pub(crate) struct Handler<'a> {
     /// The latest revision in a response. This node may not have applied it yet.
     pub(crate) reported: &'a mut u64,
     pub(crate) metrics: Metrics,
+    /// The limit for the buffers of all connections, in bytes.
+    pub(crate) buffers_max: usize,
 }
 
 impl Handler<'_> {
@@ -167,7 +169,7 @@ impl Handler<'_> {
             };
             self.serve_stream(now, (id, stream), connection, clients);
             let ConnectionState::Http2(session) = &connection.state else { break };
-            if session.http2.buffered() > ETCD_BUFFERS_BYTES_MAX {
+            if session.http2.buffered() > self.buffers_max {
                 return Err(http2::Invalid(ErrorCode::EnhanceYourCalm, "too many responses are unread"));
             }
         }

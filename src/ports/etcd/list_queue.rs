@@ -13,7 +13,7 @@ use quorate_base::time::Instant;
 
 use super::lists::STALL_MAX;
 
-/// Lists wait while the earlier ones hold more bytes.
+/// Lists wait while the earlier ones hold more bytes, unless the buffers have a lower limit.
 const HELD_BYTES_MAX: usize = ETCD_BUFFERS_BYTES_MAX / 4;
 
 /// The large lists in progress.
@@ -37,6 +37,8 @@ struct State {
     selecting: Option<u64>,
     /// The memory of all lists, in bytes.
     held: usize,
+    /// The present limit for the buffers of all connections, in bytes.
+    buffers_max: Option<usize>,
     /// Until when lists wait for memory.
     deadline: Option<Instant>,
     /// Whether that time has passed. Then lists no longer wait for the clients that read nothing: if memory
@@ -44,7 +46,18 @@ struct State {
     is_overdue: bool,
 }
 
+impl State {
+    fn is_full(&self) -> bool {
+        self.held > self.buffers_max.map_or(HELD_BYTES_MAX, |bytes| bytes / 4)
+    }
+}
+
 impl ListQueue {
+    /// Sets the limit for the buffers of all connections, in bytes.
+    pub(super) fn set_buffers_max(&self, bytes: usize) {
+        self.0.borrow_mut().buffers_max = Some(bytes);
+    }
+
     /// The ticket for a new list, which does not wait yet.
     pub(super) fn ticket(&self) -> Ticket {
         let mut state = self.0.borrow_mut();
@@ -56,7 +69,7 @@ impl ListQueue {
     /// each turn.
     pub(super) fn admit(&self, now: Instant) -> bool {
         let mut state = self.0.borrow_mut();
-        let (deadline, is_full) = (state.deadline.take(), state.held > HELD_BYTES_MAX);
+        let (deadline, is_full) = (state.deadline.take(), state.is_full());
         state.is_overdue = is_full && (state.is_overdue || deadline.is_some_and(|time| time <= now));
         if state.selecting.is_some() || state.waiting.is_empty() {
             return false;
@@ -72,7 +85,7 @@ impl ListQueue {
     /// Whether [`ListQueue::admit`] has something to do now.
     pub(super) fn has_work(&self) -> bool {
         let state = self.0.borrow();
-        let awaits_memory = state.deadline.is_some() && state.held > HELD_BYTES_MAX;
+        let awaits_memory = state.deadline.is_some() && state.is_full();
         !state.waiting.is_empty() && state.selecting.is_none() && !awaits_memory
     }
 

@@ -74,16 +74,19 @@ impl Lists {
         self.running.iter().filter(|number| is_pending(**number)).count() < RUNNING_MAX
     }
 
-    /// Whether a list can continue now, if the buffers of all connections contain `held` bytes.
-    pub(crate) fn has_work(&self, held: usize, is_pending: &dyn Fn(RequestNumber) -> bool) -> bool {
-        let can_begin = !self.waiting.is_empty() && self.has_room(is_pending) && self.next(held).is_some();
+    /// Whether a list can continue now.
+    pub(crate) fn has_work(
+        &self,
+        etcd: &EtcdConnections,
+        is_pending: &dyn Fn(RequestNumber) -> bool,
+    ) -> bool {
+        let can_begin = !self.waiting.is_empty() && self.has_room(is_pending) && self.next(etcd).is_some();
         can_begin || self.large.has_work()
     }
 
-    /// The next list for whose response there is room, if the buffers of all etcd connections contain `held`
-    /// bytes. The connections take turns.
-    fn next(&self, held: usize) -> Option<Place> {
-        let is_possible = |(_, bytes): &(&Place, &usize)| held + **bytes <= ETCD_BUFFERS_BYTES_MAX;
+    /// The next list for whose response there is room. The connections take turns.
+    fn next(&self, etcd: &EtcdConnections) -> Option<Place> {
+        let is_possible = |(_, bytes): &(&Place, &usize)| etcd.has_room_for(**bytes);
         let after_last = (ConnectionId(self.last.0 + 1), None);
         let mut in_turn = self.waiting.range(after_last..).chain(self.waiting.range(..after_last));
         in_turn.find(is_possible).map(|(place, _)| *place)
@@ -127,7 +130,7 @@ impl Handler<'_> {
     /// Executes the next lists that wait.
     pub(super) fn continue_lists(&mut self, now: Now, etcd: &mut EtcdConnections) {
         while self.lists.has_room(&|number| self.cluster.is_pending(number))
-            && let Some(place) = self.lists.next(etcd.used())
+            && let Some(place) = self.lists.next(etcd)
         {
             self.lists.waiting.remove(&place);
             self.lists.last = place.0;
@@ -152,7 +155,7 @@ impl Handler<'_> {
         outcome: &Outcome,
     ) -> bool {
         let bytes = response_bytes(outcome);
-        if bytes <= SMALL_BYTES || etcd.used() + bytes <= ETCD_BUFFERS_BYTES_MAX {
+        if bytes <= SMALL_BYTES || etcd.has_room_for(bytes) {
             return false;
         }
         let stream = etcd.calls.get(&client).copied();

@@ -42,10 +42,8 @@ impl EtcdPort {
     fn split<'a>(&'a mut self, cluster: &'a mut ClusterView<'_>) -> (Handler<'a>, &'a mut EtcdConnections) {
         let EtcdPort { connections, lists, reported, metrics, .. } = self;
         let (index, events) = (connections.index.clone(), connections.events.clone());
-        (
-            Handler { cluster: cluster.reborrow(), lists, index, events, reported, metrics: *metrics },
-            connections,
-        )
+        let (cluster, buffers_max) = (cluster.reborrow(), connections.bytes_max());
+        (Handler { cluster, lists, index, events, reported, buffers_max, metrics: *metrics }, connections)
     }
 }
 
@@ -93,10 +91,13 @@ impl ClientPort for EtcdPort {
     }
 
     fn has_work(&self, is_pending: &dyn Fn(RequestNumber) -> bool) -> bool {
-        self.connections.has_work() || self.lists.has_work(self.connections.used(), is_pending)
+        self.connections.has_work() || self.lists.has_work(&self.connections, is_pending)
     }
 
     fn handle_requests(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        self.connections.budget =
+            Some(cluster.account_buffers(ConnectionKind::Etcd, self.connections.used()));
+        self.lists.large.set_buffers_max(self.connections.bytes_max());
         if self.has_work(&|number| cluster.is_pending(number)) {
             let (mut handler, connections) = self.split(cluster);
             handler.handle_requests(now, connections);

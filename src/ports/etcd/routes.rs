@@ -1,11 +1,12 @@
 //! Decides how each request is answered: immediately, with a stream, or when the cluster has executed it.
 
-use quorate_base::limits::RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX;
+use quorate_base::limits::{ETCD_RESPONSE_BYTES_MAX, RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX};
 use quorate_base::time::Now;
 use quorate_commands as commands;
 use quorate_commands::AuthenticatedUser;
 use quorate_commands::etcd::{
-    EtcdRequest, Operation, RangeRequest, check_duration, command, estimate_response,
+    EtcdError, EtcdRequest, Operation, RangeRequest, check_duration, command, estimate_old_values,
+    estimate_response,
 };
 use quorate_group::AdminRequest;
 use quorate_store::Database;
@@ -170,8 +171,24 @@ impl Handler<'_> {
                 if let Some(keys) = self.etcd_keys() {
                     check_duration(keys, &request)?;
                 }
+                self.check_old_values(&request)?;
                 Ok(Answer::Execute(self.etcd_batch(&[request], user.as_ref())?, Kind::Unary))
             }
+        }
+    }
+
+    /// Refuses a deletion if this node has no memory to return the values. Once the request is in the log,
+    /// every node has to copy them.
+    fn check_old_values(&self, request: &EtcdRequest) -> Result<(), EtcdError> {
+        let EtcdRequest::Keys(operation) = request else { return Ok(()) };
+        let (space, bytes_max) = (
+            self.cluster.store().databases().get(Database::ETCD),
+            ETCD_RESPONSE_BYTES_MAX.max(self.buffers_max / 2),
+        );
+        if estimate_old_values(space, operation, bytes_max) > bytes_max {
+            Err(EtcdError::ResponseTooLarge)
+        } else {
+            Ok(())
         }
     }
 

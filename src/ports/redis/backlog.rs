@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// A chunk with fewer bytes gets the next ones, too.
-const CHUNK_BYTES: usize = 64 << 10;
+/// The size of a chunk. All have the same one, so a new chunk fits exactly into the memory of an old one.
+const CHUNK_BYTES: usize = 16 << 10;
 
 /// Input that follows the input buffer of a connection. It is stored in chunks, so that hundreds of megabytes
 /// are never copied at once.
@@ -24,12 +24,15 @@ impl Backlog {
         self.len
     }
 
-    pub(super) fn push(&mut self, bytes: &[u8]) {
+    pub(super) fn push(&mut self, mut bytes: &[u8]) {
         self.len += bytes.len();
-        match self.chunks.back_mut().filter(|last| last.len() + bytes.len() <= CHUNK_BYTES) {
-            Some(last) => last.extend_from_slice(bytes),
-            None => self.chunks.push_back(bytes.to_vec()),
+        if let Some(last) = self.chunks.back_mut() {
+            let (fitting, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES - last.len()));
+            last.reserve_exact(CHUNK_BYTES - last.len());
+            last.extend_from_slice(fitting);
+            bytes = rest;
         }
+        self.chunks.extend(bytes.chunks(CHUNK_BYTES).map(<[u8]>::to_vec));
     }
 
     /// Removes and returns up to `count` bytes.

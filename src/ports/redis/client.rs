@@ -20,11 +20,13 @@ use quorate_store::Value;
 use quorate_wire::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step};
 
 use super::backlog::Backlog;
-use super::client_memory::Share;
+use super::client_memory::{Share, Usage};
+use super::permits::PermitSize;
 use super::push_queue::{COMBINED_BYTES_MAX, Frame, PushQueue};
 use super::rdb_transfer::{Next, RdbTransfer};
 use super::replica_wait::ReplicaWait;
 use super::session::{Handled, Session};
+use super::shared_replies::{ReplyQueue, SharedReplies};
 
 /// How much input is discarded after a protocol error, in bytes. Many clients read the error only after they
 /// have sent the whole request, so this is the length of a long value.
@@ -56,6 +58,8 @@ pub(super) fn bounds(value_bytes_max: usize) -> Bounds {
 #[derive(Debug)]
 pub(super) struct Client {
     pub(super) buffers: Buffers,
+    /// The output that precedes the one in `buffers`. It only exists while a large reply is unsent.
+    pub(super) large_replies: Option<Box<ReplyQueue>>,
     /// Whether the connection is in the queue of those with work; see [`Clients`](super::clients::Clients).
     pub(super) is_queued: bool,
     /// The number of the batch in progress: the client waits for its reply.
@@ -89,17 +93,16 @@ pub(super) struct Client {
     deferred: Option<Box<OwnedRequest>>,
     /// The rest of a batch that was executed in part.
     remaining: Option<Box<ClientBatch>>,
-    /// Without a permit: how much memory this connection may use, and how many bytes of its input are handled
-    /// in one turn.
+    /// How much memory this connection may use, and how many bytes of its input are handled in one turn.
     pub(super) share: Share,
-    pub(super) permit: Permit,
-    /// Whether the next reply is known to be larger than the share.
-    is_reply_large: bool,
+    /// By [`PermitSize`].
+    pub(super) permits: [Permit; 2],
+    /// The permit that the next reply is known to need.
+    reply_permit: Option<PermitSize>,
     /// The size of the batch in progress and of the room for its reply, in bytes.
     reserved: usize,
-    /// The memory of this connection as recorded in [`ClientMemory`](super::client_memory::ClientMemory), in
-    /// bytes.
-    pub(super) accounted: usize,
+    /// The memory of this connection as recorded in [`ClientMemory`](super::client_memory::ClientMemory).
+    pub(super) accounted: Usage,
     /// Set after a protocol error: how many more bytes are read and discarded. If the connection were closed
     /// while the client is still sending, it would be reset, and the client would not get the error.
     bytes_to_discard: Option<usize>,
@@ -119,7 +122,7 @@ pub(super) struct Stall {
     pub(super) is_listed: bool,
     /// The first check since the client has last read something.
     pub(super) since: Option<Instant>,
-    /// Whether it has given up its permit, although it uses more than its share.
+    /// Whether it has no permit, although it uses more than its share.
     pub(super) is_parked: bool,
     /// The latest result of [`Client::unread_bytes`].
     pub(super) accounted: usize,
@@ -141,6 +144,7 @@ impl Client {
     pub(super) fn new(now: Instant, number: u64, address: &str) -> Client {
         Client {
             buffers: Buffers::default(),
+            large_replies: None,
             is_queued: false,
             in_progress: None,
             replica_wait: None,
@@ -160,10 +164,10 @@ impl Client {
             deferred: None,
             remaining: None,
             share: Share::default(),
-            permit: Permit::None,
-            is_reply_large: false,
+            permits: [Permit::None; 2],
+            reply_permit: None,
             reserved: 0,
-            accounted: 0,
+            accounted: Usage::default(),
             bytes_to_discard: None,
             has_sent_http: false,
             pushes: PushQueue::default(),
@@ -209,15 +213,27 @@ impl Client {
     /// replied.
     pub(super) fn is_stalled(&self) -> bool {
         self.session.migration.as_ref().is_some_and(|migration| migration.is_exchanging())
-            || (self.buffers.unsent().len() >= self.share.memory_bytes || !self.pushes.is_empty())
+            || (self.is_output_full() || !self.pushes.is_empty())
                 && self.in_progress.is_none()
                 && !self.is_blocked
+    }
+
+    /// Whether the unsent replies have reached the share. A large one is in memory until its last byte is
+    /// sent.
+    fn is_output_full(&self) -> bool {
+        self.large_replies.is_some() || self.buffers.unsent().len() >= self.share.memory_bytes
+    }
+
+    /// The size of the replies that were not sent, in bytes.
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.buffers.unsent().len() + self.large_replies.as_ref().map_or(0, |queue| queue.unsent_bytes())
     }
 
     /// Whether it matters how long a stall lasts.
     pub(super) fn needs_stall_checks(&self) -> bool {
         self.has_more_input()
-            || self.permit == Permit::Assigned
+            || self.permit().is_some()
+            || self.large_replies.is_some()
             || self.stall.is_parked
             || self.backlog.is_some()
     }
@@ -232,7 +248,7 @@ impl Client {
         self.backlog.get_or_insert_default().is_growing = true;
     }
 
-    /// The memory that counts for the setting `client-query-buffer-limit`, in bytes.
+    /// The memory that counts for the setting `client-query-buffer-limit`, without shared replies, in bytes.
     pub(super) fn unread_bytes(&self) -> usize {
         let parked = if self.stall.is_parked { self.held_bytes() } else { 0 };
         parked + self.backlog.as_ref().map_or(0, |backlog| backlog.len())
@@ -281,7 +297,7 @@ impl Client {
             && self.in_progress.is_none()
             && self.remaining.is_none()
             && self.session.migration.is_none()
-            && self.buffers.unsent().is_empty()
+            && self.unsent_bytes() == 0
             && (self.has_ended || self.bytes_to_discard.is_none_or(|bytes| bytes == 0))
     }
 
@@ -289,7 +305,7 @@ impl Client {
     /// input is still read and discarded.
     pub(super) fn has_ended_output(&self) -> bool {
         self.bytes_to_discard.is_some()
-            && self.buffers.unsent().is_empty()
+            && self.unsent_bytes() == 0
             && self.in_progress.is_none()
             && self.remaining.is_none()
     }
@@ -312,9 +328,9 @@ impl Client {
         self.in_progress.is_none()
             && !self.is_blocked
             && self.pushes.is_empty()
-            && self.permit != Permit::Awaited
+            && !self.permits.contains(&Permit::Awaited)
             && (self.remaining.is_some() || self.bytes_to_discard.is_none() && !self.session.is_closing())
-            && self.buffers.unsent().len() < self.share.memory_bytes
+            && !self.is_output_full()
     }
 
     /// Whether there is work for this connection now, even if no event occurs.
@@ -350,7 +366,7 @@ impl Client {
         }
         // With a permit for a large request, the rest of it is read at once. Reading much more would delay
         // the release of the permit.
-        let missing = if self.permit == Permit::Assigned { self.missing_bytes() } else { 0 };
+        let missing = if self.permit().is_some() { self.missing_bytes() } else { 0 };
         self.share.turn_bytes.max(missing).min(READ_BYTES_PER_TURN)
     }
 
@@ -361,23 +377,56 @@ impl Client {
 
     /// Whether a part of an argument has arrived, and the input buffer keeps room for the rest.
     pub(super) fn awaits_long_argument(&self) -> bool {
-        self.permit == Permit::Assigned && self.missing_bytes() > 0
+        self.permit().is_some() && !self.permits.contains(&Permit::Awaited) && self.missing_bytes() > 0
     }
 
-    /// Whether the next request or reply is too large for the share of this connection.
-    pub(super) fn needs_permit(&self) -> bool {
+    /// The largest permit that the connection has.
+    pub(super) fn permit(&self) -> Option<PermitSize> {
+        match self.permits {
+            [_, Permit::Assigned] => Some(PermitSize::Large),
+            [Permit::Assigned, _] => Some(PermitSize::Medium),
+            _ => None,
+        }
+    }
+
+    /// The permit with which to repeat a read whose reply was too large.
+    fn next_permit(&self) -> PermitSize {
+        if self.permit().is_some() { PermitSize::Large } else { PermitSize::Medium }
+    }
+
+    /// The permit for the next request or reply, if that is too large for the share of this connection.
+    fn needed_permit(&self) -> Option<PermitSize> {
         let request = if self.needs_input { self.buffers.input().len() + self.missing_bytes() } else { 0 };
-        self.is_reply_large || request + self.session.held_bytes() > self.share.memory_bytes
+        match request + self.session.held_bytes() {
+            bytes if bytes <= self.share.memory_bytes => self.reply_permit,
+            bytes if bytes <= self.share.medium_bytes => self.reply_permit.max(Some(PermitSize::Medium)),
+            _ => Some(PermitSize::Large),
+        }
     }
 
-    /// Whether this connection has a permit for a large request or reply and does not need it any more.
-    pub(super) fn is_done_with_permit(&self) -> bool {
-        self.permit == Permit::Assigned
-            && self.in_progress.is_none()
-            && self.deferred.is_none()
-            && self.remaining.is_none()
-            && !self.needs_permit()
-            && self.buffers.unsent().len() <= self.share.memory_bytes
+    /// The permit for which the connection has to ask now.
+    pub(super) fn missing_permit(&self) -> Option<PermitSize> {
+        self.needed_permit().filter(|needed| Some(*needed) > self.permit() && self.takes_requests())
+    }
+
+    /// Whether this connection has a permit of this size and does not need it any more.
+    pub(super) fn is_done_with(&self, size: PermitSize) -> bool {
+        let is_small = || self.deferred.is_none() && self.needed_permit().is_none() && !self.is_output_full();
+        let share = self.share.memory_bytes;
+        match (size, self.permits) {
+            (PermitSize::Medium, [Permit::Assigned, Permit::None]) => {
+                self.in_progress.is_none() && self.remaining.is_none() && is_small()
+            }
+            (PermitSize::Medium, [Permit::Assigned, Permit::Awaited]) => self.held_bytes() <= share,
+            (PermitSize::Medium, [Permit::Assigned, Permit::Assigned]) => true,
+            // There may be only one, so others get it between the reads of a pipeline, and during BLPOP.
+            (PermitSize::Large, [_, Permit::Assigned]) => {
+                (self.in_progress.is_none() || self.is_blocked)
+                    && self.remaining.as_ref().is_none_or(|batch| batch.bytes() <= share)
+                    && is_small()
+            }
+            _ => false,
+        }
     }
 
     /// The size of buffers, queued requests and replies in bytes. Messages for subscribers do not count, so
@@ -392,7 +441,41 @@ impl Client {
         // During CLIENT PAUSE, a request can be deferred for long.
         let deferred =
             self.deferred.as_ref().map_or(0, |request| request.view().iter().map(<[u8]>::len).sum());
-        self.buffers.input().len() + reply_bytes + deferred + self.session.held_bytes() + self.reserved
+        let input_bytes = self.buffers.input().len() + deferred;
+        input_bytes + reply_bytes + self.queued_bytes() + self.reserved
+    }
+
+    /// The memory outside of the buffers, without shared replies, in bytes.
+    fn queued_bytes(&self) -> usize {
+        self.session.held_bytes() + self.large_replies.as_ref().map_or(0, |queue| queue.own_bytes())
+    }
+
+    /// What counts in [`ClientMemory`](super::client_memory::ClientMemory).
+    pub(super) fn usage(&self) -> Usage {
+        if self.stall.is_parked {
+            return Usage::default();
+        }
+        let allocated = self.buffers.capacity() + self.pushes.capacity_bytes() + self.queued_bytes();
+        let (permitted, unpermitted) = if self.permit().is_some() { (allocated, 0) } else { (0, allocated) };
+        Usage { held: self.held_bytes(), unpermitted, permitted }
+    }
+
+    /// All memory that the connection keeps in use, in bytes. Others may share some of it.
+    pub(super) fn total_bytes(&self) -> usize {
+        let shared = self.large_replies.as_ref().map_or(0, |queue| queue.shared_bytes());
+        self.accounted.unpermitted + self.accounted.permitted + self.stall.accounted + shared
+    }
+
+    /// Frees the input of a large request that was executed. If memory `is_scarce`, also frees the buffers
+    /// that the next request could use again.
+    pub(super) fn free_unused(&mut self, is_scarce: bool) {
+        if self.in_progress.is_none() && !self.awaits_long_argument() {
+            self.buffers.free_parsed();
+            if is_scarce && self.remaining.is_none() {
+                self.buffers.shrink();
+                self.pushes.free_empty();
+            }
+        }
     }
 
     /// Queues a message that is not a reply: a published one, an invalidation, or lines for MONITOR. Drops it
@@ -404,13 +487,16 @@ impl Client {
     }
 
     pub(super) fn has_output(&self) -> bool {
-        !self.buffers.unsent().is_empty() || !self.pushes.is_empty()
+        self.unsent_bytes() > 0 || !self.pushes.is_empty()
     }
 
     /// What is sent next: replies together with short messages, then longer messages. A longer message that
     /// was passed to the socket comes first.
     pub(super) fn output(&mut self) -> &[u8] {
         if !self.pushes.is_begun() {
+            if let Some(queue) = &self.large_replies {
+                return queue.next();
+            }
             self.pushes.move_short(self.buffers.output());
             if !self.buffers.unsent().is_empty() {
                 return self.buffers.unsent();
@@ -424,8 +510,11 @@ impl Client {
         if count > 0 {
             self.stall.since = None;
         }
-        if self.pushes.is_begun() || self.buffers.unsent().is_empty() {
+        if self.pushes.is_begun() || self.unsent_bytes() == 0 {
             self.pushes.mark_sent(count);
+        } else if let Some(queue) = &mut self.large_replies {
+            queue.mark_sent(count);
+            self.large_replies.take_if(|queue| queue.is_empty());
         } else {
             self.buffers.mark_sent(count);
         }
@@ -438,10 +527,10 @@ impl Client {
         self.began.get_or_insert((now, batch.is_write()));
         self.replica_wait = self.session.next_wait.take();
         (self.may_block, self.early_end) = (batch.blocks_until.is_some(), None);
-        let has_permit = self.permit == Permit::Assigned;
-        batch.request.reply_bytes_max = if has_permit { READ_REPLY_BYTES } else { self.share.memory_bytes };
-        self.reserved = batch.bytes() + if batch.is_write() { 0 } else { batch.request.reply_bytes_max };
-        self.is_reply_large = false;
+        batch.request.reply_bytes_max = self.share.reply_bytes_max(self.permit());
+        let reply_bytes = batch.request.reply_bytes_max.min(READ_REPLY_BYTES);
+        self.reserved = batch.bytes() + if batch.is_write() { 0 } else { reply_bytes };
+        self.reply_permit = None;
     }
 
     /// Whether the connection is closed instead of submitting its next batch, on a node that has been
@@ -450,7 +539,7 @@ impl Client {
     /// connected later has found no other node, or is an administrator, and gets errors that say what is
     /// wrong.
     pub(super) fn must_leave(&self, since: Instant) -> bool {
-        self.connected_at < since && self.began.is_none() && self.buffers.unsent().is_empty()
+        self.connected_at < since && self.began.is_none() && self.unsent_bytes() == 0
     }
 
     /// When the batch in progress began.
@@ -496,7 +585,8 @@ impl Client {
     /// The next batch of a MIGRATE is submitted in the next turn.
     pub(super) fn submit_next(&mut self, batch: ClientBatch, is_reply_large: bool) {
         self.end();
-        (self.remaining, self.is_reply_large) = (Some(Box::new(batch)), is_reply_large);
+        (self.remaining, self.reply_permit) =
+            (Some(Box::new(batch)), is_reply_large.then(|| self.next_permit()));
     }
 
     /// A MIGRATE begins to wait for the other server.
@@ -657,8 +747,7 @@ impl Client {
     /// Whether to handle no further requests in this turn: the batch is complete, or other clients would have
     /// to wait for too long.
     fn has_handled_enough(&self, batch: &ClientBatch) -> bool {
-        let bytes_max =
-            if self.permit == Permit::Assigned { CLIENT_BATCH_BYTES } else { self.share.turn_bytes };
+        let bytes_max = if self.permit().is_some() { CLIENT_BATCH_BYTES } else { self.share.turn_bytes };
         batch.is_full(bytes_max)
             || self.deferred.is_some()
             || self.session.clients_request.is_some()
@@ -789,8 +878,8 @@ impl Client {
                 false => "N",
             },
             self.buffers.input().len() + self.backlog.as_ref().map_or(0, |backlog| backlog.len()),
-            self.buffers.unsent().len() + self.pushes.bytes(),
-            self.held_bytes(),
+            self.unsent_bytes() + self.pushes.bytes(),
+            self.held_bytes() + self.large_replies.as_ref().map_or(0, |queue| queue.shared_bytes()),
             self.session.last_command().map_or("NULL", |command| command.name),
         )
     }
@@ -820,10 +909,25 @@ impl Client {
     pub(super) fn reply_in_part(&mut self, values: Vec<Value>, remaining: Box<ClientBatch>) {
         self.end();
         // A write without a value was not too large: it only has to be sent again.
-        self.is_reply_large = values.is_empty() && !remaining.is_write();
+        self.reply_permit = (values.is_empty() && !remaining.is_write()).then(|| self.next_permit());
         let write = |session: &mut Session, output: &mut Vec<u8>| session.write_some(values, output);
         self.session.write_wanted(self.buffers.output(), write);
         self.remaining = Some(remaining);
+    }
+
+    /// Moves the large replies that were just written into the queue, with the output before them.
+    pub(super) fn share_large_replies(&mut self, table: &SharedReplies) {
+        if self.session.large_replies.is_empty() {
+            return;
+        }
+        let queue = self.large_replies.get_or_insert_with(|| Box::new(ReplyQueue::new(table)));
+        let first = self.buffers.output().len() - self.buffers.unsent().len();
+        let mut start = first;
+        for (position, reply) in std::mem::take(&mut self.session.large_replies) {
+            queue.push(&self.buffers.output()[start..position], reply);
+            start = position;
+        }
+        self.buffers.mark_sent(start - first);
     }
 
     /// The batch in progress has failed, or its outcome is unknown. Replies to each of its commands with this

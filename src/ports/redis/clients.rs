@@ -1,5 +1,6 @@
 //! All client connections: which of them are read from, the requests that they send, and the replies.
 
+mod budget;
 mod stalls;
 mod targets;
 
@@ -25,7 +26,9 @@ use self::targets::Target;
 use super::client::{Client, Permit, bounds};
 use super::client_commands::ClientsRequest;
 use super::client_memory::ClientMemory;
+use super::permits::PermitSize;
 use super::push_queue::{Frame, WaitingBytes};
+use super::shared_replies::SharedReplies;
 
 /// How often HTTP requests to the Redis port are reported at most.
 const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
@@ -41,6 +44,7 @@ pub(super) struct Clients {
     pub(super) limit: usize,
     memory: ClientMemory,
     stalls: Stalls,
+    shared_replies: SharedReplies,
     /// Connections with requests to handle, or replies to send. Each is in the queue only once.
     busy: VecDeque<ConnectionId>,
     bounds: Bounds,
@@ -95,6 +99,7 @@ impl Clients {
             limit,
             memory: ClientMemory::new(bounds.bulk_bytes_max + REQUEST_ROOM_BYTES),
             stalls: Stalls::default(),
+            shared_replies: SharedReplies::default(),
             busy: VecDeque::new(),
             bounds,
             statistics: SharedStatistics::default(),
@@ -211,20 +216,16 @@ impl Clients {
     /// Assigns free permits, and decides how much to read from each connection.
     pub(super) fn reads(&mut self, now: Instant, reads: &mut Vec<Read>) {
         self.handle_stalls(now);
+        self.enforce_ceiling();
         self.target_reads(reads);
-        while let Some(connection) = self.memory.assign_next_permit(now) {
-            if let Some(client) = self.connections.get_mut(&connection) {
-                client.permit = Permit::Assigned;
-                enqueue(&mut self.busy, connection, client);
-            }
-        }
+        self.assign_permits(now);
         let (share, mut room) = (self.memory.share(self.busy.len()), self.unread_room());
         for connection in &self.busy {
             let Some(client) = self.connections.get_mut(connection) else { continue };
             client.share = share;
-            if client.permit == Permit::None && client.takes_requests() && client.needs_permit() {
-                let is_assigned = self.memory.ask_for_permit(now, *connection);
-                client.permit = if is_assigned { Permit::Assigned } else { Permit::Awaited };
+            if let Some(size) = client.missing_permit() {
+                let is_assigned = self.memory.permits[size as usize].ask(now, *connection);
+                client.permits[size as usize] = if is_assigned { Permit::Assigned } else { Permit::Awaited };
             }
             let budget = client.prepare_read(&mut room);
             if budget > 0 {
@@ -237,14 +238,6 @@ impl Clients {
     pub(super) fn readable(&self) -> impl Iterator<Item = ConnectionId> {
         let can_read = |id: &ConnectionId| self.connections.get(id).is_some_and(|it| it.can_read_ahead());
         self.busy.iter().copied().filter(can_read)
-    }
-
-    /// A client to disconnect, because it has kept its permit for too long while others wait for one.
-    pub(super) fn find_expired_permit(&mut self, now: Instant) -> Option<ConnectionId> {
-        self.memory
-            .permit_deadline()
-            .filter(|(deadline, _)| *deadline <= now)
-            .map(|(_, connection)| connection)
     }
 
     /// Handles the requests that were received, and passes those that need the store to `submit`, which
@@ -385,7 +378,7 @@ impl Clients {
 
     /// The clients that wait for nothing.
     pub(super) fn idle(&self) -> Vec<ConnectionId> {
-        let is_idle = |client: &Client| client.may_be_idle() && client.buffers.unsent().is_empty();
+        let is_idle = |client: &Client| client.may_be_idle() && client.unsent_bytes() == 0;
         self.connections.iter().filter(|(_, client)| is_idle(client)).map(|(id, _)| *id).collect()
     }
 
@@ -470,7 +463,7 @@ impl Clients {
             }
         }
         let is_complete = !matches!(outcome, Outcome::Partial(..) | Outcome::Blocked);
-        let (began, output_before) = (client.began_at(), client.buffers.unsent().len());
+        let (began, output_before) = (client.began_at(), client.unsent_bytes());
         if is_complete {
             let mut statistics = self.statistics.borrow_mut();
             client.record(now, &self.bounds, &mut statistics);
@@ -492,9 +485,10 @@ impl Clients {
                 self.unblocked.extend(client.in_progress.zip(client.early_end));
             }
         }
+        client.share_large_replies(&self.shared_replies);
         if is_complete && client.session.has_samples() {
             let latency = began.map_or(Span(0), |began| now.monotonic - began);
-            let reply_bytes = client.buffers.unsent().len().saturating_sub(output_before);
+            let reply_bytes = client.unsent_bytes().saturating_sub(output_before);
             client.session.count_samples(&self.modes, latency, reply_bytes);
         }
         enqueue(&mut self.busy, connection, client);
@@ -561,16 +555,16 @@ impl Clients {
         for (command, error) in client.session.errors.replies.drain(..) {
             self.statistics.borrow_mut().record_error(command, &error);
         }
-        if client.is_done_with_permit() {
-            client.permit = Permit::None;
-            self.memory.release_permit(connection);
+        for size in PermitSize::ALL {
+            if client.is_done_with(size) {
+                client.permits[size as usize] = Permit::None;
+                self.memory.permits[size as usize].release(connection);
+            }
         }
-        if client.in_progress.is_none() && !client.awaits_long_argument() {
-            client.buffers.free_parsed();
-        }
+        client.free_unused(self.memory.is_scarce());
         self.stalls.update(connection, client);
-        let held = if client.stall.is_parked { 0 } else { client.held_bytes() };
-        self.memory.account(std::mem::replace(&mut client.accounted, held), held);
+        let usage = client.usage();
+        self.memory.account(&mut client.accounted, usage);
         if client.has_work() {
             enqueue(&mut self.busy, connection, client);
         }
@@ -608,8 +602,9 @@ impl Clients {
         let delayed = self.delayed.first().map(|_| pause_end);
         let idle = Some(self.next_idle_search).filter(|_| self.modes.timeout.get() > Span(0));
         self.memory
-            .deadline(now)
-            .into_iter()
+            .permits
+            .iter()
+            .filter_map(|permits| permits.deadline(now))
             .chain(paused)
             .chain(delayed)
             .chain(idle)
@@ -622,7 +617,7 @@ impl Clients {
     pub(super) fn is_flushed(&self) -> bool {
         self.connections
             .values()
-            .all(|client| client.buffers.unsent().is_empty() && client.session.migration.is_none())
+            .all(|client| client.unsent_bytes() == 0 && client.session.migration.is_none())
     }
 }
 

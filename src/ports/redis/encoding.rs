@@ -3,6 +3,15 @@
 use quorate_store::Value;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
+/// The encoding of a value whose [`Value::size`] is `size`.
+pub(super) fn encode(value: &Value, size: usize, protocol: Protocol) -> Vec<u8> {
+    // A buffer that grows would need its memory twice. Pages that are not written need none.
+    let mut bytes = Vec::with_capacity(size);
+    write_value(&mut ReplyWriter::new(&mut bytes, protocol), value);
+    bytes.shrink_to_fit();
+    bytes
+}
+
 /// Writes a value of the store as a reply.
 pub fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
     match value {

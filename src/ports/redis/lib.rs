@@ -14,8 +14,10 @@ mod invalidation;
 mod login;
 mod long_replies;
 mod membership_commands;
+mod memory_limits;
 mod migration;
 mod monitors;
+mod permits;
 mod port;
 mod push_queue;
 mod rdb_transfer;
@@ -24,6 +26,7 @@ mod session;
 #[cfg(test)]
 mod session_tests;
 mod shard_logins;
+mod shared_replies;
 mod subscribers;
 pub mod up_to_date;
 

@@ -5,9 +5,9 @@ use quorate_base::lower_limits;
 use quorate_base::time::Now;
 use quorate_group::{ClusterView, ConnectionId, Outcome};
 use quorate_store::Value;
-use quorate_wire::resp::{Protocol, ReplyWriter};
+use quorate_wire::resp::Protocol;
 
-use crate::encoding::write_value;
+use crate::encoding;
 use crate::port::RedisPort;
 
 /// The outcomes of requests with long replies. A client has one request in progress at a time.
@@ -91,8 +91,6 @@ fn encode_all(mut values: Vec<Value>, protocol: Protocol, has_transaction: bool)
 /// Replaces a list of replies by its encoding. Other replies remain, because the session looks at them.
 fn encode(value: &mut Value, protocol: Protocol) {
     if value.elements().is_some() {
-        let mut bytes = Vec::new();
-        write_value(&mut ReplyWriter::new(&mut bytes, protocol), value);
-        *value = Value::Encoded(bytes);
+        *value = Value::Encoded(encoding::encode(value, value.size(), protocol));
     }
 }

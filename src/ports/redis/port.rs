@@ -135,6 +135,8 @@ impl RedisPort {
         }
         let (actions, unsent) = cluster.sockets();
         self.clients.end_turn(actions, unsent);
+        let room = cluster.account_buffers(ConnectionKind::Client, self.clients.used_bytes());
+        self.clients.set_budget(cluster.budget(), room);
     }
 
     /// Closes a connection after this output.

@@ -58,6 +58,18 @@ impl PushQueue {
         self.bytes
     }
 
+    /// The memory for the references to the messages, in bytes.
+    pub(super) fn capacity_bytes(&self) -> usize {
+        self.frames.capacity() * size_of::<Rc<Frame>>()
+    }
+
+    /// Frees that memory if there are no messages.
+    pub(super) fn free_empty(&mut self) {
+        if self.is_empty() {
+            self.frames = VecDeque::new();
+        }
+    }
+
     /// Adds a message.
     pub(super) fn push(&mut self, frame: &Rc<Frame>) {
         self.bytes += frame.bytes.len();

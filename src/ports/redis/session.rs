@@ -18,7 +18,7 @@ use quorate_commands::{
 };
 use quorate_group::{AdminRequest, Administration, ClientBatch};
 use quorate_store::shards::SlotSet;
-use quorate_store::{DEFAULT_USER, Database, Key, RequestId, Rule, Token, Users, Value};
+use quorate_store::{Bytes, DEFAULT_USER, Database, Key, RequestId, Rule, Token, Users, Value};
 use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{ReplyWriter, Request};
@@ -60,6 +60,8 @@ pub(super) struct Session {
     queue: Vec<QueuedReply>,
     /// The size of the encoded replies in `queue`, in bytes.
     queued_bytes: usize,
+    /// Large replies that were just written, each with the position in the output at which it is left out.
+    pub(super) large_replies: Vec<(usize, Bytes)>,
     /// The commands since MULTI; `None` outside of a transaction.
     transaction: Option<Box<Transaction>>,
     /// The keys of WATCH and EXPECT. EXEC executes nothing if one of them has another revision.
@@ -103,6 +105,7 @@ impl Session {
             samples: Vec::new(),
             queue: Vec::new(),
             queued_bytes: 0,
+            large_replies: Vec::new(),
             transaction: None,
             watched: Vec::new(),
             watched_bytes: 0,
@@ -604,11 +607,18 @@ impl Session {
         output: &mut Vec<u8>,
     ) {
         let user = self.state.user.as_ref().map(commands::AuthenticatedUser::id);
-        let access = commands::Access { users: &node.users, user };
+        let (access, was_complete) = (commands::Access { users: &node.users, user }, batch.is_complete);
         let is_allowed = commands::allows_request(access, self.state.database, command, words);
         match commands::check_rules(&node.users, node.version, command.arguments(words)) {
             Err(error) if is_allowed => self.reject(&error, output),
             _ => self.add(command, command.arguments(words), batch, output),
+        }
+        // A change of another user does not affect the next commands of this client, so one log entry can
+        // create many users. With shards, each change is a request of its own.
+        let is_other = |name: &str| name.as_bytes() != words[2];
+        if node.shard.is_none() && is_other(DEFAULT_USER) && is_other(self.state.user_name()) {
+            batch.changes_users |= batch.is_complete;
+            batch.is_complete = was_complete;
         }
     }
 

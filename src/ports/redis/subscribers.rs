@@ -148,13 +148,15 @@ impl Clients {
     /// Returns the connections that have more unread messages than allowed. If the unread messages of all
     /// subscribers exceed the total limit, it also returns those with the most.
     pub(super) fn slow_subscribers(&mut self) -> Vec<ConnectionId> {
-        let limit = self.subscriber_bytes_max;
+        let total_limit =
+            self.subscriber_bytes_max.saturating_mul(TOTAL_FACTOR).min(self.messages_bytes_max());
+        let limit = self.subscriber_bytes_max.min(total_limit);
         // If the messages for all subscribers together do not exceed the limit, those for one subscriber do
         // not either.
         if self.waiting.get() <= limit {
             return Vec::new();
         }
-        let mut excess = self.waiting.get().saturating_sub(limit.saturating_mul(TOTAL_FACTOR));
+        let mut excess = self.waiting.get().saturating_sub(total_limit);
         let mut waiting: Vec<(usize, ConnectionId)> = Vec::new();
         for (connection, client) in self.iter() {
             let bytes = client.pushes.bytes();

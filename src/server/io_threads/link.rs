@@ -98,11 +98,13 @@ pub(super) struct Link<Control> {
     batch: Batch<Control>,
     /// How much of the shared room the connections take, in bytes.
     shared_bytes: usize,
+    /// The size of the shared room, in bytes. It follows the memory of the node.
+    pub(super) shared_bytes_max: usize,
 }
 
 impl<Control> Default for Link<Control> {
     fn default() -> Self {
-        Link { batch: Vec::new(), shared_bytes: 0 }
+        Link { batch: Vec::new(), shared_bytes: 0, shared_bytes_max: IO_SHARED_BYTES }
     }
 }
 
@@ -110,7 +112,7 @@ impl<Control> Link<Control> {
     /// How many bytes of a connection can be sent now. If this is 0, [`Message::Used`] follows when the other
     /// end has used the earlier bytes.
     pub(super) fn room(&self, flow: &Flow) -> usize {
-        let left_by_others = IO_SHARED_BYTES - self.shared_bytes + flow.shared_bytes();
+        let left_by_others = self.shared_bytes_max.saturating_sub(self.shared_bytes - flow.shared_bytes());
         let window = IO_WINDOW_BYTES_MIN + left_by_others / IO_SHARE_DIVISOR;
         window.min(IO_WINDOW_BYTES_MAX).saturating_sub(flow.in_flight)
     }

@@ -207,6 +207,14 @@ impl IoThreads {
         self.open_count -= 1;
     }
 
+    /// Divides the memory that the node has for the threads among both directions of their links.
+    pub(super) fn set_budget(&mut self, node: &Node) {
+        if !self.threads.is_empty() {
+            let bytes = IO_SHARED_BYTES.min(node.group.io_bytes_max() / (2 * self.threads.len()));
+            self.threads.iter_mut().for_each(|thread| thread.link.shared_bytes_max = bytes);
+        }
+    }
+
     /// Whether closed connections still use file descriptors that a new connection needs. The threads report
     /// when these are free.
     pub(super) fn lacks_descriptors(&self) -> bool {
@@ -223,10 +231,13 @@ impl IoThreads {
             self.threads[self.proxies[&id].thread].link.control(id, Order::Abort);
         }
         for IoThread { mailbox, link, .. } in &mut self.threads {
-            link.flush(|batch| match mailbox.try_send(Some(Orders { batch, is_node_busy })) {
-                Err(Undelivered::Full(orders)) => orders.map(|orders| orders.batch),
-                // A thread that fails ends the node.
-                Ok(()) | Err(Undelivered::Gone(_)) => None,
+            let shared_bytes_max = link.shared_bytes_max;
+            link.flush(|batch| {
+                match mailbox.try_send(Some(Orders { batch, is_node_busy, shared_bytes_max })) {
+                    Err(Undelivered::Full(orders)) => orders.map(|orders| orders.batch),
+                    // A thread that fails ends the node.
+                    Ok(()) | Err(Undelivered::Gone(_)) => None,
+                }
             });
         }
     }

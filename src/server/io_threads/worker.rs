@@ -27,6 +27,8 @@ pub(super) struct Orders {
     pub(super) batch: Batch<Order>,
     /// Whether the node handles many requests at a time. Then no thread spins, however few of them it has.
     pub(super) is_node_busy: bool,
+    /// See [`Link::shared_bytes_max`].
+    pub(super) shared_bytes_max: usize,
 }
 
 /// What the node thread tells an I/O thread about a connection.
@@ -126,8 +128,8 @@ impl Worker {
             events.iter().for_each(|event| self.handle(event));
             received.extend(self.inbox.drain());
             for orders in received.drain(..) {
-                let Some(Orders { batch, is_node_busy }) = orders else { return Ok(()) };
-                self.is_node_busy = is_node_busy;
+                let Some(Orders { batch, is_node_busy, shared_bytes_max }) = orders else { return Ok(()) };
+                (self.is_node_busy, self.link.shared_bytes_max) = (is_node_busy, shared_bytes_max);
                 batch.into_iter().for_each(|(id, message)| self.receive(id, message));
             }
             self.continue_handshake();

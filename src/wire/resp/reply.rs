@@ -101,6 +101,15 @@ impl<'a> ReplyWriter<'a> {
         self.end();
     }
 
+    /// A bulk string of this length without its content. Returns the position in the buffer at which the
+    /// caller must send that.
+    pub fn bulk_without_content(&mut self, length: usize) -> usize {
+        self.header(b'$', length);
+        let position = self.buffer.len();
+        self.end();
+        position
+    }
+
     /// A floating-point number.
     pub fn double(&mut self, number: f64) {
         let text = format_f64(number);

@@ -1,5 +1,6 @@
 //! Tests of the client connections without a node.
 
+use quorate_base::budget::Budget;
 use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_OPERATIONS_PER_TURN};
 use quorate_base::time::WallClock;
 use quorate_group::Received;
@@ -439,9 +440,9 @@ fn turn(
         RequestNumber(1)
     });
     for (connection, batch) in batches {
-        let fits = value_bytes <= batch.request.reply_bytes_max
-            || clients.get(connection).is_some_and(|client| client.permit == Permit::Assigned);
-        let values = vec![Value::bytes(&vec![b'v'; value_bytes]); usize::from(fits)];
+        let fits = value_bytes <= batch.request.reply_bytes_max || batch.is_write();
+        let letter = u8::try_from(connection.0).expect("there are few clients") + b'A';
+        let values = vec![Value::bytes(&vec![letter; value_bytes]); usize::from(fits)];
         let rest = Box::new(ClientBatch::new(batch.request.batch.without_first(values.len())));
         let outcome = if rest.is_empty() { Outcome::Done(values) } else { Outcome::Partial(values, rest) };
         clients.reply(NOW, connection, outcome);
@@ -450,8 +451,8 @@ fn turn(
         clients.remove(connection);
     }
     clients.end_turn(&mut Vec::new(), &mut Vec::new());
-    if let Some(reader) = reader
-        && let Some(client) = clients.get_mut(ConnectionId(reader))
+    while let Some(reader) = reader
+        && let Some(client) = clients.get_mut(ConnectionId(reader)).filter(|client| client.has_output())
     {
         let output = client.output().to_vec();
         clients.mark_sent(ConnectionId(reader), output.len(), &mut Vec::new());
@@ -506,7 +507,7 @@ fn a_pipeline_beyond_the_limit_ends_with_an_error_after_the_replies() {
     let mut all = senders(&[100]);
     all.0.modes.unread_bytes_max.set(1 << 20);
     let now = run_for(&mut all, Instant(0), Span(stalls::STALL_TIMEOUT.0 - stalls::CHECK_INTERVAL.0), None);
-    assert!(!all.1[0].unsent.is_empty() && all.0.stalls.bytes == 1 << 20);
+    assert!(!all.1[0].unsent.is_empty() && all.0.stalls.bytes > 700_000 && all.0.unread_room() == 0);
     let now = run_for(&mut all, now, stalls::CHECK_INTERVAL.times(3), None);
     assert!(all.1[0].unsent.is_empty() && all.0.stalls.bytes == 0);
     run_for(&mut all, now, Span(0), Some(0));
@@ -529,4 +530,91 @@ fn clients_that_do_not_read_delay_others_only_beyond_the_limit() {
     run_for(&mut all, now, stalls::CHECK_INTERVAL.times(9), Some(20));
     assert_eq!(all.1[20].replies.len(), 300_011);
     assert_eq!(all.0.len(), 19, "two clients had to make room");
+}
+
+#[test]
+fn one_batch_creates_many_users_but_ends_after_a_change_of_the_own_one() {
+    let requests = ["a on", "b on", "default on", "c on"].map(|rest| format!("ACL SETUSER {rest}\r\n"));
+    let batch = batches(&mut client(requests.concat().as_bytes(), Received::All)).remove(0);
+    assert_eq!((batch.request.batch.len(), batch.changes_users), (3, true));
+}
+
+/// Clients of a node with this much memory, of which they may use a quarter.
+fn on_small_node(counts: &[usize], mebibytes: usize) -> (Clients, Vec<Sender>) {
+    let mut all = senders(counts);
+    all.0.set_budget(Budget::new((mebibytes as u64 + 12) << 20), mebibytes << 18);
+    all
+}
+
+#[test]
+fn a_small_node_receives_one_large_request_at_a_time_beside_medium_ones() {
+    let mut all = on_small_node(&[0; 3], 256);
+    let request = |bytes| format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${bytes}\r\n{}\r\n", "v".repeat(bytes));
+    all.1[0].unsent = request(1_000_000).into_bytes();
+    let rest = all.1[0].unsent.split_off(900_000);
+    let now = run_for(&mut all, Instant(0), Span(0), None);
+    for (number, bytes) in [(1, 1_000_000), (2, 400_000)] {
+        all.1[number].unsent = request(bytes).into_bytes();
+        all.0.mark_readable(ConnectionId(number));
+    }
+    run_for(&mut all, now, Span(0), None);
+    assert!(all.1[1].unsent.len() > 700_000 && all.1[2].unsent.is_empty());
+    all.1[0].unsent = rest;
+    all.0.mark_readable(ConnectionId(0));
+    run_for(&mut all, now, Span(0), Some(0));
+    assert!(all.1[1].unsent.is_empty());
+}
+
+#[test]
+fn different_replies_to_writes_cannot_exceed_the_ceiling() {
+    let (mut clients, _) = on_small_node(&[0; 40], 32);
+    for number in 0..40 {
+        clients.receive(ConnectionId(number), b"RPOP list\r\n", Received::All);
+    }
+    assert_eq!(batches(&mut clients).len(), 40);
+    for number in 0..40_u8 {
+        let value = Value::bytes(&vec![number; if number == 0 { 10 } else { 1 << 20 }]);
+        clients.reply(NOW, ConnectionId(number.into()), Outcome::Done(vec![value]));
+    }
+    clients.end_turn(&mut Vec::new(), &mut Vec::new());
+    clients.reads(Instant(0), &mut Vec::new());
+    for connection in std::mem::take(&mut clients.killed) {
+        clients.remove(connection);
+    }
+    assert!((15 << 20..18 << 20).contains(&clients.used_bytes()), "{}", clients.used_bytes());
+    assert!(clients.get(ConnectionId(0)).is_some());
+}
+
+#[test]
+fn idle_connections_of_a_small_node_keep_no_buffers() {
+    let (mut clients, _) = on_small_node(&[0; 100], 32);
+    let request = format!("ECHO {}\r\n", "x".repeat(15_000));
+    for connection in (0..100).map(ConnectionId) {
+        clients.mark_readable(connection);
+        clients.receive(connection, request.as_bytes(), Received::All);
+        assert!(batches(&mut clients).is_empty());
+        clients.mark_sent(connection, 15_010, &mut Vec::new());
+        clients.end_turn(&mut Vec::new(), &mut Vec::new());
+    }
+    assert!(clients.used_bytes() < 1 << 20, "{}", clients.used_bytes());
+}
+
+#[test]
+fn a_blocked_client_gives_up_the_only_large_permit() {
+    let (mut clients, _) = on_small_node(&[0; 2], 64);
+    let mut receive = |bytes: &[u8]| {
+        clients.receive(CLIENT, bytes, Received::All);
+        let count = batches(&mut clients).len();
+        clients.reads(Instant(0), &mut Vec::new());
+        count
+    };
+    assert_eq!(receive(b"*3\r\n$5\r\nLPUSH\r\n$1\r\nq\r\n$1000000\r\n"), 0);
+    assert_eq!(receive(("v".repeat(1_000_000) + "\r\nBLPOP result 0\r\n").as_bytes()), 1);
+    let permit = |clients: &Clients| clients.get(CLIENT).and_then(Client::permit);
+    assert_eq!(permit(&clients), Some(PermitSize::Large));
+    clients.reply(NOW, CLIENT, Outcome::Done(vec![Value::Integer(1)]));
+    assert_eq!(batches(&mut clients).len(), 1);
+    clients.reply(NOW, CLIENT, Outcome::Blocked);
+    end_turn(&mut clients);
+    assert_eq!(permit(&clients), None);
 }

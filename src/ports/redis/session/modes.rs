@@ -120,6 +120,7 @@ impl Session {
         write(self, output);
         if mode != ReplyMode::On {
             output.truncate(start);
+            self.large_replies.clear();
         }
         if mode == ReplyMode::SkipNext && !self.awaits_reply() {
             self.state.reply_mode = ReplyMode::On;

@@ -2,12 +2,14 @@
 
 use quorate_commands::{Command, CommandError};
 use quorate_store::{Database, Value};
-use quorate_wire::resp::{Bounds, Oversized, Protocol, ProtocolError, ReplyWriter};
+use quorate_wire::resp::{Bounds, Oversized, ProtocolError, ReplyWriter};
 
-use crate::encoding::write_value;
+use crate::client;
+use crate::encoding::{encode, write_value};
 use crate::login::Login;
 use crate::session::Session;
 use crate::session::transaction::PendingWatch;
+use crate::shared_replies::SHARED_BYTES_MIN;
 
 /// A reply that waits until all earlier replies are written.
 #[derive(Debug)]
@@ -78,6 +80,12 @@ impl Session {
     /// Replies to a request that was too large and has been dropped.
     pub(crate) fn reject_oversized(&mut self, oversized: Oversized, bounds: &Bounds, output: &mut Vec<u8>) {
         let error = match oversized {
+            Oversized::Request(bytes) if bytes <= client::bounds(bounds.bulk_bytes_max).request_bytes_max => {
+                let error = format!(
+                    "OOM nothing was done: this node has no memory for a request of at least {bytes} bytes"
+                );
+                return self.reject(&CommandError(error.into()), output);
+            }
             Oversized::Argument(bytes) => format!(
                 "nothing was done: an argument of {bytes} bytes exceeds the limit of {} bytes (setting \
                  value-bytes-max)",
@@ -160,11 +168,7 @@ impl Session {
             for missing in (1..=count).rev() {
                 let Some(value) = values.next() else { return Some(QueuedReply::Values(missing)) };
                 self.errors.note_value(&value);
-                match value {
-                    // Copying a long reply would delay other clients.
-                    Value::Encoded(bytes) if output.is_empty() => *output = bytes,
-                    value => write_value(&mut ReplyWriter::new(output, self.state.protocol), &value),
-                }
+                self.write_reply(value, output);
             }
             return None;
         }
@@ -181,7 +185,7 @@ impl Session {
                 if let (Value::Array(_), Some(database)) = (&value, new_database) {
                     self.state.database = database;
                 }
-                write_transaction(self.state.protocol, value, replies, output);
+                self.write_transaction(value, replies, output);
             }
             QueuedReply::Login(login) => login.finish(&mut self.state, &value, output),
             QueuedReply::Watch(mut watch) => {
@@ -196,6 +200,48 @@ impl Session {
             }
         }
         None
+    }
+
+    /// Writes a value from the store. A large one goes to `large_replies` instead of the output.
+    #[inline]
+    fn write_reply(&mut self, value: Value, output: &mut Vec<u8>) {
+        let (protocol, size) = (self.state.protocol, value.size());
+        let mut writer = ReplyWriter::new(output, protocol);
+        if size < SHARED_BYTES_MIN {
+            return write_value(&mut writer, &value);
+        }
+        self.large_replies.push(match value {
+            Value::Bytes(bytes) => (writer.bulk_without_content(bytes.len()), bytes),
+            Value::Encoded(bytes) => (output.len(), bytes.into()),
+            value => match encode(&value, size, protocol) {
+                // Short elements are much larger in memory than in the protocol.
+                bytes if bytes.len() < SHARED_BYTES_MIN => return writer.encoded(&bytes),
+                bytes => (output.len(), bytes.into()),
+            },
+        });
+    }
+
+    /// Writes the reply to EXEC: the store's replies, and between them those that this node has created
+    /// itself.
+    fn write_transaction(&mut self, value: Value, replies: Vec<ExecReply>, output: &mut Vec<u8>) {
+        let mut writer = ReplyWriter::new(output, self.state.protocol);
+        let Value::Array(values) = value else {
+            return if value == Value::Nil { writer.null_array() } else { write_value(&mut writer, &value) };
+        };
+        let mut values = values.into_iter();
+        writer.array(replies.len());
+        for reply in replies {
+            match reply {
+                ExecReply::Encoded(encoded) => output.extend_from_slice(&encoded),
+                ExecReply::Value | ExecReply::Published(_) => {
+                    let value = match (values.next(), reply) {
+                        (Some(Value::Integer(_)), ExecReply::Published(count)) => Value::count(count),
+                        (value, _) => value.unwrap_or_else(|| Value::Error(MISSING_REPLY.into())),
+                    };
+                    self.write_reply(value, output);
+                }
+            }
+        }
     }
 
     /// Writes all queued replies, with this error in place of those that need a value from the store.
@@ -256,26 +302,4 @@ pub(super) fn write_selected(writer: &mut ReplyWriter<'_>, selected: Result<Data
 pub(super) fn bytes_of(replies: &[ExecReply]) -> usize {
     let bytes = |reply: &ExecReply| if let ExecReply::Encoded(encoded) = reply { encoded.len() } else { 0 };
     replies.iter().map(bytes).sum()
-}
-
-/// Writes the reply to EXEC: the store's replies, and between them those that this node has created itself.
-fn write_transaction(protocol: Protocol, value: Value, replies: Vec<ExecReply>, output: &mut Vec<u8>) {
-    let Value::Array(values) = value else {
-        let mut writer = ReplyWriter::new(output, protocol);
-        return if value == Value::Nil { writer.null_array() } else { write_value(&mut writer, &value) };
-    };
-    let mut values = values.into_iter();
-    ReplyWriter::new(output, protocol).array(replies.len());
-    for reply in replies {
-        match reply {
-            ExecReply::Encoded(encoded) => output.extend_from_slice(&encoded),
-            ExecReply::Value | ExecReply::Published(_) => {
-                let value = match (values.next(), reply) {
-                    (Some(Value::Integer(_)), ExecReply::Published(count)) => Value::count(count),
-                    (value, _) => value.unwrap_or_else(|| Value::Error(MISSING_REPLY.into())),
-                };
-                write_value(&mut ReplyWriter::new(output, protocol), &value);
-            }
-        }
-    }
 }

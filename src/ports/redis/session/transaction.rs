@@ -50,6 +50,8 @@ pub(super) struct Transaction {
     pub(super) bytes: usize,
     /// The limit for `bytes`.
     bytes_max: usize,
+    /// How many bytes the memory of the node allows.
+    memory_max: usize,
     /// Whether a command was rejected. EXEC then executes nothing.
     pub(super) has_error: bool,
     /// The error for all further commands, after the transaction has exceeded a limit.
@@ -108,17 +110,20 @@ impl Session {
         transaction.bytes += bytes + QUEUED_COMMAND_BYTES;
         transaction.words += words;
         // Nothing else runs while the transaction is executed, so its length is limited, not only its size.
-        let limit = if transaction.commands.len() > TRANSACTION_COMMANDS_MAX {
-            format!("{TRANSACTION_COMMANDS_MAX} commands")
+        let too_large = |limit: String| format!("{TRANSACTION_TOO_LARGE}. The limit is {limit}");
+        let error = if transaction.commands.len() > TRANSACTION_COMMANDS_MAX {
+            too_large(format!("{TRANSACTION_COMMANDS_MAX} commands"))
         } else if transaction.words > TRANSACTION_WORDS_MAX {
-            format!("{TRANSACTION_WORDS_MAX} arguments, or 64 commands that visit all keys")
+            too_large(format!("{TRANSACTION_WORDS_MAX} arguments, or 64 commands that visit all keys"))
         } else if transaction.bytes > transaction.bytes_max {
-            format!("{} bytes, and depends on the setting value-bytes-max", transaction.bytes_max)
+            too_large(format!("{} bytes, and depends on the setting value-bytes-max", transaction.bytes_max))
+        } else if transaction.bytes > transaction.memory_max {
+            let limit = transaction.memory_max;
+            format!("OOM this node has memory for a transaction of {limit} bytes; no command is executed")
         } else {
             return self.reply(output, |writer| writer.simple("QUEUED"));
         };
-        let error = transaction.refusal.take();
-        let error = error.unwrap_or_else(|| format!("{TRANSACTION_TOO_LARGE}. The limit is {limit}"));
+        let error = transaction.refusal.take().unwrap_or(error);
         // Frees the memory of the commands: EXEC will not execute them. The new limit is 0 bytes, so all
         // further commands are rejected, too.
         **transaction =
@@ -186,7 +191,9 @@ impl Session {
         }
         let (database, bytes_max) =
             (self.state.database, bounds(node.clients.value_bytes_max).request_bytes_max);
-        self.transaction = Some(Box::new(Transaction { database, bytes_max, ..Transaction::default() }));
+        let memory_max = node.modes.request_bytes_max.get().unwrap_or(usize::MAX);
+        self.transaction =
+            Some(Box::new(Transaction { database, bytes_max, memory_max, ..Transaction::default() }));
         self.reply_ok(output);
     }
 

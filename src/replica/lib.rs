@@ -605,6 +605,11 @@ impl Replica {
         &self.store
     }
 
+    /// Moves the next values of the store in memory. Returns whether there are more.
+    pub fn defragment(&mut self, progress: &mut quorate_store::Defragmentation) -> bool {
+        !self.health.is_store_broken && progress.step(self.store.databases_mut())
+    }
+
     /// Handles a request of a client: proposes a log entry, or starts a read. Only the leader does this.
     fn request(&mut self, now: Now, reply_to: ReplyTo, mut request: Request) {
         if let ReplyTo::ByRequestId(id) = &reply_to

@@ -2,6 +2,7 @@
 //!
 //! * **Freed memory.** The allocator, mimalloc, returns it to the system after a delay, but only while it is
 //!   called. A node can be idle after FLUSHALL, so a thread calls it regularly.
+//! * **Gaps.** It cannot return pages that are partly used, so the store is [defragmented](super::defragmenter).
 //! * **Huge pages.** The store is read at random, and with pages of 4 KiB most lookups miss the TLB. So the
 //!   allocator requests pages of 2 MiB, and only returns whole ones. With little data they would be mostly
 //!   empty, so the process uses them only while the store is large. Buffers for writes leave gaps in them. So
@@ -12,11 +13,14 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use std::{env, io, thread};
+use std::{env, fs, io, thread};
 
 use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_purge_delay};
 use quorate_base::time::{Instant, Span};
+use quorate_node::Node;
 use quorate_store::ClusterTime;
+
+use super::defragmenter::Defragmenter;
 
 /// How often the allocator is asked to return memory.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -32,6 +36,10 @@ const HUGE_PAGES_FROM_BYTES: usize = 2 << 20;
 
 /// After this time without a write, the process gets no new huge pages, and returns the gaps in them.
 const QUIET_AFTER: Span = Span::milliseconds(3_000);
+
+/// For this time after a defragmentation, the process returns small pages even if clients write. The emptied
+/// pages are scattered over the huge ones.
+const RETURNED_AFTER: Span = Span::milliseconds(10_000);
 
 /// With more data than this, in bytes, the thread of the node would need long to return its own memory.
 const COLLECTED_BYTES_MAX: usize = 256 << 20;
@@ -87,6 +95,9 @@ pub struct Pages {
     quiet_at: Instant,
     /// When the thread of the node returns its own unused memory next.
     next_collection: Instant,
+    defragmenter: Defragmenter,
+    /// When the pages that the last defragmentation has emptied count as returned.
+    returned_at: Instant,
 }
 
 impl Pages {
@@ -130,6 +141,8 @@ impl Pages {
             written: ClusterTime(0),
             quiet_at: Instant(0),
             next_collection: Instant(0),
+            defragmenter: Defragmenter::default(),
+            returned_at: Instant(0),
         }
     }
 
@@ -145,7 +158,7 @@ impl Pages {
         }
         self.is_store_large = data_bytes > HUGE_PAGES_FROM_BYTES;
         let wanted_huge = self.wants_huge;
-        self.choose_size(self.is_store_large && now < self.quiet_at);
+        self.choose_size(self.is_store_large && (self.returned_at..self.quiet_at).contains(&now));
         if wanted_huge && !self.wants_huge && data_bytes <= COLLECTED_BYTES_MAX {
             return_own_memory();
         }
@@ -156,9 +169,32 @@ impl Pages {
         }
     }
 
-    /// When [`Pages::adapt`] must be called next, even if the node is idle. Without followers, an idle node
-    /// has no other turns, and would keep what it has freed last.
+    /// Begins or continues a defragmentation of the store, if that is needed. To be called after each turn.
+    pub(super) fn defragment(&mut self, now: Instant, node: &mut Node) {
+        if !self.is_managed {
+            return;
+        }
+        let databases = node.group.replica.store().databases();
+        let data_bytes = databases.memory();
+        self.defragmenter.observe(now, data_bytes, databases.clock(), resident_bytes);
+        if self.defragmenter.work(now, |progress| node.group.replica.defragment(progress))
+            && self.is_store_large
+        {
+            self.returned_at = now + RETURNED_AFTER;
+            self.choose_size(false);
+            if data_bytes <= COLLECTED_BYTES_MAX {
+                return_own_memory();
+            }
+        }
+    }
+
+    /// When the next turn is needed, even if the node is idle. Without followers, an idle node has no other
+    /// turns, and would keep what it has freed last.
     pub(super) fn deadline(&self) -> Option<Instant> {
+        self.collection_deadline().into_iter().chain(self.defragmenter.deadline()).min()
+    }
+
+    fn collection_deadline(&self) -> Option<Instant> {
         if self.is_store_large {
             (self.is_managed && self.wants_huge).then_some(self.quiet_at)
         } else {
@@ -174,6 +210,13 @@ impl Pages {
             mimalloc::option_set(mi_option_arena_purge_min_size, purge_kib);
         }
     }
+}
+
+/// The resident memory of this process, in bytes; 0 if the operating system does not provide it.
+fn resident_bytes() -> usize {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let kilobytes = super::process_info::kilobytes(&status, "VmRSS:").unwrap_or(0);
+    usize::try_from(kilobytes * 1024).unwrap_or(usize::MAX)
 }
 
 /// Whether this process may get transparent huge pages.

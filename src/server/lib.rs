@@ -20,6 +20,7 @@ pub mod allocator;
 mod certificates;
 mod cluster;
 mod control_group;
+mod defragmenter;
 pub mod data_directory;
 mod event_loop;
 mod group_commit;

@@ -90,7 +90,7 @@ pub(super) fn read() -> ProcessInfo {
 }
 
 /// The number in the line that starts with `name`, in KiB. `status` is the content of `/proc/self/status`.
-fn kilobytes(status: &str, name: &str) -> Option<u64> {
+pub(super) fn kilobytes(status: &str, name: &str) -> Option<u64> {
     status.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 

@@ -18,6 +18,8 @@ use quorate_base::limits::VALUE_BYTES_MAX_V3;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::defragmentation::MOVED_BYTES_MAX;
+
 /// Binary data. Up to 38 bytes are stored inline.
 #[derive(Clone)]
 pub struct Bytes(Form);
@@ -132,6 +134,19 @@ impl Bytes {
             }
             Form::Shared { .. } => unreachable!("the data was copied above"),
         }
+    }
+
+    /// Moves the data to a new allocation, unless it is very long or in use by a clone. Returns the number of
+    /// copied bytes.
+    pub(super) fn reallocate(&mut self) -> usize {
+        match &mut self.0 {
+            Form::Heap { bytes, .. } if bytes.len() <= MOVED_BYTES_MAX => *bytes = bytes.clone(),
+            Form::Shared { bytes, .. } if bytes.len() <= MOVED_BYTES_MAX && Arc::strong_count(bytes) == 1 => {
+                *bytes = Arc::from(&**bytes);
+            }
+            _ => return 0,
+        }
+        self.len()
     }
 
     /// Appends zeros up to this length.

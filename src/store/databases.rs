@@ -33,7 +33,7 @@ use crate::Rule;
 #[derive(Clone, Debug)]
 pub struct Databases {
     /// The databases by number, up to the last one that was ever written to. There is always a first one.
-    spaces: Vec<Keyspace>,
+    pub(super) spaces: Vec<Keyspace>,
     /// What commands read in the other databases. A node that was restored from a snapshot lacks the empty
     /// databases of the others, so no command may notice a difference between the two.
     unused: Box<Keyspace>,

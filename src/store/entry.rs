@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::bytes::Bytes;
 use super::key::{Key, KeyRef};
 use super::object::{Collection, Object, ObjectRef, WrongType};
-use super::record::{NewRecord, Record};
+use super::record::{NewRecord, Record, record_bytes};
 use super::sizes::Sizes;
 use super::types::ClusterTime;
 use super::version::ClusterVersion;
@@ -46,10 +46,10 @@ enum Form<'a> {
 
 /// The average memory for an entry besides its slot: its part of a bucket and of the directory. Release 0.3.0
 /// counts the entry, too.
-const TABLE_SIZES: Sizes = Sizes { counted: 80, real: 15 };
+const TABLE_SIZES: Sizes = Sizes::new(80, 15);
 
 /// The average memory for an expiry time in the index. Release 0.3.0 has a copy of the key in addition.
-const INDEX_SIZES: Sizes = Sizes { counted: 72, real: 20 };
+const INDEX_SIZES: Sizes = Sizes::new(72, 20);
 
 /// The size of an entry that is stored whole, without its key and its allocations.
 const ENTRY_BYTES: usize = quorate_base::portable::counted_size::<Entry>(56);
@@ -77,6 +77,11 @@ impl Entry {
     /// The value.
     pub fn value(&self) -> &Object {
         &self.value
+    }
+
+    /// The value, to move it in memory. Its content must not change.
+    pub(super) fn value_mut(&mut self) -> &mut Object {
+        &mut self.value
     }
 
     /// The value, without copying it.
@@ -276,11 +281,11 @@ impl<'a> EntryRef<'a> {
         let mut sizes = value.sizes();
         let record_size = match self.0 {
             Form::Packed(Record(bytes)) => Some(bytes.len()),
-            Form::Whole(entry) => {
-                NewRecord::new(key.as_bytes(), value, expires_at, entry.revision).map(|it| it.size)
-            }
+            Form::Whole(entry) => record_bytes(key.as_bytes(), value, expires_at, entry.revision),
         };
-        sizes.real = record_size.unwrap_or(key.memory() + ENTRY_BYTES + sizes.real);
+        let whole = key.memory() + ENTRY_BYTES;
+        sizes.allocated = record_size.unwrap_or(whole + sizes.allocated);
+        sizes.real = record_size.unwrap_or(whole + sizes.real).min(sizes.allocated);
         sizes.counted += key.memory();
         sizes += TABLE_SIZES;
         if expires_at.is_some() {

@@ -31,6 +31,7 @@ mod buckets;
 mod bytes;
 mod changes;
 mod databases;
+mod defragmentation;
 mod deleted;
 mod dense_set;
 mod earlier_methods;
@@ -77,6 +78,7 @@ pub use blocked::{BlockedClient, BlockedClients, BlockedId, BlockingEvent, Group
 pub use bytes::Bytes;
 pub use changes::{Change, Effect, OutdatedKey};
 pub use databases::Databases;
+pub use defragmentation::Defragmentation;
 pub use entry::{Entry, EntryRef, Revision};
 pub use event_classes::EventClasses;
 pub use eviction::Victims;

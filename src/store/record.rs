@@ -52,6 +52,39 @@ fn key_start(flags: u8) -> usize {
     revision_end(flags) + if flags & EXPIRES == 0 { 0 } else { 8 }
 }
 
+/// The bits of the first byte that say which numbers precede the key.
+#[inline]
+fn flags_of(expires_at: Option<ClusterTime>, revision: Revision) -> u8 {
+    let is_long = revision.0 >> (8 * SHORT_REVISION_BYTES) != 0;
+    (if expires_at.is_some() { EXPIRES } else { 0 }) | if is_long { LONG_REVISION } else { 0 }
+}
+
+/// The size of a record with this many bytes before its padding.
+#[inline]
+fn padded(used: usize) -> usize {
+    let size = if used <= FINE_BYTES_MAX { used.next_multiple_of(4) } else { used.next_multiple_of(16) };
+    size.max(RECORD_BYTES_MIN)
+}
+
+/// The size of the record for an entry, even if its value has not returned to the small form yet. `None` if
+/// the key is too long, or the value too large.
+#[inline]
+pub(super) fn record_bytes(
+    key: &[u8],
+    value: ObjectRef<'_>,
+    expires_at: Option<ClusterTime>,
+    revision: Revision,
+) -> Option<usize> {
+    let value_bytes = match value {
+        ObjectRef::String(bytes) if bytes.len() <= STRING_BYTES_MAX => bytes.len(),
+        ObjectRef::Hash(map) | ObjectRef::Set(map) => map.small_bytes()?,
+        ObjectRef::SortedSet(set) => set.small_bytes()?,
+        _ => return None,
+    };
+    let key_bytes = usize::from(u8::try_from(key.len()).ok()?);
+    Some(padded(key_start(flags_of(expires_at, revision)) + key_bytes + value_bytes))
+}
+
 /// The content of a record that is not written yet.
 #[derive(Clone, Copy)]
 pub(super) struct NewRecord<'a> {
@@ -80,11 +113,9 @@ impl<'a> NewRecord<'a> {
             ObjectRef::SortedSet(set) => (SORTED_SET, set.small()?.0),
             _ => return None,
         };
-        flags |= if expires_at.is_some() { EXPIRES } else { 0 };
-        flags |= if revision.0 >> (8 * SHORT_REVISION_BYTES) == 0 { 0 } else { LONG_REVISION };
+        flags |= flags_of(expires_at, revision);
         let used = key_start(flags) + key.len() + value.len();
-        let size = if used <= FINE_BYTES_MAX { used.next_multiple_of(4) } else { used.next_multiple_of(16) };
-        let size = size.max(RECORD_BYTES_MIN);
+        let size = padded(used);
         let head = [flags | u8::try_from(size - used).ok()? << PADDING_SHIFT, u8::try_from(key.len()).ok()?];
         Some(NewRecord { head, revision, expires_at: expires_at.unwrap_or_default(), key, value, size })
     }

@@ -1,4 +1,4 @@
-//! The two sizes of a key with its value. Both only depend on the content, so they are equal on all nodes.
+//! The sizes of a key with its value. They only depend on the content, so they are equal on all nodes.
 
 use std::ops::{AddAssign, SubAssign};
 
@@ -10,20 +10,35 @@ use crate::Rule;
 pub(super) struct Sizes {
     /// The memory that release 0.3.0 needs. The steps of scripts depend on it, so it never changes.
     pub(super) counted: usize,
-    /// About the memory that this build needs.
+    /// The memory in cluster version 6. MEMORY USAGE returns it in log entries, so it never changes.
+    pub(super) allocated: usize,
+    /// About the memory that this build needs. For an entry, it is never above `allocated`.
     pub(super) real: usize,
 }
 
 impl Sizes {
+    /// The sizes of something that needs the same memory in all cluster versions from 6 on.
+    #[inline]
+    pub(super) const fn new(counted: usize, real: usize) -> Sizes {
+        Sizes { counted, allocated: real, real }
+    }
+
     /// The size for `maxmemory`, INFO and MEMORY USAGE.
     pub(super) fn memory(self, version: ClusterVersion) -> usize {
-        if version.has(Rule::AllocatedSizes) { self.real } else { self.counted }
+        if version.has(Rule::PackedSizes) {
+            self.real
+        } else if version.has(Rule::AllocatedSizes) {
+            self.allocated
+        } else {
+            self.counted
+        }
     }
 }
 
 impl AddAssign for Sizes {
     fn add_assign(&mut self, other: Sizes) {
         self.counted += other.counted;
+        self.allocated += other.allocated;
         self.real += other.real;
     }
 }
@@ -31,6 +46,7 @@ impl AddAssign for Sizes {
 impl SubAssign for Sizes {
     fn sub_assign(&mut self, other: Sizes) {
         self.counted -= other.counted;
+        self.allocated -= other.allocated;
         self.real -= other.real;
     }
 }

@@ -276,6 +276,20 @@ impl Slots {
         (hole != last).then_some((last, hole))
     }
 
+    /// Moves the chunk of records with this number to a new allocation. Returns its size, in bytes; `None`
+    /// after the last one.
+    pub(super) fn reallocate_chunk(&mut self, number: usize) -> Option<usize> {
+        let bytes = &mut self.chunks.get_mut(number)?.bytes;
+        let old = mem::replace(bytes, Vec::with_capacity(bytes.capacity()));
+        bytes.extend_from_slice(&old);
+        Some(old.len())
+    }
+
+    /// The whole entry at a position, with its key.
+    pub(super) fn whole_at(&mut self, at: usize) -> Option<&mut (Key, Entry)> {
+        self.whole.get_mut(at / WHOLE_PER_CHUNK)?.get_mut(at % WHOLE_PER_CHUNK)
+    }
+
     /// For a deleted table: frees as many entries as `buckets` buckets have, or more. Adds the elements of
     /// large collections to `elements`. Returns whether all memory is free.
     pub(super) fn free(&mut self, buckets: usize, elements: &mut Removed) -> bool {

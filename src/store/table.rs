@@ -35,7 +35,7 @@ pub(super) struct Table {
     buckets: Buckets,
     /// The positions of the buckets that may have become trees before the directory has last grown.
     unchecked: Range<usize>,
-    slots: Slots,
+    pub(super) slots: Slots,
     /// The number of keys.
     len: usize,
 }

@@ -8,9 +8,11 @@ use std::ops::Range;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::content::{Content, Delay, Kind, Tally};
 use super::packed::{Element, Packed, packed_bytes};
 use super::tree::{Place, Tree, TreeBuilder};
 use crate::key::Key;
+use crate::sizes::Sizes;
 
 /// The size of the hash in front of each name, in bytes.
 pub(super) const HASH_BYTES: usize = 4;
@@ -24,8 +26,8 @@ pub const LISTED_BYTES_MAX: usize = 80 << 10;
 
 /// If this many elements are in the order of their hashes, then the map has been longer than [`LISTED_MAX`],
 /// or is older than cluster version 6, and it keeps that order. So a map whose length changes around the
-/// limit is not sorted again and again.
-const STAYS_SORTED_MIN: usize = 128;
+/// limit is not sorted again and again. This does not apply to a map that would fit into a small one.
+pub(super) const STAYS_SORTED_MIN: usize = 128;
 
 /// The key of a name.
 pub(super) fn to_tree_key(name: &[u8]) -> SmallVec<[u8; 64]> {
@@ -49,6 +51,11 @@ pub(super) fn tag(tree_key: &[u8]) -> u16 {
     u16::from_be_bytes([tree_key[0], tree_key[1]])
 }
 
+/// The first 16 bits of the hash of a name.
+pub(super) fn tag_of_name(name: &[u8]) -> u16 {
+    tag(&Key::hash_of(name).to_be_bytes())
+}
+
 /// What the order adds to the digest of a map when an element is inserted between two others, which are given
 /// by their tags. Neighbours in the order of their hashes add nothing, as before cluster version 6.
 pub(super) fn digest_of_place(previous: Option<u16>, tag: u16, next: Option<u16>) -> u64 {
@@ -59,46 +66,57 @@ pub(super) fn digest_of_place(previous: Option<u16>, tag: u16, next: Option<u16>
     link(previous, Some(tag)).wrapping_add(link(Some(tag), next)).wrapping_sub(link(previous, next))
 }
 
-/// The elements of a map that is not small.
-#[derive(Clone, Default, Debug)]
+/// The elements of a map that is neither small nor medium.
+#[derive(Clone, Debug)]
 pub(super) struct LargeMap {
     pub(super) tree: Tree,
     /// The sum of the digests of all elements and their places.
     pub(super) digest: u64,
     /// The tag of each element. May be empty if they are in the order of their keys.
     tags: Vec<u16>,
+    tally: Tally,
+    pub(super) delay: Delay,
 }
 
 impl LargeMap {
+    /// A map without elements.
+    pub(super) fn new(kind: Kind) -> LargeMap {
+        let (tally, delay) = (Tally::new(kind), Delay::default());
+        LargeMap { tree: Tree::default(), digest: 0, tags: Vec::new(), tally, delay }
+    }
+
     /// The map with these elements in this order. `None` if a name is repeated, or if too many are not in the
     /// order of their keys.
     pub(super) fn of_elements<'a>(
+        kind: Kind,
         elements: impl Iterator<Item = (impl AsRef<[u8]>, &'a [u8])>,
     ) -> Option<LargeMap> {
         let mut tree = TreeBuilder::default();
         elements.for_each(|(name, value)| tree.push(Element { key: &to_tree_key(name.as_ref()), value }));
-        LargeMap::of_tree(tree.finish())
+        LargeMap::of_tree(kind, tree.finish())
     }
 
     /// Like [`LargeMap::of_elements`], for the leaves in a snapshot. `None` also if a hash is wrong.
-    pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<LargeMap> {
+    pub(super) fn of_leaves(kind: Kind, leaves: Vec<Packed>) -> Option<LargeMap> {
         let has_hash = |element: Element<'_>| {
             let parts = element.key.split_first_chunk();
             parts.is_some_and(|(hash, name)| u32::from_be_bytes(*hash) == Key::hash_of(name))
         };
         let are_valid = leaves.iter().flat_map(Packed::elements).all(has_hash);
-        are_valid.then(|| LargeMap::of_tree(Tree::of_leaves(leaves)))?
+        are_valid.then(|| LargeMap::of_tree(kind, Tree::of_leaves(leaves)))?
     }
 
-    fn of_tree(tree: Tree) -> Option<LargeMap> {
+    fn of_tree(kind: Kind, tree: Tree) -> Option<LargeMap> {
+        let mut tally = Tally::new(kind);
         let (mut sum, mut last, mut is_sorted) = (0u64, None::<&[u8]>, true);
         for Element { key, value } in tree.range(0..tree.len()) {
             is_sorted &= last < Some(key);
             let place = digest_of_place(last.map(tag), tag(key), None);
             sum = sum.wrapping_add(digest(key, value)).wrapping_add(place);
+            tally.add(&key[HASH_BYTES..], value);
             last = Some(key);
         }
-        let mut map = LargeMap { tree, digest: sum, tags: Vec::new() };
+        let mut map = LargeMap { tree, digest: sum, tally, ..LargeMap::new(kind) };
         if !is_sorted {
             let keys = (map.tree.len() <= LISTED_MAX).then(|| map.sorted_elements())?;
             keys.windows(2).all(|pair| pair[0].key != pair[1].key).then_some(())?;
@@ -121,7 +139,8 @@ impl LargeMap {
     fn sort(&mut self) {
         let mut sorted = TreeBuilder::default();
         self.sorted_elements().into_iter().for_each(|element| sorted.push(element));
-        *self = LargeMap::of_tree(sorted.finish()).expect("the keys are different and sorted");
+        let sorted = LargeMap::of_tree(self.tally.kind, sorted.finish());
+        *self = LargeMap { delay: self.delay, ..sorted.expect("the keys are different and sorted") };
     }
 
     /// Whether the tree can be searched by key.
@@ -169,14 +188,18 @@ impl LargeMap {
         }
         if let Some(old) = old {
             if old.value != value {
+                let tally = self.content().with(name, value).without(name, old.value).tally;
                 self.digest =
                     self.digest.wrapping_sub(digest(&key, old.value)).wrapping_add(digest(&key, value));
+                self.tally = tally;
                 self.tree.replace(place, new);
             }
             return false;
         }
         let fits = len < LISTED_MAX && bytes <= LISTED_BYTES_MAX;
-        if appends && fits && !(len >= STAYS_SORTED_MIN && self.tags.is_sorted()) {
+        let content = self.content().with(name, value);
+        let may_stay_sorted = len >= STAYS_SORTED_MIN && content.small_bytes().is_none();
+        if appends && fits && !(may_stay_sorted && self.tags.is_sorted()) {
             if self.is_sorted() {
                 self.list_tags();
             }
@@ -189,6 +212,7 @@ impl LargeMap {
             place = self.tree.find(&key).0;
         }
         self.digest = self.digest.wrapping_add(digest(&key, value));
+        self.tally = content.tally;
         self.tree.insert(place, new);
         true
     }
@@ -197,7 +221,9 @@ impl LargeMap {
     pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         let key = to_tree_key(name);
         let (place, Some(old)) = self.find(&key) else { return false };
+        let tally = self.content().without(name, old.value).tally;
         self.digest = self.digest.wrapping_sub(digest(&key, old.value));
+        self.tally = tally;
         if !self.is_sorted() {
             let tag = self.tags.remove(place.at);
             let (previous, next) = (self.tags[..place.at].last(), self.tags.get(place.at));
@@ -215,17 +241,19 @@ impl LargeMap {
         // No subtree is cut off, so all memory is free at once.
         drop(self.tree.remove_keys(keys, |element| {
             self.digest = self.digest.wrapping_sub(digest(element.key, element.value));
+            self.tally.remove(&element.key[HASH_BYTES..], element.value);
             note(&element.key[HASH_BYTES..], element.value);
         }));
     }
 
     /// Removes the elements of a sorted map for which `is_removed` is true. Reads all of them.
-    pub(super) fn remove_where(&mut self, is_removed: impl Fn(&[u8], &[u8]) -> bool) {
+    pub(super) fn remove_where(&mut self, mut is_removed: impl FnMut(&[u8], &[u8]) -> bool) {
         // No subtree is cut off, so all memory is free at once.
         drop(self.tree.remove_where(|element| {
             let is_removed = is_removed(&element.key[HASH_BYTES..], element.value);
             if is_removed {
                 self.digest = self.digest.wrapping_sub(digest(element.key, element.value));
+                self.tally.remove(&element.key[HASH_BYTES..], element.value);
             }
             is_removed
         }));
@@ -244,23 +272,15 @@ impl LargeMap {
         })
     }
 
-    /// Whether the elements could be stored without a tree.
-    pub(super) fn is_small(&self) -> bool {
-        self.tree.bytes() <= super::small::TREE_BYTES_MAX
-            && self.range(0..self.tree.len()).all(|(name, _)| name.len() <= super::small::NAME_BYTES_MAX)
+    pub(super) fn content(&self) -> Content {
+        Content { tally: self.tally, len: self.tree.len(), tree_bytes: self.tree.bytes() }
     }
 
-    /// See [`Sizes::counted`](crate::sizes::Sizes::counted).
-    pub(super) fn counted_bytes(&self) -> usize {
+    /// See [`Content::sizes`].
+    pub(super) fn sizes(&self, order: Sizes) -> Sizes {
         let elements =
             || self.range(0..self.tree.len()).map(|(name, value)| packed_bytes(name.len(), value.len()));
-        counted_bytes(self.tree.bytes(), || elements().sum())
-    }
-
-    /// See [`Sizes::real`](crate::sizes::Sizes::real).
-    pub(super) fn real_bytes(&self) -> usize {
-        let len = self.tree.len();
-        64 + if len <= LISTED_MAX { self.tree.memory(10) + 3 * len } else { self.tree.memory(20) }
+        self.content().sizes(|| elements().sum(), order)
     }
 }
 

@@ -1,39 +1,111 @@
 //! A sorted set in two trees: one ordered by score, and one to find the score of a member.
+//!
+//! So that a long member is not stored twice, the first tree has only its beginning and its hash, by which
+//! it is found in the second one. Members that have the same hash as another one are never abbreviated.
 
+use std::borrow::Cow;
 use std::mem;
 use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use super::large_map::LargeMap;
-use super::packed::{Element, Packed};
+use super::content::Kind;
+use super::large_map::{HASH_BYTES, LargeMap};
+use super::packed::{Element, Packed, packed_bytes};
 use super::score::{SCORE_BYTES, Score};
-use super::tree::{Removed, Tree, TreeBuilder};
+use super::tree::{Place, Removed, Tree, TreeBuilder, tree_memory};
 use crate::key::Key;
+use crate::sizes::Sizes;
 
 /// Searching a member takes about as long as reading this number of members in their order.
 const MEMBERS_PER_SEARCH: usize = 32;
 
-/// The members of a sorted set that is not small.
+/// A longer member is abbreviated, in bytes. Reading it in the order of the scores then needs a search.
+const WHOLE_BYTES_MAX: usize = 64;
+
+/// The length of the beginning of an abbreviated member, in bytes. It decides most comparisons.
+const BEGINNING_BYTES: usize = 16;
+
+/// The members of a sorted set that is neither small nor medium.
 #[derive(Clone, Debug)]
 pub(super) struct LargeSortedSet {
     /// The score of each member, in the order of their hashes.
     pub(super) scores: LargeMap,
-    /// The key of an element is the score and the member.
+    /// The key of an element is the score and the member. The value is empty, or the hash of the member if
+    /// that is abbreviated.
     pub(super) order: Tree,
+    order_bytes: OrderBytes,
+}
+
+/// The size of the elements in [`LargeSortedSet::order`], if no long member were abbreviated, and if all were.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct OrderBytes {
+    pub(super) whole: usize,
+    pub(super) abbreviated: usize,
+}
+
+impl OrderBytes {
+    fn of(member: &[u8]) -> OrderBytes {
+        let whole = packed_bytes(SCORE_BYTES + member.len(), 0);
+        let short = packed_bytes(SCORE_BYTES + BEGINNING_BYTES, HASH_BYTES);
+        OrderBytes { whole, abbreviated: if member.len() > WHOLE_BYTES_MAX { short } else { whole } }
+    }
+
+    fn add(&mut self, member: &[u8]) {
+        let OrderBytes { whole, abbreviated } = OrderBytes::of(member);
+        (self.whole, self.abbreviated) = (self.whole + whole, self.abbreviated + abbreviated);
+    }
+
+    fn remove(&mut self, member: &[u8]) {
+        let OrderBytes { whole, abbreviated } = OrderBytes::of(member);
+        (self.whole, self.abbreviated) = (self.whole - whole, self.abbreviated - abbreviated);
+    }
+
+    /// The sizes of the tree.
+    pub(super) fn sizes(self) -> Sizes {
+        let [allocated, real] = [self.whole, self.abbreviated].map(|bytes| tree_memory(bytes, 15));
+        Sizes { counted: self.whole, allocated, real }
+    }
 }
 
 /// The key of a member in [`LargeSortedSet::order`].
-fn to_tree_key(score: Score, member: &[u8]) -> SmallVec<[u8; 64]> {
+fn to_tree_key(score: Score, member: &[u8]) -> SmallVec<[u8; 96]> {
     let mut key = SmallVec::from_slice(&score.to_bytes());
     key.extend_from_slice(member);
     key
 }
 
-/// The member and the score in a key of [`LargeSortedSet::order`].
-pub(super) fn split(element: Element<'_>) -> (&[u8], Score) {
+/// Calls `store` with the element for [`LargeSortedSet::order`].
+fn with_element(score: Score, member: &[u8], is_abbreviated: bool, store: impl FnOnce(Element<'_>)) {
+    if is_abbreviated {
+        let key = to_tree_key(score, &member[..BEGINNING_BYTES]);
+        store(Element { key: &key, value: &Key::hash_of(member).to_be_bytes() });
+    } else {
+        store(Element { key: &to_tree_key(score, member), value: &[] });
+    }
+}
+
+/// The member and the score in an element of [`LargeSortedSet::order`].
+#[inline]
+pub(super) fn split<'a>(scores: &'a LargeMap, element: Element<'a>) -> (&'a [u8], Score) {
     let (score, member) = element.key.split_first_chunk().expect("a score is in front of every member");
+    let member = if element.value.is_empty() { member } else { complete(scores, element.value, member) };
     (member, Score::of_bytes(*score))
+}
+
+/// The only member with this hash.
+fn complete<'a>(scores: &'a LargeMap, hash: &[u8], beginning: &[u8]) -> &'a [u8] {
+    let mut key = [0; HASH_BYTES + BEGINNING_BYTES];
+    key[..HASH_BYTES].copy_from_slice(hash);
+    key[HASH_BYTES..].copy_from_slice(beginning);
+    let (_, found) = scores.tree.find_by(&key, |element| element.key[..HASH_BYTES].cmp(hash));
+    &found.expect("both trees have the member").key[HASH_BYTES..]
+}
+
+/// Like [`split`], but `scores` can change afterwards.
+fn split_off<'a>(scores: &LargeMap, element: Element<'a>) -> (Cow<'a, [u8]>, Score) {
+    let (member, score) = split(scores, element);
+    (if element.value.is_empty() { element.key[SCORE_BYTES..].into() } else { member.to_vec().into() }, score)
 }
 
 /// The score in a value of [`LargeSortedSet::scores`].
@@ -42,13 +114,58 @@ pub(super) fn to_score(value: &[u8]) -> Score {
 }
 
 impl LargeSortedSet {
+    /// `None` if a member is repeated.
+    pub(super) fn of_members<'a>(members: impl Iterator<Item = (&'a [u8], Score)>) -> Option<LargeSortedSet> {
+        let mut members: Vec<_> =
+            members.map(|(member, score)| (Key::hash_of(member), member, score.to_bytes())).collect();
+        members.sort_unstable();
+        if members.windows(2).any(|pair| (pair[0].0, pair[0].1) == (pair[1].0, pair[1].1)) {
+            return None;
+        }
+        let elements = members.iter().map(|(_, member, score)| (*member, &score[..]));
+        let scores = LargeMap::of_elements(Kind::Scores, elements)?;
+        drop(members);
+        LargeSortedSet::of_scores(scores)
+    }
+
+    /// Restores a sorted set from the leaves of `scores` in a snapshot. `None` if they are not valid.
+    pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<LargeSortedSet> {
+        LargeSortedSet::of_scores(LargeMap::of_leaves(Kind::Scores, leaves).filter(LargeMap::is_sorted)?)
+    }
+
+    /// `None` if a score is not valid.
+    fn of_scores(scores: LargeMap) -> Option<LargeSortedSet> {
+        // Each member with its score as a number, and whether it is abbreviated.
+        let mut members: Vec<(u64, &[u8], bool)> = Vec::with_capacity(scores.tree.len());
+        let mut last_hash = None;
+        for (hash, member, bytes) in scores.iter_from(0) {
+            let is_twin = last_hash.replace(hash) == Some(hash);
+            if let Some((.., is_abbreviated)) = members.last_mut() {
+                *is_abbreviated &= !is_twin;
+            }
+            let score = u64::from_be_bytes(Score::decode(bytes.try_into().ok()?)?.to_bytes());
+            members.push((score, member, member.len() > WHOLE_BYTES_MAX && !is_twin));
+        }
+        members.sort_unstable();
+        let (mut order, mut order_bytes) = (TreeBuilder::default(), OrderBytes::default());
+        for (score, member, is_abbreviated) in members {
+            order_bytes.add(member);
+            with_element(Score::of_bytes(score.to_be_bytes()), member, is_abbreviated, |new| order.push(new));
+        }
+        Some(LargeSortedSet { scores, order: order.finish(), order_bytes })
+    }
+
+    pub(super) fn sizes(&self) -> Sizes {
+        self.scores.sizes(self.order_bytes.sizes())
+    }
+
     pub(super) fn score(&self, member: &[u8]) -> Option<Score> {
         self.scores.get(member).map(to_score)
     }
 
     /// The number of members before this one, and whether it exists with this score.
     pub(super) fn position(&self, score: Score, member: &[u8]) -> (usize, bool) {
-        let (place, found) = self.order.find(&to_tree_key(score, member));
+        let (place, found) = self.find(score, member);
         (place.at, found.is_some())
     }
 
@@ -58,84 +175,113 @@ impl LargeSortedSet {
         self.order.find(&(u64::from_be_bytes(score.to_bytes()) + 1).to_be_bytes()).0.at
     }
 
-    /// `None` if a member is repeated.
-    pub(super) fn of_members<'a>(members: impl Iterator<Item = (&'a [u8], Score)>) -> Option<LargeSortedSet> {
-        // Each member with the number by which it is sorted, and the other one: first the hash, then the
-        // score.
-        let number = |(member, score): (&'a [u8], Score)| {
-            (u64::from(Key::hash_of(member)), member, u64::from_be_bytes(score.to_bytes()))
-        };
-        let mut members: Vec<(u64, &[u8], u64)> = members.map(number).collect();
-        members.sort_unstable();
-        if members.windows(2).any(|pair| (pair[0].0, pair[0].1) == (pair[1].0, pair[1].1)) {
-            return None;
+    fn has_long_members(&self) -> bool {
+        self.order_bytes.whole != self.order_bytes.abbreviated
+    }
+
+    /// The place of a member with this score in `order`, and its element if it exists.
+    fn find(&self, score: Score, member: &[u8]) -> (Place, Option<Element<'_>>) {
+        let key = to_tree_key(score, member);
+        if !self.has_long_members() {
+            return self.order.find(&key);
         }
-        for (hash, _, score) in &mut members {
-            mem::swap(hash, score);
-        }
-        let scores: Vec<[u8; SCORE_BYTES]> = members.iter().map(|(score, ..)| score.to_be_bytes()).collect();
-        let elements = members.iter().zip(&scores);
-        let scores = LargeMap::of_elements(elements.map(|((_, member, _), score)| (*member, &score[..])))?;
-        members.sort_unstable();
-        let mut order = TreeBuilder::default();
-        for (score, member, _) in members {
-            let key = to_tree_key(Score::of_bytes(score.to_be_bytes()), member);
-            order.push(Element { key: &key, value: &[] });
-        }
-        Some(LargeSortedSet { scores, order: order.finish() })
+        self.order.find_by(&key, |element| {
+            let beginning = element.key.cmp(&key[..key.len().min(element.key.len())]);
+            beginning.then_with(|| split(&self.scores, element).0.cmp(member))
+        })
     }
 
     /// Sets the score of a member, whose present score is `old`.
     pub(super) fn insert(&mut self, member: &[u8], old: Option<Score>, score: Score) {
-        if let Some(old) = old {
-            self.order.remove(self.order.find(&to_tree_key(old, member)).0);
-        }
+        let is_abbreviated = if let Some(old) = old {
+            let (place, element) = self.find(old, member);
+            let was_abbreviated = element.is_some_and(|element| !element.value.is_empty());
+            self.order.remove(place);
+            was_abbreviated
+        } else {
+            self.order_bytes.add(member);
+            self.has_long_members() && !self.complete_twin(member) && member.len() > WHOLE_BYTES_MAX
+        };
         self.scores.insert(member, &score.to_bytes(), false);
-        let key = to_tree_key(score, member);
-        self.order.insert(self.order.find(&key).0, Element { key: &key, value: &[] });
+        let place = self.find(score, member).0;
+        with_element(score, member, is_abbreviated, |new| self.order.insert(place, new));
+    }
+
+    /// Must be called before a new member is added. If another one has the same hash, it is not abbreviated
+    /// any more. Returns whether there is one.
+    fn complete_twin(&mut self, member: &[u8]) -> bool {
+        let hash = Key::hash_of(member);
+        let Some((_, twin, score)) = self.scores.iter_from(hash).next().filter(|(other, ..)| *other == hash)
+        else {
+            return false;
+        };
+        let place = self.find(to_score(score), twin).0;
+        with_element(to_score(score), twin, false, |whole| self.order.replace(place, whole));
+        true
     }
 
     /// Removes a member, which has this score.
     pub(super) fn remove(&mut self, member: &[u8], score: Score) {
+        self.order.remove(self.find(score, member).0);
         self.scores.remove(member);
-        self.order.remove(self.order.find(&to_tree_key(score, member)).0);
+        self.order_bytes.remove(member);
     }
 
     /// Removes several members. Returns how many of them existed.
     pub(super) fn remove_all(&mut self, members: &[&[u8]]) -> usize {
+        if self.has_long_members() {
+            let position = |member: &&[u8]| Some(self.position(self.score(member)?, member).0);
+            let mut positions: Vec<usize> = members.iter().filter_map(position).collect();
+            positions.sort_unstable();
+            positions.dedup();
+            self.scores.take_all(members, |member, _| self.order_bytes.remove(member));
+            return self.order.remove_ranges(positions.into_iter().map(|at| at..at + 1)).count;
+        }
         let mut keys = Vec::new();
-        self.scores.take_all(members, |member, score| keys.push([score, member].concat()));
+        self.scores.take_all(members, |member, score| {
+            self.order_bytes.remove(member);
+            keys.push([score, member].concat());
+        });
         keys.sort_unstable();
         self.order.remove_keys(keys.iter(), |_| ()).count
     }
 
     /// Removes the members at these positions, which must exist.
     pub(super) fn remove_range(&mut self, positions: Range<usize>) -> Removed {
+        let LargeSortedSet { scores, order, order_bytes } = self;
         if positions.len() == 1 {
-            let (place, element) = self.order.locate(positions.start);
-            self.scores.remove(split(element).0);
-            self.order.remove(place);
+            let (place, element) = order.locate(positions.start);
+            let (member, _) = split_off(scores, element);
+            scores.remove(&member);
+            order_bytes.remove(&member);
+            order.remove(place);
             return Removed::of_count(1);
         }
-        let mut scores = Removed::default();
-        if positions.len() == self.order.len() {
-            scores = mem::take(&mut self.scores).tree.garbage();
-        } else if positions.len() <= self.order.len() / MEMBERS_PER_SEARCH {
-            let members = self.order.range(positions.clone()).map(|element| split(element).0);
-            self.scores.take_all(&members.collect::<Vec<_>>(), |_, _| ());
+        let mut garbage = Removed::default();
+        if positions.len() == order.len() {
+            garbage = mem::replace(scores, LargeMap::new(Kind::Scores)).tree.garbage();
+            *order_bytes = OrderBytes::default();
+        } else if positions.len() <= order.len() / MEMBERS_PER_SEARCH {
+            let members: Vec<_> = order.range(positions.clone()).map(|it| split_off(scores, it).0).collect();
+            let members: Vec<&[u8]> = members.iter().map(|member| &**member).collect();
+            scores.take_all(&members, |member, _| order_bytes.remove(member));
         } else {
-            let key = |at| {
-                let (member, score) = split(self.order.get(at).expect("the position exists"));
+            let [first, last] = [positions.start, positions.end - 1].map(|at| {
+                let (member, score) = split_off(scores, order.locate(at).1);
                 (u64::from_be_bytes(score.to_bytes()), member)
-            };
-            let (first, last) = (key(positions.start), key(positions.end - 1));
-            self.scores.remove_where(|member, score| {
-                let score = u64::from_be_bytes(score.try_into().expect("a score has eight bytes"));
-                first <= (score, member) && (score, member) <= last
+            });
+            let removed = (first.0, &*first.1)..=(last.0, &*last.1);
+            scores.remove_where(|member, score| {
+                let key = (u64::from_be_bytes(score.try_into().expect("a score has eight bytes")), member);
+                let is_removed = *removed.start() <= key && key <= *removed.end();
+                if is_removed {
+                    order_bytes.remove(member);
+                }
+                is_removed
             });
         }
-        let mut removed = self.order.remove_range(positions);
-        removed.append(scores);
+        let mut removed = order.remove_range(positions);
+        removed.append(garbage);
         removed
     }
 
@@ -144,19 +290,5 @@ impl LargeSortedSet {
         let mut garbage = self.order.garbage();
         garbage.append(self.scores.tree.garbage());
         garbage
-    }
-
-    /// Restores a sorted set from the leaves of `scores` in a snapshot. `None` if they are not valid.
-    pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<LargeSortedSet> {
-        let scores = LargeMap::of_leaves(leaves).filter(LargeMap::is_sorted)?;
-        let mut keys = Vec::with_capacity(scores.tree.len());
-        for (member, bytes) in scores.range(0..scores.tree.len()) {
-            let score = Score::decode(bytes.try_into().ok()?)?;
-            keys.push(to_tree_key(score, member));
-        }
-        keys.sort_unstable();
-        let mut order = TreeBuilder::default();
-        keys.iter().for_each(|key| order.push(Element { key, value: &[] }));
-        Some(LargeSortedSet { scores, order: order.finish() })
     }
 }

@@ -178,6 +178,10 @@ impl List {
         &self.tree
     }
 
+    pub(super) fn tree_mut(&mut self) -> Option<&mut Tree> {
+        Some(&mut self.tree)
+    }
+
     /// Restores a list from the leaves of its tree, as a snapshot contains them. `None` if an element has a
     /// key: only the elements of other collections, such as hashes, have one.
     pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<List> {

@@ -8,14 +8,17 @@ use std::borrow::Cow;
 use std::iter::{Skip, Take};
 use std::ops::Range;
 
+use super::content::{Content, Delay, Kind};
 use super::large_map::{
     HASH_BYTES, LISTED_BYTES_MAX, LISTED_MAX, LargeMap, counted_bytes, digest, digest_of_place, tag,
-    to_tree_key, tree_bytes,
+    tag_of_name, to_tree_key, tree_bytes,
 };
+use super::medium::{Medium, MediumItem, MediumItems};
+use super::medium_map;
 use super::name::{Name, to_integer};
 use super::packed::{Element, Packed};
 use super::small::{Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
-use super::tree::{Removed, Tree, TreeRange};
+use super::tree::{LEAF_BYTES_MAX, Removed, Tree, TreeRange};
 use crate::Rule;
 use crate::key::Key;
 use crate::sizes::{Sizes, allocated};
@@ -23,16 +26,17 @@ use crate::version::ClusterVersion;
 
 /// A map from names to values. [`Map::view`] reads it.
 #[derive(Clone, Debug)]
-pub struct Map(Form<Small, Box<LargeMap>>);
+pub struct Map(Form<Small, Box<Medium>, Box<LargeMap>>);
 
 /// A [`Map`] for reading. An element is found by its name, or by its position in the order.
 #[derive(Clone, Copy, Debug)]
-pub struct MapRef<'a>(Form<SmallRef<'a>, &'a LargeMap>);
+pub struct MapRef<'a>(Form<SmallRef<'a>, &'a Medium, &'a LargeMap>);
 
 /// How a collection is stored.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Form<S, L> {
+pub(super) enum Form<S, M, L> {
     Small(S),
+    Medium(M),
     Large(L),
 }
 
@@ -43,7 +47,7 @@ impl Default for Map {
 }
 
 fn tag_of(item: Item<'_>) -> u16 {
-    tag(&Key::hash_of(&item.name()).to_be_bytes())
+    tag_of_name(&item.name())
 }
 
 impl Map {
@@ -52,6 +56,7 @@ impl Map {
     pub fn view(&self) -> MapRef<'_> {
         MapRef(match &self.0 {
             Form::Small(small) => Form::Small(small.view()),
+            Form::Medium(medium) => Form::Medium(medium),
             Form::Large(large) => Form::Large(large),
         })
     }
@@ -60,18 +65,20 @@ impl Map {
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], version: ClusterVersion) -> bool {
         let appends = version.has(Rule::RedisElementOrder);
         let is_new = match &mut self.0 {
-            Form::Large(large) => large.insert(name, value, appends),
-            Form::Small(small) => match insert_in_small(small, name, value, appends) {
-                Some(is_new) => return is_new,
-                None => {
-                    let mut large = LargeMap::of_elements(self.view().iter()).expect("the map is valid");
-                    let is_new = large.insert(name, value, appends);
-                    self.0 = Form::Large(Box::new(large));
-                    is_new
-                }
-            },
+            Form::Small(small) => insert_in_small(small, name, value, appends),
+            Form::Medium(medium) => medium_map::insert(medium, name, value, appends),
+            Form::Large(large) => Some(large.insert(name, value, appends)),
         };
-        self.shrink();
+        if let Some(is_new) = is_new {
+            self.shrink(1);
+            return is_new;
+        }
+        let mut large = LargeMap::of_elements(Kind::Map, self.view().iter()).expect("the map is valid");
+        let is_new = large.insert(name, value, appends);
+        *self = Map::of_large(large);
+        if let Some((content, delay)) = self.delay() {
+            *delay = Delay::after_growth(content.len);
+        }
         is_new
     }
 
@@ -79,9 +86,10 @@ impl Map {
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let existed = match &mut self.0 {
             Form::Small(small) => remove_from_small(small, name).is_some(),
+            Form::Medium(medium) => medium_map::remove(medium, name).is_some(),
             Form::Large(large) => large.remove(name),
         };
-        self.shrink();
+        self.shrink(1);
         existed
     }
 
@@ -91,24 +99,45 @@ impl Map {
             Form::Large(large) if large.is_sorted() && names.len() > 1 => {
                 let mut removed = 0;
                 large.take_all(names, |_, _| removed += 1);
-                self.shrink();
+                self.shrink(removed);
                 removed
             }
             _ => names.iter().filter(|name| self.remove(name)).count(),
         }
     }
 
-    /// Stores the elements without a tree if they are small enough.
-    fn shrink(&mut self) {
-        if let Form::Large(large) = &self.0
-            && large.is_small()
-        {
-            let (mut small, len) = (Small::default(), large.tree.len());
-            let head = Head { digest: large.digest, len, tree_bytes: large.tree.bytes() };
-            for (name, value) in large.range(0..len) {
-                small.push(Item::new(name, value, &mut [0; 8]).expect("the name is short"), head);
+    /// The tree of a large map, to move it in memory.
+    pub(super) fn tree_mut(&mut self) -> Option<&mut Tree> {
+        if let Form::Large(large) = &mut self.0 { Some(&mut large.tree) } else { None }
+    }
+
+    /// The content and the delay of a map that is not small.
+    #[inline]
+    fn delay(&mut self) -> Option<(Content, &mut Delay)> {
+        match &mut self.0 {
+            Form::Small(_) => None,
+            Form::Medium(medium) => Some((medium.content(), &mut medium.delay)),
+            Form::Large(large) => Some((large.content(), &mut large.delay)),
+        }
+    }
+
+    /// Counts changed elements. Then gives the map its best form, unless it has outgrown that recently.
+    fn shrink(&mut self, changes: usize) {
+        let Some((content, delay)) = self.delay() else { return };
+        if !delay.is_over_after(changes) {
+            return;
+        }
+        if content.small_bytes().is_some() {
+            let (mut small, map) = (Small::default(), self.view());
+            let head = Head { digest: map.digest(), len: content.len, tree_bytes: content.tree_bytes };
+            for (name, value) in map.iter() {
+                small.push(Item::new(&name, value, &mut [0; 8]).expect("the name is short"), head);
             }
             self.0 = Form::Small(small);
+        } else if let Form::Large(large) = &self.0
+            && content.fits_medium()
+        {
+            self.0 = Form::Medium(Box::new(medium_map::of_large(large)));
         }
     }
 
@@ -131,18 +160,18 @@ impl Map {
     /// The map with these elements in this order. `None` if a name is repeated, or if the map is long and the
     /// names are not in the order of their hashes.
     pub(super) fn in_order<'a>(elements: impl Iterator<Item = (impl AsRef<[u8]>, &'a [u8])>) -> Option<Map> {
-        LargeMap::of_elements(elements).map(Map::of_large)
+        LargeMap::of_elements(Kind::Map, elements).map(Map::of_large)
     }
 
     /// Restores a map from the leaves that `packed_at` has returned for a snapshot. `None` if they are not
     /// valid.
     pub(super) fn of_leaves(leaves: Vec<Packed>) -> Option<Map> {
-        LargeMap::of_leaves(leaves).map(Map::of_large)
+        LargeMap::of_leaves(Kind::Map, leaves).map(Map::of_large)
     }
 
     fn of_large(large: LargeMap) -> Map {
         let mut map = Map(Form::Large(Box::new(large)));
-        map.shrink();
+        map.shrink(0);
         map
     }
 }
@@ -202,10 +231,21 @@ impl<'a> MapRef<'a> {
         if let Form::Small(small) = self.0 { Some(small) } else { None }
     }
 
+    /// The size of the small form, in bytes. `None` if the elements do not fit.
+    #[inline]
+    pub(crate) fn small_bytes(self) -> Option<usize> {
+        match self.0 {
+            Form::Small(small) => Some(small.0.len()),
+            Form::Medium(medium) => medium.content().small_bytes(),
+            Form::Large(large) => large.content().small_bytes(),
+        }
+    }
+
     /// A copy. That of a large map shares its memory with the original, except for what changes.
     pub fn to_map(self) -> Map {
         Map(match self.0 {
             Form::Small(small) => Form::Small(small.to_small()),
+            Form::Medium(medium) => Form::Medium(Box::new(medium.clone())),
             Form::Large(large) => Form::Large(Box::new(large.clone())),
         })
     }
@@ -216,6 +256,7 @@ impl<'a> MapRef<'a> {
     pub fn len(self) -> usize {
         match self.0 {
             Form::Small(small) => small.head().len,
+            Form::Medium(medium) => medium.len(),
             Form::Large(large) => large.tree.len(),
         }
     }
@@ -228,6 +269,7 @@ impl<'a> MapRef<'a> {
                 let wanted = Item::new(name, &[], &mut buffer)?;
                 small.items().find(|item| item.has_name_of(wanted)).map(|item| item.value)
             }
+            Form::Medium(medium) => medium.find(name).map(|(_, item)| item.value),
             Form::Large(large) => large.get(name),
         }
     }
@@ -242,6 +284,7 @@ impl<'a> MapRef<'a> {
         let len = positions.end.min(self.len()).saturating_sub(positions.start);
         let elements = match self.0 {
             Form::Small(small) => Form::Small(small.items().skip(positions.start).take(len)),
+            Form::Medium(medium) => Form::Medium(medium.items_from(positions.start)),
             Form::Large(large) => Form::Large(large.tree.range(positions)),
         };
         Pairs { elements, len }
@@ -257,6 +300,7 @@ impl<'a> MapRef<'a> {
     pub fn ascending_integers(self) -> Option<Vec<i64>> {
         let mut numbers: Vec<i64> = match self.0 {
             Form::Small(small) => small.items().map(Item::integer).collect::<Option<_>>()?,
+            Form::Medium(medium) => medium.items_from(0).map(MediumItem::integer).collect::<Option<_>>()?,
             Form::Large(_) if self.len() > LISTED_MAX => return None,
             Form::Large(_) => self.iter().map(|(name, _)| to_integer(&name)).collect::<Option<_>>()?,
         };
@@ -284,6 +328,7 @@ impl<'a> MapRef<'a> {
     pub fn bytes(self) -> usize {
         match self.0 {
             Form::Small(small) => small.head().tree_bytes,
+            Form::Medium(medium) => medium.content().tree_bytes,
             Form::Large(large) => large.tree.bytes(),
         }
     }
@@ -292,6 +337,7 @@ impl<'a> MapRef<'a> {
     pub(super) fn digest(self) -> u64 {
         match self.0 {
             Form::Small(small) => small.head().digest,
+            Form::Medium(medium) => medium.digest,
             Form::Large(large) => large.digest,
         }
     }
@@ -299,7 +345,7 @@ impl<'a> MapRef<'a> {
     /// See [`ObjectRef::garbage`](super::ObjectRef::garbage).
     pub(super) fn garbage(self) -> Removed {
         match self.0 {
-            Form::Small(_) => Removed::default(),
+            Form::Small(_) | Form::Medium(_) => Removed::default(),
             Form::Large(large) => large.tree.garbage(),
         }
     }
@@ -311,23 +357,31 @@ impl<'a> MapRef<'a> {
             Form::Small(small) => {
                 let Head { len, tree_bytes, .. } = small.head();
                 let counted = counted_bytes(tree_bytes, || tree_bytes - HASH_BYTES * len);
-                Sizes { counted, real: if len == 0 { 0 } else { allocated(small.0.len()) } }
+                Sizes::new(counted, if len == 0 { 0 } else { allocated(small.0.len()) })
             }
-            Form::Large(large) => Sizes { counted: large.counted_bytes(), real: large.real_bytes() },
+            Form::Medium(medium) => {
+                medium.content().sizes(|| medium.content().bytes_without_hashes(), Sizes::default())
+            }
+            Form::Large(large) => large.sizes(Sizes::default()),
         }
     }
 
     /// The whole leaf that contains position `at`, including the elements before `at`, and the position after
-    /// the leaf. A small map counts as one leaf. The elements are packed as a snapshot contains them: the key
+    /// the leaf. Without a tree, a leaf begins at `at`. The elements are packed as a snapshot contains them: the key
     /// of each is the hash and the name.
     pub(super) fn packed_at(self, at: usize) -> (Cow<'a, [u8]>, usize) {
         if let Form::Large(large) = self.0 {
             return large.tree.packed_at(at);
         }
-        let mut bytes = Vec::with_capacity(self.bytes());
-        self.iter()
-            .for_each(|(name, value)| Element { key: &to_tree_key(&name), value }.append_to(&mut bytes));
-        (Cow::Owned(bytes), self.len())
+        let (mut bytes, mut next) = (Vec::with_capacity(self.bytes().min(LEAF_BYTES_MAX)), at);
+        for (name, value) in self.range(at..self.len()) {
+            if next > at && bytes.len() + tree_bytes(&name, value) > LEAF_BYTES_MAX {
+                break;
+            }
+            Element { key: &to_tree_key(&name), value }.append_to(&mut bytes);
+            next += 1;
+        }
+        (Cow::Owned(bytes), next)
     }
 
     /// The tree, if the map is so long that its order cannot depend on its history.
@@ -343,7 +397,7 @@ impl<'a> MapRef<'a> {
 
 /// Iterates over names and values.
 struct Pairs<'a> {
-    elements: Form<Take<Skip<Items<'a>>>, TreeRange<'a>>,
+    elements: Form<Take<Skip<Items<'a>>>, MediumItems<'a>, TreeRange<'a>>,
     len: usize,
 }
 
@@ -353,6 +407,7 @@ impl<'a> Iterator for Pairs<'a> {
         self.len = self.len.checked_sub(1)?;
         match &mut self.elements {
             Form::Small(items) => items.next().map(|item| (item.name(), item.value)),
+            Form::Medium(items) => items.next().map(|item| (item.name(), item.value)),
             Form::Large(tree) => tree.next().map(|element| (element.key[HASH_BYTES..].into(), element.value)),
         }
     }

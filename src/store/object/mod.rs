@@ -10,18 +10,22 @@
 //! * A [`Stream`] has a tree for its entries, and one for its consumer groups.
 //!
 //! Small hashes, sets and sorted sets are only bytes ([`small`]), which the table stores next to their keys.
-//! So commands read an [`ObjectRef`], and only a change needs an [`Object`].
+//! So commands read an [`ObjectRef`], and only a change needs an [`Object`]. Those with up to a few hundred
+//! short elements have one allocation ([`medium`]). Their [`content`] decides on the form.
 //!
 //! Every collection updates its digest with each change, so the digest is available at once, even if the
 //! collection is large.
 
 mod builder;
+mod content;
 mod edits;
 mod expiring_hash;
 mod large_map;
 mod large_sorted_set;
 mod list;
 mod map;
+mod medium;
+mod medium_map;
 mod name;
 mod ordered_map;
 mod packed;

@@ -11,6 +11,7 @@ use std::borrow::Cow;
 use std::iter;
 use std::sync::Arc;
 
+use crate::defragmentation::MOVED_BYTES_MAX;
 use crate::sizes::allocated;
 
 /// Comes before a length of 255 or more, which takes four bytes. A shorter one takes a single byte.
@@ -212,6 +213,17 @@ impl Packed {
             write(elements);
             elements[end..].copy_from_slice(&old[kept]);
         });
+    }
+
+    /// Moves the elements to a new allocation, unless they are very long or in use by a copy. Returns the
+    /// number of copied bytes.
+    pub(super) fn reallocate(&mut self) -> usize {
+        let bytes = self.as_bytes().len();
+        if bytes == 0 || bytes > MOVED_BYTES_MAX || Arc::strong_count(&self.0) > 1 {
+            return 0;
+        }
+        *self = Packed::of_bytes(self.layout(), self.as_bytes());
+        bytes
     }
 
     /// Cuts the elements into pieces. A piece ends when it has `bytes_min` bytes, or before it has more than

@@ -3,6 +3,8 @@
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::small::{integer_bytes, to_number};
+
 /// The size of an encoded score, in bytes.
 pub(super) const SCORE_BYTES: usize = 8;
 
@@ -59,6 +61,23 @@ impl Score {
     pub(super) fn of_short_bytes(bytes: &[u8]) -> Score {
         let bits = (0..).zip(bytes).fold(0, |bits, (at, byte)| bits | u64::from(*byte) << (56 - 8 * at));
         Score(f64::from_bits(bits))
+    }
+
+    /// An integer in as few bytes as possible, or else the eight bytes of the number; and how many are used.
+    pub(super) fn to_integer_bytes(self) -> ([u8; SCORE_BYTES], usize) {
+        #[expect(clippy::cast_possible_truncation, reason = "the result is compared with the score")]
+        let number = self.0 as i64;
+        if number as f64 == self.0 && integer_bytes(number) < SCORE_BYTES {
+            (number.to_le_bytes(), integer_bytes(number))
+        } else {
+            (self.0.to_le_bytes(), SCORE_BYTES)
+        }
+    }
+
+    /// Decodes the result of [`Score::to_integer_bytes`].
+    #[inline]
+    pub(super) fn of_integer_bytes(bytes: &[u8]) -> Score {
+        Score(bytes.try_into().map_or_else(|_| to_number(bytes) as f64, f64::from_le_bytes))
     }
 
     /// Decodes bytes that may be invalid. `None` if no score has these bytes.

@@ -3,14 +3,12 @@
 //! A head with the digest, the number of elements and their size in a tree is followed by the elements. The
 //! first byte of an element has the length of its name, and says whether it has a value, and whether the name
 //! is stored as an integer. Then come the length of the value, in one or two bytes, the name, and the value.
-//!
-//! The content decides whether a collection is small, so all nodes calculate the same memory for it.
 
 use std::ops::Range;
 
 use super::name::{Name, to_integer};
 
-/// A collection whose elements would need more bytes in a tree is stored in one.
+/// A collection whose elements would need more bytes in a tree is not small.
 pub(super) const TREE_BYTES_MAX: usize = 1_000;
 
 /// A collection with a longer name is stored in a tree. The next eight lengths stand for integers of one to
@@ -20,10 +18,28 @@ pub(super) const NAME_BYTES_MAX: usize = 119;
 /// In the first byte of an element: it has a value. In the length of the value: a second byte follows.
 const MORE: u8 = 0x80;
 
-const HEAD_BYTES: usize = 11;
+pub(super) const HEAD_BYTES: usize = 11;
 
 /// The room for new elements in a copy, in bytes.
 const ROOM_BYTES: usize = 64;
+
+/// The fewest bytes that can store a number with its sign.
+pub(super) fn integer_bytes(number: i64) -> usize {
+    let sign_bits = if number < 0 { number.leading_ones() } else { number.leading_zeros() };
+    (65 - sign_bits as usize).div_ceil(8)
+}
+
+/// The number with these bytes, the lowest first.
+#[inline]
+pub(super) fn to_number(bytes: &[u8]) -> i64 {
+    let Some((last, rest)) = bytes.split_last() else { return 0 };
+    rest.iter().rfold(i64::from(last.cast_signed()), |number, byte| number << 8 | i64::from(*byte))
+}
+
+/// The size of an element whose stored name and value have these lengths, in bytes.
+pub(super) fn item_bytes(name: usize, value: usize) -> usize {
+    1 + usize::from(value > 0) + usize::from(value >= MORE.into()) + name + value
+}
 
 /// What is known about all elements.
 #[derive(Clone, Copy, Default, Debug)]
@@ -55,17 +71,14 @@ impl<'a> Item<'a> {
     pub(super) fn new(name: &'a [u8], value: &'a [u8], buffer: &'a mut [u8; 8]) -> Option<Item<'a>> {
         let Some(number) = to_integer(name) else { return Item::of_text(name, value) };
         *buffer = number.to_le_bytes();
-        let sign_bits = if number < 0 { number.leading_ones() } else { number.leading_zeros() };
-        let bytes = (65 - sign_bits as usize).div_ceil(8);
+        let bytes = integer_bytes(number);
         Some(Item { code: u8::try_from(NAME_BYTES_MAX + bytes).ok()?, stored_name: &buffer[..bytes], value })
     }
 
     /// The name, if it is stored as an integer.
     #[inline]
     pub(super) fn integer(self) -> Option<i64> {
-        let (last, rest) =
-            self.stored_name.split_last().filter(|_| usize::from(self.code) > NAME_BYTES_MAX)?;
-        Some(rest.iter().rfold(i64::from(last.cast_signed()), |number, byte| number << 8 | i64::from(*byte)))
+        (usize::from(self.code) > NAME_BYTES_MAX).then(|| to_number(self.stored_name))
     }
 
     #[inline]

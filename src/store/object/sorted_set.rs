@@ -1,15 +1,17 @@
 //! A sorted set: members with scores, ordered by score and then by name.
 //!
-//! A small one has its members in this order, each with its score as the value. Its digest and its form in a
-//! snapshot are those of a large one.
+//! A small or medium one has its members in this order, each with its score as the value. Its digest and its
+//! form in a snapshot are those of a large one.
 
 use std::borrow::Cow;
 use std::iter::{Skip, Take};
 use std::ops::{Bound, Range};
 
-use super::large_map::{HASH_BYTES, counted_bytes, digest, to_tree_key, tree_bytes};
-use super::large_sorted_set::{LargeSortedSet, split, to_score};
+use super::content::{Content, Delay};
+use super::large_map::{HASH_BYTES, LargeMap, counted_bytes, digest, to_tree_key, tree_bytes};
+use super::large_sorted_set::{LargeSortedSet, OrderBytes, split, to_score};
 use super::map::Form;
+use super::medium::{Medium, MediumItem, MediumItems};
 use super::packed::{Element, Packed};
 use super::score::{SCORE_BYTES, Score};
 use super::small::{Gap, Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
@@ -19,11 +21,11 @@ use crate::sizes::{Sizes, allocated};
 
 /// Members with scores. [`SortedSet::view`] reads them.
 #[derive(Clone, Debug)]
-pub struct SortedSet(Form<Small, Box<LargeSortedSet>>);
+pub struct SortedSet(Form<Small, Box<Medium>, Box<LargeSortedSet>>);
 
 /// A [`SortedSet`] for reading.
 #[derive(Clone, Copy, Debug)]
-pub struct SortedSetRef<'a>(Form<SmallRef<'a>, &'a LargeSortedSet>);
+pub struct SortedSetRef<'a>(Form<SmallRef<'a>, &'a Medium, &'a LargeSortedSet>);
 
 impl Default for SortedSet {
     fn default() -> SortedSet {
@@ -75,12 +77,32 @@ fn remove_from_small(small: &mut Small, member: &[u8]) -> Option<Score> {
     Some(score)
 }
 
+/// Like [`add_to_small`].
+fn add_to_medium(medium: &mut Medium, member: &[u8], score: Score) -> Option<()> {
+    medium.content().with(member, &score.to_bytes()).fits_medium().then(|| {
+        medium.insert(position_in_medium(medium, score, member), member, &score.to_bytes());
+    })
+}
+
+/// Like [`remove_from_small`].
+fn remove_from_medium(medium: &mut Medium, member: &[u8]) -> Option<Score> {
+    let (at, score) = medium.find(member).map(|(at, item)| (at, item.member().1))?;
+    medium.remove(at..at + 1);
+    Some(score)
+}
+
+/// The number of members of a medium set that are lower than this one.
+fn position_in_medium(medium: &Medium, score: Score, member: &[u8]) -> usize {
+    medium.partition_point(|item| (item.member().1, item.stored_name) < (score, member))
+}
+
 impl SortedSet {
     /// The sorted set, for reading.
     #[inline]
     pub fn view(&self) -> SortedSetRef<'_> {
         SortedSetRef(match &self.0 {
             Form::Small(small) => Form::Small(small.view()),
+            Form::Medium(medium) => Form::Medium(medium),
             Form::Large(large) => Form::Large(large),
         })
     }
@@ -104,23 +126,47 @@ impl SortedSet {
 
     fn of_large(large: LargeSortedSet) -> SortedSet {
         let mut set = SortedSet(Form::Large(Box::new(large)));
-        set.shrink();
+        set.shrink(0);
         set
     }
 
-    /// Stores the members without trees if they are small enough.
-    fn shrink(&mut self) {
-        if let Form::Large(large) = &self.0
-            && large.scores.is_small()
-        {
-            let (mut small, scores) = (Small::default(), &large.scores);
-            let head =
-                Head { digest: scores.digest, len: scores.tree.len(), tree_bytes: scores.tree.bytes() };
-            for (member, score) in self.view().iter() {
+    /// The trees of a large set, to move them in memory.
+    pub(super) fn trees_mut(&mut self) -> Option<(&mut Tree, &mut Tree)> {
+        if let Form::Large(large) = &mut self.0 {
+            Some((&mut large.scores.tree, &mut large.order))
+        } else {
+            None
+        }
+    }
+
+    /// The content and the delay of a set that is not small.
+    #[inline]
+    fn delay(&mut self) -> Option<(Content, &mut Delay)> {
+        match &mut self.0 {
+            Form::Small(_) => None,
+            Form::Medium(medium) => Some((medium.content(), &mut medium.delay)),
+            Form::Large(large) => Some((large.scores.content(), &mut large.scores.delay)),
+        }
+    }
+
+    /// Counts changed members. Then gives the set its best form, unless it has outgrown that recently.
+    fn shrink(&mut self, changes: usize) {
+        let Some((content, delay)) = self.delay() else { return };
+        if !delay.is_over_after(changes) {
+            return;
+        }
+        let set = self.view();
+        if content.small_bytes().is_some() {
+            let mut small = Small::default();
+            let head = Head { digest: set.digest(), len: content.len, tree_bytes: content.tree_bytes };
+            for (member, score) in set.iter() {
                 let (bytes, count) = score.to_short_bytes();
                 small.push(Item::of_text(member, &bytes[..count]).expect("the name is short"), head);
             }
             self.0 = Form::Small(small);
+        } else if matches!(self.0, Form::Large(_)) && content.fits_medium() {
+            let members = set.iter().map(|(member, score)| (member, score.to_bytes()));
+            self.0 = Form::Medium(Box::new(Medium::new(content, set.digest(), members)));
         }
     }
 
@@ -133,31 +179,39 @@ impl SortedSet {
 
     /// Like [`SortedSet::insert`], if the caller has looked up the present score, which must be `old`.
     pub fn replace(&mut self, member: &[u8], old: Option<Score>, score: Score) {
-        match &mut self.0 {
-            _ if old == Some(score) => {}
-            Form::Large(large) => large.insert(member, old, score),
+        let added = match &mut self.0 {
+            _ if old == Some(score) => return,
             Form::Small(small) => {
-                if old.is_some() {
-                    remove_from_small(small, member);
-                }
-                if add_to_small(small, member, score).is_none() {
-                    *self = SortedSet::of_members(self.view().iter().chain([(member, score)]));
-                }
+                old.and_then(|_| remove_from_small(small, member));
+                add_to_small(small, member, score)
             }
+            Form::Medium(medium) => {
+                old.and_then(|_| remove_from_medium(medium, member));
+                add_to_medium(medium, member, score)
+            }
+            Form::Large(large) => {
+                large.insert(member, old, score);
+                Some(())
+            }
+        };
+        if added.is_some() {
+            return self.shrink(1);
+        }
+        *self = SortedSet::of_members(self.view().iter().chain([(member, score)]));
+        if let Some((content, delay)) = self.delay() {
+            *delay = Delay::after_growth(content.len);
         }
     }
 
     /// Removes a member. Returns its score.
     pub fn remove(&mut self, member: &[u8]) -> Option<Score> {
-        match &mut self.0 {
+        let old = match &mut self.0 {
             Form::Small(small) => remove_from_small(small, member),
-            Form::Large(large) => {
-                let old = large.score(member)?;
-                large.remove(member, old);
-                self.shrink();
-                Some(old)
-            }
-        }
+            Form::Medium(medium) => remove_from_medium(medium, member),
+            Form::Large(large) => large.score(member).inspect(|old| large.remove(member, *old)),
+        };
+        self.shrink(1);
+        old
     }
 
     /// Removes several members. Returns how many of them existed. Faster than removing many one by one.
@@ -165,7 +219,7 @@ impl SortedSet {
         match &mut self.0 {
             Form::Large(large) if members.len() > 1 => {
                 let removed = large.remove_all(members);
-                self.shrink();
+                self.shrink(removed);
                 removed
             }
             _ => members.iter().filter_map(|member| self.remove(member)).count(),
@@ -177,6 +231,10 @@ impl SortedSet {
         let removed = match &mut self.0 {
             _ if positions.is_empty() => Removed::default(),
             Form::Large(large) => large.remove_range(positions),
+            Form::Medium(medium) => {
+                medium.remove(positions.clone());
+                Removed::of_count(positions.len())
+            }
             Form::Small(small) => {
                 let mut items = small.view().items();
                 items.by_ref().take(positions.start).for_each(drop);
@@ -187,7 +245,7 @@ impl SortedSet {
                 Removed::of_count(positions.len())
             }
         };
-        self.shrink();
+        self.shrink(removed.count);
         removed
     }
 }
@@ -203,10 +261,21 @@ impl<'a> SortedSetRef<'a> {
         if let Form::Small(small) = self.0 { Some(small) } else { None }
     }
 
+    /// The size of the small form, in bytes. `None` if the members do not fit.
+    #[inline]
+    pub(crate) fn small_bytes(self) -> Option<usize> {
+        match self.0 {
+            Form::Small(small) => Some(small.0.len()),
+            Form::Medium(medium) => medium.content().small_bytes(),
+            Form::Large(large) => large.scores.content().small_bytes(),
+        }
+    }
+
     /// A copy. That of a large set shares its memory with the original, except for what changes.
     pub(super) fn to_sorted_set(self) -> SortedSet {
         SortedSet(match self.0 {
             Form::Small(small) => Form::Small(small.to_small()),
+            Form::Medium(medium) => Form::Medium(Box::new(medium.clone())),
             Form::Large(large) => Form::Large(Box::new(large.clone())),
         })
     }
@@ -217,6 +286,7 @@ impl<'a> SortedSetRef<'a> {
     pub fn len(self) -> usize {
         match self.0 {
             Form::Small(small) => small.head().len,
+            Form::Medium(medium) => medium.len(),
             Form::Large(large) => large.order.len(),
         }
     }
@@ -225,23 +295,25 @@ impl<'a> SortedSetRef<'a> {
     pub fn bytes(self) -> usize {
         match self.0 {
             Form::Small(small) => small.head().tree_bytes,
+            Form::Medium(medium) => medium.content().tree_bytes,
             Form::Large(large) => large.scores.tree.bytes(),
         }
     }
 
-    /// The sizes of the members. In trees, each exists twice: ordered by score, and by member.
+    /// The sizes of the members. Takes constant time.
     pub(super) fn sizes(self) -> Sizes {
         match self.0 {
             Form::Small(small) => {
                 let Head { len, tree_bytes, .. } = small.head();
                 let without_hashes = tree_bytes - HASH_BYTES * len;
                 let counted = counted_bytes(tree_bytes, || without_hashes) + without_hashes;
-                Sizes { counted, real: if len == 0 { 0 } else { allocated(small.0.len()) } }
+                Sizes::new(counted, if len == 0 { 0 } else { allocated(small.0.len()) })
             }
-            Form::Large(LargeSortedSet { scores, order }) => Sizes {
-                counted: scores.counted_bytes() + order.bytes(),
-                real: scores.real_bytes() + order.memory(15),
-            },
+            Form::Medium(medium) => {
+                let bytes = medium.content().bytes_without_hashes();
+                medium.content().sizes(|| bytes, OrderBytes { whole: bytes, abbreviated: bytes }.sizes())
+            }
+            Form::Large(large) => large.sizes(),
         }
     }
 
@@ -249,6 +321,7 @@ impl<'a> SortedSetRef<'a> {
     pub fn score(self, member: &[u8]) -> Option<Score> {
         match self.0 {
             Form::Small(small) => gap_before_member(small, member)?.next.map(|item| split_item(item).1),
+            Form::Medium(medium) => medium.find(member).map(|(_, item)| item.member().1),
             Form::Large(large) => large.score(member),
         }
     }
@@ -257,6 +330,7 @@ impl<'a> SortedSetRef<'a> {
     pub fn rank(self, member: &[u8]) -> Option<usize> {
         match self.0 {
             Form::Small(small) => gap_before_member(small, member).map(|gap| gap.at),
+            Form::Medium(medium) => medium.find(member).map(|(at, _)| at),
             Form::Large(large) => large.score(member).map(|score| large.position(score, member).0),
         }
     }
@@ -266,7 +340,8 @@ impl<'a> SortedSetRef<'a> {
         let len = positions.end.min(self.len()).saturating_sub(positions.start);
         let elements = match self.0 {
             Form::Small(small) => Form::Small(small.items().skip(positions.start).take(len)),
-            Form::Large(large) => Form::Large(large.order.range(positions)),
+            Form::Medium(medium) => Form::Medium(medium.items_from(positions.start)),
+            Form::Large(large) => Form::Large((large.order.range(positions), &large.scores)),
         };
         Members { elements, len }
     }
@@ -283,6 +358,10 @@ impl<'a> SortedSetRef<'a> {
                 let gap = gap_for(small, score, member);
                 (gap.at, gap.next.map(split_item) == Some((member, score)))
             }
+            Form::Medium(medium) => {
+                let at = position_in_medium(medium, score, member);
+                (at, medium.get(at).map(MediumItem::member) == Some((member, score)))
+            }
             Form::Large(large) => large.position(score, member),
         }
     }
@@ -292,6 +371,7 @@ impl<'a> SortedSetRef<'a> {
         self.positions(from, to, |score, is_after| match self.0 {
             _ if !is_after => self.position(score, &[]).0,
             Form::Small(small) => small.gap_before(|item| split_item(item).1 > score).at,
+            Form::Medium(medium) => medium.partition_point(|item| item.member().1 <= score),
             Form::Large(large) => large.position_after(score),
         })
     }
@@ -339,6 +419,7 @@ impl<'a> SortedSetRef<'a> {
     pub(super) fn digest(self) -> u64 {
         match self.0 {
             Form::Small(small) => small.head().digest,
+            Form::Medium(medium) => medium.digest,
             Form::Large(large) => large.scores.digest,
         }
     }
@@ -346,13 +427,13 @@ impl<'a> SortedSetRef<'a> {
     /// See [`ObjectRef::garbage`](super::ObjectRef::garbage).
     pub(super) fn garbage(self) -> Removed {
         match self.0 {
-            Form::Small(_) => Removed::default(),
+            Form::Small(_) | Form::Medium(_) => Removed::default(),
             Form::Large(large) => large.garbage(),
         }
     }
 
     /// For a snapshot: the whole leaf of the scores that contains position `at`, and the position after the
-    /// leaf. These positions are not ranks. A small set counts as one leaf.
+    /// leaf. These positions are not ranks. A set without a tree counts as one leaf.
     pub(super) fn packed_at(self, at: usize) -> (Cow<'a, [u8]>, usize) {
         if let Form::Large(large) = self.0 {
             return large.scores.tree.packed_at(at);
@@ -364,14 +445,14 @@ impl<'a> SortedSetRef<'a> {
         (Cow::Owned(bytes), self.len())
     }
 
-    /// Like [`SortedSetRef::tree_of_scores`], but it is built for a small set.
+    /// Like [`SortedSetRef::tree_of_scores`], but it is built if the set has none.
     pub(super) fn to_tree_of_scores(self) -> Tree {
         let build =
             || LargeSortedSet::of_members(self.iter()).expect("the members are different").scores.tree;
         self.tree_of_scores().map_or_else(build, Tree::clone)
     }
 
-    /// The tree with the score of each member, unless the set is small.
+    /// The tree with the score of each member, if the set is large.
     pub(super) fn tree_of_scores(self) -> Option<&'a Tree> {
         if let Form::Large(large) = self.0 { Some(&large.scores.tree) } else { None }
     }
@@ -379,7 +460,7 @@ impl<'a> SortedSetRef<'a> {
 
 /// Iterates over members and scores.
 struct Members<'a> {
-    elements: Form<Take<Skip<Items<'a>>>, TreeRange<'a>>,
+    elements: Form<Take<Skip<Items<'a>>>, MediumItems<'a>, (TreeRange<'a>, &'a LargeMap)>,
     len: usize,
 }
 
@@ -389,7 +470,8 @@ impl<'a> Iterator for Members<'a> {
         self.len = self.len.checked_sub(1)?;
         match &mut self.elements {
             Form::Small(items) => items.next().map(split_item),
-            Form::Large(tree) => tree.next().map(split),
+            Form::Medium(items) => items.next().map(MediumItem::member),
+            Form::Large((order, scores)) => order.next().map(|element| split(scores, element)),
         }
     }
 

@@ -24,14 +24,16 @@ use digests::CachedDigest;
 
 mod comparison;
 mod digests;
+mod reallocation;
 mod removal;
+mod search;
 
 pub(super) use comparison::{Difference, Replacement};
 pub use removal::Removed;
 
 /// Maximum size of a leaf with several elements, in bytes. A larger one is split, because a search in a leaf
 /// reads half of it on average.
-const LEAF_BYTES_MAX: usize = (1 << 10) - OVERHEAD_BYTES;
+pub(super) const LEAF_BYTES_MAX: usize = (1 << 10) - OVERHEAD_BYTES;
 
 /// The same for lists, which are rarely searched. Both limits fill a block of the allocator.
 const LIST_LEAF_BYTES_MAX: usize = 1280 - OVERHEAD_BYTES;
@@ -143,6 +145,16 @@ impl TreeBuilder {
     }
 }
 
+/// About the memory of a tree whose elements have this size, if its nodes need this many percent more. It
+/// does not depend on the shape of the tree, so it is equal on all nodes of a cluster.
+pub(super) fn tree_memory(bytes: usize, percent: usize) -> usize {
+    match bytes {
+        0 => 0,
+        ..=LEAF_BYTES_MAX => allocated(OVERHEAD_BYTES + bytes),
+        _ => bytes + bytes / 100 * percent + ROOT_BYTES,
+    }
+}
+
 fn leaf_bytes_max(layout: Layout) -> usize {
     if layout == Layout::WithKeys { LEAF_BYTES_MAX } else { LIST_LEAF_BYTES_MAX }
 }
@@ -186,16 +198,6 @@ impl Tree {
     /// The size of all elements, in bytes. Takes constant time.
     pub(super) fn bytes(&self) -> usize {
         self.root.bytes()
-    }
-
-    /// About the memory of all nodes, if they need this many percent more than their elements. It only
-    /// depends on the size of the elements, so it is equal on all nodes of a cluster.
-    pub(super) fn memory(&self, percent: usize) -> usize {
-        match self.bytes() {
-            0 => 0,
-            bytes if bytes <= LEAF_BYTES_MAX => allocated(OVERHEAD_BYTES + bytes),
-            bytes => bytes + bytes / 100 * percent + ROOT_BYTES,
-        }
     }
 
     /// The element at a position.

@@ -4,12 +4,13 @@ use std::borrow::Cow;
 
 use quorate_base::portable::counted_size;
 
+use super::tree::tree_memory;
 use super::{Collection, Hash, Object, ObjectRef, ObjectType, Removed, Set, Stream};
 use crate::bytes::INLINE_BYTES_MAX;
 use crate::sizes::{Sizes, allocated};
 
 // The sizes of collections without their elements. An index of expiry times has the key of an expiring hash.
-const EXPIRING_HASH_SIZES: Sizes = Sizes { counted: 72, real: 192 };
+const EXPIRING_HASH_SIZES: Sizes = Sizes::new(72, 192);
 const SORTED_SET_BYTES: usize = 48;
 const STREAM_BYTES: usize = counted_size::<Stream>(112);
 
@@ -74,7 +75,7 @@ impl<'a> ObjectRef<'a> {
     pub(crate) fn sizes(self) -> Sizes {
         match self {
             ObjectRef::String(bytes) if bytes.len() <= INLINE_BYTES_MAX => Sizes::default(),
-            ObjectRef::String(bytes) => Sizes { counted: bytes.len(), real: allocated(bytes.len()) },
+            ObjectRef::String(bytes) => Sizes::new(bytes.len(), allocated(bytes.len())),
             _ => self.collection_sizes(),
         }
     }
@@ -82,7 +83,7 @@ impl<'a> ObjectRef<'a> {
     fn collection_sizes(self) -> Sizes {
         match self {
             ObjectRef::String(_) => unreachable!("a string is not a collection"),
-            ObjectRef::List(list) => Sizes { counted: list.counted_bytes(), real: list.tree().memory(5) },
+            ObjectRef::List(list) => Sizes::new(list.counted_bytes(), tree_memory(list.tree().bytes(), 5)),
             ObjectRef::Hash(map) | ObjectRef::Set(map) => map.sizes(),
             ObjectRef::ExpiringHash(hash) => {
                 let mut sizes = EXPIRING_HASH_SIZES;
@@ -96,7 +97,7 @@ impl<'a> ObjectRef<'a> {
             }
             ObjectRef::Stream(stream) => {
                 let counted = STREAM_BYTES + stream.bytes();
-                Sizes { counted, real: counted + counted / 8 }
+                Sizes::new(counted, counted + counted / 8)
             }
         }
     }

@@ -368,6 +368,11 @@ impl Stream {
         [&self.blocks, self.groups.tree()]
     }
 
+    /// The same trees, to move them in memory.
+    pub(super) fn trees_mut(&mut self) -> (&mut Tree, &mut Tree) {
+        (&mut self.blocks, &mut self.groups.tree)
+    }
+
     /// `None` if the blocks are not valid, or do not match the totals.
     fn of_parts(blocks: Tree, groups: Groups, totals: Totals) -> Option<Stream> {
         let mut stream = Stream { blocks, groups, totals, digest: 0 };

@@ -2,7 +2,8 @@
 //!
 //! * **Freed memory.** The allocator, mimalloc, returns it to the system after a delay, but only while it is
 //!   called. A node can be idle after FLUSHALL, so a thread calls it regularly.
-//! * **Gaps.** It cannot return pages that are partly used, so the store is [defragmented](super::defragmenter).
+//! * **Gaps.** It cannot return pages that are partly used, so the store is
+//!   [defragmented](super::defragmenter).
 //! * **Huge pages.** The store is read at random, and with pages of 4 KiB most lookups miss the TLB. So the
 //!   allocator requests pages of 2 MiB, and only returns whole ones. With little data they would be mostly
 //!   empty, so the process uses them only while the store is large. Buffers for writes leave gaps in them. So
@@ -37,8 +38,8 @@ const HUGE_PAGES_FROM_BYTES: usize = 2 << 20;
 /// After this time without a write, the process gets no new huge pages, and returns the gaps in them.
 const QUIET_AFTER: Span = Span::milliseconds(3_000);
 
-/// For this time after a defragmentation, the process returns small pages even if clients write. The emptied
-/// pages are scattered over the huge ones.
+/// For this time after deletions and a defragmentation, the process returns small pages even if clients
+/// write. The emptied pages are scattered over the huge ones.
 const RETURNED_AFTER: Span = Span::milliseconds(10_000);
 
 /// With more data than this, in bytes, the thread of the node would need long to return its own memory.
@@ -177,9 +178,8 @@ impl Pages {
         let databases = node.group.replica.store().databases();
         let data_bytes = databases.memory();
         self.defragmenter.observe(now, data_bytes, databases.clock(), resident_bytes);
-        if self.defragmenter.work(now, |progress| node.group.replica.defragment(progress))
-            && self.is_store_large
-        {
+        let has_ended = self.defragmenter.work(now, |progress| node.group.replica.defragment(progress));
+        if has_ended && self.defragmenter.follows_deletions() {
             self.returned_at = now + RETURNED_AFTER;
             self.choose_size(false);
             if data_bytes <= COLLECTED_BYTES_MAX {

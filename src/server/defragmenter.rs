@@ -36,7 +36,9 @@ pub(super) struct Defragmenter {
     /// The largest size of the store since the last defragmentation has begun, in bytes.
     data_peak: usize,
     /// The least resident memory besides the store since then, in bytes.
-    lowest_excess: usize,
+    lowest_excess: Option<usize>,
+    /// Whether the store had shrunk before it.
+    has_shrunk: bool,
 }
 
 impl Defragmenter {
@@ -59,14 +61,15 @@ impl Defragmenter {
         let excess = resident_bytes().saturating_sub(PROGRAM_BYTES + data_bytes);
         let normal = GAIN_BYTES_MIN.max(data_bytes / GAPS_DIVISOR);
         let has_shrunk = self.data_peak - data_bytes > GAIN_BYTES_MIN.max(data_bytes / SHRUNK_DIVISOR);
-        self.lowest_excess = self.lowest_excess.min(excess);
-        if excess > normal + if has_shrunk { 0 } else { self.lowest_excess } {
+        let lowest = *self.lowest_excess.insert(self.lowest_excess.unwrap_or(excess).min(excess));
+        if excess > normal + if has_shrunk { 0 } else { lowest } {
             self.running = Some((Defragmentation::default(), now));
-            (self.data_peak, self.lowest_excess) = (data_bytes, excess);
+            (self.data_peak, self.lowest_excess, self.has_shrunk) = (data_bytes, Some(excess), has_shrunk);
         }
     }
 
-    /// Calls `step` if a step is due. It returns whether there are more. Returns whether this was the last one.
+    /// Calls `step` if a step is due. It returns whether there are more. Returns whether this was the last
+    /// one.
     pub(super) fn work(&mut self, now: Instant, step: impl FnOnce(&mut Defragmentation) -> bool) -> bool {
         let Some((progress, next)) = self.running.as_mut().filter(|(_, next)| *next <= now) else {
             return false;
@@ -74,6 +77,11 @@ impl Defragmenter {
         *next = now + STEP_INTERVAL;
         let has_more = step(progress);
         self.running.take_if(|_| !has_more).is_some()
+    }
+
+    /// Whether deletions have caused the last defragmentation. Otherwise new values need the memory again.
+    pub(super) fn follows_deletions(&self) -> bool {
+        self.has_shrunk
     }
 
     /// When the next turn is needed, even if the node is idle.

@@ -12,16 +12,11 @@
 
 use super::databases::Databases;
 use super::object::Object;
+use super::sizes::ALLOCATION_BYTES;
 use super::slots::Slots;
 
 /// The work of one step, in copied bytes. That takes about 0.1 ms.
 const STEP_BYTES: usize = 256 << 10;
-
-/// Moving an allocation takes as long as copying this many further bytes.
-pub(super) const ALLOCATION_BYTES: usize = 512;
-
-/// Larger allocations have pages of their own, in bytes.
-pub(super) const MOVED_BYTES_MAX: usize = 512 << 10;
 
 /// How far a defragmentation has come. The store may change between its steps; then some values are moved
 /// twice, or not at all.
@@ -135,7 +130,7 @@ mod tests {
     fn everything_is_moved_in_small_steps_and_nothing_changes() {
         let [mut databases, mut expected] = [(); 2].map(|()| Databases::default());
         for databases in [&mut databases, &mut expected] {
-            for count in [2, 60, 10_000] {
+            for count in [2, 60, 3_000] {
                 databases.change(Database::default(), |space| fill(space, &count.to_string(), count));
             }
         }

@@ -5,6 +5,12 @@ use std::ops::{AddAssign, SubAssign};
 use super::version::ClusterVersion;
 use crate::Rule;
 
+/// Moving an allocation takes as long as copying this many further bytes.
+pub(super) const ALLOCATION_BYTES: usize = 512;
+
+/// Larger allocations have pages of their own, so a defragmentation does not move them. In bytes.
+pub(super) const MOVED_BYTES_MAX: usize = 512 << 10;
+
 /// The sizes of one or many keys, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Sizes {

@@ -129,8 +129,9 @@ impl Content {
         self.tree_bytes - HASH_BYTES * self.len
     }
 
-    /// The sizes of the collection. `without_hashes` is the exact result of [`Content::bytes_without_hashes`].
-    /// `order` has the sizes of the second tree that a large sorted set has.
+    /// The sizes of the collection. `without_hashes` is the exact result of
+    /// [`Content::bytes_without_hashes`]. `order` has the sizes of the second tree that a large sorted set
+    /// has.
     pub(super) fn sizes(self, without_hashes: impl FnOnce() -> usize, order: Sizes) -> Sizes {
         let Content { len, tree_bytes, tally } = self;
         let counted = counted_bytes(tree_bytes, without_hashes) + order.counted;

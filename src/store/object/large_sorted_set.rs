@@ -37,7 +37,8 @@ pub(super) struct LargeSortedSet {
     order_bytes: OrderBytes,
 }
 
-/// The size of the elements in [`LargeSortedSet::order`], if no long member were abbreviated, and if all were.
+/// The size of the elements in [`LargeSortedSet::order`], if no long member were abbreviated, and if all
+/// were.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct OrderBytes {
     pub(super) whole: usize,

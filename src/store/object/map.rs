@@ -367,8 +367,8 @@ impl<'a> MapRef<'a> {
     }
 
     /// The whole leaf that contains position `at`, including the elements before `at`, and the position after
-    /// the leaf. Without a tree, a leaf begins at `at`. The elements are packed as a snapshot contains them: the key
-    /// of each is the hash and the name.
+    /// the leaf. Without a tree, a leaf begins at `at`. The elements are packed as a snapshot contains them:
+    /// the key of each is the hash and the name.
     pub(super) fn packed_at(self, at: usize) -> (Cow<'a, [u8]>, usize) {
         if let Form::Large(large) = self.0 {
             return large.tree.packed_at(at);
@@ -430,9 +430,12 @@ impl Eq for Map {}
 
 #[cfg(test)]
 mod tests {
+    use std::mem::discriminant;
+
     use quorate_base::prng::Prng;
 
     use super::super::packed::packed_bytes;
+    use super::super::tree::tree_memory;
     use super::*;
 
     type Model = Vec<(Vec<u8>, Vec<u8>)>;
@@ -511,6 +514,80 @@ mod tests {
             }
         }
         assert!(conversions > 50 && longest > LISTED_MAX, "{conversions} {longest}");
+    }
+
+    /// The size of a map in cluster version 6.
+    fn allocated_in_version_6(large: &LargeMap) -> usize {
+        let (bytes, len) = (large.tree.bytes(), large.tree.len());
+        let mut small = Small::default();
+        let mut push =
+            |(name, value)| Some(small.push(Item::new(name, value, &mut [0; 8])?, Head::default()));
+        if bytes <= TREE_BYTES_MAX && large.range(0..len).all(|element| push(element).is_some()) {
+            return if len == 0 { 0 } else { allocated(small.view().0.len()) };
+        }
+        64 + if len <= LISTED_MAX { tree_memory(bytes, 10) + 3 * len } else { tree_memory(bytes, 20) }
+    }
+
+    #[test]
+    fn a_medium_map_behaves_like_a_large_one() {
+        let mut medium_steps = 0;
+        for seed in 0..8 {
+            let (mut prng, mut map, mut large) = (Prng::new(seed), Map::default(), LargeMap::new(Kind::Map));
+            let names = if seed % 4 < 2 { 250 } else { 800 };
+            for step in 0..2_500 {
+                let is_new = seed < 4 || step > 500;
+                // At first, all names are short integers, and all values are empty.
+                let (number, is_varied) = (prng.below(names).cast_signed() - 9, seed % 2 == 1 && step > 300);
+                let name = match prng.below(9) {
+                    0 if is_varied => format!("n{}", number % 9),
+                    1 if is_varied => (number % 60).wrapping_pow(11).to_string(),
+                    _ => number.to_string(),
+                };
+                let value = vec![b'v'; if is_varied { prng.place(2) * prng.place(40) } else { 0 }];
+                if prng.chance(if step < 1_700 { 100 } else { 900 }) {
+                    assert_eq!(map.remove(name.as_bytes()), large.remove(name.as_bytes()));
+                } else {
+                    let version = if is_new { ClusterVersion::V6 } else { ClusterVersion::V5 };
+                    assert_eq!(
+                        map.set(name.as_bytes(), &value, version),
+                        large.insert(name.as_bytes(), &value, is_new)
+                    );
+                }
+                let [one, other] = [map.view(), MapRef(Form::Large(&large))];
+                assert_eq!(
+                    (one.digest(), one.sizes(), one.bytes()),
+                    (other.digest(), other.sizes(), other.bytes())
+                );
+                medium_steps += u32::from(matches!(one.0, Form::Medium(_)));
+                if step % 100 == 0 {
+                    assert!(
+                        one.iter().eq(other.iter()) && one.iter_from(1 << 31).eq(other.iter_from(1 << 31))
+                    );
+                    assert!(other.iter().all(|(name, value)| one.get(&name) == Some(value)));
+                    assert_eq!(one.ascending_integers(), other.ascending_integers());
+                    assert_eq!(one.sizes().allocated, allocated_in_version_6(&large));
+                }
+            }
+        }
+        assert!(medium_steps > 10_000, "{medium_steps}");
+    }
+
+    #[test]
+    fn a_map_at_a_limit_is_rarely_converted_and_shrinks_later() {
+        let long = [7; 2_000];
+        for (len, value) in [(111, &[][..]), (512, &[]), (20, &long), (300, &long)] {
+            let (mut map, mut conversions) = (Map::default(), 0);
+            (100..100 + len).for_each(|name| assert!(map.insert(name.to_string().as_bytes(), b"")));
+            let best = discriminant(&map.0);
+            for step in 0..1_000 {
+                let before = discriminant(&map.0);
+                assert!(if step % 2 == 0 { map.insert(b"999", value) } else { map.remove(b"999") });
+                conversions += u32::from(before != discriminant(&map.0));
+            }
+            assert!((2..70).contains(&conversions), "{len}: {conversions}");
+            (0..100).for_each(|_| assert!(!map.insert(b"100", b"")));
+            assert_eq!(discriminant(&map.0), best);
+        }
     }
 
     #[test]

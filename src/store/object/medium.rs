@@ -283,7 +283,8 @@ impl Medium {
         self.set_content(self.content().with(name, value));
     }
 
-    /// Replaces the value of the element of a map with this position and name. `content` describes the result.
+    /// Replaces the value of the element of a map with this position and name. `content` describes the
+    /// result.
     pub(super) fn replace(&mut self, at: usize, name: &[u8], value: &[u8], content: Content) {
         let (mut items, key) = (self.items_from(at), to_tree_key(name));
         let old = items.next().expect("the position exists").value;

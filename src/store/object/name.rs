@@ -1,4 +1,4 @@
-//! The name of a field or member, which a small map may store as a number.
+//! A field, a member or a value of a list, which a collection may store as a number.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::ops::Deref;
 /// The length of the longest integer, with its sign.
 const DIGITS_MAX: usize = 20;
 
-/// The bytes of a field or member.
+/// The bytes of a field, a member or a value of a list.
 #[derive(Clone, Copy)]
 pub struct Name<'a>(Form<'a>);
 
@@ -35,7 +35,15 @@ pub(super) fn to_integer(text: &[u8]) -> Option<i64> {
     if is_negative { 0i64.checked_sub_unsigned(number) } else { i64::try_from(number).ok() }
 }
 
+impl<'a> Name<'a> {
+    /// The bytes in the collection. `None` for a number.
+    pub(super) fn stored(self) -> Option<&'a [u8]> {
+        if let Form::Stored(bytes) = self.0 { Some(bytes) } else { None }
+    }
+}
+
 impl<'a> From<&'a [u8]> for Name<'a> {
+    #[inline]
     fn from(bytes: &'a [u8]) -> Name<'a> {
         Name(Form::Stored(bytes))
     }

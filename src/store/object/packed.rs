@@ -7,12 +7,10 @@
 //! Copies share their bytes. So elements are only changed in place if there is no copy, and a snapshot that
 //! still has the old ones is not affected.
 
-use std::borrow::Cow;
 use std::iter;
 use std::sync::Arc;
 
-use crate::defragmentation::MOVED_BYTES_MAX;
-use crate::sizes::allocated;
+use crate::sizes::{MOVED_BYTES_MAX, allocated};
 
 /// Comes before a length of 255 or more, which takes four bytes. A shorter one takes a single byte.
 const LONG: u8 = u8::MAX;
@@ -24,9 +22,9 @@ const HEAD_BYTES: usize = 4;
 pub(super) const OVERHEAD_BYTES: usize = HEAD_BYTES + 16;
 
 /// Larger allocations have no room for more elements, in bytes.
-const ROOMY_BYTES_MAX: usize = 2 << 10;
+const ROOMY_BYTES_MAX: usize = 4 << 10;
 
-/// A search reads no more than this many bytes, because a larger leaf has a single element.
+/// A larger leaf has only a few elements, so a search does not read all its bytes.
 const PREFETCHED_BYTES_MAX: usize = 1 << 10;
 
 /// An element of a list (which has no key), hash, set or sorted set.
@@ -149,17 +147,6 @@ impl Packed {
             elements.read()?;
         }
         Some(Packed::of_bytes(Layout::WithKeys, bytes))
-    }
-
-    /// The elements as a snapshot contains them.
-    pub(super) fn encode(&self) -> Cow<'_, [u8]> {
-        let elements = self.elements();
-        if elements.layout == Layout::WithKeys {
-            return Cow::Borrowed(elements.bytes);
-        }
-        let mut bytes = Vec::with_capacity(elements.bytes.len() + elements.count());
-        elements.for_each(|element| element.append_to(&mut bytes));
-        Cow::Owned(bytes)
     }
 
     #[inline]

@@ -539,6 +539,72 @@ mod tests {
         }
     }
 
+    /// Long members with the same beginning, of which some have equal hashes, and short ones between them.
+    fn mixed_members() -> Vec<Vec<u8>> {
+        let long = |number: u32| format!("{number:070}").into_bytes();
+        let mut hashes: Vec<(u32, u32)> = (0..150_000).map(|it| (Key::hash_of(&long(it)), it)).collect();
+        hashes.sort_unstable();
+        let twins = hashes.windows(2).filter(|pair| pair[0].0 == pair[1].0).flatten();
+        let mut members: Vec<Vec<u8>> = twins.map(|(_, number)| long(*number)).collect();
+        assert!(!members.is_empty());
+        members.extend((0..400).map(|it| match it % 4 {
+            0 => format!("{it:0width$}", width = it as usize / 8).into_bytes(),
+            1 => format!("{it:<width$}", width = 65 + it as usize / 2).into_bytes(),
+            _ => long(it),
+        }));
+        members.push(vec![b'0'; 16]);
+        members
+    }
+
+    #[test]
+    fn all_forms_and_abbreviated_members_behave_like_a_sorted_list() {
+        let (members, mut prng) = (mixed_members(), Prng::new(1));
+        let scores = [f64::NEG_INFINITY, -70_000.0, 0.0, 0.1, 3.0, 1e17].map(|it| Score::new(it).unwrap());
+        for count in [25, 100, members.len()] {
+            let (mut set, mut model) = (SortedSet::default(), Vec::<(&[u8], Score)>::new());
+            for step in 0..2_500 {
+                let [member, other] = [(); 2].map(|()| &members[prng.place(count)][..]);
+                let (score, start) = (scores[prng.place(scores.len())], prng.place(model.len() + 1));
+                let old = model.iter().position(|it| it.0 == member).map(|at| model.remove(at).1);
+                assert_eq!(set.view().score(member), old);
+                let at = model.partition_point(|it| (it.1, it.0) < (score, member));
+                match prng.below(100) {
+                    0..3 => {
+                        set.remove(member);
+                        let end = model.len().min(start + [1, 3, 60][prng.place(3)]);
+                        assert_eq!(
+                            set.remove_range(start.min(end)..end).count,
+                            model.drain(start.min(end)..end).count()
+                        );
+                    }
+                    3..9 => {
+                        set.remove_all(&[member, other, member]);
+                        model.retain(|it| it.0 != other);
+                    }
+                    9..20 => assert_eq!(set.remove(member), old),
+                    _ => {
+                        model.insert(at, (member, score));
+                        assert_eq!((set.insert(member, score), set.view().rank(member)), (old, Some(at)));
+                    }
+                }
+                if step % 50 == 0 {
+                    let large = LargeSortedSet::of_members(model.iter().copied()).unwrap();
+                    let expected =
+                        model.partition_point(|it| it.1 < score)..model.partition_point(|it| it.1 <= score);
+                    let [one, other] = [set.view(), SortedSetRef(Form::Large(&large))].map(|set| {
+                        assert!(set.iter().eq(model.iter().copied()));
+                        assert_eq!(
+                            set.positions_by_score(Bound::Included(score), Bound::Included(score)),
+                            expected
+                        );
+                        (set.digest(), set.sizes(), set.small_bytes().filter(|_| set.len() > 0))
+                    });
+                    assert_eq!(one, other);
+                }
+            }
+        }
+    }
+
     /// Releases up to 0.2.0 remove members one by one. A cluster can have nodes of both releases, so the
     /// result must be the same, with its digest and its size.
     #[test]

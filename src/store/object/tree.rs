@@ -38,6 +38,13 @@ pub(super) const LEAF_BYTES_MAX: usize = (1 << 10) - OVERHEAD_BYTES;
 /// The same for lists, which are rarely searched. Both limits fill a block of the allocator.
 const LIST_LEAF_BYTES_MAX: usize = 1280 - OVERHEAD_BYTES;
 
+/// A leaf with up to this many elements can be larger. Otherwise each long element would have an allocation,
+/// which the allocator rounds up by as much as a quarter.
+const FEW_ELEMENTS_MAX: usize = 4;
+
+/// Maximum size of such a leaf, unless it has a single element, in bytes.
+const FEW_BYTES_MAX: usize = (4 << 10) - OVERHEAD_BYTES;
+
 /// When elements are added at the start or end of a leaf that already has this number, a new leaf begins. A
 /// search in a leaf reads one element after the other, so it would be slow with hundreds of short elements.
 const LEAF_ELEMENTS_MAX: usize = 128;
@@ -124,7 +131,7 @@ impl TreeBuilder {
 
     pub(super) fn push(&mut self, element: Element<'_>) {
         let bytes = self.last.len() + self.layout.bytes_of(element);
-        if self.count > 0 && (bytes > leaf_bytes_max(self.layout) || self.count >= LEAF_ELEMENTS_MAX) {
+        if self.count > 0 && (!fits(self.layout, bytes, self.count + 1) || self.count >= LEAF_ELEMENTS_MAX) {
             self.end_leaf();
         }
         element.append_as(self.layout, &mut self.last);
@@ -157,6 +164,11 @@ pub(super) fn tree_memory(bytes: usize, percent: usize) -> usize {
 
 fn leaf_bytes_max(layout: Layout) -> usize {
     if layout == Layout::WithKeys { LEAF_BYTES_MAX } else { LIST_LEAF_BYTES_MAX }
+}
+
+/// Whether a leaf has room for this number of elements with this size.
+fn fits(layout: Layout, bytes: usize, count: usize) -> bool {
+    bytes <= leaf_bytes_max(layout) || count <= FEW_ELEMENTS_MAX && bytes <= FEW_BYTES_MAX || count == 1
 }
 
 /// The first bytes of a key, as a number with the same order. Shorter keys are filled with zeros.
@@ -254,10 +266,10 @@ impl Tree {
     }
 
     /// The bytes of the whole leaf that contains position `at`, and the position after the leaf. Snapshots
-    /// copy a tree leaf by leaf.
+    /// copy a tree with keys leaf by leaf.
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         let (leaf, before) = self.leaf_at(at);
-        (leaf.encode(), before + leaf.elements().count())
+        (leaf.as_bytes().into(), before + leaf.elements().count())
     }
 
     /// The positions of the elements with this value, from the first on or from the last on. Only those among
@@ -450,11 +462,10 @@ fn edit_leaf(packed: &mut Packed, len: usize, place: Place, edit: Edit<'_>) -> V
         Edit::Remove => (true, None),
     };
     let (old_bytes, layout) = (packed.as_bytes().len(), packed.layout());
-    let bytes_max = leaf_bytes_max(layout);
     if let Edit::Insert(new) = edit
         && old_bytes > 0
         && (at == 0 || at == len)
-        && (old_bytes + layout.bytes_of(new) > bytes_max || len >= LEAF_ELEMENTS_MAX)
+        && (!fits(layout, old_bytes + layout.bytes_of(new), len + 1) || len >= LEAF_ELEMENTS_MAX)
     {
         // Elements are often added in order, at either end. Then this leaf stays full, and a new leaf begins.
         let mut next = Packed::of_element(layout, new);
@@ -468,9 +479,12 @@ fn edit_leaf(packed: &mut Packed, len: usize, place: Place, edit: Edit<'_>) -> V
     let offset = offset.unwrap_or_else(|| if at == len { old_bytes } else { packed.elements().offset(at) });
     packed.edit(offset, is_replaced, new);
     let bytes = packed.as_bytes().len();
-    if bytes <= bytes_max {
+    let count = len + usize::from(new.is_some()) - usize::from(is_replaced);
+    if fits(layout, bytes, count) {
         return Vec::new();
     }
+    let bytes_max =
+        if count <= FEW_ELEMENTS_MAX + 1 { FEW_BYTES_MAX.min(bytes - 1) } else { leaf_bytes_max(layout) };
     let mut pieces = packed.cut((bytes / 2).min(bytes_max), bytes_max).into_iter();
     *packed = pieces.next().expect("there is at least one piece");
     pieces.map(Child::of_leaf).collect()
@@ -623,7 +637,7 @@ mod tests {
             Node::Leaf(packed) => {
                 let count = packed.elements().count();
                 assert!(is_root || count > 0);
-                assert!(packed.as_bytes().len() <= leaf_bytes_max(packed.layout()) || count == 1);
+                assert!(fits(packed.layout(), packed.as_bytes().len(), count));
             }
             Node::Branch(children) => {
                 assert!((if is_root { 2 } else { 1 }..=CHILDREN_MAX).contains(&children.len()));

@@ -133,7 +133,8 @@ impl Tree {
         true
     }
 
-    fn end_of_leaf(&self, at: usize) -> usize {
+    /// The position after the leaf that contains position `at`.
+    pub(in crate::object) fn end_of_leaf(&self, at: usize) -> usize {
         let (leaf, before) = self.leaf_at(at);
         before + leaf.elements().count()
     }

@@ -3,47 +3,17 @@
 use std::sync::Arc;
 
 use super::{Node, Tree};
-use crate::defragmentation::ALLOCATION_BYTES;
-use crate::object::Object;
+use crate::sizes::ALLOCATION_BYTES;
 
-impl Object {
-    /// Moves the nodes of the tree with this number, from position `at` on, until `bytes_left` is 0. Returns
-    /// the tree and the position at which to continue; `None` if there is no such tree.
-    pub(crate) fn reallocate_tree(
-        &mut self,
-        number: usize,
-        at: usize,
-        bytes_left: &mut usize,
-    ) -> Option<(usize, usize)> {
-        let Tree { root, len } = self.trees_mut().into_iter().flatten().nth(number)?;
-        let next = root.reallocate(*len, at, bytes_left);
-        Some(if next < *len { (number, next) } else { (number + 1, 0) })
-    }
-
-    fn trees_mut(&mut self) -> [Option<&mut Tree>; 3] {
-        match self {
-            Object::String(_) => [None, None, None],
-            Object::List(list) => [list.tree_mut(), None, None],
-            Object::Hash(hash) => [hash.tree_mut(), None, None],
-            Object::Set(set) => [set.tree_mut(), None, None],
-            Object::SortedSet(set) => {
-                let (scores, order) = set.trees_mut().unzip();
-                [scores, order, None]
-            }
-            Object::ExpiringHash(hash) => {
-                let (scores, order) = hash.expirations.trees_mut().unzip();
-                [hash.fields.tree_mut(), scores, order]
-            }
-            Object::Stream(stream) => {
-                let (blocks, groups) = stream.trees_mut();
-                [Some(blocks), Some(groups), None]
-            }
-        }
+impl Tree {
+    /// Moves the nodes from position `at` on, until `bytes_left` is 0. Returns the next position.
+    pub(in crate::object) fn reallocate(&mut self, at: usize, bytes_left: &mut usize) -> usize {
+        self.root.reallocate(self.len, at, bytes_left)
     }
 }
 
 impl Node {
-    /// Like [`Object::reallocate_tree`], for a node with `len` elements. Returns the next position.
+    /// Like [`Tree::reallocate`], for a node with `len` elements.
     fn reallocate(&mut self, len: usize, from: usize, bytes_left: &mut usize) -> usize {
         let branch = match self {
             Node::Leaf(packed) => {

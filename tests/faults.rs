@@ -85,6 +85,7 @@ mod faults {
     mod redis_cluster;
     mod redis_files;
     mod restored_revisions;
+    mod returned_memory;
     mod scripts;
     mod shard_backups;
     mod shard_imports;

@@ -1,7 +1,7 @@
-//! The memory for small values, measured by counting allocations.
+//! The memory for values, measured by counting allocations.
 
 use quorate_commands::{Batch, Update, apply};
-use quorate_store::{ClusterTime, Restorer, Store, SupportedVersions, Value};
+use quorate_store::{ClusterTime, ClusterVersion, Database, Restorer, Store, SupportedVersions, Value};
 
 /// With this number of keys, the list of buckets has little unused capacity, which would count here, although
 /// the system provides no memory for it.
@@ -19,6 +19,30 @@ const ROWS: [Row; 7] = [
     ("sorted set", 209, |at| format!("zadd key:{at:08}{}", join(10, |n| format!(" {} member:{n}", at + n)))),
     ("element of a list", 23, |at| format!("rpush list {at:020}")),
 ];
+
+/// A collection: the command, the number of elements, each element, and the results of MEMORY USAGE in Valkey
+/// 9.1 and in cluster version 6.
+type Shape = (&'static str, u64, fn(u64) -> String, u64, usize);
+
+const SHAPES: [Shape; 12] = [
+    ("sadd", 300, |n| format!(" {}", integer(n)), 1_312, 5_477),
+    ("sadd", 500, |n| format!(" {n}"), 1_056, 6_607),
+    ("sadd", 100, |n| format!(" member:{n:03}"), 1_312, 2_347),
+    ("hset", 400, |n| format!(" {} {}", integer(n), integer(n + 400)), 4_128, 10_287),
+    ("hset", 20, |n| format!(" field:{n:02} {n:050}"), 1_312, 1_747),
+    ("hset", 30, |n| format!(" field:{n:02} {n:01000}"), 32_456, 33_967),
+    ("zadd", 100, |n| format!(" {} member:{n:03}", integer(n)), 1_824, 5_655),
+    ("zadd", 30, |n| format!(" {} {n:01000}", integer(n)), 39_568, 69_075),
+    ("rpush", 1, |n| format!(" {n:010}"), 56, 127),
+    ("rpush", 20, |n| format!(" {}", integer(n)), 144, 287),
+    ("rpush", 500, |n| format!(" {}", integer(n)), 2_592, 4_423),
+    ("rpush", 30, |n| format!(" {n:01000}"), 30_952, 31_878),
+];
+
+/// Different integers with seven digits.
+fn integer(number: u64) -> u64 {
+    1_000_000 + number * 7_919
+}
 
 fn join(count: u64, part: impl Fn(u64) -> String) -> String {
     (0..count).map(part).collect()
@@ -59,6 +83,25 @@ fn small_values_need_less_memory_than_in_valkey_and_the_store_knows_how_much() {
             assert!(bytes <= bytes_max * ITEMS, "{name}: {} bytes", bytes / ITEMS);
             assert!(reported.abs_diff(bytes) < bytes * 15 / 100, "{name}: {reported} instead of {bytes}");
         }
+    }
+}
+
+#[test]
+fn collections_need_about_the_memory_of_valkey_and_an_upgrade_does_not_raise_it() {
+    for (name, count, element, valkey_bytes, usage_in_version_6) in SHAPES {
+        let (elements, keys) = (join(count, element), (1 << 20) / valkey_bytes);
+        let (mut store, shape) = (Store::default(), format!("{name} of {count}"));
+        store.activate(ClusterVersion::V6);
+        let add = |at| execute(&mut store, 1, &format!("{name} key:{at:08}{elements}"));
+        let bytes = growth(|| (0..keys).for_each(add)).unsigned_abs();
+        assert!(bytes / keys * 10 <= valkey_bytes * 13, "{shape}: {} bytes", bytes / keys);
+        let usage = store.databases().memory_of(Database::default(), &"key:00000000".into());
+        assert_eq!(usage, usage_in_version_6, "{shape}");
+        let before = store.databases().memory();
+        store.activate(SupportedVersions::default().latest);
+        let reported = store.databases().memory();
+        assert!(reported <= before, "{shape}: {reported} after {before}");
+        assert!(bytes.abs_diff(reported as u64) < bytes / 5, "{shape}: {reported} instead of {bytes}");
     }
 }
 

@@ -8,7 +8,7 @@
 //!
 //! # Known limitations
 //!
-//! * Memory that a value shares with a snapshot, a copy or the history of etcd stays where it is.
+//! * Memory that a value shares with a copy or with the history of etcd stays where it is.
 
 use super::databases::Databases;
 use super::object::Object;
@@ -32,11 +32,15 @@ pub struct Defragmentation {
 }
 
 impl Defragmentation {
-    /// Moves the next values. Returns whether there are more.
+    /// Moves the next values, unless a snapshot is in progress. Returns whether there are more.
     pub fn step(&mut self, databases: &mut Databases) -> bool {
         let mut bytes_left = STEP_BYTES;
         while bytes_left > 0 {
             let Some(space) = databases.spaces.get_mut(self.database) else { return false };
+            // The values that a snapshot is writing could not be moved.
+            if space.snapshot_database().is_some() {
+                break;
+            }
             if self.move_next(&mut space.entries.slots, &mut bytes_left).is_none() {
                 *self = Defragmentation { database: self.database + 1, ..Defragmentation::default() };
             }
@@ -138,6 +142,16 @@ mod tests {
         assert!(steps(&mut databases) >= databases.memory() / STEP_BYTES);
         assert_eq!(before.iter().zip(addresses(&databases)).filter(|(old, new)| *old == new).count(), 0);
         assert!(databases.spaces == expected.spaces);
+    }
+
+    #[test]
+    fn a_defragmentation_waits_for_a_snapshot() {
+        let (mut databases, mut defragmentation) = (Databases::default(), Defragmentation::default());
+        databases.change(Database::default(), |space| fill(space, "few", 2));
+        databases.begin_snapshot(1 << 20);
+        assert!((0..9).all(|_| defragmentation.step(&mut databases)));
+        databases.cancel_snapshot();
+        assert!(!defragmentation.step(&mut databases));
     }
 
     #[test]

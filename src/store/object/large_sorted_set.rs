@@ -20,8 +20,9 @@ use crate::sizes::Sizes;
 /// Searching a member takes about as long as reading this number of members in their order.
 const MEMBERS_PER_SEARCH: usize = 32;
 
-/// A longer member is abbreviated, in bytes. Reading it in the order of the scores then needs a search.
-const WHOLE_BYTES_MAX: usize = 64;
+/// A longer member is abbreviated, in bytes. Reading it in the order of the scores then needs a search. UUIDs
+/// stay whole.
+const WHOLE_BYTES_MAX: usize = 40;
 
 /// The length of the beginning of an abbreviated member, in bytes. It decides most comparisons.
 const BEGINNING_BYTES: usize = 16;
@@ -70,7 +71,7 @@ impl OrderBytes {
 }
 
 /// The key of a member in [`LargeSortedSet::order`].
-fn to_tree_key(score: Score, member: &[u8]) -> SmallVec<[u8; 96]> {
+fn to_tree_key(score: Score, member: &[u8]) -> SmallVec<[u8; 64]> {
     let mut key = SmallVec::from_slice(&score.to_bytes());
     key.extend_from_slice(member);
     key

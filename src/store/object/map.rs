@@ -521,7 +521,7 @@ mod tests {
         let (bytes, len) = (large.tree.bytes(), large.tree.len());
         let mut small = Small::default();
         let mut push =
-            |(name, value)| Some(small.push(Item::new(name, value, &mut [0; 8])?, Head::default()));
+            |(name, value)| Item::new(name, value, &mut [0; 8]).map(|item| small.push(item, Head::default()));
         if bytes <= TREE_BYTES_MAX && large.range(0..len).all(|element| push(element).is_some()) {
             return if len == 0 { 0 } else { allocated(small.view().0.len()) };
         }

@@ -157,7 +157,7 @@ impl TreeBuilder {
 pub(super) fn tree_memory(bytes: usize, percent: usize) -> usize {
     match bytes {
         0 => 0,
-        ..=LEAF_BYTES_MAX => allocated(OVERHEAD_BYTES + bytes),
+        1..=LEAF_BYTES_MAX => allocated(OVERHEAD_BYTES + bytes),
         _ => bytes + bytes / 100 * percent + ROOT_BYTES,
     }
 }

@@ -6,6 +6,7 @@ import resource
 import shutil
 import subprocess
 import tempfile
+from pathlib import Path
 from typing import Any, Callable, List, Optional
 
 from developer import build
@@ -14,12 +15,12 @@ from developer.command_options import (
 )
 
 from . import build_size, commands, compare, io_threads, limited, loads, pauses, scaling, variants
-from . import eviction, memory, rounds, usage
+from . import eviction, memory, rounds, sweep, sweep_chart, usage
 from .latency import hardware, measure, plan, report
 from .latency import loads as mixed_loads
 from .latency.results import LatencyResults
 from .progress import Progress
-from .report import comparison, pages, picture, targets
+from .report import comparison, documents, pages, picture, targets
 from .report.table import Table, mebibytes
 from .results import Results
 
@@ -45,6 +46,7 @@ sections:
   scaling   the CPU cost of a quorate write with more keys, connections, data and nodes
   memory    the memory for each key or element, compared with Valkey
   eviction  how often a cache misses with LRU and LFU, compared with Valkey (about 4 minutes)
+  sweep     the memory of all types at many sizes, compared with Valkey
   pauses    how long a client waits while another one runs a large command
 """
 
@@ -63,7 +65,7 @@ def parser() -> Parser:
                   formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("section", metavar="SECTION", nargs="?", default=None,
                       choices=("compare", "commands", "threads", "small", "scaling", "pauses",
-                               "memory", "eviction", *SIMULATED),
+                               "memory", "eviction", "sweep", *SIMULATED),
                       help="one of the sections above (default compare)")
     made.add_argument("--profile", metavar="NAME", action="append", default=[],
                       choices=list(hardware.PROFILES),
@@ -128,6 +130,8 @@ def parse(arguments: List[str]) -> argparse.Namespace:
     if found.section in ("scaling", "pauses", "threads", "memory", "eviction") and (
             found.source or found.json or found.picture or found.only):
         raise UsageError("%s takes no --from, --json, --picture and --only" % found.section)
+    if found.section == "sweep" and (found.source or found.json or found.only or found.against):
+        raise UsageError("sweep takes no --from, --json, --only and --against")
     if found.section == "commands" and (found.source or found.json or found.picture):
         raise UsageError("commands takes no --from, --json and --picture")
     if found.section in ("commands", "threads", "memory", "eviction") and (
@@ -292,10 +296,23 @@ def run_eviction(options: argparse.Namespace) -> bool:
     return True
 
 
+def run_sweep(options: argparse.Namespace) -> bool:
+    """Measures all points. Returns False if --gate is given and a goal was missed."""
+    ratios = in_temporary_directory(options, lambda home, progress: sweep.run(
+        home, options.options, options.quick, progress))
+    table, is_met = sweep.summary(ratios)
+    size = mebibytes(sweep.QUICK_DATA_BYTES if options.quick else sweep.DATA_BYTES)
+    notes = [f"About {size} MiB for each point. {method(options, None)}"]
+    pages.publish("sweep", [table], notes + [sweep_chart.LINK] * options.write_docs, options)
+    for path in filter(None, [options.picture, options.write_docs and documents.SWEEP_PICTURE]):
+        Path(path).write_text(sweep_chart.draw(ratios), encoding="utf-8")
+    return is_met or not options.gate
+
+
 def main(arguments: List[str]) -> int:
     options = parse(arguments)
     sections = {"compare": run_compare, "small": run_small, "scaling": run_scaling,
                 "pauses": run_pauses, "commands": run_commands, "threads": run_threads,
                 "latency": run_latency, "goals": run_latency, "memory": run_memory,
-                "eviction": run_eviction}
+                "eviction": run_eviction, "sweep": run_sweep}
     return EXIT_PASSED if sections[options.section](options) else EXIT_FAILED

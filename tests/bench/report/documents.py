@@ -6,11 +6,12 @@ from developer import build
 
 FOLDER = os.path.join(build.REPOSITORY, "docs", "measurements")
 PICTURE = os.path.join(FOLDER, "latency.svg")
+SWEEP_PICTURE = os.path.join(FOLDER, "memory.svg")
 # The page of each part.
 PAGES = {"comparison": "benchmarks.md", "small": "small-machines.md", "scaling": "scaling.md",
          "pauses": "scaling.md", "commands": "benchmarks.md", "threads": "benchmarks.md",
          "cloud": "latency.md", "profiles": "latency.md", "goals": "latency.md",
-         "memory": "scaling.md", "eviction": "eviction.md"}
+         "memory": "scaling.md", "sweep": "scaling.md", "eviction": "eviction.md"}
 
 
 class NoMarks(Exception):

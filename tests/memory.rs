@@ -17,7 +17,7 @@ const ROWS: [Row; 7] = [
     ("words", 161, |at| format!("sadd key:{at:08}{}", join(10, |n| format!(" member:{n}")))),
     ("integers", 98, |at| format!("sadd key:{at:08}{}", join(10, |n| format!(" {}", at + n * 500_000)))),
     ("sorted set", 209, |at| format!("zadd key:{at:08}{}", join(10, |n| format!(" {} member:{n}", at + n)))),
-    ("element of a list", 23, |at| format!("rpush list {at:020}")),
+    ("four elements of a list", 91, |at| format!("rpush list{}", join(4, |_| format!(" {at:020}")))),
 ];
 
 /// A collection: the command, the number of elements, each element, and the results of MEMORY USAGE in Valkey

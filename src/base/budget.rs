@@ -183,7 +183,10 @@ mod tests {
         for total in [0, 1 << 20, 64 << 20, 256 << 20, 1 << 40] {
             let keys_max = Budget::new(total).keys_max();
             let found = Budget::for_keys_max(keys_max);
-            assert!(found.keys_max() == keys_max && found.total.abs_diff(total) < 200, "{found:?} for {total}");
+            assert!(
+                found.keys_max() == keys_max && found.total.abs_diff(total) < 200,
+                "{found:?} for {total}"
+            );
         }
     }
 

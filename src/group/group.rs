@@ -22,8 +22,8 @@ use super::backup::{
 use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::capacity::Capacity;
-use crate::forwarded_writes::ForwardedWrites;
 use crate::disk_capacity::DiskCapacities;
+use crate::forwarded_writes::ForwardedWrites;
 use crate::request::{Requester, check_administration};
 use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
 use crate::{

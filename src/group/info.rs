@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use quorate_base::budget::{Consumer, MemoryUse};
 use quorate_base::time::Now;
 use quorate_commands::{
     ClientsInfo, ClockInfo, DenialLog, KeyspaceInfo, Link, NodeInfo, PersistenceInfo, SharedModes,
@@ -79,6 +80,38 @@ impl ClusterView<'_> {
         self.shared.clients.counts = counts;
     }
 
+    fn keyspace_info(&self) -> KeyspaceInfo {
+        let (clients, databases) = (&self.shared.clients, self.store().databases());
+        KeyspaceInfo {
+            databases: databases.stored().collect(),
+            times_to_live: databases.average_times_to_live().collect(),
+            expiring_hashes: databases.expiring_hashes().collect(),
+            expired_fields: databases.expired_fields(),
+            scripts: self.group.replica.store().scripts().usage().0,
+            memory: databases.memory(),
+            memory_limit: self.group.replica.memory_limit(),
+            configured_limit: self.group.replica.configured_memory_limit(),
+            settings: *self.store().databases().settings(),
+            capacity: self.group.replica.memory_capacity(),
+            key_counts: clients.statistics.borrow().key_counts(databases),
+        }
+    }
+
+    fn memory_use(&self) -> MemoryUse {
+        let (clients, store) = (&self.shared.clients, self.store());
+        MemoryUse::new(self.budget(), |consumer| match consumer {
+            Consumer::Clients => clients.modes.client_bytes(),
+            Consumer::Replication => self.group.replication_bytes(self.peers),
+            // No other command runs on this thread at the same time.
+            Consumer::Execution => 0,
+            Consumer::EtcdHistory => store.etcd_history_bytes(),
+            Consumer::Sessions => store.sessions_bytes(),
+            Consumer::Tracking => {
+                clients.subscriptions.borrow().memory() + clients.tracking.borrow().memory()
+            }
+        })
+    }
+
     /// The state of this node, for commands such as INFO.
     pub fn info(&self, now: Now) -> NodeInfo {
         let clients = &self.shared.clients;
@@ -91,7 +124,6 @@ impl ClusterView<'_> {
             condition: self.group.integrity.condition_of(to),
             matched: self.group.replica.matched(to),
         });
-        let databases = self.group.replica.store().databases();
         NodeInfo {
             id: self.id(),
             cluster: Arc::clone(&self.peers.cluster_name),
@@ -103,6 +135,7 @@ impl ClusterView<'_> {
             is_removed: self.shared.is_removed,
             status: self.group.replica.status(),
             health: self.group.health(),
+            memory: self.memory_use(),
             clients: ClientsInfo {
                 blocked: clients.counts.blocked + self.group.pending.blocked_count(),
                 ..clients.counts
@@ -125,19 +158,7 @@ impl ClusterView<'_> {
                 has_failed_to_save: self.group.snapshots.has_failed(),
                 is_archived: self.group.archives.is_in_use(now.monotonic),
             },
-            keyspace: KeyspaceInfo {
-                databases: databases.stored().collect(),
-                times_to_live: databases.average_times_to_live().collect(),
-                expiring_hashes: databases.expiring_hashes().collect(),
-                expired_fields: databases.expired_fields(),
-                scripts: self.group.replica.store().scripts().usage().0,
-                memory: databases.memory(),
-                memory_limit: self.group.replica.memory_limit(),
-                configured_limit: self.group.replica.configured_memory_limit(),
-                settings: *self.store().databases().settings(),
-                capacity: self.group.replica.memory_capacity(),
-                key_counts: clients.statistics.borrow().key_counts(databases),
-            },
+            keyspace: self.keyspace_info(),
             statistics: Rc::clone(&clients.statistics),
             subscriptions: Rc::clone(&clients.subscriptions),
             tracking: Rc::clone(&clients.tracking),

@@ -43,13 +43,13 @@ mod leader_tests;
 mod memory;
 mod reads;
 mod replication_limits;
-mod snapshot_backlog;
 mod room;
+mod snapshot_backlog;
 pub mod test_faults;
 #[cfg(test)]
 mod tests;
-mod waiting_writes;
 mod upgrade;
+mod waiting_writes;
 mod write_window;
 
 use std::collections::{BTreeSet, VecDeque};

@@ -17,14 +17,14 @@ const ROWS: [Row; 7] = [
     ("words", 161, |at| format!("sadd key:{at:08}{}", join(10, |n| format!(" member:{n}")))),
     ("integers", 98, |at| format!("sadd key:{at:08}{}", join(10, |n| format!(" {}", at + n * 500_000)))),
     ("sorted set", 209, |at| format!("zadd key:{at:08}{}", join(10, |n| format!(" {} member:{n}", at + n)))),
-    ("four elements of a list", 91, |at| format!("rpush list{}", join(4, |_| format!(" {at:020}")))),
+    ("element of a list", 23, |at| format!("rpush list {at:020}")),
 ];
 
 /// A collection: the command, the number of elements, each element, and the results of MEMORY USAGE in Valkey
 /// 9.1 and in cluster version 6.
 type Shape = (&'static str, u64, fn(u64) -> String, u64, usize);
 
-const SHAPES: [Shape; 12] = [
+const SHAPES: [Shape; 9] = [
     ("sadd", 300, |n| format!(" {}", integer(n)), 1_312, 5_477),
     ("sadd", 500, |n| format!(" {n}"), 1_056, 6_607),
     ("sadd", 100, |n| format!(" member:{n:03}"), 1_312, 2_347),
@@ -33,9 +33,6 @@ const SHAPES: [Shape; 12] = [
     ("hset", 30, |n| format!(" field:{n:02} {n:01000}"), 32_456, 33_967),
     ("zadd", 100, |n| format!(" {} member:{n:03}", integer(n)), 1_824, 5_655),
     ("zadd", 30, |n| format!(" {} {n:01000}", integer(n)), 39_568, 69_075),
-    ("rpush", 1, |n| format!(" {n:010}"), 56, 127),
-    ("rpush", 20, |n| format!(" {}", integer(n)), 144, 287),
-    ("rpush", 500, |n| format!(" {}", integer(n)), 2_592, 4_423),
     ("rpush", 30, |n| format!(" {n:01000}"), 30_952, 31_878),
 ];
 

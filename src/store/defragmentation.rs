@@ -111,7 +111,7 @@ mod tests {
         let of_value = |value| -> Vec<*const u8> {
             match value {
                 ObjectRef::String(bytes) => vec![bytes.as_ptr()],
-                ObjectRef::List(list) => list.range(0..list.len()).map(|it| it.as_ptr()).collect(),
+                ObjectRef::List(list) => list.range(0..list.len()).map(<[u8]>::as_ptr).collect(),
                 ObjectRef::Hash(hash) => hash.iter().map(|(_, value)| value.as_ptr()).collect(),
                 ObjectRef::SortedSet(set) => set.iter().map(|(member, _)| member.as_ptr()).collect(),
                 ObjectRef::Stream(stream) => {

@@ -284,9 +284,7 @@ impl<'a> EntryRef<'a> {
             Form::Whole(entry) => record_bytes(key.as_bytes(), value, expires_at, entry.revision),
         };
         let whole = key.memory() + ENTRY_BYTES;
-        // Cluster version 6 has no records for lists.
-        let old_record_size = record_size.filter(|_| !matches!(value, ObjectRef::List(_)));
-        sizes.allocated = old_record_size.unwrap_or(whole + sizes.allocated);
+        sizes.allocated = record_size.unwrap_or(whole + sizes.allocated);
         sizes.real = record_size.unwrap_or(whole + sizes.real).min(sizes.allocated);
         sizes.counted += key.memory();
         sizes += TABLE_SIZES;

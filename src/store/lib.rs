@@ -87,9 +87,8 @@ pub use key::{Key, KeyRef};
 pub use keyspace::{Expiry, Keyspace};
 pub use messages::Message;
 pub use object::{
-    AnyObject, Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, ListRef, Map, MapRef,
-    Name, Object, ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType,
-    stream,
+    AnyObject, Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, Map, MapRef, Name, Object,
+    ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
 };
 pub use room::{Room, RoomUsage};
 pub use rules::Rule;

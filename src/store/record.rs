@@ -11,7 +11,7 @@
 //! Records only exist in memory.
 
 use super::entry::Revision;
-use super::object::{ListRef, MapRef, ObjectRef, SmallRef, SortedSetRef};
+use super::object::{MapRef, ObjectRef, SmallRef, SortedSetRef};
 use super::types::ClusterTime;
 
 /// A longer string is not stored in a record, because its digest would be calculated again for each change.
@@ -26,7 +26,6 @@ const FINE_BYTES_MAX: usize = 256;
 // The first byte.
 const STRING: u8 = 0;
 const HASH: u8 = 1;
-/// Also for lists, whose head says that they are one.
 const SET: u8 = 2;
 const SORTED_SET: u8 = 3;
 const TYPE_BITS: u8 = 3;
@@ -79,7 +78,6 @@ pub(super) fn record_bytes(
     let value_bytes = match value {
         ObjectRef::String(bytes) if bytes.len() <= STRING_BYTES_MAX => bytes.len(),
         ObjectRef::Hash(map) | ObjectRef::Set(map) => map.small_bytes()?,
-        ObjectRef::List(list) => list.small_bytes()?,
         ObjectRef::SortedSet(set) => set.small_bytes()?,
         _ => return None,
     };
@@ -112,7 +110,6 @@ impl<'a> NewRecord<'a> {
             ObjectRef::String(bytes) if bytes.len() <= STRING_BYTES_MAX => (STRING, bytes),
             ObjectRef::Hash(map) => (HASH, map.small()?.0),
             ObjectRef::Set(map) => (SET, map.small()?.0),
-            ObjectRef::List(list) => (SET, list.small()?.0),
             ObjectRef::SortedSet(set) => (SORTED_SET, set.small()?.0),
             _ => return None,
         };
@@ -172,7 +169,6 @@ impl<'a> Record<'a> {
         match flags & TYPE_BITS {
             STRING => ObjectRef::String(bytes),
             HASH => ObjectRef::Hash(MapRef::of_small(SmallRef(bytes))),
-            SET if SmallRef(bytes).is_list() => ObjectRef::List(ListRef::of_small(SmallRef(bytes))),
             SET => ObjectRef::Set(MapRef::of_small(SmallRef(bytes))),
             _ => ObjectRef::SortedSet(SortedSetRef::of_small(SmallRef(bytes))),
         }

@@ -1,7 +1,7 @@
 //! Lists: values in order.
 
 use quorate_base::portable::to_usize;
-use quorate_store::{Key, Keyspace, List, ListRef, Removed, Value};
+use quorate_store::{Key, Keyspace, List, Removed, Value};
 
 use super::collections::{check_size, numbered_keys, positions, reply, reply_within, to_count};
 use super::{events, searches, work};
@@ -53,7 +53,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "list" "1.0.0" "O(1)"
         "Returns the length of a list."
         syntax "key"
-        => Run::Read(|store, args| Ok(Value::count(list_of(store, args)?.map_or(0, ListRef::len))));
+        => Run::Read(|store, args| Ok(Value::count(list_of(store, args)?.map_or(0, List::len))));
     "lindex" 3 [READONLY VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
         "list" "1.0.0" "O(log N) with N values"
         "Returns the value at a position."
@@ -146,13 +146,13 @@ impl End {
 
     /// Returns up to `count` values, starting from this end. Does not remove them yet: if they are larger
     /// than `bytes_max`, the command must fail without changing the list.
-    fn values(self, list: ListRef<'_>, count: usize, bytes_max: usize) -> Result<Vec<Value>, CommandError> {
+    fn values(self, list: &List, count: usize, bytes_max: usize) -> Result<Vec<Value>, CommandError> {
         let count = count.min(list.len());
         match self {
-            End::Left => reply_within(bytes_max, list.range(0..count).map(|it| Value::bytes(&it))),
+            End::Left => reply_within(bytes_max, list.range(0..count).map(Value::bytes)),
             End::Right => {
                 let last = list.range(list.len() - count..list.len());
-                let mut values = reply_within(bytes_max, last.map(|it| Value::bytes(&it)))?;
+                let mut values = reply_within(bytes_max, last.map(Value::bytes))?;
                 values.reverse();
                 Ok(values)
             }
@@ -178,7 +178,7 @@ impl End {
 }
 
 /// The list whose key is the first argument; `None` if it does not exist.
-fn list_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<ListRef<'a>>, CommandError> {
+fn list_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<&'a List>, CommandError> {
     Ok(store.collection::<List>(&args.key(0)?)?)
 }
 
@@ -282,7 +282,7 @@ pub(super) fn to_pop_count(options: &[&[u8]]) -> Result<usize, CommandError> {
 
 /// The position that an index stands for; `None` if it is outside of the list. Negative indexes count from
 /// the end: -1 is the last value.
-fn position(list: ListRef<'_>, index: i64) -> Option<usize> {
+fn position(list: &List, index: i64) -> Option<usize> {
     let length = i64::try_from(list.len()).expect("a list is far shorter");
     let at = if index < 0 { length.checked_add(index)? } else { index };
     usize::try_from(at).ok().filter(|at| *at < list.len())
@@ -292,14 +292,14 @@ fn position(list: ListRef<'_>, index: i64) -> Option<usize> {
 fn index(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some(list) = list_of(store, args)? else { return Ok(Value::Nil) };
     let value = position(list, args.integer(1)?).and_then(|at| list.get(at));
-    Ok(value.map_or(Value::Nil, |value| Value::bytes(&value)))
+    Ok(value.map_or(Value::Nil, Value::bytes))
 }
 
 /// `LRANGE key start end`
 fn range(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (start, end) = (args.integer(1)?, args.integer(2)?);
     let Some(list) = list_of(store, args)? else { return Ok(Value::Array(vec![])) };
-    reply(list.range(positions(list.len(), start, end)).map(|it| Value::bytes(&it))).map(Value::Array)
+    reply(list.range(positions(list.len(), start, end)).map(Value::bytes)).map(Value::Array)
 }
 
 /// Parses the option `RANK` of LPOS: 2 is the second match, -2 the second one from the end.
@@ -319,8 +319,8 @@ fn to_rank(word: &[u8]) -> Result<i64, CommandError> {
     Ok(rank)
 }
 
-/// Like [`ListRef::positions_of`], and counts the work for a script.
-fn positions_of(list: ListRef<'_>, value: &[u8], length: usize, from_end: bool, count: usize) -> Vec<usize> {
+/// Like [`List::positions_of`], and counts the work for a script.
+fn positions_of(list: &List, value: &[u8], length: usize, from_end: bool, count: usize) -> Vec<usize> {
     let found = list.positions_of(value, length, from_end, count);
     let compared = match found.last().filter(|_| found.len() == count) {
         Some(last) if from_end => list.len() - last,

@@ -61,7 +61,7 @@ pub fn visit(store: &Keyspace, value: ObjectRef<'_>, give: &mut dyn FnMut(&Part<
     let all = 0..value.len();
     match value {
         ObjectRef::String(bytes) => give(&Part::String(bytes.into())),
-        ObjectRef::List(list) => list.range(all).for_each(|element| give(&Part::Element((*element).into()))),
+        ObjectRef::List(list) => list.range(all).for_each(|element| give(&Part::Element(element.into()))),
         ObjectRef::Set(set) => set.iter().for_each(|(member, _)| give(&Part::Member((*member).into()))),
         ObjectRef::SortedSet(set) => {
             set.range(all).for_each(|(member, score)| give(&Part::ScoredMember(member.into(), score.get())));

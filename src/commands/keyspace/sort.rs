@@ -132,7 +132,7 @@ impl Weight<'_> {
 fn elements<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Vec<Name<'a>>, CommandError> {
     Ok(match store.get(&args.key(0)?).map(EntryRef::value) {
         None => Vec::new(),
-        Some(ObjectRef::List(list)) => list.range(0..list.len()).collect(),
+        Some(ObjectRef::List(list)) => list.range(0..list.len()).map(Name::from).collect(),
         Some(ObjectRef::Set(set)) => members(set, store.version()).collect(),
         Some(ObjectRef::SortedSet(set)) => set.iter().map(|(member, _)| member.into()).collect(),
         Some(_) => return Err(WrongType.into()),

@@ -156,7 +156,7 @@ pub(super) fn of_list_search(space: &Keyspace, args: &Arguments<'_>, element: &[
     let lengths = std::iter::successors(Some(16), |length| Some(length * 8));
     let ends_early = lengths.take_while(|length| *length <= short).any(|length| {
         let part = if count < 0 { list.len() - length..list.len() } else { 0..length };
-        list.range(part).filter(|other| **other == *element).nth(last).is_some()
+        list.range(part).filter(|other| *other == element).nth(last).is_some()
     });
     Ok(if ends_early { 0 } else { all })
 }

@@ -145,7 +145,7 @@ impl ShardSet {
         self.queues.check(|key| {
             let entry = self.checker.owner(hash_slot(key)).and_then(|owner| space(owner).peek(&key.into()));
             let Some(ObjectRef::List(list)) = entry.map(EntryRef::value) else { return Vec::new() };
-            list.range(0..list.len()).map(|value| value.to_vec()).collect()
+            list.range(0..list.len()).map(<[u8]>::to_vec).collect()
         })
     }
 }

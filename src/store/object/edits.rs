@@ -96,10 +96,7 @@ impl Edits {
     /// Both versions must have the same type, and [`ObjectRef::has_edits`].
     pub(crate) fn between(old: Option<Object>, new: Object) -> Edits {
         let replacements = match (&old, &new) {
-            (Some(Object::List(old)), Object::List(new)) => match (old.view().tree(), new.view().tree()) {
-                (Some(old), Some(new)) => Tree::replacements(old, new),
-                _ => vec![(old.len(), 0..new.len())],
-            },
+            (Some(Object::List(old)), Object::List(new)) => Tree::replacements(old.tree(), new.tree()),
             (None, Object::List(new)) => vec![(0, 0..new.len())],
             _ => Vec::new(),
         };
@@ -181,9 +178,9 @@ fn replace(list: &List, replacements: &mut VecDeque<Replacement>, mut add: impl 
         if *removed > 0 {
             has_room = add(Edit::Cut(added.start, std::mem::take(removed)));
         }
-        let mut values = list.view().range(added.clone());
+        let mut values = list.range(added.clone());
         while has_room && let Some(value) = values.next() {
-            has_room = add(Edit::Insert(added.start, (*value).into()));
+            has_room = add(Edit::Insert(added.start, value.into()));
             added.start += 1;
         }
         replacements.pop_front_if(|(_, added)| added.start == added.end);

@@ -9,9 +9,9 @@
 //! * A [`SortedSet`] has a map from members to scores, and a tree ordered by score.
 //! * A [`Stream`] has a tree for its entries, and one for its consumer groups.
 //!
-//! Small lists, hashes, sets and sorted sets are only bytes ([`small`]), which the table stores next to their
-//! keys. So commands read an [`ObjectRef`], and only a change needs an [`Object`]. Those with up to a few
-//! hundred short elements have one allocation ([`medium`]). Their [`content`] decides on the form.
+//! Small hashes, sets and sorted sets are only bytes ([`small`]), which the table stores next to their keys.
+//! So commands read an [`ObjectRef`], and only a change needs an [`Object`]. Those with up to a few hundred
+//! short elements have one allocation ([`medium`]). Their [`content`] decides on the form.
 //!
 //! Every collection updates its digest with each change, so the digest is available at once, even if the
 //! collection is large.
@@ -23,7 +23,6 @@ mod expiring_hash;
 mod large_map;
 mod large_sorted_set;
 mod list;
-mod list_value;
 mod map;
 mod medium;
 mod medium_map;
@@ -46,7 +45,7 @@ pub use edits::Edit;
 pub(super) use edits::{Editable, Edits};
 pub use expiring_hash::ExpiringHash;
 pub use large_map::{LISTED_BYTES_MAX, LISTED_MAX};
-pub use list::{List, ListRef};
+pub use list::List;
 pub use map::{Map, MapRef};
 pub use name::Name;
 pub(super) use ordered_map::OrderedMap;
@@ -209,7 +208,7 @@ macro_rules! collection {
     };
 }
 
-collection!(List, ListRef<'a>);
+collection!(List, &'a List);
 collection!(ExpiringHash, &'a ExpiringHash);
 collection!(Set, MapRef<'a>);
 collection!(SortedSet, SortedSetRef<'a>);
@@ -295,7 +294,7 @@ impl Object {
     pub fn view(&self) -> ObjectRef<'_> {
         match self {
             Object::String(bytes) => ObjectRef::String(bytes),
-            Object::List(list) => ObjectRef::List(list.view()),
+            Object::List(list) => ObjectRef::List(list),
             Object::Hash(hash) => ObjectRef::Hash(hash.view()),
             Object::ExpiringHash(hash) => ObjectRef::ExpiringHash(hash),
             Object::Set(set) => ObjectRef::Set(set.view()),

@@ -1,4 +1,4 @@
-//! A field, a member or a value of a list, which a collection may store as a number.
+//! The name of a field or member, which a small map may store as a number.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::ops::Deref;
 /// The length of the longest integer, with its sign.
 const DIGITS_MAX: usize = 20;
 
-/// The bytes of a field, a member or a value of a list.
+/// The bytes of a field or member.
 #[derive(Clone, Copy)]
 pub struct Name<'a>(Form<'a>);
 
@@ -33,13 +33,6 @@ pub(super) fn to_integer(text: &[u8]) -> Option<i64> {
     let add = |sum: u64, digit: &u8| digit.is_ascii_digit().then(|| sum * 10 + u64::from(digit - b'0'));
     let number = (digits.len() < DIGITS_MAX).then(|| digits.iter().try_fold(0, add))??;
     if is_negative { 0i64.checked_sub_unsigned(number) } else { i64::try_from(number).ok() }
-}
-
-impl<'a> Name<'a> {
-    /// The bytes in the collection. `None` for a number.
-    pub(super) fn stored(self) -> Option<&'a [u8]> {
-        if let Form::Stored(bytes) = self.0 { Some(bytes) } else { None }
-    }
 }
 
 impl<'a> From<&'a [u8]> for Name<'a> {

@@ -7,6 +7,7 @@
 //! Copies share their bytes. So elements are only changed in place if there is no copy, and a snapshot that
 //! still has the old ones is not affected.
 
+use std::borrow::Cow;
 use std::iter;
 use std::sync::Arc;
 
@@ -147,6 +148,17 @@ impl Packed {
             elements.read()?;
         }
         Some(Packed::of_bytes(Layout::WithKeys, bytes))
+    }
+
+    /// The elements as a snapshot contains them.
+    pub(super) fn encode(&self) -> Cow<'_, [u8]> {
+        let elements = self.elements();
+        if elements.layout == Layout::WithKeys {
+            return Cow::Borrowed(elements.bytes);
+        }
+        let mut bytes = Vec::with_capacity(elements.bytes.len() + elements.count());
+        elements.for_each(|element| element.append_to(&mut bytes));
+        Cow::Owned(bytes)
     }
 
     #[inline]

@@ -1,4 +1,4 @@
-//! A small list, hash, set or sorted set: bytes without pointers, which the table stores next to the key.
+//! A small hash, set or sorted set: bytes without pointers, which the table stores next to the key.
 //!
 //! A head with the digest, the number of elements and their size in a tree is followed by the elements. The
 //! first byte of an element has the length of its name, and says whether it has a value, and whether the name
@@ -19,9 +19,6 @@ pub(super) const NAME_BYTES_MAX: usize = 119;
 const MORE: u8 = 0x80;
 
 pub(super) const HEAD_BYTES: usize = 11;
-
-/// This bit is set in the last byte of the head of a list. Records have no other room for that type.
-const LIST: u8 = 0x80;
 
 /// The room for new elements in a copy, in bytes.
 const ROOM_BYTES: usize = 64;
@@ -167,14 +164,8 @@ impl<'a> SmallRef<'a> {
         let Some([digest @ .., len, low, high]) = self.0.first_chunk::<HEAD_BYTES>() else {
             return Head::default();
         };
-        let tree_bytes = u16::from_le_bytes([*low, *high & !LIST]).into();
+        let tree_bytes = u16::from_le_bytes([*low, *high]).into();
         Head { digest: u64::from_le_bytes(*digest), len: usize::from(*len), tree_bytes }
-    }
-
-    /// Whether [`Small::mark_as_list`] was called.
-    #[inline]
-    pub(crate) fn is_list(self) -> bool {
-        self.0.get(HEAD_BYTES - 1).is_some_and(|byte| byte & LIST != 0)
     }
 
     #[inline]
@@ -232,14 +223,9 @@ impl Small {
         rest[..name.len()].copy_from_slice(name);
         rest[name.len()..].copy_from_slice(value);
         self.0[..8].copy_from_slice(&head.digest.to_le_bytes());
-        self.0[8] = u8::try_from(head.len).expect("the collection is small");
+        self.0[8] = u8::try_from(head.len).expect("an element has at least six bytes in a tree");
         let tree_bytes = u16::try_from(head.tree_bytes).expect("the collection is small");
         self.0[9..HEAD_BYTES].copy_from_slice(&tree_bytes.to_le_bytes());
-    }
-
-    /// Must be called after each change of a list.
-    pub(super) fn mark_as_list(&mut self) {
-        self.0[HEAD_BYTES - 1] |= LIST;
     }
 
     /// Adds an element at the end. `head` describes the result.

@@ -266,10 +266,10 @@ impl Tree {
     }
 
     /// The bytes of the whole leaf that contains position `at`, and the position after the leaf. Snapshots
-    /// copy a tree with keys leaf by leaf.
+    /// copy a tree leaf by leaf.
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         let (leaf, before) = self.leaf_at(at);
-        (leaf.as_bytes().into(), before + leaf.elements().count())
+        (leaf.encode(), before + leaf.elements().count())
     }
 
     /// The positions of the elements with this value, from the first on or from the last on. Only those among

@@ -3,7 +3,7 @@
 //! [`Object`] and [`ObjectRef`] are one enum, so that one pattern can match both. Programs for release 0.3.0
 //! need that: they match the value of a stored key as an `Object`, and the table now returns an `ObjectRef`.
 
-use super::{ExpiringHash, Hash, List, ListRef, MapRef, Set, SortedSet, SortedSetRef, Stream};
+use super::{ExpiringHash, Hash, List, MapRef, Set, SortedSet, SortedSetRef, Stream};
 use crate::bytes::Bytes;
 
 /// The value of a key.
@@ -11,7 +11,7 @@ pub type Object = AnyObject;
 
 /// An [`Object`] for reading.
 pub type ObjectRef<'a> =
-    AnyObject<&'a [u8], ListRef<'a>, MapRef<'a>, &'a ExpiringHash, MapRef<'a>, SortedSetRef<'a>, &'a Stream>;
+    AnyObject<&'a [u8], &'a List, MapRef<'a>, &'a ExpiringHash, MapRef<'a>, SortedSetRef<'a>, &'a Stream>;
 
 /// An [`Object`] or an [`ObjectRef`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +48,7 @@ pub trait Content {
 
 type Owned = (Bytes, List, Hash, Box<ExpiringHash>, Set, SortedSet, Box<Stream>);
 type Borrowed<'a> =
-    (&'a [u8], ListRef<'a>, MapRef<'a>, &'a ExpiringHash, MapRef<'a>, SortedSetRef<'a>, &'a Stream);
+    (&'a [u8], &'a List, MapRef<'a>, &'a ExpiringHash, MapRef<'a>, SortedSetRef<'a>, &'a Stream);
 
 macro_rules! contents {
     (owned: $($owned:ty),+; borrowed: $($borrowed:ty),+) => {
@@ -59,5 +59,5 @@ macro_rules! contents {
 
 contents!(
     owned: Bytes, List, Hash, Box<ExpiringHash>, Set, SortedSet, Box<Stream>;
-    borrowed: &'a [u8], ListRef<'a>, MapRef<'a>, &'a ExpiringHash, SortedSetRef<'a>, &'a Stream
+    borrowed: &'a [u8], &'a List, MapRef<'a>, &'a ExpiringHash, SortedSetRef<'a>, &'a Stream
 );

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use quorate_base::portable::counted_size;
 
-use super::tree::Tree;
+use super::tree::tree_memory;
 use super::{Collection, Hash, Object, ObjectRef, ObjectType, Removed, Set, Stream};
 use crate::bytes::INLINE_BYTES_MAX;
 use crate::sizes::{Sizes, allocated};
@@ -61,7 +61,7 @@ impl<'a> ObjectRef<'a> {
     pub fn to_object(self) -> Object {
         match self {
             ObjectRef::String(bytes) => bytes.into(),
-            ObjectRef::List(list) => Object::List(list.to_list()),
+            ObjectRef::List(list) => Object::List(list.clone()),
             ObjectRef::Hash(map) => Object::Hash(Hash(map.to_map())),
             ObjectRef::ExpiringHash(hash) => hash.clone().into_object(),
             ObjectRef::Set(map) => Object::Set(Set(map.to_map())),
@@ -83,7 +83,7 @@ impl<'a> ObjectRef<'a> {
     fn collection_sizes(self) -> Sizes {
         match self {
             ObjectRef::String(_) => unreachable!("a string is not a collection"),
-            ObjectRef::List(list) => list.sizes(),
+            ObjectRef::List(list) => Sizes::new(list.counted_bytes(), tree_memory(list.tree().bytes(), 5)),
             ObjectRef::Hash(map) | ObjectRef::Set(map) => map.sizes(),
             ObjectRef::ExpiringHash(hash) => {
                 let mut sizes = EXPIRING_HASH_SIZES;
@@ -125,7 +125,7 @@ impl<'a> ObjectRef<'a> {
     pub(crate) fn garbage(self) -> Removed {
         match self {
             ObjectRef::String(_) => Removed::default(),
-            ObjectRef::List(list) => list.tree().map(Tree::garbage).unwrap_or_default(),
+            ObjectRef::List(list) => list.tree().garbage(),
             ObjectRef::Hash(map) => map.garbage(),
             ObjectRef::ExpiringHash(hash) => {
                 let mut garbage = hash.fields().garbage();
@@ -154,7 +154,7 @@ impl<'a> ObjectRef<'a> {
     pub(crate) fn packed_at(self, at: usize) -> (Cow<'a, [u8]>, usize) {
         match self {
             ObjectRef::String(_) => unreachable!("a string is not packed"),
-            ObjectRef::List(list) => list.packed_at(at),
+            ObjectRef::List(list) => list.tree().packed_at(at),
             ObjectRef::Hash(map) => map.packed_at(at),
             ObjectRef::ExpiringHash(hash) => match at.checked_sub(hash.fields().len()) {
                 None => hash.fields().packed_at(at),

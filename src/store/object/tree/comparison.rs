@@ -133,8 +133,7 @@ impl Tree {
         true
     }
 
-    /// The position after the leaf that contains position `at`.
-    pub(in crate::object) fn end_of_leaf(&self, at: usize) -> usize {
+    fn end_of_leaf(&self, at: usize) -> usize {
         let (leaf, before) = self.leaf_at(at);
         before + leaf.elements().count()
     }

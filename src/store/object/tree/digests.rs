@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Child, Node, Tree};
 use crate::object::list::{digest, power};
-use crate::object::list_value::decode;
 
 /// The digest that a list with the values of a node would have; 0 if it is unknown. It is atomic, because
 /// copies of a tree on other threads share the node.
@@ -32,7 +31,7 @@ impl Node {
         let children = match self {
             Node::Leaf(packed) => {
                 quorate_base::work::count_step();
-                return digest(packed.elements().take(count).map(|element| decode(element.value)));
+                return digest(packed.elements().take(count).map(|element| element.value));
             }
             Node::Branch(children) => children,
         };

@@ -31,9 +31,11 @@ pub(super) const COMMANDS: &[Command] = commands! {
 
 pub(super) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
+const DOES_NOT_FIT: &str = "OOM nothing was done: the request needs more memory than is left";
+
 /// The error for a command that needs more than the room of its log entry.
 pub(super) fn does_not_fit() -> CommandError {
-    CommandError("OOM nothing was done: the request needs more memory than is left".into())
+    CommandError(DOES_NOT_FIT.into())
 }
 
 const OUT_OF_DISK: &str =
@@ -45,12 +47,14 @@ fn evict(databases: &mut Databases, database: Database, args: &Arguments<'_>) ->
     Ok(Value::Okay)
 }
 
-/// `_oom [exec] [disk]`, where `exec` means that the rejected command was a transaction, and `disk` that the
-/// limit is that of the disks.
+/// `_oom [exec] [disk|size]`, where `exec` means that the rejected command was a transaction, `disk` that the
+/// limit is that of the disks, and `size` that the command was too long.
 fn reject(_: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let is_disk = args.last().is_some_and(|last| *last == b"disk");
-    let is_transaction = args.len() > usize::from(is_disk);
-    let prefix = if is_transaction { "EXECABORT Transaction discarded because of: " } else { "" };
-    let error = if is_disk { OUT_OF_DISK } else { OUT_OF_MEMORY };
+    let (error, causes) = match args.last().copied() {
+        Some(b"disk") => (OUT_OF_DISK, 1),
+        Some(b"size") => (DOES_NOT_FIT, 1),
+        _ => (OUT_OF_MEMORY, 0),
+    };
+    let prefix = if args.len() > causes { "EXECABORT Transaction discarded because of: " } else { "" };
     Err(CommandError(format!("{prefix}{error}").into()))
 }

@@ -49,6 +49,10 @@ impl DiskCapacities {
 
     /// The largest capacity that a majority has; 0 if a majority has not reported any.
     fn of_majority(&self, membership: &Membership) -> u64 {
+        // A node that joins knows no members yet.
+        if membership.members().is_empty() {
+            return 0;
+        }
         let is_held = |bytes: u64| {
             membership.has_quorum(|node| self.known.get(&node).is_none_or(|capacity| *capacity >= bytes))
         };
@@ -99,6 +103,13 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_knows_no_members_has_no_limit() {
+        let mut capacities = DiskCapacities::default();
+        capacities.set(NodeId(1), 5);
+        assert_eq!(capacities.of_majority(&Membership::of_voters(&[])), 0);
+    }
 
     #[test]
     fn a_minority_of_small_or_unknown_disks_does_not_decide() {

@@ -39,6 +39,9 @@ const EXPANSION_PERCENT_MAX: u64 = 800;
 /// the data that follows.
 const SMALL_DATA_BYTES: u64 = 1 << 20;
 
+/// On a large disk, the room divided by this is added instead.
+const SMALL_DATA_DIVISOR: u64 = 1 << 10;
+
 /// While the data exceeds the capacity, a snapshot is repeated after this many seconds, and one more for each
 /// MiB of it. Its other contents may have shrunk.
 const REPEAT_SECONDS: u64 = 5;
@@ -129,7 +132,8 @@ impl DiskPlan {
     /// How much space further data needs in a snapshot, in percent of its memory.
     fn expansion_percent(&self) -> u64 {
         let DataSizes { memory, snapshot } = self.last;
-        (100 * (snapshot + SMALL_DATA_BYTES) / (memory + SMALL_DATA_BYTES)).clamp(100, EXPANSION_PERCENT_MAX)
+        let small = SMALL_DATA_BYTES.max(self.room_max / SMALL_DATA_DIVISOR);
+        (100 * (snapshot + small) / (memory + small)).clamp(100, EXPANSION_PERCENT_MAX)
     }
 
     /// About the size of the next snapshot.
@@ -165,7 +169,8 @@ impl DiskPlan {
             None => {
                 let has_changed = memory.abs_diff(self.last.memory) > memory.max(self.last.memory) / 4;
                 let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
-                memory > self.capacity() && (has_changed || is_old)
+                has_changed && memory > self.capacity() / 4
+                    || is_old && memory > self.capacity()
                     || has_changed && self.last.snapshot > room / GROWTH_DIVISOR
             }
         };
@@ -215,6 +220,14 @@ mod tests {
         let mut filled = plan(1_000, 0, 0);
         filled.set_space(DiskSpace { free: 0, used: MB });
         assert_eq!(filled.capacity(), 400 * MB, "another program has filled the disk");
+    }
+
+    #[test]
+    fn a_few_scripts_in_a_snapshot_do_not_make_a_large_disk_look_small() {
+        let mut plan = DiskPlan { last: DataSizes { memory: 0, snapshot: 10 * MB }, ..DiskPlan::default() };
+        plan.set_space(DiskSpace { free: 24_000 * MB, used: 0 });
+        assert!(plan.capacity() > 4_000 * MB, "{}", plan.capacity());
+        assert!(plan.needs_snapshot(0, plan.capacity() / 2), "the estimate is corrected before the limit");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use quorate_base::limits::UNCOMMITTED_BYTES_MAX;
 use quorate_commands::{Batch, Invocation, padding_of};
-use quorate_store::MemoryLimit;
+use quorate_store::{MemoryLimit, Rule};
 
 use super::Replica;
 
@@ -29,7 +29,9 @@ impl Replica {
         let is_near = |bytes: &u64| {
             *bytes < UNCOMMITTED_BYTES_MAX as u64 || self.store.databases().memory() as u64 >= bytes / 8
         };
-        Some(self.disk_capacity).filter(|bytes| *bytes > 0).filter(is_near)
+        Some(self.disk_capacity)
+            .filter(|bytes| *bytes > 0 && self.version().has(Rule::DiskCapacities))
+            .filter(is_near)
     }
 
     /// This limit, or the capacity if that is lower.

@@ -119,6 +119,21 @@ pub enum ReplyTo {
     Tracked(NodeId, RequestNumber, Term),
 }
 
+impl ReplyTo {
+    /// The same recipient, for a write that needs no log entry. No node leads in term 0.
+    pub(crate) fn without_entry(self) -> ReplyTo {
+        match self {
+            ReplyTo::Tracked(node, number, _) => ReplyTo::Tracked(node, number, Term(0)),
+            other => other,
+        }
+    }
+
+    /// Whether this is a forwarded write that was answered without a log entry, and can be sent again.
+    pub fn has_no_entry(&self) -> bool {
+        matches!(self, ReplyTo::Tracked(_, _, Term(0)))
+    }
+}
+
 /// A response and where to send it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Reply {

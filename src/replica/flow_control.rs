@@ -59,7 +59,8 @@ impl Replica {
                 invocation.arguments().iter().map(|argument| argument.len() + 1).sum::<usize>() > bytes_max
             };
             if batch.commands().any(|invocation| is_oversized(&invocation)) {
-                *batch = with_errors(batch, is_oversized);
+                let cause = self.version().has(Rule::EntryRooms).then_some(&b"size"[..]);
+                *batch = with_errors(batch, is_oversized, cause);
             }
         }
     }
@@ -117,16 +118,16 @@ impl Replica {
 /// Writes up to this size, in bytes, wait even if the queue is full. Their number is limited.
 const SMALL_WRITE_BYTES: usize = 1 << 10;
 
-/// The same commands, with `_oom` in place of the selected ones.
-fn with_errors(batch: &Batch, is_selected: impl Fn(&Invocation<'_>) -> bool) -> Batch {
+/// The same commands, with `_oom` in place of the selected ones. `cause` is its last argument.
+fn with_errors(batch: &Batch, is_selected: impl Fn(&Invocation<'_>) -> bool, cause: Option<&[u8]>) -> Batch {
     let (oom, mut altered) = (find_name(b"_oom").expect("it is in the table"), batch.for_same_client());
     for invocation in batch.commands() {
         altered.select(invocation.database);
         let pushed = if is_selected(&invocation) {
             // An earlier attempt with the same token may have been executed.
             let token = invocation.mark().filter(|mark| matches!(mark, Mark::Token(..)));
-            let arguments: &[&[u8]] = if invocation.transaction().is_some() { &[b"exec"] } else { &[] };
-            altered.push_marked(token, oom, arguments)
+            let exec = invocation.transaction().map(|_| &b"exec"[..]);
+            altered.push_marked(token, oom, &exec.into_iter().chain(cause).collect::<Vec<_>>())
         } else {
             altered.push_marked(invocation.mark(), invocation.command, &invocation.arguments())
         };

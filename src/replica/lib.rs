@@ -623,10 +623,10 @@ impl Replica {
         }
         // If an earlier attempt of the same request has taken effect, its reply is sent again.
         if let Some(values) = commands::stored_replies(&self.store, request.once.as_ref(), &request.batch) {
-            return self.reply(reply_to, Response::Done(values));
+            return self.reply(reply_to.without_entry(), Response::Done(values));
         }
         if let Some(errors) = self.refusal(now, &request.batch) {
-            return self.reply(reply_to, Response::Done(errors));
+            return self.reply(reply_to.without_entry(), Response::Done(errors));
         }
         let delayed = self.large.request_count() + self.held.requests.len() + self.waiting.len();
         if self.pending_writes.len() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
@@ -660,7 +660,7 @@ impl Replica {
         let is_stale =
             is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
         if batch.is_empty() || is_read && !is_stale {
-            let id = self.add_read(reply_to, request);
+            let id = self.add_read(reply_to.without_entry(), request);
             self.raft.read(id);
         } else if self.must_wait_for_memory(batch) {
             self.hold_for_memory(now, reply_to, request);

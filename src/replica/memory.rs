@@ -122,8 +122,7 @@ impl Replica {
     /// If the memory is full and no key can be evicted, or is too small for this batch, replaces commands
     /// that could need more memory by an error. Otherwise returns the batch unchanged.
     pub(super) fn within_memory_limit(&self, batch: Batch) -> Batch {
-        let exceeds_disk =
-            !batch.is_read_only() && self.exceeds_disk(&batch) && self.version().has(Rule::DiskCapacities);
+        let exceeds_disk = !batch.is_read_only() && self.exceeds_disk(&batch);
         if exceeds_disk || !batch.is_read_only() && (self.is_out_of_memory() || self.is_too_large(&batch)) {
             // A client must learn that a slot has moved, even if this shard is still full.
             let is_served = |invocation: &Invocation<'_>| match (self.store.shard(), slots_of(invocation)) {

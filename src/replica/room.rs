@@ -36,7 +36,9 @@ impl Replica {
         let (memory, counted) = (databases.memory() as u64, databases.counted_bytes() as u64);
         // The present keys count with their real size, and only the growth with its counted one.
         let to_counted = |bytes: u64| bytes.saturating_add(counted).saturating_sub(memory);
-        let allowed = self.allowed_memory(memory, request_bytes as u64).map_or(u64::MAX, to_counted);
+        let to_allocated =
+            |bytes: u64| bytes.saturating_add(self.store.allocated_bytes()).saturating_sub(memory);
+        let allowed = self.allowed_memory(memory, request_bytes as u64).map_or(u64::MAX, to_allocated);
         let survivable = self.survivable_memory().map_or(u64::MAX, to_counted);
         Room::new(self.smallest_voter.with_keys(memory), allowed, survivable)
     }

@@ -68,8 +68,6 @@ struct Row([Cell; CELLS]);
 pub(super) struct AccessTimes {
     pub(super) usage: Usage,
     parts: [Vec<Row>; PARTS],
-    /// The part that is resized next.
-    next_part: usize,
 }
 
 impl Cell {
@@ -137,7 +135,7 @@ fn new_part(keys: usize) -> Vec<Row> {
 impl AccessTimes {
     /// A table for this number of keys. All of them count as never accessed.
     pub(super) fn new(keys: usize, usage: Usage) -> AccessTimes {
-        AccessTimes { usage, parts: std::array::from_fn(|_| new_part(keys)), next_part: 0 }
+        AccessTimes { usage, parts: std::array::from_fn(|_| new_part(keys)) }
     }
 
     fn row(&self, hash: u32) -> &Row {
@@ -212,12 +210,13 @@ impl AccessTimes {
     /// Resizes some of the parts that are too small or too large for this number of keys.
     pub(super) fn resize(&mut self, keys: usize, now: ClusterTime) {
         let (suitable, mut created) = (rows_needed(keys)..=2 * rows_needed(keys), 0);
-        while created < ROWS_PER_STEP && !suitable.contains(&self.parts[self.next_part].len()) {
-            let old = std::mem::replace(&mut self.parts[self.next_part], new_part(keys));
+        while created < ROWS_PER_STEP
+            && let Some(at) = self.parts.iter().position(|part| !suitable.contains(&part.len()))
+        {
+            let old = std::mem::replace(&mut self.parts[at], new_part(keys));
             let cells = old.iter().flat_map(|row| &row.0).filter(|cell| !cell.is_empty());
             cells.map(Cell::get).for_each(|(hash, accesses)| self.insert(hash, accesses, now));
-            created += old.len().max(self.parts[self.next_part].len());
-            self.next_part = (self.next_part + 1) % PARTS;
+            created += old.len().max(self.parts[at].len());
         }
     }
 }

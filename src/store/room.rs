@@ -6,7 +6,8 @@
 //! node would give an entry.
 //!
 //! Keys count with [`Databases::counted_bytes`](crate::Databases::counted_bytes), which is equal on all nodes
-//! and in all releases. How a share is divided decides results, too, so a change needs a new rule.
+//! and in all releases. For `maxmemory`, they count with [`Store::allocated_bytes`], which is equal, too, and
+//! closer to `used_memory`. How a share is divided decides results, so a change needs a new rule.
 
 use quorate_base::budget::{Budget, Consumer};
 use quorate_base::limits::{
@@ -14,7 +15,7 @@ use quorate_base::limits::{
     ONCE_BYTES_MAX, REPLY_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPTS_BYTES_MAX,
 };
 
-use crate::{Database, Store};
+use crate::{Database, Rule, Store};
 
 /// The sizes in a room are multiples of this, in bytes.
 const UNIT_BYTES: u64 = 64 << 10;
@@ -72,11 +73,11 @@ impl Room {
     pub const ENCODED_BYTES: usize = 20;
 
     /// The room with the shares of a budget. `keys_allowed` follows from `maxmemory`, and `keys_max` from the
-    /// memory of the machine; both are counted bytes.
+    /// memory of the machine; the first is in allocated bytes, and the second in counted ones.
     pub fn new(budget: Budget, keys_allowed: u64, keys_max: u64) -> Room {
         let share = |consumer| if budget.total() == 0 { u64::MAX } else { budget.share(consumer) as u64 };
         Room {
-            keys_allowed: Units::of(keys_allowed.min(keys_max)),
+            keys_allowed: Units::of(keys_allowed),
             keys_max: Units::of(keys_max),
             execution: Units::of(share(Consumer::Execution)),
             etcd_history: Units::of(share(Consumer::EtcdHistory)),
@@ -164,6 +165,8 @@ impl Room {
 pub struct RoomUsage {
     /// The size of all keys at the beginning, in counted bytes.
     pub(super) keys_before: u64,
+    /// The same in allocated bytes.
+    pub(super) allocated_before: u64,
     /// Whether all keys of a database were deleted or replaced, so that nothing can be undone.
     pub(super) is_final: bool,
     /// The size of the messages for subscribers, in bytes. They count on nodes without subscribers, too.
@@ -175,6 +178,11 @@ pub struct RoomUsage {
 }
 
 impl Store {
+    /// The memory of the keys as cluster version 6 counts it, in bytes. That never changes.
+    pub fn allocated_bytes(&self) -> u64 {
+        self.databases().memory_in(Rule::AllocatedSizes.since()) as u64
+    }
+
     /// Whether the keys, what undoes their changes, and `more` bytes fit into the memory of the machine.
     /// Above the limit, there is still room to delete and to replace keys.
     pub fn has_room_for(&self, more: usize) -> bool {
@@ -197,10 +205,12 @@ impl Store {
     /// Whether the changes in [`Store::attempt`] have raised the keys above their limit.
     pub fn has_grown_too_much(&self) -> bool {
         self.room_usage().is_some_and(|usage| {
-            let limit = if usage.ignores_maxmemory { self.room().keys_max } else { self.room().keys_allowed };
             // Otherwise each such script could add one more value that remains.
-            let kept = if usage.is_final { 0 } else { usage.keys_before };
-            self.databases().counted_bytes() as u64 > limit.bytes().max(kept)
+            let kept = |before: u64| if usage.is_final { 0 } else { before };
+            let (room, counted) = (self.room(), self.databases().counted_bytes() as u64);
+            counted > room.keys_max().max(kept(usage.keys_before))
+                || !usage.ignores_maxmemory
+                    && self.allocated_bytes() > room.keys_allowed.bytes().max(kept(usage.allocated_before))
         })
     }
 

@@ -190,7 +190,7 @@ rules! {
         ExecutionJournal,
         /// The leader sends its progress, with which followers commit entries before it has their reply.
         FollowerCommits,
-        /// Sizes in memory are those of medium collections, short lists, and integers in lists.
+        /// Sizes in memory are those of medium collections, and of sorted sets with abbreviated members.
         PackedSizes,
     }
 }

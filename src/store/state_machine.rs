@@ -274,6 +274,10 @@ impl Store {
 
     /// Activates a version of the cluster. It never decreases.
     pub fn activate(&mut self, version: ClusterVersion) {
+        if version > self.version {
+            // Their interpreters have the rules of the earlier version.
+            drop(self.interpreter().take_loaded());
+        }
         self.version = self.version.max(version);
         self.databases.set_version(self.version);
     }
@@ -345,7 +349,8 @@ impl Store {
         let relayed = self.relay.positions.published;
         self.databases.record_old_entries();
         let keys_before = self.databases.counted_bytes() as u64;
-        self.room_usage = Some(RoomUsage { keys_before, ..RoomUsage::default() });
+        self.room_usage =
+            Some(RoomUsage { keys_before, allocated_before: self.allocated_bytes(), ..RoomUsage::default() });
         let result = change(self);
         let lacks_memory = self.room_usage.take().is_some_and(|usage| usage.is_exceeded);
         if result.is_ok() {

@@ -136,11 +136,14 @@ fn clients_that_send_without_reading_are_disconnected_before_the_memory_is_full(
 #[test]
 fn what_does_not_fit_is_refused_and_the_client_can_continue() {
     let nodes = start(Nodes::new("budget-refusals", 1), "64m", "0");
-    let (mut client, value) = (nodes.client(1), "v".repeat(4 * MIB));
-    assert!(client.run_once(&["SET", "k", &value.repeat(3)]).is_error("OOM nothing was done"));
+    let (mut client, value) = (nodes.client(1), "v".repeat(7 * MIB / 2));
+    // The first one is too large for the log, and the second one for the buffers.
+    for copies in [2, 4] {
+        assert!(client.run_once(&["SET", "k", &value.repeat(copies)]).is_error("OOM nothing was done"));
+    }
     assert_eq!(client.run(&["SET", "k", &value]), Reply::ok());
     assert!(client.run(&["MGET", "k", "k"]) == Reply::Array(vec![Reply::bulk(&value); 2]));
-    assert!(client.run_once(&["MGET", "k", "k", "k", "k", "k"]).is_error("OOM nothing was done"));
+    assert!(client.run_once(&["MGET", "k", "k", "k", "k", "k", "k"]).is_error("OOM nothing was done"));
     assert_eq!(client.run(&["SADD", "set", "member"]), Reply::Integer(1));
     assert!(client.run_once(&["SRANDMEMBER", "set", "-1000000"]).is_error("OOM nothing was done"));
     assert_eq!(client.run(&["MULTI"]), Reply::ok());
@@ -231,4 +234,17 @@ fn etcd_clients_stay_within_the_budget() {
     };
     wait_until("the largest are closed", || streams.iter().filter(is_open).count() <= 20);
     connection.done("/v3/kv/put", &json!({"key": key("small")}));
+}
+
+#[test]
+fn forwarded_scripts_that_only_read_get_their_long_replies() {
+    let nodes = start(Nodes::new("budget-forwarded", 3), "64m", "0");
+    let (follower, value) = (nodes.followers()[0], "v".repeat(200_000));
+    assert_eq!(nodes.client(follower).run(&["SET", "k", &value]), Reply::ok());
+    let (script, expected) = (["EVAL", "return redis.call('get', KEYS[1])", "1", "k"], &Reply::bulk(&value));
+    thread::scope(|scope| {
+        for mut client in (0..48).map(|_| nodes.client(follower)) {
+            scope.spawn(move || (0..2).for_each(|_| assert!(client.run_once(&script) == *expected)));
+        }
+    });
 }

@@ -144,3 +144,14 @@ fn changes_of_parts_of_a_long_string_are_undone() {
         shell.run_script(&[("pttl s", "5000")]);
     }
 }
+
+#[test]
+fn a_new_cluster_version_loads_libraries_again() {
+    let mut shell = Shell::with_scripts();
+    shell.store = quorate_store::Store::default();
+    shell.store.activate(quorate_store::ClusterVersion::V6);
+    shell.log(&["function", "load", &library(0, "", "return 1")]);
+    assert_eq!(shell.log(&["fcall", "f", "0"]), "1");
+    shell.store.activate(quorate_store::ClusterVersion::V7);
+    assert_eq!(shell.store.interpreter().take_loaded().len(), 0);
+}

@@ -35,8 +35,9 @@ impl Peers {
         let (ReplyTo::Peer(to, number) | ReplyTo::Tracked(to, number, _)) = *reply_to else { return };
         let response = match response {
             _ if !self.is_congested(to) || encoded_bytes(&response) <= SHORT_RESPONSE_BYTES => response,
-            // The other node has kept the request, and sends it again after either of these.
+            // The other node has kept the request, and sends it again after `NotLeader` or `Overwritten`.
             Response::NotLeader(_) => Response::Overwritten,
+            _ if reply_to.has_no_entry() => Response::Overwritten,
             // It gets the same replies when it executes the entry.
             _ if matches!(reply_to, ReplyTo::Tracked(..)) => return,
             _ => Response::Dropped,

@@ -10,6 +10,7 @@
 //! all steps that may fail, such as listening. So after an error, the same command can be repeated.
 
 mod journal;
+mod layout;
 pub mod new_cluster;
 pub mod recover;
 pub(crate) mod space;
@@ -18,6 +19,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+pub use layout::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
 use log::{info, warn};
 use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_console::{Failure, lock_failure, ownership};
@@ -37,12 +39,6 @@ use signal_hook::iterator::Signals;
 use super::serve::{listen, listen_on, load_certificates, read_first_password};
 use super::settings::Settings;
 use crate::{Certificates, Listeners};
-
-/// The directory of the log in the data directory.
-pub const LOG_DIRECTORY: &str = "log";
-
-/// The directory of the snapshots in the data directory.
-pub const SNAPSHOT_DIRECTORY: &str = "snapshots";
 
 /// A data directory that belongs to this node.
 pub(super) struct Opened {

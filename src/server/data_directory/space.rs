@@ -8,7 +8,7 @@ use quorate_node::DiskSpace;
 use quorate_storage::wal::LogSizes;
 use rustix::fs::statvfs;
 
-use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
+use super::layout::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
 
 /// The unit of `st_blocks`, in bytes.
 const BLOCK_BYTES: u64 = 512;

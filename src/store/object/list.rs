@@ -178,8 +178,8 @@ impl List {
         &self.tree
     }
 
-    pub(super) fn tree_mut(&mut self) -> Option<&mut Tree> {
-        Some(&mut self.tree)
+    pub(super) fn tree_mut(&mut self) -> &mut Tree {
+        &mut self.tree
     }
 
     /// Restores a list from the leaves of its tree, as a snapshot contains them. `None` if an element has a

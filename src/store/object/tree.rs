@@ -31,8 +31,8 @@ mod search;
 pub(super) use comparison::{Difference, Replacement};
 pub use removal::Removed;
 
-/// Maximum size of a leaf with several elements, in bytes. A larger one is split, because a search in a leaf
-/// reads half of it on average.
+/// Maximum size of a leaf with more than [`FEW_ELEMENTS_MAX`] elements, in bytes. A larger one is split,
+/// because a search in a leaf reads half of it on average.
 pub(super) const LEAF_BYTES_MAX: usize = (1 << 10) - OVERHEAD_BYTES;
 
 /// The same for lists, which are rarely searched. Both limits fill a block of the allocator.

@@ -169,7 +169,7 @@ impl DiskPlan {
             None => {
                 let has_changed = memory.abs_diff(self.last.memory) > memory.max(self.last.memory) / 4;
                 let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
-                has_changed && memory > self.capacity() / 4
+                has_changed && memory > self.capacity() / 2
                     || is_old && memory > self.capacity()
                     || has_changed && self.last.snapshot > room / GROWTH_DIVISOR
             }
@@ -227,7 +227,10 @@ mod tests {
         let mut plan = DiskPlan { last: DataSizes { memory: 0, snapshot: 10 * MB }, ..DiskPlan::default() };
         plan.set_space(DiskSpace { free: 24_000 * MB, used: 0 });
         assert!(plan.capacity() > 4_000 * MB, "{}", plan.capacity());
-        assert!(plan.needs_snapshot(0, plan.capacity() / 2), "the estimate is corrected before the limit");
+        assert!(
+            plan.needs_snapshot(0, plan.capacity() / 4 * 3),
+            "the estimate is corrected before the limit"
+        );
     }
 
     #[test]

@@ -2,8 +2,7 @@
 //!
 //! * **Freed memory.** The allocator, mimalloc, returns it to the system after a delay, but only while it is
 //!   called. A node can be idle after FLUSHALL, so a thread calls it regularly.
-//! * **Gaps.** It cannot return pages that are partly used, so the store is
-//!   [defragmented](super::defragmenter).
+//! * **Gaps.** It cannot return pages that are partly used, so the store is defragmented.
 //! * **Huge pages.** The store is read at random, and with pages of 4 KiB most lookups miss the TLB. So the
 //!   allocator requests pages of 2 MiB, and only returns whole ones. With little data they would be mostly
 //!   empty, so the process uses them only while the store is large. Buffers for writes leave gaps in them. So

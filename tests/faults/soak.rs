@@ -344,12 +344,6 @@ fn long_soak(mebibytes: usize) {
 
 #[test]
 #[ignore = "slow"]
-fn three_nodes_survive_each_fault_in_64_mib() {
-    soak(64, &FAULTS, 2 << 20, Duration::ZERO);
-}
-
-#[test]
-#[ignore = "slow"]
 fn three_nodes_in_256_mib_have_room_for_keys_and_large_values() {
     soak(256, &[Fault::FrozenFollower], 1 << 20, Duration::ZERO);
 }

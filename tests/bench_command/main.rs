@@ -109,8 +109,9 @@ fn only_requests_in_flight_are_unknown_after_a_crash() {
     nodes.kill(2);
     let (report, code) = load.join().expect("it does not panic");
     assert_eq!((code, &report["check"]["verdict"]), (Some(0), &Value::from("linearizable")), "{report:#}");
-    assert_eq!(number(&report, "lost_connections"), 3, "{report:#}");
-    assert!(number(&report, "unknown") <= 3, "{report:#}");
+    // A client can connect again before the system has closed the listener of the killed process.
+    let lost = number(&report, "lost_connections");
+    assert!(lost >= 3 && number(&report, "unknown") <= lost, "{report:#}");
     assert!(report["first_loss"].as_str().expect("a reason").contains("c2: "), "{report:#}");
 }
 

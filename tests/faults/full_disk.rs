@@ -155,7 +155,7 @@ fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
     }
     let keys = load_until_refused(&mut client);
     assert!((130..180).contains(&keys), "{keys} values fit");
-    assert!(nodes.log(1).contains("writes are refused above that"));
+    wait_until("the node warns", || nodes.log(1).contains("writes are refused above that"));
     // The snapshots are as large as they can be, and the log grows faster than they are written.
     (keys - 20..keys).for_each(|key| drop(client.run(&["DEL", &key.to_string()])));
     overwrite(&nodes, keys - 20, 80);

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::client::{Client, Reply};
-use super::nodes::{Nodes, heavy_test};
+use super::nodes::{Nodes, heavy_test, info_field};
 
 /// A request waits for 2 s. Work is added until a command takes this long, however fast the machine is.
 const LONG: Duration = Duration::from_millis(2_800);
@@ -35,22 +35,24 @@ fn check_workers(nodes: &Nodes, command: impl Fn(&mut Client, u32)) {
         let lines = [("BRPOP q 0.1", 0), ("XREAD BLOCK 100 STREAMS s $", 0), ("LPUSH q job", 400)];
         let start = |id| lines.map(|(line, pause)| scope.spawn(move || repeat(id, line, pause)));
         let (threads, stop): (Vec<_>, _) = ((1..=3).flat_map(start).collect(), Stop(&is_done));
-        let (mut client, mut work) = (connect(nodes.leader()), 1);
+        let leader = nodes.leader();
+        let (mut client, mut work) = (connect(leader), 1);
         loop {
             let began = Instant::now();
             command(&mut client, work);
             let took = began.elapsed();
-            let applied = |id| nodes.info(id, "applied").parse::<u64>().expect("a number");
-            let last = applied(nodes.leader());
+            // A follower answers only when it has executed the command, too.
+            let applied = |id| info_field(&mut connect(id), "applied").parse::<u64>().expect("a number");
+            let last = applied(leader);
             while (1..=3).any(|id| applied(id) < last) {
                 thread::sleep(Duration::from_millis(50));
             }
             if took > LONG {
                 break;
             }
-            work = u32::try_from((LONG * work * 5 / 4).as_micros() / took.as_micros())
-                .expect("a small factor")
-                + 1;
+            // The machine can become busy at any time, so the work grows in steps.
+            let needed = (LONG * work * 5 / 4).as_micros() / took.as_micros() + 1;
+            work = u32::try_from(needed).unwrap_or(u32::MAX).min(4 * work);
         }
         drop(stop);
         threads.into_iter().flat_map(|thread| thread.join().expect("no client fails")).collect()

@@ -53,6 +53,14 @@ pub fn heavy_test() -> File {
     file
 }
 
+/// A field of INFO on the node of this client.
+pub fn info_field(client: &mut Client, field: &str) -> String {
+    let Reply::Bulk(text) = client.run(&["INFO"]) else { panic!("INFO is a text") };
+    let text = String::from_utf8(text).expect("INFO is a text");
+    let value = text.lines().find_map(|line| line.strip_prefix(&format!("{field}:")));
+    value.unwrap_or_else(|| panic!("INFO has {field}: {text}")).trim_end().to_owned()
+}
+
 impl Nodes {
     /// A cluster of this size. No node is started.
     pub fn new(name: &str, size: u16) -> Nodes {
@@ -439,10 +447,7 @@ impl Nodes {
 
     /// A field of a node's INFO.
     pub fn info(&self, id: u16, field: &str) -> String {
-        let Reply::Bulk(text) = self.client(id).run(&["INFO"]) else { panic!("INFO is a text") };
-        let text = String::from_utf8(text).expect("INFO is a text");
-        let value = text.lines().find_map(|line| line.strip_prefix(&format!("{field}:")));
-        value.unwrap_or_else(|| panic!("INFO has {field}: {text}")).trim_end().to_owned()
+        info_field(&mut self.client(id), field)
     }
 
     /// The leader, when the running nodes agree on it.

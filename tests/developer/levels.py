@@ -92,6 +92,8 @@ def _build(cargo: Sequence[str], is_chosen: Filter,
 
 def _rust(test: Test, *needs: str) -> Job:
     queue = CLUSTERS if test.suite in WITH_CLUSTERS else COMPUTING
+    if test.suite == "command_line" and test.path.startswith("a_demo_"):
+        queue = DEFAULT_PORTS
     if needs and "last_release::" in test.path:
         needs += (LAST_RELEASE,)
     return Job(test.name, test.command, queue, TEST_SECONDS, folder=test.folder, needs=needs)

@@ -508,7 +508,7 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn random_requests_get_the_responses_of_etcd() {
     let Some(servers) = Server::both() else { return };
     let ports = servers.each_ref().map(|server| server.port);

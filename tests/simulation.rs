@@ -110,7 +110,7 @@ fn many_seeds_violate_no_invariant() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn slots_move_between_shards_without_a_violation() {
     let situations = run_all(20, Some((2, 5))).shards.all();
     assert!(situations.iter().any(|(text, count)| text == "moves completed" && *count >= 10));
@@ -118,7 +118,7 @@ fn slots_move_between_shards_without_a_violation() {
 
 /// In each attempt, the log of the receiver is full when one of the parts arrives.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_move_to_a_busy_shard_ends() {
     run_clean(4_187, Some((2, 5)));
 }
@@ -132,7 +132,7 @@ fn many_seeds_reach_each_step_of_a_move_with_each_fault() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_failing_run_is_shrunk() {
     let faults = Some(vec![Fault::Crash, Fault::Clog, Fault::Duplicate]);
     let mut options = RunOptions { bug: Some(Bug::ReadAtFollower), faults, ..RunOptions::default() };
@@ -155,7 +155,7 @@ fn a_failing_run_is_shrunk() {
 
 /// Explicit options that are equal to those chosen by the seed do not change the run.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn explicit_options_give_the_same_run() {
     for seed in 10..20 {
         let drawn = run(&RunOptions { seed, ..RunOptions::default() });

@@ -5,7 +5,7 @@ use super::figures;
 use super::nodes::Nodes;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_first_start_writes_little_and_loading_less_than_twice_the_data() {
     let mut nodes = Nodes::new("writes", 1).on_disk("writes").with_long_timeouts().started();
     let (process, mut client) = (nodes.process(1), nodes.client(1));

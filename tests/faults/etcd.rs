@@ -218,7 +218,7 @@ fn without_a_password_websites_are_rejected() {
 /// When a cluster starts, all kube-apiservers list all objects. Together, the lists need more memory than all
 /// connections may use, and one client reads nothing.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn large_lists_are_answered_in_turn() {
     const CLIENTS: usize = 40;
     let mut nodes = nodes("etcd-lists", 1).started();

@@ -68,7 +68,7 @@ fn garbage_stays_small_in_a_script_a_follower_that_catches_up_and_a_restore() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn short_entries_that_take_long_trigger_a_snapshot() {
     for words in [&UNION[..], &["BITOP", "NOT", "bits", "bits"]] {
         let mut nodes = Nodes::new("slow-entries", 1).with_long_timeouts().started();

@@ -122,7 +122,7 @@ fn a_node_that_dies_at_an_entry_takes_the_data_of_the_others() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn an_acknowledged_entry_is_not_skipped_when_all_nodes_die_at_it_later() {
     for loses_journal in [false, true] {
         let mut nodes = cluster("fatal-later", 1 + u16::from(!loses_journal), "true");

@@ -238,7 +238,7 @@ fn switch_and_compare(
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn no_change_is_lost_or_doubled_while_a_cluster_follows_redis() {
     let mut nodes = Nodes::new("follow", 3).with_long_timeouts().started();
     // After a lost connection, the source sends only the later changes.
@@ -266,7 +266,7 @@ pub(super) fn free_port() -> String {
 
 /// Sentinel replaces the primary that the cluster follows. It must not choose the cluster.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_cluster_follows_redis_behind_sentinel() {
     let mut nodes = Nodes::new("follow-sentinel", 3).with_long_timeouts().started();
     let [first, second, sentinel] = [free_port(), free_port(), free_port()];

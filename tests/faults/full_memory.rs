@@ -62,7 +62,7 @@ fn survives(name: &str, bytes: usize) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn three_nodes_in_256_mib_get_large_values_without_end() {
     survives("full-large", 100_000);
 }

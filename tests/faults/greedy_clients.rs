@@ -99,7 +99,7 @@ fn large_replies_are_sent_in_turn() {
 
 /// The delay of a small request is measured as the number of other requests that are executed before it.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_small_request_does_not_wait_for_all_large_pipelines() {
     const CLIENTS: usize = 100;
     const REQUESTS: usize = 30;

@@ -263,7 +263,7 @@ fn replies_to_a_client_that_does_not_read_are_limited_and_not_lost() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn large_transactions_are_executed_up_to_a_limit() {
     let nodes = Nodes::new("large-multi", 3).with_long_timeouts().started();
     let follower = nodes.followers()[0];
@@ -294,7 +294,7 @@ fn large_transactions_are_executed_up_to_a_limit() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_command_can_have_a_million_arguments() {
     let nodes = Nodes::new("many-arguments", 3).with_long_timeouts().started();
     let mut client = nodes.client(nodes.followers()[0]);

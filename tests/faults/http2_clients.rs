@@ -67,7 +67,7 @@ impl Clients {
 type Client = thread::JoinHandle<TcpStream>;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn misbehaving_connections_do_not_affect_others() {
     let mut nodes = nodes("http2-clients", 1).started();
     let mut witness = connect(&nodes, 1);

@@ -84,7 +84,7 @@ fn fields_and_keys_only_expire_when_the_source_deletes_them() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn commands_with_70_000_elements_are_copied() {
     let Some(mut moving) = Move::start(Release::Redis7, &APPEND_ONLY, &[]) else { return };
     let numbers = (0..70_000).map(|number| number.to_string()).collect::<Vec<_>>().join(" ");

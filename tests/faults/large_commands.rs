@@ -21,7 +21,7 @@ fn cpu_time(process: u32) -> (u64, u64) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn the_thread_of_a_node_does_little_for_large_commands() {
     let _heavy = heavy_test();
     let mut nodes = Nodes::new("large-commands", 3).with_long_timeouts().started();
@@ -45,7 +45,7 @@ fn the_thread_of_a_node_does_little_for_large_commands() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn long_replies_keep_their_place_in_pipelines_and_transactions() {
     let nodes = Nodes::for_clients("long-replies").started();
     let mut client = nodes.client(1);
@@ -83,7 +83,7 @@ fn long_replies_keep_their_place_in_pipelines_and_transactions() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn the_memory_of_deleted_keys_returns_to_the_system() {
     let _heavy = heavy_test();
     let nodes = Nodes::for_clients("returned-memory").started();

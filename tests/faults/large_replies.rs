@@ -69,7 +69,7 @@ fn a_tcp_client_can_pause_while_it_receives_a_large_reply() {
 
 /// The leader sends all replies to a log entry in one message, whose size is limited.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_transaction_with_large_replies_can_follow_another_large_reply() {
     let _lock = heavy_test();
     let nodes = Nodes::new("large-forwarded", 3).with(&["--value-bytes-max", "64m"]);
@@ -101,7 +101,7 @@ fn a_transaction_with_too_large_replies_reports_that_it_was_executed() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn the_number_of_watched_keys_is_limited() {
     let (_nodes, mut client) = one_node("many-watched-keys");
     let keys = |count: usize| (0..count).map(|number| format!("{number}"));

@@ -26,7 +26,7 @@ fn set(client: &mut Client, key: &str, value: &[u8]) -> Reply {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_value_of_64_mib_reaches_all_nodes_and_survives_restarts() {
     let _lock = heavy_test();
     let options = ["--value-bytes-max", "64m", "--snapshot-bytes", "64m"];
@@ -67,7 +67,7 @@ fn measure(mut client: Client, is_over: &AtomicBool) -> Vec<Duration> {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn small_requests_continue_while_a_client_writes_values_of_16_mib() {
     let _lock = heavy_test();
     let nodes = Nodes::new("large-and-small", 3).with_election_timeout(10_000).started();

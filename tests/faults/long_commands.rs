@@ -66,7 +66,7 @@ fn check_workers(nodes: &Nodes, command: impl Fn(&mut Client, u32)) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn workers_lose_no_job_during_a_long_union() {
     let _alone = heavy_test();
     let nodes = Nodes::new("long-union", 3).with_election_timeout(1_000).started();
@@ -80,7 +80,7 @@ fn workers_lose_no_job_during_a_long_union() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn workers_lose_no_job_during_a_long_script() {
     let _alone = heavy_test();
     let nodes = Nodes::new("long-script", 3).with_election_timeout(1_000).started();

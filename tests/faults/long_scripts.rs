@@ -26,7 +26,7 @@ fn await_execution(nodes: &Nodes) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn long_scripts_in_a_row_cause_no_election() {
     let _alone = heavy_test();
     let nodes = cluster("long-scripts", 3);
@@ -48,7 +48,7 @@ fn long_scripts_in_a_row_cause_no_election() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_script_that_takes_longer_than_a_request_may_wait_gets_its_reply() {
     let _alone = heavy_test();
     let nodes = cluster("slow-script", 3);
@@ -71,7 +71,7 @@ fn a_script_that_takes_longer_than_a_request_may_wait_gets_its_reply() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_leader_that_is_frozen_during_a_script_is_replaced() {
     let _alone = heavy_test();
     let mut nodes = cluster("frozen-script", 3);
@@ -85,7 +85,7 @@ fn a_leader_that_is_frozen_during_a_script_is_replaced() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn scripts_with_many_steps_trigger_a_snapshot_although_the_log_is_short() {
     let _alone = heavy_test();
     let nodes = cluster("script-snapshot", 1);

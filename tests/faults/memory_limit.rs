@@ -36,7 +36,7 @@ fn set(nodes: &Nodes, id: u16, settings: &[&str]) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_full_memory_rejects_writes_and_then_evicts_keys_on_all_nodes() {
     let mut nodes = Nodes::new("memory-limit", 3).with(&["--snapshot-bytes", "256k"]);
     // A new leader does not know which keys were read.

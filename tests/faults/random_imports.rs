@@ -206,7 +206,7 @@ fn runs(release: Release) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn random_commands_of_redis_7_are_copied_or_reported() {
     runs(Release::Redis7);
 }

@@ -108,7 +108,7 @@ fn assert_same(cluster: &mut Client, redis: &mut Client) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn random_values_are_the_same_in_redis_and_back() {
     let nodes = Nodes::for_clients("random-values").started();
     let (mut prng, mut client) = (Prng::new(1), nodes.client(1));

@@ -122,7 +122,7 @@ fn with_steps(name: &str, size: u16, folder: &Path) -> ShardSet {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_move_ends_if_a_leader_of_either_side_is_killed_in_any_step() {
     let folder = tempfile::tempdir().expect("a folder for temporary files");
     let mut set = with_steps("shards-kills", 3, folder.path());

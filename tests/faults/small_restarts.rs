@@ -17,7 +17,7 @@ pub(super) fn succeed_in_group(nodes: &Nodes, group: &ControlGroup, words: &str)
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_node_with_large_values_in_its_log_is_restarted_recovered_and_restored_in_64_mib() {
     let Some(group) = ControlGroup::new("small-restarts", 64 << 20) else { return };
     let nodes = Nodes::new("small-restarts", 1).with(&["--snapshot-bytes", "1g"]).with_long_timeouts();

@@ -343,7 +343,7 @@ fn long_soak(mebibytes: usize) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn three_nodes_in_256_mib_have_room_for_keys_and_large_values() {
     soak(256, &[Fault::FrozenFollower], 1 << 20, Duration::ZERO);
 }

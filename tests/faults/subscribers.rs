@@ -101,7 +101,7 @@ fn a_subscriber_that_does_not_read_is_disconnected_and_others_miss_nothing() {
 
 /// The node may have been removed from its cluster, and would never learn it.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn long_without_a_leader_clients_do_not_wait_for_messages_and_elements() {
     let mut nodes = Nodes::new("messages-no-leader", 3).started();
     let id = nodes.followers()[0];

@@ -432,7 +432,7 @@ fn reload(name: &str, number: u8, times: usize) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn certificates_change_under_load_without_a_failed_request() {
     reload("tls-reload", 5, 2);
 }

@@ -182,7 +182,7 @@ fn text_of(reply: &Reply) -> String {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn passwords_are_nowhere_to_be_read() {
     let nodes = protected("secrets", 1);
     let mut client = administrator(&nodes, 1);

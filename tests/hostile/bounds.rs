@@ -53,7 +53,7 @@ fn filled(head: &[u8], element: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn the_memory_for_the_largest_frame_is_limited() {
     let ask = |batch| {
         let reply_bytes_max = READ_REPLY_BYTES;

@@ -291,7 +291,7 @@ impl World {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_member_that_sends_false_messages_stops_no_node() {
     let (first, seeds) = (number("LYING_FIRST").unwrap_or(0), number("LYING_SEEDS").unwrap_or(100));
     let (mut altered, mut rejected) = (0, 0);

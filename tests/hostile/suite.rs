@@ -154,7 +154,7 @@ fn plain(check: fn(&[u8]) -> Verdict) -> Check {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn peer_port() {
     let peer::Corpus { streams, bodies } = peer::corpus();
     let known: BTreeSet<Vec<u8>> = bodies.iter().cloned().collect();
@@ -176,7 +176,7 @@ fn client_port() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn etcd_port() {
     let (valid, check) = (http2::corpus(), plain(http2::check));
     Target { name: "etcd_port", share: 5, valid, bodies: None, check }.run_inputs();
@@ -255,7 +255,7 @@ fn lua_compiler() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn random_scripts_have_the_same_results_on_all_nodes() {
     let count = number("HOSTILE_FRAMES").unwrap_or(FRAMES) / 250;
     let succeeded: u64 = (0..count).map(|seed| scripts::check(&scripts::random_input(seed)).decoded).sum();
@@ -264,7 +264,7 @@ fn random_scripts_have_the_same_results_on_all_nodes() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn the_scripts_of_other_tests_have_the_same_results_on_all_nodes() {
     let succeeded: u64 = scripts::examples().iter().map(|script| scripts::check(script).decoded).sum();
     assert!(succeeded > 300, "only {succeeded} scripts have succeeded");

@@ -34,14 +34,14 @@ fn is_about_shards(command: &Command) -> bool {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn every_write_succeeds_in_a_cluster() {
     check_writes(None, |command| !is_about_shards(command));
 }
 
 /// Shards have one database, and their clients load no functions.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn every_write_of_keys_succeeds_while_slots_move() {
     check_writes(Some((2, 2)), |it| {
         is_about_shards(it) || it.keys != Keys::None && !["move", "fcall"].contains(&it.name)

@@ -71,7 +71,7 @@ fn find_bugs(first: usize) {
 macro_rules! parts {
     ($($name:ident = $first:literal,)*) => {$(
         #[test]
-        #[ignore = "slow"]
+        #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
         fn $name() {
             find_bugs($first);
         }

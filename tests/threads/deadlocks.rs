@@ -70,7 +70,7 @@ fn run_node(writes: usize, snapshot_requests: usize, sending: Sending) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn the_node_and_storage_threads_do_not_deadlock() {
     every_order("node, log and snapshots", 2, || run_node(2, 1, Sending::WithoutWaiting));
     some_order_fails("a node thread that waits", 2, || run_node(4, 1, Sending::Waiting));

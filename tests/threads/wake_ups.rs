@@ -53,7 +53,7 @@ fn run_senders(capacity: usize, messages: &'static [&'static [usize]]) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_sleeping_receiver_gets_every_message() {
     every_order("one sender, two messages", 20, || run_senders(4, &[&[1, 2]]));
     every_order("one sender, four messages", 2, || run_senders(4, &[&[1, 2, 3, 4]]));

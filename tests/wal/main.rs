@@ -123,13 +123,13 @@ fn a_crash_at_any_operation_loses_no_confirmed_write() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_crash_with_recycled_segments_loses_no_confirmed_write() {
     crash_everywhere(&recycling_script());
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_crash_during_compaction_loses_no_confirmed_write() {
     crash_everywhere(&retaining_script());
 }

@@ -602,7 +602,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(250) })]
 
     #[test]
-    #[ignore = "slow"]
+    #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
     fn every_read_equals_the_model(
         options in tiny_options(),
         moves in proptest::collection::vec(moves(), 1..40),

@@ -132,7 +132,7 @@ fn an_iteration_in_small_steps_returns_all_keys() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn keys_works_with_more_than_a_million_keys_from_version_7_on() {
     let mut shell = Shell::with_version(ClusterVersion::V6);
     for first in (0..=quorate_base::limits::KEYS_VISITED_MAX).step_by(10_000) {

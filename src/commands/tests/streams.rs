@@ -44,7 +44,7 @@ fn an_entry_belongs_to_one_consumer_until_another_claims_it() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn no_entry_is_lost_if_the_reply_has_no_room_for_all_streams() {
     let mut shell = Shell::new();
     let value = "x".repeat(30 << 20);

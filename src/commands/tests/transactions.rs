@@ -90,7 +90,7 @@ fn a_value_is_not_removed_if_there_is_no_room_to_return_it() {
 
 /// The leader sends the replies to an entry, or to a read, in one message.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn replies_fit_into_one_message() {
     let mut shell = Shell::new();
     let value = "v".repeat(15 * VALUE_BYTES);

@@ -16,7 +16,7 @@ fn libraries_return_what_redis_returns() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn work_of_libraries_has_limits() {
     for (source, expected) in [
         // These patterns need exponential time.

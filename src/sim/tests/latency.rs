@@ -33,7 +33,7 @@ fn a_lone_request_takes_one_round_trip_and_at_most_one_sync_on_every_node() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_mixed_load_stays_close_to_that() {
     for (profile, node) in [CLOUD, ZONES].into_iter().flat_map(|it| [0, 1, 2].map(|node| (it, node))) {
         let times =
@@ -46,7 +46,7 @@ fn a_mixed_load_stays_close_to_that() {
 
 /// With a stall every 2 s, the slowest 1 % of the requests are as many as 10 % of those in these 200 ms.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_stall_of_one_disk_delays_few_requests() {
     for (profile, node) in [(CLOUD, 0), (CLOUD, 1), (ZONES, 0), (ZONES, 2)] {
         let usual = TimedCluster::start(profile).run(Load { node, ..MIXED });

@@ -110,7 +110,8 @@ impl Replica {
         0
     }
 
-    /// Executes and answers a read. Returns the size of its values, or `None` if it has found an overdue key.
+    /// Executes and answers a read. Returns the size of its values, or `None` if it has found an overdue key
+    /// or lease.
     fn try_read(&mut self, PendingRead { reply_to, request, time, .. }: &PendingRead) -> Option<usize> {
         self.store.databases_mut().take_seen_expiry();
         let (mut response, bytes) = self.read_batch(&request.batch, request.reply_bytes_max);
@@ -119,6 +120,9 @@ impl Replica {
             let logged = Request::new(commands::with_logged_scripts(&request.batch));
             response = Some(Response::Partial(Vec::new(), logged));
         } else if expiry.is_some_and(|expiry| time.is_none_or(|time| expiry <= time)) {
+            return None;
+        } else if response == Some(Response::Busy) && !self.expiry.is_log_full {
+            // A lease has ended since the request arrived. Like an overdue key, the next entry deletes it.
             return None;
         }
         match response {

@@ -198,6 +198,9 @@ pub const SCRIPT_ERROR_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of the values that a script creates, in bytes.
 pub const SCRIPT_MEMORY_BYTES_MAX: usize = 128 << 20;
 
+/// The compiler needs about this many bytes for each byte of a script.
+pub const COMPILER_BYTES: usize = 32;
+
 /// Maximum size of the arguments of a command such as BLPOP, in bytes. Every node stores them while the
 /// client waits.
 pub const BLOCKING_COMMAND_BYTES_MAX: usize = 1 << 20;

@@ -3,6 +3,9 @@
 use quorate_store::{Value, WrongType};
 use quorate_wire::resp::errors::ErrorKind;
 
+/// What precedes an error for which a whole transaction is discarded.
+pub(crate) const DISCARDED: &str = "EXECABORT Transaction discarded because of: ";
+
 /// The text of an error reply: a code, a space, and a sentence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommandError(pub Box<str>);

@@ -14,7 +14,7 @@
 use quorate_store::{Database, Databases, EventClasses, Keyspace, Value};
 
 use super::arguments::Arguments;
-use super::error::CommandError;
+use super::error::{CommandError, DISCARDED};
 use super::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 pub(super) const COMMANDS: &[Command] = commands! {
@@ -55,6 +55,6 @@ fn reject(_: &Keyspace, args: &Arguments<'_>) -> Outcome {
         Some(b"size") => (DOES_NOT_FIT, 1),
         _ => (OUT_OF_MEMORY, 0),
     };
-    let prefix = if args.len() > causes { "EXECABORT Transaction discarded because of: " } else { "" };
+    let prefix = if args.len() > causes { DISCARDED } else { "" };
     Err(CommandError(format!("{prefix}{error}").into()))
 }

@@ -14,7 +14,7 @@ const CHECK_AFTER: Span = Span::milliseconds(2_000);
 const STEP_INTERVAL: Span = Span::milliseconds(1);
 
 /// The memory of a node without data, in bytes.
-const PROGRAM_BYTES: usize = 12 << 20;
+const IDLE_PROCESS_BYTES: usize = 12 << 20;
 
 /// Gaps up to the size of the store divided by this are normal.
 const GAPS_DIVISOR: usize = 4;
@@ -58,7 +58,7 @@ impl Defragmenter {
         if self.running.is_some() || self.next_check.take_if(|time| *time <= now).is_none() {
             return;
         }
-        let excess = resident_bytes().saturating_sub(PROGRAM_BYTES + data_bytes);
+        let excess = resident_bytes().saturating_sub(IDLE_PROCESS_BYTES + data_bytes);
         let normal = GAIN_BYTES_MIN.max(data_bytes / GAPS_DIVISOR);
         let has_shrunk = self.data_peak - data_bytes > GAIN_BYTES_MIN.max(data_bytes / SHRUNK_DIVISOR);
         let lowest = *self.lowest_excess.insert(self.lowest_excess.unwrap_or(excess).min(excess));

@@ -11,8 +11,8 @@
 
 use quorate_base::budget::{Budget, Consumer};
 use quorate_base::limits::{
-    BLOCKED_BYTES_MAX, ETCD_RECENT_HISTORY_BYTES_MAX, FUNCTIONS_BYTES_MAX, LOADED_LIBRARIES_BYTES_MAX,
-    ONCE_BYTES_MAX, REPLY_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPTS_BYTES_MAX,
+    BLOCKED_BYTES_MAX, COMPILER_BYTES, ETCD_RECENT_HISTORY_BYTES_MAX, FUNCTIONS_BYTES_MAX,
+    LOADED_LIBRARIES_BYTES_MAX, ONCE_BYTES_MAX, REPLY_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPTS_BYTES_MAX,
 };
 
 use crate::{Database, Rule, Store};
@@ -25,9 +25,6 @@ const LIMIT_BYTES_MIN: usize = 1 << 20;
 
 /// The history has room for the change of the longest etcd request, with its old and its new value.
 const HISTORY_BYTES_MIN: usize = 4 << 20;
-
-/// The compiler needs about this many bytes for each byte of a script.
-const COMPILER_BYTES: u64 = 32;
 
 /// A size in multiples of [`UNIT_BYTES`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -116,7 +113,7 @@ impl Room {
 
     /// Whether a script or a library of this length can be compiled.
     pub fn can_compile(self, bytes: usize) -> bool {
-        bytes as u64 * COMPILER_BYTES <= self.execution.bytes()
+        bytes as u64 * COMPILER_BYTES as u64 <= self.execution.bytes()
     }
 
     /// The limit for the replies to a log entry, in bytes.

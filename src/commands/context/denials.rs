@@ -13,6 +13,7 @@ use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::number::parse_i64;
 
 use super::call::{Call, ClientState};
+use crate::error::DISCARDED;
 use crate::spec::Command;
 
 /// The default of the setting `acllog-max-len`, as in Redis.
@@ -97,7 +98,7 @@ impl Denied {
         // empty.
         let (line, key_or_channel) =
             error.split_once('\n').map_or((error, None), |(line, name)| (line, Some(name)));
-        let (context, line) = match line.strip_prefix("EXECABORT Transaction discarded because of: ") {
+        let (context, line) = match line.strip_prefix(DISCARDED) {
             Some(line) => ("multi", line),
             None if line.starts_with("ERR ACL failure in script: ") => {
                 ("lua", line.split(" script: ").nth(1)?)

@@ -14,7 +14,7 @@ use quorate_base::limits::{REPLY_BYTES_MAX, RESTORED_BYTES_MAX};
 use quorate_store::{Database, Store};
 
 use crate::allowance;
-use crate::error::CommandError;
+use crate::error::{CommandError, DISCARDED};
 use crate::growth::padded_length;
 use crate::invocation::Invocation;
 use crate::keyspace::work;
@@ -57,7 +57,7 @@ fn attempt(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> 
         if is_exceeded(store) { Err(does_not_fit()) } else { Ok(outcome) }
     });
     outcome.unwrap_or_else(|CommandError(error)| {
-        let prefix = if is_transaction { "EXECABORT Transaction discarded because of: " } else { "" };
+        let prefix = if is_transaction { DISCARDED } else { "" };
         Err(CommandError(format!("{prefix}{error}").into()))
     })
 }

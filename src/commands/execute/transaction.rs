@@ -6,7 +6,7 @@ use quorate_store::{Keyspace, Rule, Store, Value};
 use super::checks::{check, is_open};
 use super::{execute_all, notifications};
 use crate::batch::Batch;
-use crate::error::CommandError;
+use crate::error::{CommandError, DISCARDED};
 use crate::invocation::Invocation;
 use crate::keyspace::transactions::WatchedKey;
 use crate::spec::Outcome;
@@ -31,8 +31,7 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     if !is_open(store, invocation.user)
         && let Some(CommandError(error)) = commands.clone().find_map(|inner| check(store, &inner).err())
     {
-        let text = format!("EXECABORT Transaction discarded because of: {error}");
-        return Err(CommandError(text.into()));
+        return Err(CommandError(format!("{DISCARDED}{error}").into()));
     }
     for watched in args[1..].chunks(2) {
         let watched = watched.get(1).and_then(|revision| WatchedKey::decode(watched[0], revision));

@@ -1,5 +1,7 @@
 //! Functions without a library, such as `pcall` and `pairs`.
 
+use quorate_base::limits::COMPILER_BYTES;
+
 use crate::coroutine::Frame;
 use crate::error::{Error, LimitError, Thrown};
 use crate::heap::Function;
@@ -17,9 +19,6 @@ const SKIPPED_PER_STEP: usize = 8;
 
 /// The number of steps for which the compilation of a text counts, in addition to its length.
 const COMPILATION_STEPS: usize = 64;
-
-/// The compiler needs about this many bytes for each byte of a text.
-const COMPILER_BYTES: usize = 32;
 
 pub(super) fn add(machine: &mut Machine) {
     let globals = machine.globals();

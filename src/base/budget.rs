@@ -6,12 +6,15 @@
 //!
 //! A share only lowers the [limits](crate::limits), so a large machine has exactly those.
 
-/// The memory of a node without data and clients, in bytes.
-const PROGRAM_BYTES: u64 = 12 << 20;
+/// What a busy node needs beside its keys and the consumers, in bytes: for its code, the heaps and stacks of
+/// its threads, and the sockets and page tables in the kernel.
+const PROGRAM_BYTES: u64 = 24 << 20;
 
-/// What keys and values must leave to the others, whatever the total. A very small machine has fewer clients,
-/// and reserves a quarter of its memory.
-const RESERVED_BYTES: u64 = 64 << 20;
+/// Keys and values must leave a quarter of the total to the others, but at most this many bytes.
+const RESERVED_BYTES_MAX: u64 = 64 << 20;
+
+/// They leave at least this many bytes, or half of the total if that is less.
+const RESERVED_BYTES_MIN: u64 = 32 << 20;
 
 /// The share of the rest that keys and values may use, in percent.
 const KEYS_PERCENT: u64 = 75;
@@ -22,6 +25,13 @@ const KEYS_OVERHEAD_DIVISOR: u64 = 8;
 
 /// The spare memory is at least the total divided by this, also if `maxmemory` allows too many keys.
 const SPARE_DIVISOR: u64 = 8;
+
+/// The socket of the first client may hold the total divided by this, that of the second half as much, and so
+/// on. So a thousand sockets together hold about a tenth of the total.
+const SOCKET_DIVISOR: u64 = 64;
+
+/// No socket is limited to fewer bytes than the first number. From the second on, it has the usual buffer.
+const SOCKET_BYTES: std::ops::Range<u64> = 8 << 10..200 << 10;
 
 /// A part of a node that needs memory beside the keys and values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,6 +93,9 @@ pub struct Budget {
 }
 
 impl Budget {
+    /// The smallest total in which a node is useful, in bytes.
+    pub const TOTAL_MIN: u64 = 32 << 20;
+
     /// The budget of a process without data that may use `total` bytes. 0 stands for no limit.
     pub const fn new(total: u64) -> Budget {
         Budget { total, keys: 0 }
@@ -92,7 +105,8 @@ impl Budget {
     /// each other.
     pub fn for_keys_max(bytes: u64) -> Budget {
         let rest = bytes.div_ceil(KEYS_PERCENT).saturating_mul(100);
-        Budget::new(rest.saturating_add(RESERVED_BYTES.min(rest.div_ceil(3))))
+        let reserved = rest.div_ceil(3).clamp(RESERVED_BYTES_MIN.min(rest), RESERVED_BYTES_MAX);
+        Budget::new(rest.saturating_add(reserved))
     }
 
     /// The same budget while the keys and values use this many bytes.
@@ -108,7 +122,28 @@ impl Budget {
 
     /// How many bytes the keys and values may use; 0 if there is no limit.
     pub fn keys_max(self) -> u64 {
-        (self.total - RESERVED_BYTES.min(self.total / 4)) / 100 * KEYS_PERCENT
+        let reserved = (self.total / 4).clamp(RESERVED_BYTES_MIN.min(self.total / 2), RESERVED_BYTES_MAX);
+        (self.total - reserved) / 100 * KEYS_PERCENT
+    }
+
+    /// [`Budget::keys_max`] before cluster version 7. It is higher if the total is below 128 MiB.
+    pub fn earlier_keys_max(self) -> u64 {
+        (self.total - RESERVED_BYTES_MAX.min(self.total / 4)) / 100 * KEYS_PERCENT
+    }
+
+    /// The smallest budget whose [`Budget::earlier_keys_max`] is at least this size.
+    pub fn for_earlier_keys_max(bytes: u64) -> Budget {
+        let rest = bytes.div_ceil(KEYS_PERCENT).saturating_mul(100);
+        Budget::new(rest.saturating_add(RESERVED_BYTES_MAX.min(rest.div_ceil(3))))
+    }
+
+    /// How many unsent bytes the kernel may hold for a new client, beside this number of other connections.
+    /// `None` stands for its default. This memory counts for the control group, and a limit has to be set in
+    /// advance: closing a Unix socket does not free what its client has not read.
+    pub fn socket_bytes_max(self, connections: usize) -> Option<u32> {
+        let bytes = self.total / SOCKET_DIVISOR / (connections as u64 + 1);
+        let is_limited = self.total > 0 && bytes < SOCKET_BYTES.end;
+        u32::try_from(bytes.max(SOCKET_BYTES.start)).ok().filter(|_| is_limited)
     }
 
     /// How many bytes all consumers together may use at present.
@@ -169,7 +204,7 @@ mod tests {
     fn keys_and_all_shares_fit_into_the_total() {
         for total in [64, 100, 256, 1_024, 65_536].map(|mebibytes: u64| mebibytes << 20) {
             let keys_max = Budget::new(total).keys_max();
-            assert!(keys_max >= total / 2, "{keys_max} of {total}");
+            assert!(keys_max >= total / if total < 128 << 20 { 3 } else { 2 }, "{keys_max} of {total}");
             for keys in [0, keys_max / 2, keys_max] {
                 let budget = Budget::new(total).with_keys(keys);
                 let shares: usize = Consumer::ALL.map(|consumer| budget.share(consumer)).iter().sum();
@@ -180,14 +215,25 @@ mod tests {
 
     #[test]
     fn the_budget_follows_from_its_limit_for_keys() {
-        for total in [0, 1 << 20, 64 << 20, 256 << 20, 1 << 40] {
+        for total in [0, 1, 48, 64, 100, 128, 200, 256, 1 << 20].map(|mebibytes: u64| mebibytes << 20) {
+            let earlier = Budget::new(total).earlier_keys_max();
+            assert!(Budget::for_earlier_keys_max(earlier).total.abs_diff(total) < 200, "{total}");
             let keys_max = Budget::new(total).keys_max();
+            assert_eq!(keys_max < earlier, (1..128 << 20).contains(&total));
             let found = Budget::for_keys_max(keys_max);
             assert!(
                 found.keys_max() == keys_max && found.total.abs_diff(total) < 200,
                 "{found:?} for {total}"
             );
         }
+    }
+
+    #[test]
+    fn the_sockets_of_a_small_node_hold_a_small_part_of_its_memory() {
+        let bytes = |total, others| Budget::new(total).socket_bytes_max(others).map(u64::from);
+        let held: u64 = (0..1_000).map(|others| bytes(256 << 20, others).unwrap_or(SOCKET_BYTES.end)).sum();
+        assert!(held < 26 << 20, "{held}");
+        assert_eq!([bytes(256 << 20, 10), bytes(16 << 30, 1_000), bytes(0, 10_000)], [None; 3]);
     }
 
     #[test]

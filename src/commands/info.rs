@@ -112,7 +112,7 @@ fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
         "used_memory:{}\r\nused_memory_human:{}\r\nused_memory_rss:{resident}\r\n\
          used_memory_peak:{peak}\r\nused_memory_peak_human:{}\r\nmaxmemory:{}\r\nmaxmemory_human:{}\r\n\
          maxmemory_policy:{}\r\ntotal_system_memory:{system_memory}\r\nmem_fragmentation_ratio:{:.2}\r\n\
-         number_of_cached_scripts:{}\r\nmemory_capacity:{}\r\nmaxmemory_of_node:{}\r\n\
+         number_of_cached_scripts:{}\r\nmemory_capacity:{}\r\ndisk_capacity:{}\r\nmaxmemory_of_node:{}\r\n\
          maxmemory_policy_of_node:{}\r\ncluster_settings:{}\r\n{}",
         node.keyspace.memory,
         human(node.keyspace.memory as u64),
@@ -124,6 +124,7 @@ fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
         resident as f64 / (node.keyspace.memory as u64 + EMPTY_PROCESS_BYTES).min(resident).max(1) as f64,
         node.keyspace.scripts,
         node.keyspace.capacity,
+        node.keyspace.disk_capacity,
         node.keyspace.configured_limit.bytes,
         node.keyspace.configured_limit.policy.name(),
         node.keyspace.settings.names().collect::<Vec<_>>().join(","),

@@ -8,6 +8,7 @@ use quorate_base::budget::Budget;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::ProcessInfo;
 use quorate_raft::NodeId;
+use quorate_store::{ClusterVersion, Rule};
 
 use crate::{Group, Notice};
 
@@ -30,6 +31,21 @@ const INTERVALS: (Span, Span) = (Span::milliseconds(50), Span::milliseconds(10_0
 /// How long the smallest voter limits the rooms of log entries after it has stopped reporting.
 const SILENCE_MAX: Span = Span::milliseconds(120_000);
 
+/// Decides when to warn that the data is close to a capacity.
+#[derive(Debug, Default)]
+pub(crate) struct Warning {
+    is_given: bool,
+}
+
+impl Warning {
+    /// Whether to warn now. A capacity of 0 is unknown.
+    pub(crate) fn is_due(&mut self, data: u64, capacity: u64) -> bool {
+        let percent = if self.is_given { WARNING_PERCENT.1 } else { WARNING_PERCENT.0 };
+        let is_close = capacity > 0 && data > capacity / 100 * percent;
+        !std::mem::replace(&mut self.is_given, is_close) && is_close
+    }
+}
+
 /// What this node can hold, in bytes of keys and values.
 #[derive(Debug, Default)]
 pub(crate) struct Capacity {
@@ -39,8 +55,9 @@ pub(crate) struct Capacity {
     planned: u64,
     /// The size of the data when the process came close to its limit.
     under_pressure: Option<u64>,
-    measured_at: Option<Instant>,
-    has_warned: bool,
+    /// When the memory was measured, and in which cluster version.
+    measured: Option<(Instant, ClusterVersion)>,
+    warning: Warning,
     /// The last `maxmemory` that was reported as too high for this node; 0 if there is none.
     excessive_limit: u64,
     /// The capacity and the id of the smallest voter, and when they were last known.
@@ -53,10 +70,14 @@ impl Capacity {
         self.under_pressure.map_or(self.planned, |data| data.clamp(1, self.planned.max(1)))
     }
 
-    fn measure(&mut self, process: &ProcessInfo, data: u64) {
+    fn measure(&mut self, process: &ProcessInfo, data: u64, version: ClusterVersion) {
         let ProcessInfo { memory_max, memory_available, resident, resident_files, .. } = *process;
         self.budget = Budget::new(memory_max);
-        self.planned = self.budget.keys_max();
+        self.planned = if version.has(Rule::LargerReserve) {
+            self.budget.keys_max()
+        } else {
+            self.budget.earlier_keys_max()
+        };
         // Other processes may use the memory of the machine. That only matters if the data has a part in it.
         let needed = resident.saturating_sub(resident_files.saturating_sub(CODE_BYTES));
         let free = memory_max.saturating_sub(needed).min(memory_available);
@@ -108,13 +129,13 @@ impl Group {
     /// Measures the memory of this process and its disk if that is due, and updates the limit for the data.
     pub fn check_capacity(&mut self, now: Instant, read: fn() -> ProcessInfo, notices: &mut Vec<Notice>) {
         let (data, id) = (self.replica.store().databases().memory() as u64, self.id());
-        let capacity = &mut self.capacity;
+        let (capacity, version) = (&mut self.capacity, self.replica.version());
         let interval = if data >= capacity.planned / 8 { INTERVALS.0 } else { INTERVALS.1 };
-        if capacity.measured_at.is_none_or(|at| now - at >= interval) {
-            capacity.measured_at = Some(now);
+        if capacity.measured.is_none_or(|(at, then)| now - at >= interval || then != version) {
+            capacity.measured = Some((now, version));
             let before = capacity.own();
             let process = read();
-            capacity.measure(&process, data);
+            capacity.measure(&process, data, version);
             self.integrity.must_report |= capacity.own() != before;
         }
         notices.extend(capacity.check_limit(self.replica.memory_limit().bytes));
@@ -130,9 +151,7 @@ impl Group {
         let for_rooms = capacity.for_rooms(now, smallest, is_silent);
         self.replica.set_memory_capacity(bytes);
         self.replica.update_room(for_rooms);
-        let threshold = if capacity.has_warned { WARNING_PERCENT.1 } else { WARNING_PERCENT.0 };
-        let is_low = bytes > 0 && data > bytes / 100 * threshold;
-        if !std::mem::replace(&mut capacity.has_warned, is_low) && is_low {
+        if capacity.warning.is_due(data, bytes) {
             notices.push(Notice::MemoryLow { data, capacity: bytes, node });
         }
     }
@@ -172,10 +191,10 @@ mod tests {
             let (memory_max, resident) = (memory_max << 20, resident << 20);
             let process =
                 ProcessInfo { memory_max, resident, memory_available: 1 << 40, ..Default::default() };
-            capacity.measure(&process, data << 20);
+            capacity.measure(&process, data << 20, Rule::LargerReserve.since());
             capacity.own().div_ceil(1 << 20)
         };
-        assert_eq!([measure(0, 10, 1), measure(64, 10, 1), measure(256, 10, 1)], [0, 36, 144]);
+        assert_eq!([measure(0, 10, 1), measure(64, 10, 1), measure(256, 10, 1)], [0, 24, 144]);
         assert_eq!(measure(256, 240, 100), 100, "the process needs more than was planned");
         assert_eq!(measure(256, 240, 60), 100, "deleted keys make room, even if the process does not shrink");
         assert_eq!(measure(256, 150, 60), 144);

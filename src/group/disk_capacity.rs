@@ -1,4 +1,4 @@
-//! How much data the disks of a majority can hold. The leader refuses writes above it.
+//! How much data the disks of a majority can hold. Above it, the leader refuses writes or evicts keys.
 //!
 //! A minority of smaller disks does not count: they can become full without stopping the cluster.
 
@@ -8,6 +8,7 @@ use quorate_base::time::{Instant, Span};
 use quorate_raft::{Membership, NodeId};
 use quorate_store::Rule;
 
+use crate::capacity::Warning;
 use crate::peers::{PeerMessage, Peers};
 use crate::{Group, Notice};
 
@@ -16,9 +17,6 @@ const INTERVAL: Span = Span::milliseconds(1_000);
 
 /// A node reports its capacity again when it has changed by the capacity divided by this.
 const CHANGE_DIVISOR: u64 = 64;
-
-/// A warning is logged above the first share of the capacity, and again after the data was below the second.
-const WARNING_PERCENT: (u64, u64) = (80, 70);
 
 /// How many bytes of keys and values the disk of each node can hold.
 #[derive(Debug, Default)]
@@ -30,7 +28,7 @@ pub(crate) struct DiskCapacities {
     measured_at: Option<Instant>,
     /// Whether the capacity of the majority must be determined again, or another node needs a report.
     has_news: bool,
-    has_warned: bool,
+    warning: Warning,
 }
 
 impl DiskCapacities {
@@ -92,9 +90,7 @@ impl Group {
         }
         let capacity = capacities.of_majority(membership);
         self.replica.set_disk_capacity(capacity);
-        let threshold = if capacities.has_warned { WARNING_PERCENT.1 } else { WARNING_PERCENT.0 };
-        let is_low = capacity > 0 && data > capacity / 100 * threshold;
-        if !std::mem::replace(&mut capacities.has_warned, is_low) && is_low {
+        if capacities.warning.is_due(data, capacity) {
             notices.push(Notice::DiskLow { data, capacity });
         }
     }

@@ -93,6 +93,7 @@ impl ClusterView<'_> {
             configured_limit: self.group.replica.configured_memory_limit(),
             settings: *self.store().databases().settings(),
             capacity: self.group.replica.memory_capacity(),
+            disk_capacity: self.group.replica.disk_capacity(),
             key_counts: clients.statistics.borrow().key_counts(databases),
         }
     }

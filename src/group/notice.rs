@@ -5,7 +5,7 @@ use std::fmt;
 use quorate_commands::Condition;
 use quorate_net::Address;
 use quorate_raft::{Index, NodeId, Term};
-use quorate_replica::Incident;
+use quorate_replica::{Incident, UpgradeNote};
 use quorate_store::shards::ShardId;
 
 /// An event that the server logs for the operator.
@@ -50,6 +50,7 @@ pub enum Notice {
     DiskLow { data: u64, capacity: u64 },
     MayBeAcknowledged(Index),
     LimitAboveBudget { limit: u64, capacity: u64 },
+    UpgradeWaits { data: u64, capacity: u64 },
 }
 
 /// Why a node no longer has a leader.
@@ -103,10 +104,20 @@ impl Notice {
                 | Notice::MemoryLow { .. }
                 | Notice::LimitAboveBudget { .. }
                 | Notice::MemoryLimitRaised(_)
+                | Notice::UpgradeWaits { .. }
                 | Notice::DiskLow { .. }
                 | Notice::MayBeAcknowledged(_)
                 | Notice::ShardProblem(_)
         )
+    }
+}
+
+impl From<UpgradeNote> for Notice {
+    fn from(note: UpgradeNote) -> Notice {
+        match note {
+            UpgradeNote::LimitRaised(bytes) => Notice::MemoryLimitRaised(bytes),
+            UpgradeNote::Waits { data, capacity } => Notice::UpgradeWaits { data, capacity },
+        }
     }
 }
 
@@ -251,8 +262,15 @@ impl Notice {
                 "the new cluster version counts more memory for the same keys, so maxmemory is now {bytes} \
                  for the whole cluster; CONFIG SET changes it"
             ),
+            Notice::UpgradeWaits { data, capacity } => format!(
+                "the new cluster version waits: the data needs {} MiB, and the memory or the disks could \
+                 then hold only {} MiB; see 'From release 0.4.0' in docs/upgrades.md",
+                data >> 20,
+                capacity >> 20
+            ),
             Notice::DiskLow { data, capacity } => format!(
-                "the data needs {} MiB, and the disks can hold {} MiB; writes are refused above that",
+                "the data needs {} MiB, and the disks can hold {} MiB; above that, writes are refused or \
+                 keys are evicted",
                 data >> 20,
                 capacity >> 20
             ),

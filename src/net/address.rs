@@ -646,6 +646,19 @@ impl Stream {
         }
     }
 
+    /// Limits the bytes that the kernel holds while the other side does not read. With TCP, those on their
+    /// way do not count, so the throughput remains. If that fails, the kernel's default applies.
+    pub fn limit_unsent(&self, bytes: u32) {
+        if let Stream::Unix(stream) = self {
+            // The kernel doubles this size.
+            let _ = socket2::SockRef::from(stream).set_send_buffer_size(bytes as usize / 2);
+        }
+        #[cfg(target_os = "linux")]
+        if let Some(stream) = self.tcp() {
+            let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+        }
+    }
+
     /// Closes the stream for writing.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! The limit for the data that follows from the disks. It works like `maxmemory`, but evicts no keys.
+//! The limit for the data that follows from the disks. It works like a lower `maxmemory`.
 
 use quorate_base::limits::UNCOMMITTED_BYTES_MAX;
 use quorate_commands::{Batch, Invocation, padding_of};
@@ -34,17 +34,22 @@ impl Replica {
             .filter(is_near)
     }
 
-    /// This limit, or the capacity if that is lower.
+    /// This limit, or the capacity if that is lower. Without a limit, its policy evicts nothing.
     pub(super) fn within_disk(&self, limit: MemoryLimit) -> MemoryLimit {
         let lower = self.near_disk_capacity().filter(|bytes| limit.bytes == 0 || *bytes < limit.bytes);
-        lower.map_or(limit, |bytes| MemoryLimit { bytes, ..MemoryLimit::default() })
+        let usual = if limit.bytes > 0 { limit } else { MemoryLimit::default() };
+        lower.map_or(limit, |bytes| MemoryLimit { bytes, ..usual })
     }
 
-    /// Whether the data exceeds the capacity, or one of these commands would take it far above. A command
-    /// needs space in the log and in a snapshot.
+    /// Whether the data exceeds the capacity and no key can be evicted, or one of these commands would take
+    /// it far above. A command needs space in the log and in a snapshot.
     pub(super) fn exceeds_disk(&self, batch: &Batch) -> bool {
         let Some(capacity) = self.near_disk_capacity() else { return false };
-        let Some(free) = capacity.checked_sub(self.store.databases().memory() as u64) else { return true };
+        let data = self.store.databases().memory() as u64;
+        if data > capacity && self.is_out_of_memory() {
+            return true;
+        }
+        let free = capacity.saturating_sub(data);
         let is_too_much = |bytes: usize| bytes as u64 > free + capacity / 8;
         let size = |command: Invocation<'_>| command.arguments().iter().map(|word| word.len()).sum::<usize>();
         // The write window divides a pipeline, but not a transaction.

@@ -2,7 +2,9 @@
 
 use quorate_base::limits::STEPS_PER_TURN;
 use quorate_base::time::Span;
+use quorate_commands::etcd::{self, EtcdRequest};
 use quorate_raft::ChangeRejection;
+use quorate_store::etcd::LeaseId;
 use quorate_store::{ClientId, RequestId, SupportedVersions, Token};
 
 use super::*;
@@ -17,11 +19,15 @@ struct Leader {
 
 impl Leader {
     fn new() -> Leader {
+        Leader::in_version(SupportedVersions::default().latest)
+    }
+
+    fn in_version(version: ClusterVersion) -> Leader {
         let config = Config::new(NodeId(1), vec![NodeId(1)]);
         let replica = Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1);
         let mut leader = Leader { replica, now: Now { monotonic: Instant(0), wall: WallClock(0) } };
         leader.work(1_000);
-        leader.replica.activate(leader.now, SupportedVersions::default().latest);
+        leader.replica.activate(leader.now, version);
         leader.work(10);
         leader
     }
@@ -72,6 +78,50 @@ fn writes_wait_for_a_snapshot_that_keeps_too_many_old_values_and_reads_do_not() 
     leader.replica.limit_replication(quorate_base::budget::Budget::new(16 << 20));
     assert!(leader.replica.deadline() <= leader.now.monotonic);
     assert_eq!(leader.work(3), [done()]);
+}
+
+#[test]
+fn a_lease_that_ends_while_its_renewal_waits_is_reported_as_ended() {
+    let mut leader = Leader::new();
+    let send = |leader: &mut Leader, request| {
+        let mut batch = Batch::default();
+        etcd::command(&request, true, &mut batch).expect("it is short");
+        leader.replica.on(leader.now, Event::Request(CLIENT, Request::new(batch)));
+    };
+    send(&mut leader, EtcdRequest::Grant(Some(LeaseId(7)), 5));
+    leader.work(10);
+    send(&mut leader, EtcdRequest::KeepAlive(LeaseId(7)));
+    leader.now.wall.0 += 10_000;
+    let first = leader.work(10);
+    send(&mut leader, EtcdRequest::KeepAlive(LeaseId(7)));
+    assert!(matches!(first[..], [Response::Done(_)]), "{first:?}");
+    assert_eq!(first, leader.work(10));
+}
+
+#[test]
+fn a_version_with_a_lower_capacity_waits_until_the_data_fits() {
+    let (previous, latest) = (Rule::DiskCapacities.since().previous(), SupportedVersions::default().latest);
+    // The capacities of the memory and the disks before the upgrade, and `maxmemory`, in KiB.
+    let cases = [(900, 0, 0, true), (0, 600, 0, true), (0, 600, 2_000, true)];
+    let others = [(900, 0, 1_000, false), (0, 600, 550, false), (1 << 20, 1 << 20, 0, false)];
+    for (memory, disks, maxmemory, waits) in cases.into_iter().chain(others) {
+        let mut leader = Leader::in_version(previous.previous());
+        leader.execute(&["set", "a", &"x".repeat(520_000)]);
+        let bytes = maxmemory << 10;
+        leader.replica.configure_memory_limit(MemoryLimit { bytes, ..MemoryLimit::default() });
+        leader.replica.set_memory_capacity(memory << 10);
+        leader.replica.set_disk_capacity(disks << 10);
+        let upgrade = |leader: &mut Leader| {
+            let note = leader.replica.upgrade(leader.now, latest);
+            leader.work(5);
+            (matches!(note, Some(UpgradeNote::Waits { .. })), leader.replica.version())
+        };
+        let version = if waits { previous } else { latest };
+        let steps = [(); 3].map(|()| upgrade(&mut leader));
+        assert_eq!(steps, [(false, version), (waits, version), (false, version)], "{memory} {disks} {bytes}");
+        leader.execute(&["del", "a"]);
+        assert_eq!(upgrade(&mut leader), (false, latest));
+    }
 }
 
 #[test]

@@ -78,6 +78,7 @@ use quorate_store::{
 };
 use quorate_wire::resp::number::parse_i64;
 pub use replication_limits::ReplicationLimits;
+pub use upgrade::UpgradeNote;
 
 use crate::checkpoints::Checkpoints;
 use crate::clock::ClusterClock;
@@ -185,6 +186,8 @@ pub struct Replica {
     proposed_version: ClusterVersion,
     /// Whether all members support a later version than the one with which every cluster begins.
     supports_later_version: bool,
+    /// Whether [`UpgradeNote::Waits`] was returned.
+    has_reported_waiting_version: bool,
     /// The term in which this replica has proposed an id for the cluster.
     identified_in: Option<quorate_raft::Term>,
     /// The last log index at the latest comparison of the wall clocks. If the log has not grown since, the
@@ -274,6 +277,7 @@ impl Replica {
             held,
             proposed_version: ClusterVersion::default(),
             supports_later_version: false,
+            has_reported_waiting_version: false,
             identified_in: None,
             last_at_clock_check: Index(0),
             next_work_at: None,

@@ -96,7 +96,7 @@ impl Replica {
     }
 
     /// Whether the memory limit is exceeded, and no key can be evicted.
-    fn is_out_of_memory(&self) -> bool {
+    pub(super) fn is_out_of_memory(&self) -> bool {
         self.excess_memory() > 0 && !self.store.databases().can_evict(self.enforced_limit().policy)
     }
 

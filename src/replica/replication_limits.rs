@@ -69,9 +69,9 @@ mod tests {
     #[test]
     fn the_largest_command_follows_the_memory() {
         let mebibytes = |total, keys| limits(total, keys).command_bytes >> 20;
-        assert_eq!([mebibytes(64, 0), mebibytes(64, 36)], [3, 2]);
-        assert_eq!([mebibytes(256, 0), mebibytes(256, 72), mebibytes(256, 144)], [27, 25, 12]);
-        assert_eq!([mebibytes(1_024, 0), mebibytes(1_024, 720)], [67, 31]);
+        assert_eq!([mebibytes(64, 0), mebibytes(64, 24)], [4, 2]);
+        assert_eq!([mebibytes(256, 0), mebibytes(256, 72), mebibytes(256, 144)], [23, 23, 10]);
+        assert_eq!([mebibytes(1_024, 0), mebibytes(1_024, 720)], [63, 29]);
     }
 
     #[test]

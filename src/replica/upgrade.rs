@@ -4,13 +4,34 @@
 //! activation. Above `maxmemory`, keys would then be evicted or writes refused. So the leader raises the
 //! limit by the difference, in the log entry after the activation. Like a CONFIG SET, that holds for all
 //! nodes, and through restarts.
+//!
+//! Version 7 also lowers what small disks and very small nodes may hold. It waits while the data is close to
+//! that size, because it would evict keys or refuse writes, too.
 
+use quorate_base::budget::Budget;
 use quorate_base::time::Now;
 use quorate_commands::{self as commands, Batch};
 use quorate_raft::ProposalOutcome;
-use quorate_store::ClusterVersion;
+use quorate_store::{ClusterVersion, Rule};
 
 use super::Replica;
+
+/// A version waits while the data is above this share of its lower capacity, in percent.
+const CAPACITY_PERCENT_MAX: u64 = 80;
+
+/// What an administrator must know about an upgrade. The sizes are in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UpgradeNote {
+    /// `maxmemory` was raised to this size.
+    LimitRaised(u64),
+    /// The version is not activated yet.
+    Waits {
+        /// The size of the keys and values.
+        data: u64,
+        /// What the cluster could hold with that version.
+        capacity: u64,
+    },
+}
 
 /// The limit that leaves as much memory free as before, if the memory of the keys changes from `before` to
 /// `after`. `None`: there is no limit, or at least half of the free memory remains. All are in bytes.
@@ -25,13 +46,39 @@ impl Replica {
         self.upgrade(now, version);
     }
 
-    /// Like [`Replica::activate`]. Returns the new `maxmemory`, if it was raised.
-    pub fn upgrade(&mut self, now: Now, version: ClusterVersion) -> Option<u64> {
+    /// Like [`Replica::activate`]. Returns each note only once.
+    pub fn upgrade(&mut self, now: Now, version: ClusterVersion) -> Option<UpgradeNote> {
         self.supports_later_version = version > ClusterVersion::default();
         let is_due = self.raft.is_leader() && version > self.version();
         if !(is_due && self.has_applied_term() && self.can_propose_writes(now)) {
             return None;
         }
+        let data = self.store.databases().memory_in(version) as u64;
+        let Some(capacity) = self.lower_capacity(version).filter(|it| data > it / 100 * CAPACITY_PERCENT_MAX)
+        else {
+            return self.propose_version(now, version).map(UpgradeNote::LimitRaised);
+        };
+        let possible = Rule::DiskCapacities.since().previous();
+        if possible > self.version() {
+            return self.propose_version(now, possible).map(UpgradeNote::LimitRaised);
+        }
+        let is_new = !std::mem::replace(&mut self.has_reported_waiting_version, true);
+        is_new.then_some(UpgradeNote::Waits { data, capacity })
+    }
+
+    /// How many bytes of keys and values the cluster can hold with this version, if that is less than now.
+    fn lower_capacity(&self, version: ClusterVersion) -> Option<u64> {
+        let is_new = |rule| version.has(rule) && !self.version().has(rule);
+        let maxmemory = self.memory_limit().bytes;
+        let of_memory = Some(Budget::for_earlier_keys_max(self.memory_capacity).keys_max())
+            .filter(|bytes| is_new(Rule::LargerReserve) && maxmemory == 0 && *bytes < self.memory_capacity);
+        let of_disks = Some(self.disk_capacity)
+            .filter(|bytes| is_new(Rule::DiskCapacities) && *bytes > 0 && !(1..=*bytes).contains(&maxmemory));
+        of_memory.into_iter().chain(of_disks).min()
+    }
+
+    /// Appends the entry that activates a version. Returns the new `maxmemory`, if it was raised.
+    fn propose_version(&mut self, now: Now, version: ClusterVersion) -> Option<u64> {
         let ProposalOutcome::Appended(_) = self.propose(now, None, &commands::new_version(version)) else {
             return None;
         };

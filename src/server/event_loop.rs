@@ -356,6 +356,12 @@ impl EventLoop {
             Caller::Etcd => self.node.accept_etcd(stream.is_local()),
             Caller::Http => self.node.accept_http(now.monotonic, stream.is_local()),
         };
+        let others = self.state.connections.len() + self.io.open_count();
+        if let Some(bytes) = self.node.group.budget().socket_bytes_max(others)
+            && !matches!(caller, Caller::Peer)
+        {
+            stream.limit_unsent(bytes);
+        }
         if stream.is_handshaking() {
             self.state.handshakes.begin(now.monotonic, id);
         }

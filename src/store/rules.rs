@@ -192,5 +192,7 @@ rules! {
         FollowerCommits,
         /// Sizes in memory are those of medium collections, and of sorted sets with abbreviated members.
         PackedSizes,
+        /// A node with less than 128 MiB leaves more of it to its clients, and holds fewer keys.
+        LargerReserve,
     }
 }

@@ -65,6 +65,12 @@ impl ClusterVersion {
     /// Release 0.5.0.
     pub const V7: ClusterVersion = ClusterVersion(7);
 
+    /// The version before this one.
+    #[must_use]
+    pub const fn previous(self) -> ClusterVersion {
+        ClusterVersion(self.0.saturating_sub(1))
+    }
+
     /// The maximum length of a value, in bytes. APPEND checks it when a log entry is executed, so it must be
     /// equal on all nodes.
     pub fn value_bytes_max(self) -> usize {

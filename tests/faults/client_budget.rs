@@ -165,7 +165,7 @@ fn a_value_of_16_mib_works_on_a_half_full_node_of_256_mib() {
 
 #[test]
 fn subscriptions_and_tracked_keys_have_a_share() {
-    let nodes = start(Nodes::new("budget-tracking", 1), "32m", "0");
+    let nodes = start(Nodes::new("budget-tracking", 1), "44m", "0");
     let names: Vec<String> = (0..200).map(|number| format!("{number:10000}")).collect();
     let with_names = |name: &str| [vec![name.to_owned()], names.clone()].concat();
     let refusal = nodes.client(1).run_once(&with_names("SUBSCRIBE"));

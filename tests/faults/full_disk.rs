@@ -147,7 +147,8 @@ fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
     let Some((mut nodes, mounts)) = on_disks("too-much-data", &[64]) else { return };
     // Writes are rejected if they wait for a snapshot for two election timeouts.
     nodes = nodes.with_election_timeout(20_000);
-    nodes = nodes.with(&["--maxmemory", "1g", "--maxmemory-policy", "allkeys-lru"]).started();
+    // Without `maxmemory`, the policy has no effect.
+    nodes = nodes.with(&["--maxmemory-policy", "allkeys-lru"]).started();
     let mut client = nodes.client(1);
     assert_eq!(client.run(&["SET", "0", "v"]), Reply::ok());
     for command in [&["SETRANGE", "large", "30000000", "v"][..], &["SET", "large", &"v".repeat(10 << 20)]] {
@@ -155,7 +156,7 @@ fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
     }
     let keys = load_until_refused(&mut client);
     assert!((130..180).contains(&keys), "{keys} values fit");
-    wait_until("the node warns", || nodes.log(1).contains("writes are refused above that"));
+    wait_until("the node warns", || nodes.log(1).contains("and the disks can hold"));
     // The snapshots are as large as they can be, and the log grows faster than they are written.
     (keys - 20..keys).for_each(|key| drop(client.run(&["DEL", &key.to_string()])));
     overwrite(&nodes, keys - 20, 80);
@@ -172,6 +173,39 @@ fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
         let expected = Reply::Integer(i64::try_from(keys).unwrap());
         wait_until("reads continue", || nodes.client(1).run(&["DBSIZE"]) == expected);
     }
+    drop(nodes);
+}
+
+#[test]
+fn a_cache_evicts_what_a_small_disk_cannot_hold() {
+    let Some((mut nodes, _mounts)) = on_disks("small-cache", &[64]) else { return };
+    nodes = nodes.with_election_timeout(20_000);
+    nodes = nodes.with(&["--maxmemory", "1g", "--maxmemory-policy", "allkeys-lru"]).started();
+    let mut client = nodes.client(1);
+    (0..500).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    let number = |field| nodes.info(1, field).parse::<u64>().unwrap();
+    wait_until("the data fits", || number("used_memory") <= number("disk_capacity"));
+    assert!((300..400).contains(&number("evicted_keys")), "{}", number("evicted_keys"));
+    drop(nodes);
+}
+
+#[test]
+fn an_upgrade_waits_instead_of_refusing_what_a_small_disk_holds() {
+    let Some((mut nodes, _mounts)) = on_disks("small-upgrade", &[64]) else { return };
+    nodes = nodes.with_election_timeout(20_000);
+    nodes.set_release(1, 6);
+    nodes.start_all();
+    let mut client = nodes.client(1);
+    (0..180).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    nodes.kill(1);
+    nodes.set_release(1, 7);
+    nodes.restart(1);
+    wait_until("the node warns", || nodes.log(1).contains("the new cluster version waits"));
+    let mut client = nodes.client(1);
+    assert_eq!(write(&mut client, 180..181), []);
+    assert_eq!(nodes.info(1, "cluster_version"), "6");
+    (100..181).for_each(|key| assert_eq!(client.run(&["DEL", &key.to_string()]), Reply::Integer(1)));
+    wait_until("the version is active", || nodes.info(1, "cluster_version") == "7");
     drop(nodes);
 }
 

@@ -23,7 +23,7 @@ fn a_node_with_large_values_in_its_log_is_restarted_recovered_and_restored_in_64
     let nodes = Nodes::new("small-restarts", 1).with(&["--snapshot-bytes", "1g"]).with_long_timeouts();
     let mut nodes = nodes.in_group(&group.processes()).started();
     let (mut client, small, large) = (nodes.client(1), "v".repeat(10_000), "v".repeat(2_000_000));
-    for first in (0..2_200).step_by(20) {
+    for first in (0..2_000).step_by(20) {
         let keys: Vec<String> = (first..first + 20).map(|key| key.to_string()).collect();
         let words: Vec<&str> =
             ["MSET"].into_iter().chain(keys.iter().flat_map(|key| [&key[..], &small])).collect();
@@ -34,7 +34,7 @@ fn a_node_with_large_values_in_its_log_is_restarted_recovered_and_restored_in_64
     }
     let check = |nodes: &mut Nodes, id| {
         nodes.await_ready(id);
-        assert_eq!(nodes.client(id).run(&["DBSIZE"]), Reply::Integer(2_201));
+        assert_eq!(nodes.client(id).run(&["DBSIZE"]), Reply::Integer(2_001));
     };
     nodes.kill(1);
     nodes.start(1, &[]);

@@ -349,6 +349,12 @@ fn three_nodes_in_256_mib_have_room_for_keys_and_large_values() {
 }
 
 #[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn three_nodes_in_64_mib_survive_all_loads() {
+    soak(64, &[Fault::FrozenFollower], 4 << 20, Duration::ZERO);
+}
+
+#[test]
 #[ignore = "takes 20 minutes"]
 fn three_nodes_run_for_long_in_64_mib() {
     long_soak(64);

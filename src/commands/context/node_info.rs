@@ -131,6 +131,8 @@ pub struct KeyspaceInfo {
     pub settings: Settings,
     /// How much of `memory` the smallest voter can hold; 0 if that is unknown.
     pub capacity: u64,
+    /// The same for the disks of a majority.
+    pub disk_capacity: u64,
     /// How many keys were deleted and read since the start, or since the last CONFIG RESETSTAT.
     pub key_counts: KeyCounts,
 }

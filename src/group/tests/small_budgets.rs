@@ -9,9 +9,9 @@ use super::cluster::{CLIENT, Cluster, FOLLOWER, LEADER};
 use super::network::{IDS, Network};
 use crate::{ClientBatch, Outcome, StateReport};
 
-const SMALL: u64 = 48 << 20;
+const SMALL: u64 = 60 << 20;
 
-/// Two large nodes, each of which believes that the other one has 48 MiB.
+/// Two large nodes, each of which believes that the other one has 60 MiB.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new(Network::new());
     let now = cluster.now();

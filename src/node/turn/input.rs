@@ -59,8 +59,8 @@ impl Node {
             None => active.unwrap_or(supported.latest),
         };
         let common = self.shared.members.iter().map(latest).min();
-        let raised = self.group.replica.upgrade(now, common.unwrap_or_default());
-        self.shared.notices.extend(raised.map(Notice::MemoryLimitRaised));
+        let note = self.group.replica.upgrade(now, common.unwrap_or_default());
+        self.shared.notices.extend(note.map(Notice::from));
     }
 
     /// Handles the messages of other nodes, and the changes of the connections to them.

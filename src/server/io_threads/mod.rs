@@ -139,6 +139,11 @@ impl IoThreads {
         None
     }
 
+    /// The number of connections that the threads have.
+    pub(super) fn open_count(&self) -> usize {
+        self.open_count
+    }
+
     /// A connection that the node has not closed, and the link to its thread.
     fn open(&mut self, id: ConnectionId) -> Option<(&mut Proxy, &mut Link<Order>)> {
         let proxy = self.proxies.get_mut(&id).filter(|proxy| proxy.closed_until.is_none())?;

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use clap::ArgMatches;
 pub use example::example_file;
 use log::warn;
+use quorate_base::budget::Budget;
 use quorate_base::limits::{
     CLIENT_ADDRESS_BYTES_MAX, CLIENT_CONNECTIONS_MAX, IO_THREADS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX,
 };
@@ -418,6 +419,11 @@ impl Settings {
             let range =
                 format!("at most {} ms, a third of election-timeout", self.election_timeout.0 / 3_000);
             return Err(given.error_of("heartbeat", &range));
+        }
+        if (1..Budget::TOTAL_MIN).contains(&self.memory_budget) {
+            return Err(
+                given.error_of("memory-budget", &format!("0, or at least {}m", Budget::TOTAL_MIN >> 20))
+            );
         }
         if let Some(message) = self.missing_secret()
             && !self.has_node()

@@ -264,6 +264,7 @@ fn invalid_values_are_rejected() {
         ("--data d --client-announce db:0", "client-announce is \"db:0\""),
         ("--data d --client-announce tcp:db:7000", "client-announce is \"tcp:db:7000\""),
         ("--data d --heartbeat 0", "heartbeat is \"0\""),
+        ("--data d --memory-budget 1k", "memory-budget is \"1k\", must be 0, or at least 32m"),
         ("--data d --heartbeat 400", "heartbeat is \"400\", must be at most 333 ms"),
         ("--data d --election-timeout 1k", "election-timeout is \"1k\""),
         ("--data d --snapshot-bytes 63k", "snapshot-bytes is \"63k\""),

@@ -542,7 +542,7 @@ fn one_batch_creates_many_users_but_ends_after_a_change_of_the_own_one() {
 /// Clients of a node with this much memory, of which they may use a quarter.
 fn on_small_node(counts: &[usize], mebibytes: usize) -> (Clients, Vec<Sender>) {
     let mut all = senders(counts);
-    all.0.set_budget(Budget::new((mebibytes as u64 + 12) << 20), mebibytes << 18);
+    all.0.set_budget(Budget::new((mebibytes as u64 + 24) << 20), mebibytes << 18);
     all
 }
 

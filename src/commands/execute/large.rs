@@ -22,7 +22,7 @@ use quorate_base::limits::{
 use quorate_base::lower_limits;
 use quorate_store::{Database, Excerpt, Key, Precomputed, Store, Value};
 
-use super::{check, is_too_long, reply, room};
+use super::{check, is_too_long, reply, room, temporary};
 use crate::batch::{Batch, Commands};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
@@ -54,7 +54,12 @@ fn own_steps(store: &Store, invocation: &Invocation<'_>) -> usize {
     }
     let space = store.databases().get(invocation.database);
     let steps = work::steps(space, invocation.command, &invocation.arguments());
-    if steps > 0 && check(store, invocation).is_ok() { steps } else { 0 }
+    // A command that will be refused needs no job.
+    if steps > 0 && check(store, invocation).is_ok() && temporary::fits(store, invocation) {
+        steps
+    } else {
+        0
+    }
 }
 
 /// The commands at the start of a batch that belong into one log entry.

@@ -28,6 +28,7 @@ mod once;
 mod room;
 mod routing;
 mod scripts;
+mod temporary;
 mod transaction;
 mod unchanged;
 mod user_changes;
@@ -216,6 +217,7 @@ pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
         return reply;
     }
     let outcome = check(store, invocation).and_then(|()| match invocation.command.run {
+        Run::Read(_) if !temporary::fits(store, invocation) => Err(crate::memory_limit::does_not_fit()),
         Run::Read(run) if invocation.is_in_script => {
             let bytes = room::allowance_of(store, invocation.command);
             allowance::within(bytes, || lookups::read(store, invocation, run, false))

@@ -8,11 +8,11 @@
 //! * A transaction cannot be undone if it has a script, deletes all keys, changes users, functions or
 //!   settings, or uses the database of the etcd API while that is in use. Each of its commands is then
 //!   refused on its own.
-//! * What a read needs besides its reply, such as the members that SUNION combines, does not count.
 
 use quorate_base::limits::{REPLY_BYTES_MAX, RESTORED_BYTES_MAX};
 use quorate_store::{Database, Store};
 
+use super::temporary;
 use crate::allowance;
 use crate::error::{CommandError, DISCARDED};
 use crate::growth::padded_length;
@@ -115,6 +115,9 @@ fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
 
 /// Whether there is room for what a command is known to need.
 pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
+    if !temporary::fits(store, invocation) {
+        return false;
+    }
     let (command, space) = (invocation.command, store.databases().get(invocation.database));
     let sizes = || {
         let keys = work::keys(command, &invocation.words).into_iter();

@@ -183,6 +183,30 @@ fn commands_stop_while_they_build_a_large_result() {
 }
 
 #[test]
+fn commands_are_refused_if_their_temporary_memory_does_not_fit() {
+    let mut machine = SmallMachine::new();
+    machine.room = Room::new(Budget::new(64 * MIB).with_keys(u64::MAX), 64 * MIB, 64 * MIB);
+    for first in [0, 20_000, 40_000] {
+        let members: Vec<String> = (first..first + 20_000).map(|number| number.to_string()).collect();
+        machine.prepare(&repeated(1, &format!("sadd s {}", members.join(" "))));
+    }
+    machine.prepare(&repeated(2, "sadd few #"));
+    for write in ["zunionstore k 2 s few", "zdiffstore k 2 s few", "sort s limit 0 1 store k"] {
+        assert_oom(&machine.run(&write.split(' ').collect::<Vec<_>>()));
+    }
+    assert_eq!(machine.run(&["zinterstore", "s2", "2", "s", "few"]), "2");
+    assert_eq!(machine.run(&["sunionstore", "k", "s", "few"]), "60000");
+    assert_oom(&machine.eval("return redis.call('zintercard', 2, 's', 's')"));
+    machine.store.replace_room(machine.room);
+    for command in ["sort_ro s limit 0 1", "sort_ro s by w* limit 0 1", "zdiff 2 s s", "zintercard 2 s s"] {
+        let batch = repeated(1, command);
+        let invocation = batch.commands().next().expect("one command");
+        assert_eq!(crate::large::steps(&machine.store, &invocation), 0, "{command}");
+        assert_oom(&format_reply(&read(&machine.store, &invocation)));
+    }
+}
+
+#[test]
 fn the_history_of_etcd_stays_within_its_share() {
     let mut machine = SmallMachine::new();
     machine.store.databases_mut().change(Database::ETCD, Keyspace::enable_etcd);

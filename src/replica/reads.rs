@@ -45,9 +45,10 @@ impl Replica {
     /// others. `steps_before`: the count of script steps when the turn began; see [`Replica::is_turn_long`].
     pub(super) fn execute_reads(&mut self, now: Now, steps_before: u64) {
         self.store.set_now(self.clock.time(now.monotonic));
-        let mut reply_bytes = 0;
+        let (mut reply_bytes, bytes_max) =
+            (0, REPLY_BYTES_PER_TURN.min(self.store.room().reply_bytes_max() / 2));
         while !self.is_turn_long(steps_before)
-            && reply_bytes < REPLY_BYTES_PER_TURN
+            && reply_bytes < bytes_max
             && let Some(read) = self.postponed_reads.pop_front()
         {
             reply_bytes += self.execute_read(now.monotonic, read);
@@ -143,7 +144,8 @@ impl Replica {
             // When these writes arrived, they would have changed nothing. The first one that would change
             // something now is sent again, with those after it.
             let values = commands::replies_without_change(&self.store, batch);
-            return (Some(Response::to_first(values, batch)), 0);
+            let bytes = values.iter().map(Value::size).sum();
+            return (Some(Response::to_first(values, batch)), bytes);
         }
         let bytes_max = reply_bytes_max.min(READ_REPLY_BYTES);
         let single_max = single_reply_max(reply_bytes_max).min(REPLY_BYTES_MAX);

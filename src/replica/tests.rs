@@ -246,12 +246,24 @@ fn reads_that_exceed_the_limit_of_the_reply_are_returned() {
 }
 #[test]
 fn reads_with_large_replies_are_spread_over_several_turns() {
+    assert_spread_over_turns(&["get", "a"]);
+}
+
+#[test]
+fn scripts_that_only_read_are_spread_over_several_turns_too() {
+    assert_spread_over_turns(&["eval", "return redis.call('get', KEYS[1])", "1", "a"]);
+}
+
+/// Five of these commands, each of which returns the key `a`, need three turns.
+fn assert_spread_over_turns(words: &[&str]) {
     let mut replica = replica();
     let value = "x".repeat(REPLY_BYTES_PER_TURN / 2);
-    let entry = Update::encode(ClusterTime(0), None, &Batch::one(&["set", "a", &value]));
-    commands::apply(&mut replica.store, &Update::decode(&entry).expect("it was just encoded"));
+    for words in [words, &["set", "a", &value]] {
+        let entry = Update::encode(ClusterTime(0), None, &Batch::one(words));
+        commands::apply(&mut replica.store, &Update::decode(&entry).expect("it was just encoded"));
+    }
     for id in (1..6).map(ReadId) {
-        let (reply_to, batch) = (ReplyTo::Local(RequestNumber(id.0)), Batch::one(&["get", "a"]));
+        let (reply_to, batch) = (ReplyTo::Local(RequestNumber(id.0)), Batch::one(words));
         let read = PendingRead { id, reply_to, request: Request::new(batch), time: None };
         replica.pending_reads.push_back(read);
         replica.postponed_reads.push_back(id);

@@ -221,7 +221,10 @@ fn limit_clients(
 fn log_addresses(listeners: &Listeners, clients_max: usize) {
     let addresses = |listeners: &[Listener]| {
         let addresses = listeners.iter().filter_map(|listener| listener.address().ok());
-        addresses.map(|address| address.to_string()).collect::<Vec<_>>().join(", ")
+        let mut texts: Vec<_> = addresses.map(|address| address.to_string()).collect();
+        // A host name has a listener for each of its addresses.
+        texts.dedup();
+        texts.join(", ")
     };
     info!("listening for clients at {}; client limit: {clients_max}", addresses(&listeners.clients));
     info!("listening for other nodes at {}", addresses(&listeners.peers));

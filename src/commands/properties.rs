@@ -36,6 +36,8 @@ properties! {
     work: OfKeys<Result<usize, CommandError>>,
     /// What it costs in a script, if `work`, its arguments and its reply do not show that.
     script_work: ScriptWork,
+    /// Which memory it needs beside its reply while it runs; see `execute::temporary`.
+    temporary: Temporary,
     /// Up to which byte it fills the string in its first argument with zeros.
     padding: OfWords<Option<usize>>,
     /// Its reply if it would not change its existing key, so that it needs no log entry.
@@ -101,6 +103,29 @@ pub(crate) enum ScriptWork {
     Fixed(usize),
     /// This many steps for each argument.
     PerArgument(usize),
+}
+
+/// What a command builds in temporary memory from the keys that it reads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Temporary {
+    /// The order of the elements of its first key.
+    Order,
+    /// A copy of the first key.
+    First,
+    /// A copy of the smallest key.
+    Smallest,
+    /// The members of all keys.
+    Union,
+    /// The same, or only the members that it adds to the largest key.
+    StoredUnion,
+    /// The members of all keys, with their scores.
+    ScoredUnion,
+    /// Those of the smallest key.
+    ScoredIntersection,
+    /// Those of the first key.
+    ScoredDifference,
+    /// The members that it finds, which `work` estimates.
+    Found,
 }
 
 /// The databases that a command uses.

@@ -26,6 +26,9 @@ const LIMIT_BYTES_MIN: usize = 1 << 20;
 /// The history has room for the change of the longest etcd request, with its old and its new value.
 const HISTORY_BYTES_MIN: usize = 4 << 20;
 
+/// The temporary memory of a command must leave half of the spare memory, or this many bytes if that is less.
+const BESIDE_TEMPORARY_BYTES: u64 = 512 << 20;
+
 /// A size in multiples of [`UNIT_BYTES`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Units(u32);
@@ -119,6 +122,13 @@ impl Room {
     /// The limit for the replies to a log entry, in bytes.
     pub fn reply_bytes_max(self) -> usize {
         self.execution.limit(2, REPLY_BYTES_MAX)
+    }
+
+    /// The limit for the memory in which a command sorts or combines values, in bytes.
+    pub fn temporary_bytes_max(self) -> usize {
+        // The share for the execution is a quarter of the spare memory.
+        let spare = 4 * self.execution.bytes();
+        usize::try_from(spare - BESIDE_TEMPORARY_BYTES.min(spare / 2)).unwrap_or(usize::MAX)
     }
 
     /// The limit for the results of a job, in bytes: `usual`, or less.

@@ -15,7 +15,7 @@ use super::sets::replace;
 use super::{events, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
-use crate::properties::ScriptWork;
+use crate::properties::{ScriptWork, Temporary};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 /// The largest number of vertices of a polygon.
@@ -62,6 +62,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius unit | BYBOX \
                 width height unit> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"
         => Run::Read(|store, args| search(store, args, Form::Search)),
+        temporary: Temporary::Found,
         work: |store, args| steps(store, args, Form::Search);
     "geosearchstore" -8 [WRITE DENYOOM COPIES_VALUES VERSION_5] [GEO]
         Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
@@ -70,12 +71,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius \
                 unit | BYBOX width height unit> [ASC | DESC] [COUNT count [ANY]] [STOREDIST]"
         => Run::Write(search_and_store),
+        temporary: Temporary::Found,
         work: |store, args| steps(store, args, Form::Store);
     "_georadiusstore" -8 [WRITE DENYOOM INTERNAL COPIES_VALUES VERSION_5] [GEO]
         Keys::Two(usage::OW_UPDATE, usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
         "Stores the members in a circle; for GEORADIUS with STORE."
         => Run::Write(search_and_store),
+        temporary: Temporary::Found,
         work: |store, args| steps(store, args, Form::Store),
         permissions: &["geosearchstore"],
         sent_as: "georadius";
@@ -85,6 +88,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key longitude latitude radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] \
                 [ASC | DESC] [STORE key | STOREDIST key]"
         => Run::Read(|store, args| search(store, args, Form::Position { may_store: true })),
+        temporary: Temporary::Found,
         work: |store, args| steps(store, args, Form::Position { may_store: true }),
         store_option: AFTER_POSITION;
     "georadius_ro" -6 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
@@ -93,6 +97,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key longitude latitude radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] \
                 [ASC | DESC]"
         => Run::Read(|store, args| search(store, args, Form::Position { may_store: false })),
+        temporary: Temporary::Found,
         work: |store, args| steps(store, args, Form::Position { may_store: false });
     "georadiusbymember" -5 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
         "geo" "3.2.0" "O(N) with N members near the area"
@@ -100,6 +105,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key member radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] \
                 [STORE key | STOREDIST key]"
         => Run::Read(|store, args| search(store, args, Form::Member { may_store: true })),
+        temporary: Temporary::Found,
         work: |store, args| steps(store, args, Form::Member { may_store: true }),
         store_option: AFTER_MEMBER;
     "georadiusbymember_ro" -5 [READONLY VERSION_4] [GEO] Keys::One(usage::RO_ACCESS),
@@ -107,6 +113,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the members in a circle around a member."
         syntax "key member radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]"
         => Run::Read(|store, args| search(store, args, Form::Member { may_store: false })),
+        temporary: Temporary::Found,
         work: |store, args| steps(store, args, Form::Member { may_store: false });
 };
 

@@ -15,7 +15,7 @@ use super::streams::restore_producers;
 use super::{events, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
-use crate::properties::ScriptWork;
+use crate::properties::{ScriptWork, Temporary};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
@@ -25,6 +25,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the value of a key as a payload for RESTORE, also in Redis 7."
         syntax "key"
         => Run::Read(dump),
+        temporary: Temporary::First,
         work: |store, args| work::of_all(store, args, work::COPY),
         tips: &[tips::VARYING_OUTPUT];
     "restore" -4 [WRITE DENYOOM UNKNOWN_GROWTH DECODES_PAYLOAD VERSION_5] [KEYSPACE DANGEROUS]

@@ -19,7 +19,7 @@ use super::set_operations::{difference, intersection, union};
 use super::{events, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
-use crate::properties::ScriptWork;
+use crate::properties::{ScriptWork, Temporary};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
@@ -88,6 +88,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the members that all sets have."
         syntax "key [key ...]"
         => Run::Read(|store, args| reply_with(Combination::Intersection, store, &args.keys(0)?)),
+        temporary: Temporary::Smallest,
         work: |store, args| Ok(work::Inputs::sets(store, args, 0)?.intersection()),
         tips: &[tips::VARYING_ORDER];
     "sunion" -2 [READONLY VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
@@ -95,6 +96,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the members that any of the sets has."
         syntax "key [key ...]"
         => Run::Read(|store, args| reply_with(Combination::Union, store, &args.keys(0)?)),
+        temporary: Temporary::Union,
         work: |store, args| Ok(work::Inputs::sets(store, args, 0)?.union()),
         tips: &[tips::VARYING_ORDER];
     "sdiff" -2 [READONLY VERSION_4] [SET] Keys::All(usage::RO_ACCESS),
@@ -102,6 +104,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the members that only the first set has."
         syntax "key [key ...]"
         => Run::Read(|store, args| reply_with(Combination::Difference, store, &args.keys(0)?)),
+        temporary: Temporary::First,
         work: |store, args| Ok(work::Inputs::sets(store, args, 0)?.difference()),
         tips: &[tips::VARYING_ORDER];
     "sintercard" -3 [READONLY MOVABLEKEYS VERSION_4] [SET] Keys::Numbered(usage::RO_ACCESS),
@@ -125,6 +128,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Stores the members that any of the sets has."
         syntax "destination key [key ...]"
         => Run::Write(|store, args| store_combination(Combination::Union, store, args)),
+        temporary: Temporary::StoredUnion,
         work: |store, args| Ok(work::Inputs::sets(store, args, 1)?.stored_union());
     "sdiffstore" -3 [WRITE DENYOOM COPIES_VALUES VERSION_4] [SET]
         Keys::DestinationAndAll(usage::OW_UPDATE, usage::RO_ACCESS),

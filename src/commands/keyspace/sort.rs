@@ -17,7 +17,7 @@ use super::sets::members;
 use super::{events, work};
 use crate::arguments::{Arguments, to_integer, to_key, to_option};
 use crate::error::CommandError;
-use crate::properties::ScriptWork;
+use crate::properties::{ScriptWork, Temporary};
 use crate::spec::{Command, Flags, Keys, Outcome, Run, commands, usage};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
@@ -29,6 +29,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
                 destination]"
         => Run::Write(sort),
         event_class: EventClasses::LIST,
+        temporary: Temporary::Order,
         work: steps,
         script_work: ScriptWork::Passes(4);
     "sort_ro" -2 [READONLY MOVABLEKEYS KEY_PATTERNS VERSION_4] [SET SORTEDSET LIST DANGEROUS]
@@ -37,6 +38,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Sorts a list, a set or a sorted set. Faster than SORT, because it is not replicated."
         syntax "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]"
         => Run::Read(|store, args| Ok(Value::Array(sorted(store, args, &SortOptions::parse(args)?)?))),
+        temporary: Temporary::Order,
         work: steps,
         script_work: ScriptWork::Passes(4);
 };

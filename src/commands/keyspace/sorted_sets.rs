@@ -14,7 +14,7 @@ use super::weighted_sets::{Combination, Combined, Output, combine};
 use super::{events, work};
 use crate::arguments::{Arguments, to_option};
 use crate::error::CommandError;
-use crate::properties::ScriptWork;
+use crate::properties::{ScriptWork, Temporary};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
@@ -112,6 +112,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Stores the members in a range of positions, scores or names."
         syntax "destination source start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count]"
         => Run::Write(store_range),
+        temporary: Temporary::Found,
         work: work::of_stored_range;
     "zremrangebyrank" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.0.0" "O(M log N) with N members, M of them removed"
@@ -171,24 +172,28 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the members that any of the sorted sets has."
         syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]"
         => Run::Read(|store, args| combined(store, args, Combination::Union)),
+        temporary: Temporary::ScoredUnion,
         work: |store, args| Ok(work::Inputs::sorted(store, args, 0)?.union());
     "zinter" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the smallest with N members, M of them returned"
         "Returns the members that all sorted sets have."
         syntax "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]"
         => Run::Read(|store, args| combined(store, args, Combination::Intersection)),
+        temporary: Temporary::ScoredIntersection,
         work: |store, args| Ok(work::Inputs::sorted(store, args, 0)?.intersection());
     "zdiff" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N*K+M log M) with K sets, the first with N members, M of them returned"
         "Returns the members that only the first sorted set has."
         syntax "numkeys key [key ...] [WITHSCORES]"
         => Run::Read(|store, args| combined(store, args, Combination::Difference)),
+        temporary: Temporary::ScoredDifference,
         work: |store, args| Ok(work::Inputs::sorted(store, args, 0)?.sorted_difference());
     "zintercard" -3 [READONLY MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RO_ACCESS),
         "sorted-set" "7.0.0" "O(N*K) with K sets, the smallest with N members"
         "Returns the number of members that all sorted sets have."
         syntax "numkeys key [key ...] [LIMIT limit]"
         => Run::Read(intersection_count),
+        temporary: Temporary::ScoredIntersection,
         work: |store, args| Ok(work::Inputs::sorted(store, args, 0)?.intersection());
     "zunionstore" -4 [WRITE DENYOOM MOVABLEKEYS COPIES_VALUES VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
@@ -196,6 +201,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Stores the members that any of the sorted sets has."
         syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]"
         => Run::Write(|store, args| store_combined(store, args, Combination::Union)),
+        temporary: Temporary::ScoredUnion,
         work: |store, args| Ok(work::Inputs::sorted(store, args, 1)?.union());
     "zinterstore" -4 [WRITE DENYOOM MOVABLEKEYS COPIES_VALUES VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
@@ -203,6 +209,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Stores the members that all sorted sets have."
         syntax "destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]"
         => Run::Write(|store, args| store_combined(store, args, Combination::Intersection)),
+        temporary: Temporary::ScoredIntersection,
         work: |store, args| Ok(work::Inputs::sorted(store, args, 1)?.intersection());
     "zdiffstore" -4 [WRITE DENYOOM MOVABLEKEYS COPIES_VALUES VERSION_4] [SORTEDSET]
         Keys::DestinationAndNumbered(usage::OW_UPDATE, usage::RO_ACCESS),
@@ -210,6 +217,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Stores the members that only the first sorted set has."
         syntax "destination numkeys key [key ...]"
         => Run::Write(|store, args| store_combined(store, args, Combination::Difference)),
+        temporary: Temporary::ScoredDifference,
         work: |store, args| Ok(work::Inputs::sorted(store, args, 1)?.sorted_difference());
 };
 

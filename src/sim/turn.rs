@@ -182,6 +182,10 @@ impl Surroundings for SimulatedMachine<'_> {
     }
 
     fn send(&mut self, _: Now) {
+        if self.node().group.replica.expiry.is_log_full {
+            let (expected, store) = self.world.oracle.generated();
+            expected.record_full_log(store);
+        }
         if !self.world.inject_bugs_before_output(self.at, self.step) {
             let (sent, checked) = self.world.send_output(self.at);
             self.violation = self.violation.take().or(checked.err());

@@ -32,6 +32,8 @@ struct Expected {
     replies: Vec<Value>,
     /// Whether the client was told that the request is never executed.
     is_rejected: bool,
+    /// Whether this read may see a time that no log entry has, so that its reply is unknown.
+    is_ahead_of_log: bool,
 }
 
 impl Expected {
@@ -76,7 +78,8 @@ impl Expected {
 impl GeneratedReplies {
     /// Records a new request. `store` has executed all committed entries.
     pub(crate) fn add(&mut self, number: u64, batch: Batch, store: &Store) {
-        let mut expected = Expected { batch, replies: Vec::new(), is_rejected: false };
+        let mut expected =
+            Expected { batch, replies: Vec::new(), is_rejected: false, is_ahead_of_log: false };
         if expected.batch.is_read_only() {
             expected.allow_state(store);
             self.reads.insert(number, expected);
@@ -99,12 +102,23 @@ impl GeneratedReplies {
         Ok(())
     }
 
+    /// Records that full disks keep the leader from committing entries. Keys then expire for its reads
+    /// without an entry. `store` has executed all committed entries.
+    pub(crate) fn record_full_log(&mut self, store: &Store) {
+        if store.next_expiry().is_some() {
+            self.reads.values_mut().for_each(|read| read.is_ahead_of_log = true);
+        }
+    }
+
     /// Checks a reply to a client. Returns `false` for an error that is not the result of the command.
     pub(crate) fn check_reply(&self, number: u64, reply: &Value) -> Result<bool, Violation> {
-        let Expected { batch, replies, .. } =
+        let Expected { batch, replies, is_ahead_of_log, .. } =
             self.reads.get(&number).unwrap_or_else(|| &self.writes[&number]);
         if replies.contains(reply) || is_error(reply) {
             return Ok(replies.contains(reply) && !is_refusal(reply));
+        }
+        if *is_ahead_of_log {
+            return Ok(true);
         }
         fail("C1", format!("the reply to request {number} is {reply:?}, not in {replies:?}: {batch:?}"))
     }

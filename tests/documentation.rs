@@ -174,7 +174,7 @@ fn every_function_that_the_documentation_names_exists() {
     assert!(count >= 15, "the table is found");
 }
 
-/// Rows of docs/limits.md, with the limits that their values state, in this order.
+/// Rows of docs/limits.md and docs/internals/memory.md, with the limits in their values, in this order.
 const LIMITS: &[(&str, &[usize])] = &[
     ("members", &[quorate_raft::MEMBERS_MAX, quorate_raft::VOTERS_MAX]),
     ("nodes in `peers` of a new cluster", &[limits::REPLICAS_MAX]),
@@ -255,7 +255,7 @@ fn numbers(text: &str) -> Vec<usize> {
 
 #[test]
 fn the_table_of_limits_has_the_values_of_the_code() {
-    let page = read("docs/limits.md");
+    let page = read("docs/limits.md") + &read("docs/internals/memory.md");
     for (name, expected) in LIMITS {
         let start = format!("| {name} |");
         let value = page.lines().find_map(|line| line.strip_prefix(&start)?.split('|').next());

@@ -52,7 +52,7 @@ def _run_cargo(options: List[str], programs: Sequence[str]) -> int:
 
 def build() -> int:
     """Builds the release programs, and returns the exit status of cargo."""
-    print("building the release programs. The first time, this takes about five minutes on two "
+    print("building the release programs. The first time, this takes up to ten minutes on two "
           "cores,\nmost of it without output after 'Compiling quorate'.", file=sys.stderr)
     return _run_cargo(["--release", "--features", "developer"], PROGRAMS)
 

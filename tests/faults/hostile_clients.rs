@@ -92,7 +92,7 @@ fn an_oversized_request_gets_an_error_with_the_limit_and_the_connection_stays_us
         assert_eq!(client.run(&["GET", "k"]), Reply::Nil);
     }
     let grown = figures::resident(process).saturating_sub(before);
-    // An I/O thread may use 16 MiB (docs/limits.md), but that would hide a buffered value. One connection has
+    // An I/O thread may use 16 MiB for its buffers, but that would hide a buffered value. One connection has
     // only a small part of it, and the allocator keeps a few MiB that the node's thread has freed.
     let bound = if figures::io_threads(process) == 0 { 3 << 20 } else { 8 << 20 };
     assert!(grown < bound, "the node buffers none of it: {grown} bytes");

@@ -125,6 +125,16 @@ fn a_version_with_a_lower_capacity_waits_until_the_data_fits() {
 }
 
 #[test]
+fn one_entry_leaves_spare_memory_to_the_other_consumers() {
+    let mut leader = Leader::new();
+    let mebibytes = [1 << 30, 16 << 30].map(|total| {
+        leader.replica.update_room(quorate_base::budget::Budget::new(total).keys_max());
+        leader.replica.store().room().keys_max() >> 20
+    });
+    assert_eq!(mebibytes, [500, 13_770]);
+}
+
+#[test]
 fn a_write_that_changes_nothing_needs_no_log_entry() {
     let mut leader = Leader::new();
     assert_eq!(leader.execute(&["set", "lock", "a", "nx"]), (Response::Done(vec![Value::Okay]), 1));

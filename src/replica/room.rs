@@ -16,6 +16,10 @@ const EXCESS_BYTES_MIN: u64 = 16 << 20;
 /// many bytes if that is more. So the consumers of a queue can continue to empty it.
 const EXCESS_WHEN_FULL_BYTES_MIN: u64 = 1 << 20;
 
+/// The keys that one entry adds must leave half of the spare memory to the other consumers, or this many
+/// bytes if that is less. Their shares only shrink after the entry.
+const BESIDE_GROWTH_BYTES: u64 = 768 << 20;
+
 impl Replica {
     /// Sets the capacity of the smallest voter that will execute the next entries, in bytes; 0 if it is
     /// unknown. Also updates the room for reads and jobs, so it must be called in each turn.
@@ -39,7 +43,7 @@ impl Replica {
         let to_allocated =
             |bytes: u64| bytes.saturating_add(self.store.allocated_bytes()).saturating_sub(memory);
         let allowed = self.allowed_memory(memory, request_bytes as u64).map_or(u64::MAX, to_allocated);
-        let survivable = self.survivable_memory().map_or(u64::MAX, to_counted);
+        let survivable = self.survivable_memory(memory).map_or(u64::MAX, to_counted);
         Room::new(self.smallest_voter.with_keys(memory), allowed, survivable)
     }
 
@@ -52,11 +56,12 @@ impl Replica {
         Some(limit.max(memory).saturating_add((limit / 4).max(EXCESS_BYTES_MIN) + 2 * request_bytes))
     }
 
-    /// The size of the keys that the smallest voter survives, if that is known.
-    fn survivable_memory(&self) -> Option<u64> {
+    /// The size to which one entry can raise the keys on the smallest voter, if that is known.
+    fn survivable_memory(&self, memory: u64) -> Option<u64> {
         let budget = Some(self.smallest_voter).filter(|budget| budget.total() > 0)?;
         // A higher `maxmemory` counts as far as the machine can have room for it.
         let limit = self.memory_limit().bytes.min(budget.total() / 5 * 4).max(budget.keys_max());
-        Some(limit.saturating_add(limit / 8))
+        let spare = budget.with_keys(memory).spare() as u64;
+        Some(limit.saturating_add(limit / 8).min(memory + spare - BESIDE_GROWTH_BYTES.min(spare / 2)))
     }
 }

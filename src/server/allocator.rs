@@ -47,7 +47,10 @@ const COLLECTED_BYTES_MAX: usize = 256 << 20;
 /// The allocator returns memory that was unused for four times as long, in milliseconds.
 const PURGE_DELAY_MS: c_long = 500;
 
-/// See [`Pages::save_memory`]; in KiB.
+/// With less spare memory than this, in bytes, large values that were freed during the delay could fill it.
+const SCARCE_BYTES: usize = 2 << 30;
+
+/// Blocks from this size on are then returned without the delay, in KiB.
 const IMMEDIATE_PURGE_KIB: c_long = 1 << 10;
 
 /// The smallest piece of memory that the allocator returns without and with huge pages, in KiB.
@@ -87,6 +90,8 @@ pub struct Pages {
     is_managed: bool,
     /// Whether the process may use huge pages. An administrator can forbid them.
     may_be_huge: bool,
+    /// Whether large blocks are returned without a delay.
+    returns_at_once: bool,
     is_store_large: bool,
     /// Whether the store is large, and was written recently.
     wants_huge: bool,
@@ -127,6 +132,13 @@ impl Pages {
         if self.is_managed {
             self.choose_size(false);
             self.may_be_huge = false;
+            self.record_spare_memory(0);
+        }
+    }
+
+    /// Once the spare memory of the node has been scarce, large blocks are returned without a delay.
+    pub(super) fn record_spare_memory(&mut self, bytes: usize) {
+        if self.is_managed && bytes < SCARCE_BYTES && !std::mem::replace(&mut self.returns_at_once, true) {
             mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_immediate_size, IMMEDIATE_PURGE_KIB);
         }
     }
@@ -136,6 +148,7 @@ impl Pages {
         Pages {
             is_managed: false,
             may_be_huge: false,
+            returns_at_once: false,
             is_store_large: true,
             wants_huge: true,
             written: ClusterTime(0),

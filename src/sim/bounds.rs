@@ -77,6 +77,8 @@ impl World {
         // After a pause, all timeouts begin again.
         let was_paused = now.monotonic > machine.checked_at + ELECTION_TIMEOUT;
         machine.checked_at = now.monotonic;
+        // A node checks its timeouts before it applies the entries that have just been committed.
+        let was_behind = std::mem::replace(&mut machine.checked_applied, status.applied) < status.commit;
         let can_time_out = |request: &Pending| request.deadline.is_some();
         machine
             .requests
@@ -88,7 +90,7 @@ impl World {
         let may_be_delayed = self.settings.work_max.is_some() || self.settings.memory_limit.bytes > 0;
         for (number, request) in pending.requests().iter().filter(|(_, request)| can_time_out(request)) {
             let since = machine.requests.entry(*number).or_insert(time);
-            let is_behind = request.may_take_effect() && status.applied < status.commit;
+            let is_behind = request.may_take_effect() && was_behind;
             if (may_be_delayed || is_behind)
                 && request.deadline.is_some_and(|it| (time..=time + timeout).contains(&it))
             {

@@ -492,7 +492,9 @@ impl World {
         let is_watching =
             self.clients[at].requests.iter().any(|request| matches!(request.kind, RequestKind::Watch(_)));
         let action = self.settings.clients.after_pipeline;
-        if is_watching || action == AfterPipeline::KeepOpen {
+        // A node drops a command that waits on an ended connection, so its client would repeat it for ever.
+        let must_complete = self.faults_stopped && self.settings.clients.has_generated;
+        if is_watching || must_complete || action == AfterPipeline::KeepOpen {
             return;
         }
         self.clients[at].is_used_up = true;

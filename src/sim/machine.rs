@@ -95,6 +95,8 @@ pub(crate) struct Machine {
     pub(super) requests: BTreeMap<RequestNumber, Instant>,
     /// When `requests` was last checked.
     pub(super) checked_at: Instant,
+    /// The last applied entry at that time.
+    pub(super) checked_applied: Index,
     /// For `Bug::LyingDisk`: an old copy of the log's disk. After a power failure, it takes the place of the
     /// disk.
     pub(super) old_log: Option<SimDisk>,
@@ -201,6 +203,7 @@ impl Machine {
             deferred: Vec::new(),
             requests: BTreeMap::new(),
             checked_at: Instant(0),
+            checked_applied: Index(0),
             old_log: None,
             bug_state: BugState::default(),
             clock_stopped: Span(0),

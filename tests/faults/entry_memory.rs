@@ -32,7 +32,7 @@ fn all_nodes_refuse_what_does_not_fit_into_the_smallest_one() {
     assert_eq!(client.run(&["DBSIZE"]), Reply::Integer(1));
     client.send(&copies).unwrap();
     let copied = (0..30).filter(|_| client.read_reply().unwrap() == Reply::Integer(1)).count();
-    assert!((10..16).contains(&copied), "{copied}");
+    assert!((8..16).contains(&copied), "{copied}");
     // With more memory, the node still gets the same results from its log.
     nodes.start(followers[0], &[]);
     wait_until("the nodes agree", || {

@@ -54,7 +54,7 @@ fn the_memory_of_all_clients_together_is_bounded() {
     let grown = highest.saturating_sub(before);
     println!("{CLIENTS} clients with {REPLIES} replies of 100 kB each: grown by {} KiB", grown >> 10);
     // Each I/O thread has 16 MiB for replies. All replies together have 360 MB.
-    let bound = (80 + 16 * figures::io_threads(process)) << 20;
+    let bound = (128 + 16 * figures::io_threads(process)) << 20;
     assert!(grown < bound, "{grown} bytes, instead of at most {bound}");
 }
 

@@ -96,7 +96,8 @@ class ControlPlane:
         self.nodes = nodes = RestorableNodes(folder)
         stack.enter_context(nodes)
         nodes.start_all()
-        self.apiservers = [stack.enter_context(Apiserver(program, nodes, folder, *OPTIONS))
+        access = nodes.access()
+        self.apiservers = [stack.enter_context(Apiserver(program, access, folder, *OPTIONS))
                            for _ in range(2)]
         self.components = []
         for name in ("kube-controller-manager", "kube-scheduler"):

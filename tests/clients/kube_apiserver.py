@@ -76,6 +76,10 @@ class TlsNodes(QuorateNodes):
         address = f"tls:{HOST}:{self.tls_ports[name]}"
         return super().command(name) + self._options + ["--etcd", address]
 
+    def access(self) -> tuple[list[str], str]:
+        """The URLs of the etcd ports with TLS, and the folder with the certificates."""
+        return [f"https://{HOST}:{port}" for port in self.tls_ports.values()], self.certificates
+
     def terms(self) -> list[str]:
         return [self._info(name)["term"] for name in self.names()]
 
@@ -83,7 +87,8 @@ class TlsNodes(QuorateNodes):
 class Apiserver:
     """A kube-apiserver process. Use it in a `with` statement, which waits until it is ready."""
 
-    def __init__(self, program: str, nodes: TlsNodes, folder: str, *options: str):
+    def __init__(self, program: str, access: tuple[list[str], str], folder: str, *options: str):
+        urls, certificates = access
         self.port = choose_ports(1)
         self._folder = folder
         tokens, key = os.path.join(folder, "tokens"), os.path.join(folder, "accounts.key")
@@ -91,19 +96,20 @@ class Apiserver:
             file.write(f"{TOKEN},admin,1,system:masters\n")
         if not os.path.exists(key):
             subprocess.run(["openssl", "genrsa", "-out", key], check=True, capture_output=True)
-        servers = ",".join(f"https://{HOST}:{port}" for port in nodes.tls_ports.values())
+        etcd_tls = [f"--etcd-cafile={certificates}/ca.crt",
+                    f"--etcd-certfile={certificates}/client.crt",
+                    f"--etcd-keyfile={certificates}/client.key"]
         self._command = [
-            program, f"--etcd-servers={servers}", f"--etcd-cafile={nodes.certificates}/ca.crt",
-            f"--etcd-certfile={nodes.certificates}/client.crt",
-            f"--etcd-keyfile={nodes.certificates}/client.key",
-            f"--tls-cert-file={nodes.certificates}/node1.crt",
-            f"--tls-private-key-file={nodes.certificates}/node1.key",
+            program, f"--etcd-servers={','.join(urls)}",
+            *(etcd_tls if urls[0].startswith("https:") else []),
+            f"--tls-cert-file={certificates}/node1.crt",
+            f"--tls-private-key-file={certificates}/node1.key",
             f"--bind-address={HOST}", f"--advertise-address={HOST}", f"--secure-port={self.port}",
             "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/16",
             f"--token-auth-file={tokens}", "--service-account-issuer=https://localhost",
             f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}",
             *options]
-        self._tls = ssl.create_default_context(cafile=f"{nodes.certificates}/ca.crt")
+        self._tls = ssl.create_default_context(cafile=f"{certificates}/ca.crt")
         self._process: ServerProcess | None = None
 
     def __enter__(self) -> "Apiserver":
@@ -225,11 +231,12 @@ def restart_with(program: str, objects: Objects, folder: str) -> str:
     with nodes:
         nodes.start_all()
         terms = nodes.terms()
-        with Apiserver(program, nodes, folder) as apiserver:
+        with Apiserver(program, nodes.access(), folder) as apiserver:
             create(apiserver, objects)
         before = usage.resident_bytes(nodes.pids())
         began = time.monotonic()
-        with OtherClients(nodes) as others, Apiserver(program, nodes, folder) as apiserver:
+        with OtherClients(nodes) as others, \
+                Apiserver(program, nodes.access(), folder) as apiserver:
             # Only the cache answers this request, so it has read all objects.
             apiserver.await_success(f"{objects.path()}?resourceVersion=0&labelSelector=none")
             seconds, waits = time.monotonic() - began, sorted(others.waits)

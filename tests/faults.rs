@@ -67,6 +67,7 @@ mod faults {
     mod large_values;
     mod last_release;
     mod like_redis;
+    mod listener_roles;
     mod local_commands;
     mod long_commands;
     mod long_scripts;
@@ -94,6 +95,8 @@ mod faults {
     mod shard_users;
     mod shards;
     mod signals;
+    mod single_server;
+    mod single_server_difference;
     mod small_memory;
     mod small_restarts;
     mod soak;

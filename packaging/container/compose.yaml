@@ -18,7 +18,7 @@ x-environment: &environment
   # IP addresses, so that the nodes do not depend on name resolution.
   QUORATE_PEERS: 1=tcp:172.30.77.11:16379,2=tcp:172.30.77.12:16379,3=tcp:172.30.77.13:16379
   QUORATE_PEER_SECRET_FILE: /peer-secret
-  QUORATE_CLIENT: tcp:0.0.0.0:6379
+  QUORATE_CLIENT: single=tcp:0.0.0.0:6379
   QUORATE_HTTP: tcp:0.0.0.0:7379
   QUORATE_PASSWORD: ${QUORATE_PASSWORD:?see the first lines of this file}
   # Creates the cluster at the first start. Afterwards, replace QUORATE_BOOTSTRAP by QUORATE_JOIN: then a node

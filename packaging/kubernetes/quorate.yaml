@@ -142,7 +142,7 @@ spec:
               value: 0=tcp:quorate-0:16379,1=tcp:quorate-1:16379,2=tcp:quorate-2:16379
             - {name: QUORATE_PEER, value: "tcp:0.0.0.0:16379"}
             - {name: QUORATE_PEER_SECRET_FILE, value: /secrets/peer-secret}
-            - {name: QUORATE_CLIENT, value: "tcp:0.0.0.0:6379"}
+            - {name: QUORATE_CLIENT, value: "single=tcp:0.0.0.0:6379"}
             - {name: QUORATE_HTTP, value: "tcp:0.0.0.0:7379"}
             - name: QUORATE_PASSWORD
               valueFrom:

@@ -14,6 +14,13 @@ pub fn parse_database<'a>(name: &'a str, text: &str) -> Option<(&'a str, u64)> {
     Some((name.strip_prefix("db")?, keys.parse().ok()?))
 }
 
+/// The ids and client addresses of all nodes. `None` unless the listener is a single server, which lacks
+/// CLUSTER NODES.
+pub fn parse_client_addresses(fields: &BTreeMap<String, String>) -> Option<Vec<(u16, &str)>> {
+    let entries = fields.get("client_addresses")?.split(',').filter_map(|entry| entry.split_once('='));
+    Some(entries.filter_map(|(id, address)| Some((id.parse().ok()?, address))).collect())
+}
+
 /// Whether two nodes with these fields belong to one cluster. A node that is behind may not know the random
 /// id of its cluster yet, and then reports its `bootstrap_id` instead.
 pub fn is_same_cluster(one: &BTreeMap<String, String>, other: &BTreeMap<String, String>) -> bool {

@@ -14,7 +14,7 @@ pub use connection::{
     ADDRESS_DEFAULT, Client, InvalidReply, Reply, Socket, default_addresses, encode, parse_addresses,
     read_reply,
 };
-pub use info::{is_same_cluster, parse_database, parse_info};
+pub use info::{is_same_cluster, parse_client_addresses, parse_database, parse_info};
 pub use login::Login;
 pub use shards::{FoundShard, RequestError, ShardClient, Shards, address_of_node, reported_address};
 pub use value::{Aggregate, Value};

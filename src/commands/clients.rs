@@ -10,7 +10,7 @@ use super::spec::{Command, Keys, Run, commands};
 pub(super) const COMMANDS: &[Command] = commands! {
     "monitor" 1 [ADMIN NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "server" "1.0.0" "O(1)"
-        "Shows the commands that this node receives from its clients, until RESET."
+        "Shows the commands of all clients, until RESET."
         => Run::Subscription(monitor);
 };
 

@@ -9,7 +9,7 @@ use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::clients;
-use super::context::{Call, ClientState, tracking};
+use super::context::{Call, ClientState, ListenerRole, NodeInfo, VERSION_WITHOUT_ROLE, tracking};
 use super::error::CommandError;
 use super::spec::{Command, Keys, Run, Special, commands};
 use super::subcommands::{container, help};
@@ -17,10 +17,6 @@ use crate::properties::DatabaseUse;
 use crate::tips;
 
 const INVALID_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
-
-/// The version of Redis that is reported to clients. Client libraries use it to enable features: the cache of
-/// redis-py needs at least 7.4. Version 8 would also promise JSON and search.
-pub(super) const REDIS_VERSION: &str = "7.4.0";
 
 /// The longest name of a connection, in bytes.
 const NAME_BYTES_MAX: usize = 256;
@@ -113,12 +109,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Returns information about the connection."
         => Run::Special(Special::ClientInfo),
         tips: &[tips::VARYING_OUTPUT];
-    "client|kill" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
+    "client|kill" -3 [ADMIN NOSCRIPT LOADING STALE FOR_ALL_NODES] [CONNECTION] Keys::None,
         "connection" "2.4.0" "O(N) with N connections"
         "Closes connections."
         syntax "<address | filter value [filter value ...]>"
         => Run::Special(Special::ClientKill);
-    "client|list" -2 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
+    "client|list" -2 [ADMIN NOSCRIPT LOADING STALE FOR_ALL_NODES] [CONNECTION] Keys::None,
         "connection" "2.4.0" "O(N) with N connections"
         "Returns information about all connections."
         syntax "[ID id [id ...]] [filter value ...]"
@@ -134,9 +130,9 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Accepted for compatibility; has no effect."
         syntax "<ON | OFF>"
         => Run::Local(on_or_off);
-    "client|pause" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
+    "client|pause" -3 [ADMIN NOSCRIPT LOADING STALE FOR_ALL_NODES] [CONNECTION] Keys::None,
         "connection" "2.9.50" "O(1)"
-        "Lets the commands of all clients of this node wait for some time."
+        "Lets the commands of all clients wait for some time."
         syntax "milliseconds [WRITE | ALL]"
         => Run::Local(clients::pause);
     "client|reply" 3 [NOSCRIPT LOADING STALE SETS_REPLY_MODE] [CONNECTION] Keys::None,
@@ -165,12 +161,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "connection" "6.2.0" "O(1)"
         "Returns how keys are tracked for the connection."
         => Run::Local(tracking::info);
-    "client|unblock" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
+    "client|unblock" -3 [ADMIN NOSCRIPT LOADING STALE FOR_ALL_NODES] [CONNECTION] Keys::None,
         "connection" "5.0.0" "O(log N) with N connections"
         "Ends the wait of a client that is blocked."
         syntax "id [TIMEOUT | ERROR]"
         => Run::Special(Special::ClientUnblock);
-    "client|unpause" 2 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Keys::None,
+    "client|unpause" 2 [ADMIN NOSCRIPT LOADING STALE FOR_ALL_NODES] [CONNECTION] Keys::None,
         "connection" "6.2.0" "O(1)"
         "Ends the effect of CLIENT PAUSE."
         => Run::Local(clients::unpause);
@@ -207,6 +203,8 @@ pub struct Hello {
     protocol: Protocol,
     name: Option<Vec<u8>>,
     is_in_shard: bool,
+    /// The version of Redis in the reply.
+    version: Box<str>,
 }
 
 impl<'a> Handshake<'a> {
@@ -252,7 +250,8 @@ impl<'a> Handshake<'a> {
                 }
             };
         }
-        Ok(Handshake { credentials, hello: Some(Hello { protocol, name, is_in_shard: false }) })
+        let hello = Hello { protocol, name, is_in_shard: false, version: VERSION_WITHOUT_ROLE.into() };
+        Ok(Handshake { credentials, hello: Some(hello) })
     }
 }
 
@@ -263,6 +262,12 @@ impl Hello {
         Hello { is_in_shard, ..self }
     }
 
+    /// Sets the mode and the version in the reply to those of a listener.
+    #[must_use]
+    pub fn at(self, role: ListenerRole, node: &NodeInfo) -> Hello {
+        Hello { version: role.redis_version(node).into(), ..self }.in_shard(role.is_in_cluster(node))
+    }
+
     /// Applies the settings to the connection, and writes the reply to HELLO.
     pub fn finish(self, client: &mut ClientState, is_leader: bool, output: &mut Vec<u8>) {
         client.protocol = self.protocol;
@@ -270,19 +275,22 @@ impl Hello {
             client.name = name;
         }
         let mut reply = ReplyWriter::new(output, self.protocol);
-        reply.map(7);
-        for (field, text) in [("server", "redis"), ("version", REDIS_VERSION)] {
+        let has_data = client.role != ListenerRole::Sentinel;
+        reply.map(6 + usize::from(has_data));
+        for (field, text) in [("server", "redis"), ("version", &self.version)] {
             reply.bulk(field.as_bytes());
             reply.bulk(text.as_bytes());
         }
         reply.bulk(b"proto");
         reply.integer(self.protocol.version());
         reply.bulk(b"id");
-        reply.integer(i64::try_from(client.id).unwrap_or(i64::MAX));
+        reply.integer(client.shown_id());
         reply.bulk(b"mode");
-        reply.bulk(if self.is_in_shard { b"cluster" } else { b"standalone" });
-        reply.bulk(b"role");
-        reply.bulk(if is_leader { b"master" } else { b"replica" });
+        reply.bulk(client.role.mode(self.is_in_shard).as_bytes());
+        if has_data {
+            reply.bulk(b"role");
+            reply.bulk(if is_leader { b"master" } else { b"replica" });
+        }
         reply.bulk(b"modules");
         reply.array(0);
     }
@@ -309,7 +317,7 @@ fn echo(call: &mut Call<'_, '_>) {
 }
 
 fn client_id(call: &mut Call<'_, '_>) {
-    call.reply.integer(i64::try_from(call.client.id).unwrap_or(i64::MAX));
+    call.reply.integer(call.client.shown_id());
 }
 
 fn client_getname(call: &mut Call<'_, '_>) {

@@ -10,10 +10,13 @@ use quorate_base::hexadecimal;
 use quorate_base::histogram::Histogram;
 use quorate_base::time::Instant;
 
-use super::connection::REDIS_VERSION;
 use super::context::statistics::UnsuccessfulCalls;
 use super::context::subscriptions::Kind;
-use super::context::{Call, Condition, Member, NodeHealth, NodeInfo, ProcessInfo, ShardCounts};
+use super::context::{
+    Call, ClientTotals, Condition, ListenerRole, Member, NodeHealth, NodeInfo, ProcessInfo, ShardCounts,
+    host_and_port,
+};
+use super::sentinel;
 use super::spec::Command;
 
 /// A section of the reply.
@@ -21,31 +24,54 @@ struct Section {
     title: &'static str,
     /// Whether INFO without arguments shows it.
     is_default: bool,
-    write: fn(&NodeInfo, ProcessInfo) -> String,
+    /// Whether a Sentinel has it, and whether other servers do.
+    is_present: (bool, bool),
+    write: fn(&NodeInfo, Context<'_>) -> String,
+}
+
+/// What a section needs beside the state of the node.
+#[derive(Clone, Copy)]
+struct Context<'a> {
+    process: ProcessInfo,
+    /// The role in which the client's listener acts.
+    role: ListenerRole,
+    /// The address of that listener.
+    address: &'a str,
 }
 
 /// A section that INFO without arguments shows.
-const fn section(title: &'static str, write: fn(&NodeInfo, ProcessInfo) -> String) -> Section {
-    Section { title, is_default: true, write }
+const fn section(title: &'static str, write: fn(&NodeInfo, Context<'_>) -> String) -> Section {
+    Section { title, is_default: true, is_present: (true, true), write }
+}
+
+impl Section {
+    const fn on_request(self) -> Section {
+        Section { is_default: false, ..self }
+    }
+
+    const fn in_sentinel(self, has_it: bool) -> Section {
+        Section { is_present: (has_it, !has_it), ..self }
+    }
 }
 
 /// All sections, in the order of the reply.
-const SECTIONS: [Section; 14] = [
+const SECTIONS: [Section; 15] = [
     section("Server", server),
-    section("Clients", clients),
-    section("Memory", memory),
+    section("Clients", |node, it| clients(node, it.role)),
+    section("Memory", |node, it| memory(node, it.process)),
     section("Persistence", |node, _| persistence(node)),
-    section("Stats", |node, _| stats(node)),
-    section("Replication", |node, _| replication(node)),
-    section("CPU", |_, process| cpu(process)),
+    section("Stats", |node, it| stats(node, it.role)),
+    section("Replication", |node, it| replication(node, it.role)).in_sentinel(false),
+    section("CPU", |_, it| cpu(it.process)),
     // There are no modules.
     section("Modules", |_, _| String::new()),
-    Section { title: "Commandstats", is_default: false, write: |node, _| command_stats(node) },
+    section("Commandstats", |node, _| command_stats(node)).on_request(),
     section("Errorstats", |node, _| error_stats(node)),
-    Section { title: "Latencystats", is_default: false, write: |node, _| latency_stats(node) },
-    section("Cluster", |node, _| cluster(node) + &for_new_shards(node)),
-    section("Keyspace", |node, _| keyspace(node)),
-    section("Raft", |node, _| raft(node)),
+    section("Latencystats", |node, _| latency_stats(node)).on_request(),
+    section("Cluster", |node, it| cluster(node, it.role) + &for_new_shards(node)).in_sentinel(false),
+    section("Keyspace", |node, _| keyspace(node)).in_sentinel(false),
+    section("Sentinel", |node, _| sentinel::info(node)).in_sentinel(true),
+    section("Raft", |node, it| raft(node) + &client_addresses(node, it.role)),
 ];
 
 /// `INFO [section ...]`
@@ -54,29 +80,37 @@ pub(super) fn info(call: &mut Call<'_, '_>) {
     let asks_for = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let asks_for_default = wanted.is_empty() || asks_for("default");
     let asks_for_all = asks_for("all") || asks_for("everything");
-    let process = (call.node.process.info)();
     call.client.has_read_info = true;
+    let role = call.client.role.on(call.node);
+    let context = Context { process: (call.node.process.info)(), role, address: &call.client.local_address };
     let shown = SECTIONS
         .iter()
+        .filter(
+            |section| {
+                if role == ListenerRole::Sentinel { section.is_present.0 } else { section.is_present.1 }
+            },
+        )
         .filter(|section| asks_for_all || asks_for_default && section.is_default || asks_for(section.title));
     let texts =
-        shown.map(|section| format!("# {}\r\n{}", section.title, (section.write)(call.node, process)));
+        shown.map(|section| format!("# {}\r\n{}", section.title, (section.write)(call.node, context)));
     call.reply.verbatim(*b"txt", texts.collect::<Vec<_>>().join("\r\n").as_bytes());
 }
 
-fn server(node: &NodeInfo, process: ProcessInfo) -> String {
+fn server(node: &NodeInfo, Context { process, role, address }: Context<'_>) -> String {
+    let own_port = Some(host_and_port(address).1).filter(|port| *port > 0 && role != ListenerRole::Mixed);
     format!(
-        "redis_version:{REDIS_VERSION}\r\nredis_mode:{}\r\nquorate_version:{}\r\nos:{}\r\n\
+        "redis_version:{}\r\nredis_mode:{}\r\nquorate_version:{}\r\nos:{}\r\n\
          arch_bits:{}\r\nprocess_id:{}\r\nrun_id:{}\r\ntcp_port:{}\r\n\
          server_time_usec:{}\r\nuptime_in_seconds:{}\r\n\
          uptime_in_days:{}\r\n{}",
-        if node.shard.is_some() { "cluster" } else { "standalone" },
+        role.redis_version(node),
+        role.mode(role.is_in_cluster(node)),
         env!("CARGO_PKG_VERSION"),
         process.system,
         usize::BITS,
         process.id,
         hexadecimal::encode(&node.process.run_id),
-        node.port(),
+        own_port.unwrap_or_else(|| node.port()),
         node.clock.microseconds,
         process.uptime,
         process.uptime / 86_400,
@@ -93,12 +127,18 @@ fn certificate(node: &NodeInfo, process: ProcessInfo) -> String {
     format!("tls_certificate_expires_in_seconds:{remaining}\r\n")
 }
 
-fn clients(node: &NodeInfo, _: ProcessInfo) -> String {
-    let (tracking_clients, _) = node.tracking.borrow().counts();
+fn clients(node: &NodeInfo, role: ListenerRole) -> String {
+    let own = ClientTotals::new(node.clients, 0, node.tracking.borrow().counts().0);
+    let (totals, of_node) = match role {
+        ListenerRole::Single => {
+            (own.plus(node.modes.other_clients.get()), format!("clients_of_node:{}\r\n", own.connected))
+        }
+        _ => (own, String::new()),
+    };
+    let ClientTotals { connected, connected_max, blocked, tracking } = totals;
     format!(
-        "connected_clients:{}\r\nmaxclients:{}\r\ntracking_clients:{tracking_clients}\r\n\
-         blocked_clients:{}\r\n",
-        node.clients.connected, node.clients.connected_max, node.clients.blocked,
+        "connected_clients:{connected}\r\nmaxclients:{connected_max}\r\ntracking_clients:{tracking}\r\n\
+         blocked_clients:{blocked}\r\n{of_node}"
     )
 }
 
@@ -161,9 +201,9 @@ fn persistence(node: &NodeInfo) -> String {
     )
 }
 
-fn stats(node: &NodeInfo) -> String {
+fn stats(node: &NodeInfo, role: ListenerRole) -> String {
     let statistics = node.statistics.borrow();
-    let channels = |kind| node.subscriptions.borrow().all(kind).len();
+    let channels = |kind| node.subscriptions.borrow().count_names_in(role.scope(node), kind);
     let (keys, (_, tracked_keys)) = (node.keyspace.key_counts, node.tracking.borrow().counts());
     let (tracked_items, tracked_prefixes) = node.tracking.borrow().reader_counts();
     let denied = |reason| node.denials.lock().counts.get(reason).copied().unwrap_or(0);
@@ -198,10 +238,10 @@ fn stats(node: &NodeInfo) -> String {
 }
 
 /// The leader is the master, and the other nodes are its replicas. The offsets are indexes of log entries.
-fn replication(node: &NodeInfo) -> String {
-    let (offset, id) = (node.status.commit.0, node.cluster_id.0);
-    if node.is_leader() {
-        let connected = || node.links.iter().filter(|link| link.is_connected);
+fn replication(node: &NodeInfo, role: ListenerRole) -> String {
+    let (offset, id, is_single) = (node.status.commit.0, node.cluster_id.0, role == ListenerRole::Single);
+    if node.is_leader() || is_single {
+        let connected = || node.links.iter().filter(|link| link.is_connected && !is_single);
         let mut text = format!("role:master\r\nconnected_slaves:{}\r\n", connected().count());
         for (number, link) in connected().enumerate() {
             let member = node.members.iter().find(|member| member.id == link.to);
@@ -266,8 +306,14 @@ fn latency_stats(node: &NodeInfo) -> String {
     node.statistics.borrow().commands().map(|(command, latencies)| line(command.name, latencies)).collect()
 }
 
-fn cluster(node: &NodeInfo) -> String {
-    let Some(shard) = &node.shard else { return format!("cluster_enabled:0\r\n{}", unfit_for_shards(node)) };
+fn cluster(node: &NodeInfo, role: ListenerRole) -> String {
+    let Some(shard) = &node.shard else {
+        return format!(
+            "cluster_enabled:{}\r\n{}",
+            u8::from(role.is_in_cluster(node)),
+            unfit_for_shards(node)
+        );
+    };
     let ShardCounts { shards, owned, planned, sealed, arriving, progress } = ShardCounts::of(shard);
     format!(
         "cluster_enabled:1\r\nshard:{}\r\nshards:{shards}\r\nshard_slots:{owned}\r\n\
@@ -362,6 +408,15 @@ fn raft(node: &NodeInfo) -> String {
         let _ = write!(text, "disconnected_members:{}\r\n", ids.join(","));
     }
     text
+}
+
+/// Where the tools of quorate find the other nodes, at a listener without CLUSTER NODES.
+fn client_addresses(node: &NodeInfo, role: ListenerRole) -> String {
+    if role != ListenerRole::Single {
+        return String::new();
+    }
+    let members = node.members.iter().map(|member| format!("{}={}", member.id.0, member.client_address));
+    format!("client_addresses:{}\r\n", members.collect::<Vec<_>>().join(","))
 }
 
 #[cfg(test)]

@@ -13,9 +13,9 @@
 //!
 //! Differences from Redis:
 //!
-//! * PUBLISH returns the number of subscribers of the node that receives it, as in Redis Cluster; in a
-//!   script and in a request with a token (`ONCE`) it returns 0. PUBSUB also reports only the
-//!   subscribers of one node.
+//! * PUBLISH and PUBSUB count the subscribers of all nodes only at a listener with the role `single`, and
+//!   otherwise those of one node, as in Redis Cluster.
+//! * In a script and in a request with a token (`ONCE`), PUBLISH returns 0.
 //! * Subscriptions cannot be changed in a transaction.
 
 use quorate_base::limits::KEYS_PER_COMMAND_MAX;
@@ -25,7 +25,7 @@ use quorate_wire::resp::number::matches;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::arguments::{to_key, to_pattern};
-use super::context::subscriptions::{Kind, SubscriptionCounts, Subscriptions};
+use super::context::subscriptions::{Kind, Scope, SubscriptionCounts, Subscriptions};
 use super::context::{Call, ClientState};
 use super::error::CommandError;
 use super::execute::{common_slot, redirection};
@@ -88,7 +88,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         => Run::Local(container);
     "pubsub|channels" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "2.8.0" "O(N) with N channels"
-        "Returns the channels with subscribers on this node."
+        "Returns the channels with subscribers."
         syntax "[pattern]"
         => Run::Local(|call| channels_with_subscribers(call, Kind::Channel));
     "pubsub|help" 2 [LOADING STALE] [] Keys::None,
@@ -97,21 +97,21 @@ pub(super) const COMMANDS: &[Command] = commands! {
         => Run::Local(|call| help(call, COMMANDS));
     "pubsub|numpat" 2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "2.8.0" "O(1)"
-        "Returns the number of patterns with subscribers on this node."
+        "Returns the number of patterns with subscribers."
         => Run::Local(number_of_patterns);
     "pubsub|numsub" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "2.8.0" "O(N) with N channels"
-        "Returns the number of subscribers of channels on this node."
+        "Returns the number of subscribers of channels."
         syntax "[channel ...]"
         => Run::Local(|call| subscriber_counts(call, Kind::Channel));
     "pubsub|shardchannels" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
-        "Returns the shard channels with subscribers on this node."
+        "Returns the shard channels with subscribers."
         syntax "[pattern]"
         => Run::Local(|call| channels_with_subscribers(call, Kind::ShardChannel));
     "pubsub|shardnumsub" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
-        "Returns the number of subscribers of shard channels on this node."
+        "Returns the number of subscribers of shard channels."
         syntax "[channel ...]"
         => Run::Local(|call| subscriber_counts(call, Kind::ShardChannel));
 };
@@ -171,8 +171,12 @@ fn subscribe(call: &mut Call<'_, '_>, kind: Kind) {
         return call.reply.error(&error);
     }
     if !call.node.subscriptions.borrow().has_room_for(names) {
-        let error = "ERR the clients of this node have too many subscriptions; connect to another node";
-        return call.reply.error(error);
+        return call.reply.error(match call.client.role.scope(call.node) {
+            Scope::Node => {
+                "ERR the clients of this node have too many subscriptions; connect to another node"
+            }
+            Scope::Cluster => "ERR the clients of this cluster have too many subscriptions",
+        });
     }
     for name in names {
         call.node.subscriptions.borrow_mut().add(call.client.id, kind, name);
@@ -296,22 +300,24 @@ fn channels_with_subscribers(call: &mut Call<'_, '_>, kind: Kind) {
         Err(CommandError(error)) => return call.reply.error(&error),
     };
     let subscriptions = call.node.subscriptions.borrow();
-    let found = || subscriptions.all(kind).filter(|(name, _)| matches(pattern, name));
+    let scope = call.client.role.scope(call.node);
+    let found = || subscriptions.names_in(scope, kind).filter(|name| matches(pattern, name));
     call.reply.array(found().count());
-    found().for_each(|(name, _)| call.reply.bulk(name));
+    found().for_each(|name| call.reply.bulk(name));
 }
 
 /// `PUBSUB NUMSUB [channel ...]`, and the same with `SHARDNUMSUB`
 fn subscriber_counts(call: &mut Call<'_, '_>, kind: Kind) {
-    let names = &call.words[2..];
+    let (names, scope) = (&call.words[2..], call.client.role.scope(call.node));
     call.reply.array(2 * names.len());
     for name in names {
         call.reply.bulk(name);
-        call.reply.integer(to_i64(call.node.subscriptions.borrow().count(kind, name)));
+        call.reply.integer(to_i64(call.node.subscriptions.borrow().count_in(scope, kind, name)));
     }
 }
 
 /// `PUBSUB NUMPAT`
 fn number_of_patterns(call: &mut Call<'_, '_>) {
-    call.reply.integer(to_i64(call.node.subscriptions.borrow().all(Kind::Pattern).len()));
+    let scope = call.client.role.scope(call.node);
+    call.reply.integer(to_i64(call.node.subscriptions.borrow().count_names_in(scope, Kind::Pattern)));
 }

@@ -13,7 +13,7 @@ use quorate_store::Message;
 use quorate_wire::resp::ReplyWriter;
 use quorate_wire::resp::hash_slot::SLOTS;
 
-use super::context::{Call, Member, NodeInfo};
+use super::context::{Call, Member, NodeInfo, host_and_port};
 use super::spec::{Command, Keys, Run, commands};
 use super::subcommands::{container, help};
 use super::topology::name_in;
@@ -71,9 +71,9 @@ pub(super) const COMMANDS: &[Command] = commands! {
 /// The message that Sentinels publish when the master has changed. `former` is the leader before the change.
 /// `None` if clients cannot reach the new leader.
 pub fn switch_master(node: &NodeInfo, former: NodeId) -> Option<Message> {
-    let (host, port) = leader(node).filter(|_| has_all_slots(node))?.host_and_port();
+    let (host, port) = server_of(leader(node).filter(|_| has_all_slots(node))?);
     let former = node.members.iter().find(|member| member.id == former);
-    let (former_host, former_port) = former.map(Member::host_and_port).unwrap_or_default();
+    let (former_host, former_port) = former.map(server_of).unwrap_or_default();
     let payload = format!("{} {former_host} {former_port} {host} {port}", node.cluster);
     let channel = Box::from(*b"+switch-master");
     Some(Message { is_sharded: false, channel, payload: payload.into_bytes().into() })
@@ -88,7 +88,39 @@ fn has_all_slots(node: &NodeInfo) -> bool {
 
 /// The leader, if clients can reach it.
 fn leader(node: &NodeInfo) -> Option<&Member> {
-    node.leader().filter(|leader| leader.is_reachable())
+    node.leader().filter(|leader| !server_address(leader).is_empty())
+}
+
+/// Where clients in Sentinel mode reach the keys of a member; empty if that is unknown.
+fn server_address(member: &Member) -> &str {
+    member.sentinel_addresses.as_ref().map_or(&member.client_address, |addresses| &addresses.server)
+}
+
+/// The same for the commands of a Sentinel.
+fn sentinel_address(member: &Member) -> &str {
+    member.sentinel_addresses.as_ref().map_or(&member.client_address, |addresses| &addresses.sentinel)
+}
+
+fn server_of(member: &Member) -> (String, u16) {
+    host_and_port(server_address(member))
+}
+
+/// The section `Sentinel` of INFO.
+pub(super) fn info(node: &NodeInfo) -> String {
+    let line = |(member, flags): (&Member, &str)| {
+        let (name, (host, port), count) = (&node.cluster, server_of(member), node.members.len());
+        let status = if flags == "master" { "ok" } else { "odown" };
+        let replicas = count - 1;
+        format!(
+            "master0:name={name},status={status},address={host}:{port},slaves={replicas},sentinels={count}\r\n"
+        )
+    };
+    let master = find_master(node).filter(|_| has_all_slots(node)).map(line);
+    format!(
+        "sentinel_masters:{}\r\nsentinel_tilt:0\r\n{}",
+        u8::from(master.is_some()),
+        master.unwrap_or_default()
+    )
 }
 
 fn is_master_name(call: &Call<'_, '_>) -> bool {
@@ -116,7 +148,7 @@ fn master_address(call: &mut Call<'_, '_>) {
     let Some(leader) = leader(call.node).filter(|_| is_master_name(call)) else {
         return call.reply.null_array();
     };
-    let (host, port) = leader.host_and_port();
+    let (host, port) = server_of(leader);
     call.reply.array(2);
     call.reply.bulk(host.as_bytes());
     call.reply.bulk(port.to_string().as_bytes());
@@ -155,7 +187,7 @@ fn write_master(node: &NodeInfo, (member, flags): (&Member, &str), reply: &mut R
     let others = (node.members.len() - 1).to_string();
     write_fields(
         reply,
-        member,
+        (member, server_address(member)),
         &node.cluster,
         flags,
         &[
@@ -172,12 +204,12 @@ fn write_master(node: &NodeInfo, (member, flags): (&Member, &str), reply: &mut R
 /// `other_fields`.
 fn write_fields(
     reply: &mut ReplyWriter<'_>,
-    member: &Member,
+    (member, address): (&Member, &str),
     name: &str,
     flags: &str,
     other_fields: &[(&str, &str)],
 ) {
-    let (host, port) = member.host_and_port();
+    let (host, port) = host_and_port(address);
     let (port, id) = (port.to_string(), name_in(None, member.id));
     let common_fields = [("name", name), ("ip", &*host), ("port", &*port), ("runid", &*id), ("flags", flags)];
     reply.map(common_fields.len() + other_fields.len());
@@ -191,31 +223,33 @@ fn write_fields(
 /// name is its address. Members to which this node has no connection are marked as disconnected.
 fn write_members(
     node: &NodeInfo,
-    members: &[&Member],
+    members: &[(&Member, &str)],
     kind: &str,
     other_fields: &[(&str, &str)],
     reply: &mut ReplyWriter<'_>,
 ) {
     reply.array(members.len());
-    for member in members {
-        let (host, port) = member.host_and_port();
+    for (member, address) in members {
+        let (host, port) = host_and_port(address);
         let flags = if node.is_responsive(member.id) {
             kind.to_owned()
         } else {
             format!("{kind},s_down,disconnected")
         };
-        write_fields(reply, member, &format!("{host}:{port}"), &flags, other_fields);
+        write_fields(reply, (member, address), &format!("{host}:{port}"), &flags, other_fields);
     }
+}
+
+/// The members that have an address of one kind, with this address.
+fn reachable(node: &NodeInfo, except: Option<NodeId>, address: fn(&Member) -> &str) -> Vec<(&Member, &str)> {
+    let members = node.members.iter().filter(|member| Some(member.id) != except);
+    members.map(|member| (member, address(member))).filter(|(_, address)| !address.is_empty()).collect()
 }
 
 /// `SENTINEL REPLICAS name`: the members except the leader
 fn replicas(node: &NodeInfo, reply: &mut ReplyWriter<'_>) {
-    let followers: Vec<&Member> = node
-        .members
-        .iter()
-        .filter(|member| Some(member.id) != node.status.leader && member.is_reachable())
-        .collect();
-    let (host, port) = node.leader().map(Member::host_and_port).unwrap_or_default();
+    let followers = reachable(node, node.status.leader, server_address);
+    let (host, port) = node.leader().map(server_of).unwrap_or_default();
     write_members(
         node,
         &followers,
@@ -233,9 +267,7 @@ fn replicas(node: &NodeInfo, reply: &mut ReplyWriter<'_>) {
 
 /// `SENTINEL SENTINELS name`: the members except this node
 fn sentinels(node: &NodeInfo, reply: &mut ReplyWriter<'_>) {
-    let others: Vec<&Member> =
-        node.members.iter().filter(|member| member.id != node.id && member.is_reachable()).collect();
-    write_members(node, &others, "sentinel", &[], reply);
+    write_members(node, &reachable(node, Some(node.id), sentinel_address), "sentinel", &[], reply);
 }
 
 /// `SENTINEL CKQUORUM name`

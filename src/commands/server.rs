@@ -5,8 +5,7 @@ use quorate_store::{Database, Databases, Keyspace, Store, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use super::arguments::{Arguments, to_integer, to_option};
-use super::connection::REDIS_VERSION;
-use super::context::{Call, Member};
+use super::context::{Call, ListenerRole, Member};
 use super::error::{CommandError, quote};
 use super::keyspace::collections::to_count;
 use super::spec::{Command, Flags, Keys, Outcome, Run, Special, commands};
@@ -40,7 +39,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Writes the settings to the configuration file."
         => Run::Local(config_rewrite),
         tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
-    "config|set" -4 [ADMIN NOSCRIPT LOADING STALE SETS_CONFIG HAS_SECRETS] [] Keys::None,
+    "config|set" -4 [ADMIN NOSCRIPT LOADING STALE SETS_CONFIG HAS_SECRETS FOR_ALL_NODES] [] Keys::None,
         "server" "2.0.0" "O(N) with N settings"
         "Changes settings."
         syntax "parameter value [parameter value ...]"
@@ -213,7 +212,8 @@ fn last_save(call: &mut Call<'_, '_>) {
 }
 
 fn lolwut(call: &mut Call<'_, '_>) {
-    let text = format!("quorate {}\nRedis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"));
+    let version = call.client.role.redis_version(call.node);
+    let text = format!("quorate {}\nRedis ver. {version}\n", env!("CARGO_PKG_VERSION"));
     call.reply.verbatim(*b"txt", text.as_bytes());
 }
 
@@ -292,16 +292,23 @@ fn set_sync_options(call: &mut Call<'_, '_>) {
     call.reply.ok();
 }
 
-/// `ROLE`: in the terms of Redis, the leader is a master and all other nodes are replicas. The replication
-/// offset is a log index.
+/// `ROLE`: in the terms of Redis, the leader is a master and all other nodes are replicas. A single server
+/// is a master without replicas. The replication offset is a log index.
 fn role(call: &mut Call<'_, '_>) {
     let (node, reply) = (call.node, &mut *call.reply);
     let offset = i64::try_from(node.status.commit.0).unwrap_or(i64::MAX);
-    if node.is_leader() {
+    let role = call.client.role.on(node);
+    if role == ListenerRole::Sentinel {
+        reply.array(2);
+        reply.bulk(b"sentinel");
+        reply.array(1);
+        return reply.bulk(node.cluster.as_bytes());
+    }
+    if node.is_leader() || role == ListenerRole::Single {
         reply.array(3);
         reply.bulk(b"master");
         reply.integer(offset);
-        let followers = || node.links.iter().filter(|link| link.is_connected);
+        let followers = || node.links.iter().filter(|link| link.is_connected && role != ListenerRole::Single);
         reply.array(followers().count());
         for link in followers() {
             let member = node.members.iter().find(|member| member.id == link.to);

@@ -290,7 +290,14 @@ pub(super) fn get(call: &mut Call<'_, '_>) {
     call.client.has_read_databases |= patterns == [b"databases"];
     let is_wanted =
         |name: &str| patterns.iter().any(|pattern| matches_ignoring_case(pattern, name.as_bytes()));
-    let found: Vec<_> = all(call.node).into_iter().filter(|(name, _)| is_wanted(name)).collect();
+    let mut found: Vec<_> = all(call.node).into_iter().filter(|(name, _)| is_wanted(name)).collect();
+    for (name, value) in found.iter_mut().filter(|_| call.client.role.is_in_cluster(call.node)) {
+        match *name {
+            "databases" => "1".clone_into(value),
+            "cluster-enabled" => "yes".clone_into(value),
+            _ => {}
+        }
+    }
     call.reply.map(found.len());
     for (name, value) in found {
         call.reply.bulk(name.as_bytes());

@@ -339,6 +339,8 @@ impl Flags {
     pub const CHANGES_NO_DATA: Flags = Flags(1 << 55);
     /// Does not end the effect of CLIENT CACHING. Subcommands inherit it.
     pub const KEEPS_CACHING: Flags = Flags(1 << 56);
+    /// For a client of a single server, every node executes it for its own clients.
+    pub const FOR_ALL_NODES: Flags = Flags(1 << 62);
 
     /// The flags of a container that its subcommands get, too.
     pub(super) const fn inherited(self) -> Flags {
@@ -693,7 +695,7 @@ impl Command {
     }
 
     /// Whether it is a subcommand of another command.
-    pub(super) const fn is_subcommand(&self) -> bool {
+    pub(crate) const fn is_subcommand(&self) -> bool {
         self.flags.has(Flags::SUBCOMMAND)
     }
 

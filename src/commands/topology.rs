@@ -154,7 +154,7 @@ pub(super) fn info(call: &mut Call<'_, '_>) {
          cluster_slots_ok:{}\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:{failed}\r\n\
          cluster_known_nodes:{}\r\ncluster_size:{}\r\ncluster_current_epoch:{}\r\n\
          cluster_my_epoch:{}\r\ncluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n",
-        u8::from(node.shard.is_some()),
+        u8::from(call.client.role.is_in_cluster(node)),
         usize::from(SLOTS) - failed,
         shards.iter().map(|shard| shard.nodes.len()).sum::<usize>(),
         shards.iter().filter(|shard| !shard.slots.is_empty()).count(),
@@ -166,7 +166,10 @@ pub(super) fn info(call: &mut Call<'_, '_>) {
 
 /// `CLUSTER NODES`
 pub(super) fn nodes(call: &mut Call<'_, '_>) {
-    if call.client.has_read_info && call.client.has_read_databases && call.node.shard.is_none() {
+    if call.client.has_read_info
+        && call.client.has_read_databases
+        && !call.client.role.is_in_cluster(call.node)
+    {
         return call.reply.error(
             "ERR This instance has cluster support disabled, as INFO says; on a new connection, CLUSTER \
              NODES lists the nodes",

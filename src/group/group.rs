@@ -320,6 +320,8 @@ impl Group {
             | PeerMessage::Report(_)
             | PeerMessage::ClientAddress(_)
             | PeerMessage::ClientAddresses(_)
+            | PeerMessage::SentinelAddresses(..)
+            | PeerMessage::Clients(_)
             | PeerMessage::EtcdUrl(_)
             | PeerMessage::NoLeases(_)
             | PeerMessage::Progress(_)

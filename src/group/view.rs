@@ -10,6 +10,7 @@ use quorate_raft::{NodeId, Status, Term};
 use quorate_replica::RequestNumber;
 use quorate_store::{ClusterTime, Rule, Store, Value};
 use serde::Serialize;
+use smallvec::SmallVec;
 
 use crate::buffers::{ConnectionId, ConnectionIds, ConnectionKind};
 use crate::clock_check::FineClock;
@@ -19,7 +20,7 @@ use crate::info::{ClientsState, EtcdCounts};
 use crate::jobs::Job;
 use crate::notice::Notice;
 use crate::output::{Action, StorageRequests};
-use crate::peers::{ClusterKey, Mac, PeerMessage, Peers};
+use crate::peers::{ClientsMessage, ClusterKey, Mac, PeerMessage, Peers};
 use crate::pending::End;
 use crate::request::{ClientBatch, Requester};
 use crate::shared_changes::SharedChange;
@@ -353,5 +354,39 @@ impl ClusterView<'_> {
     /// Sends the report of this node to a node that has requested it.
     pub fn send_report(&mut self, to: NodeId, report: String) {
         self.peers.send(to, &PeerMessage::Report(report.into()));
+    }
+}
+
+/// The clients of other nodes.
+impl ClusterView<'_> {
+    /// The other members that respond, and that can tell this node about their clients.
+    pub fn nodes_with_clients(&self, now: Instant) -> SmallVec<[NodeId; 8]> {
+        let responds = |node: &NodeId| {
+            self.peers.supports(*node, Rule::ListenerRoles) && !self.group.has_stopped_replying(now, *node)
+        };
+        self.shared.members.iter().map(|member| member.id).filter(responds).collect()
+    }
+
+    /// Whether a node is a member, or is connected to this one.
+    pub fn knows_node(&self, node: NodeId) -> bool {
+        self.shared.members.iter().any(|member| member.id == node) || self.peers.supported(node).is_some()
+    }
+
+    /// Whether a node understands messages about clients, and not much output waits for it.
+    pub fn has_room_for_reports(&self, node: NodeId) -> bool {
+        self.peers.supports(node, Rule::ListenerRoles) && !self.peers.is_congested(node)
+    }
+
+    /// Sends a message, and returns whether that was possible. When much output waits, only questions and
+    /// answers are sent: they are short, and a client waits for them.
+    pub fn send_about_clients(&mut self, to: NodeId, message: ClientsMessage) -> bool {
+        let is_awaited = matches!(message, ClientsMessage::Question(..) | ClientsMessage::Answer(..));
+        (is_awaited && self.peers.supports(to, Rule::ListenerRoles) || self.has_room_for_reports(to))
+            && self.peers.send(to, &PeerMessage::Clients(message))
+    }
+
+    /// The number of this node's clients that wait for an element.
+    pub fn blocked_count(&self) -> usize {
+        self.group.pending.blocked_count()
     }
 }

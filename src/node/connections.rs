@@ -3,7 +3,7 @@
 use quorate_base::time::{Instant, Now};
 use quorate_group::{Caller, ConnectionId, ConnectionKind, Port, Read, Received};
 
-use crate::Node;
+use crate::{ListenerRole, Node};
 
 impl Node {
     /// A client has connected from this address. `is_local` says whether the client is on this machine. The
@@ -17,6 +17,11 @@ impl Node {
     /// contain those for TLS.
     pub fn set_tls(&mut self, connection: ConnectionId) {
         self.ports.redis.set_tls(connection);
+    }
+
+    /// Records the role of the listener at which a client was just accepted.
+    pub fn set_role(&mut self, connection: ConnectionId, role: ListenerRole) {
+        self.ports.redis.set_role(connection, role, self.id);
     }
 
     /// Whether this node rejects all commands because the first password in its settings is not replicated

@@ -24,8 +24,9 @@ mod shutdown;
 pub mod turn;
 
 use quorate_base::time::{Instant, Now, Span};
+pub use quorate_commands::ListenerRole;
 use quorate_commands::{Member, NodeProcess, ProcessInfo};
-use quorate_group::peers::{PeerSettings, Peers};
+use quorate_group::peers::{ClientAddresses, PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
     Action, Buffers, ConnectionId, ConnectionKind, DiskSpace, Group, Job, JobResult, LeaderLoss, Notice,
@@ -153,6 +154,13 @@ impl Node {
         self.id
     }
 
+    /// Announces where clients in Sentinel mode reach the keys of this node, and its Sentinel. That is needed
+    /// if its listeners have roles.
+    pub fn announce_for_sentinel(&mut self, now: Instant, addresses: [ClientAddresses; 2]) {
+        self.peers.set_sentinel_addresses(self.id, addresses);
+        self.configure(now);
+    }
+
     /// The ports, and the rest of the node as they see it.
     fn parts(&mut self) -> (&mut Ports, ClusterView<'_>) {
         (
@@ -208,6 +216,7 @@ impl Node {
                 role: member.role,
                 address: self.peers.address(member.id).unwrap_or_default(),
                 client_address: self.peers.client_address(member.id, uses_tls),
+                sentinel_addresses: self.peers.sentinel_addresses(member.id, uses_tls),
             });
             members.collect()
         };

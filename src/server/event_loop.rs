@@ -344,12 +344,13 @@ impl EventLoop {
     /// Adds an accepted connection.
     fn add(&mut self, now: Now, caller: Caller, stream: Stream) -> io::Result<()> {
         let id = match caller {
-            Caller::Client => {
+            Caller::Client(role) => {
                 let address = stream.remote_address();
                 let id = self.node.accept_client(now.monotonic, &address, stream.is_local());
                 if matches!(stream, Stream::Tls(_)) {
                     self.node.set_tls(id);
                 }
+                self.node.set_role(id, role);
                 self.node.set_local_address(id, &stream.local_address());
                 id
             }
@@ -367,7 +368,7 @@ impl EventLoop {
             self.state.handshakes.begin(now.monotonic, id);
         }
         // A connection that the node has rejected is closed in this turn.
-        let is_for_io_thread = matches!(caller, Caller::Client | Caller::Etcd) && self.node.is_client(id);
+        let is_for_io_thread = matches!(caller, Caller::Client(_) | Caller::Etcd) && self.node.is_client(id);
         let kept = if is_for_io_thread { self.io.add(id, stream) } else { Some(stream) };
         let Some(stream) = kept else { return Ok(()) };
         let socket = register(&mut self.node, now, id, stream, self.poll.registry());

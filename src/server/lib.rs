@@ -17,6 +17,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 
 pub mod allocator;
+mod announced;
 mod certificates;
 mod cluster;
 mod control_group;

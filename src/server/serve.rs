@@ -10,7 +10,8 @@ use quorate_base::time::Span;
 use quorate_console::password::PASSWORD_VARIABLE;
 use quorate_console::{Failure, announce, password, start_log};
 use quorate_net::{Address, Listener, Tls, TlsFiles};
-use quorate_node::peers::{ClientAddresses, ClusterKey, PeerIdentities, PeerSettings, Process};
+use quorate_node::ListenerRole;
+use quorate_node::peers::{ClusterKey, PeerIdentities, PeerSettings, Process};
 use quorate_node::recovery::journal::Executor;
 use quorate_raft::{Config, NodeId, Payload, ReadMode, Recovered, Replication, Transport};
 use quorate_runtime::arbitrary_seed;
@@ -20,8 +21,9 @@ use signal_hook::iterator::Signals;
 
 use super::host::{EmbeddedNode, Host};
 use super::settings::Settings;
-use super::start::run_in;
+use super::start::{Options, run_in};
 use crate::allocator::Pages;
+use crate::announced::{Announced, own_peer_address};
 use crate::data_directory::{Opened, open_storage, reserve_space, snapshot_bytes};
 use crate::{Certificates, Listeners, Setup, data_directory};
 
@@ -100,12 +102,13 @@ fn serve_in(
     if settings.protected_mode && first_password.is_none() && storage.store.users().needs_no_password() {
         warn_of_protected_mode(&listeners.clients);
     }
+    let announced = Announced::new(settings, &listeners);
     let peers = PeerSettings {
         key: ClusterKey::new(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),
         id,
-        client_addresses: client_addresses(settings, &listeners.clients),
-        etcd_url: etcd_url(settings, &listeners.etcd).into(),
+        client_addresses: announced.clients,
+        etcd_url: announced.etcd_url.into(),
         identities: PeerIdentities::new(id, identity.incarnation, !founders.is_empty(), recorded_peers),
         process: Process { number: arbitrary_seed(), pid: std::process::id() },
         addresses: settings.peers.clone(),
@@ -133,7 +136,8 @@ fn serve_in(
         signals,
         on_ready: Box::new(move || announce_ready(owns_process, id)),
     };
-    run_in(host, setup, settings.io_threads)
+    let (io_threads, redis_version) = (settings.io_threads, settings.redis_version.clone());
+    run_in(host, setup, Options { io_threads, for_sentinel: announced.for_sentinel, redis_version })
         .map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
     // The next start replaces a file that could not be removed.
     socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));
@@ -145,11 +149,6 @@ fn announce_ready(owns_process: bool, id: NodeId) {
     if owns_process {
         announce(&format!("ready: node {}", id.0));
     }
-}
-
-/// The address of this node in `--peers`.
-fn own_peer_address(settings: &Settings) -> Option<&Address> {
-    settings.peers.iter().find(|(id, _)| id.0 == settings.id).map(|(_, address)| address)
 }
 
 /// Many systems give the machine's own name a loopback address. Then other machines cannot reach this node.
@@ -181,66 +180,6 @@ fn warn_of_protected_mode(listeners: &[Listener]) {
              'quorate cli ACL SETUSER default \">PASSWORD\"' on this machine, or set protected-mode to false"
         );
     }
-}
-
-/// Where clients reach this node: the addresses of its ports. The setting `client-announce` replaces the
-/// first address, and the host of the other one.
-fn client_addresses(settings: &Settings, listeners: &[Listener]) -> ClientAddresses {
-    let is_tls = |listener: &Listener| matches!(listener, Listener::Tls(..));
-    let (with_tls, others): (Vec<_>, Vec<_>) = listeners.iter().partition(|listener| is_tls(listener));
-    let (mut tcp, mut tls) = (reachable_address(settings, &others), reachable_address(settings, &with_tls));
-    let first = listeners.iter().find(|listener| !matches!(listener, Listener::Unix(..)));
-    let is_tls_first = first.is_some_and(is_tls);
-    if let Some((host, _)) = settings.client_announce.rsplit_once(':') {
-        let (first, other) = if is_tls_first { (&mut tls, &mut tcp) } else { (&mut tcp, &mut tls) };
-        first.clone_from(&settings.client_announce);
-        if let Some((_, port)) = other.rsplit_once(':') {
-            *other = format!("{host}:{port}");
-        }
-    }
-    ClientAddresses { tcp: tcp.into(), tls: tls.into(), is_tls_first }
-}
-
-/// The URL of this node in the member list of the etcd API. Clients that read the list use this URL instead
-/// of the one in their settings.
-fn etcd_url(settings: &Settings, listeners: &[Listener]) -> String {
-    let address = reachable_address(settings, &listeners.iter().collect::<Vec<_>>());
-    let is_tls = matches!(settings.etcd.first(), Some(Address::Tls(..)));
-    match address.is_empty() {
-        true => address,
-        false => format!("{}://{address}", if is_tls { "https" } else { "http" }),
-    }
-}
-
-/// `HOST:PORT` of the first TCP listener; empty if there is none. If it listens on all interfaces, the host
-/// is that in `client-announce`, or else that of this node in `--peers`.
-fn reachable_address(settings: &Settings, listeners: &[&Listener]) -> String {
-    let host_and_socket = |address: &Address| match address {
-        Address::Unix(_) => None,
-        Address::Tcp(endpoint) => endpoint.socket().ok().map(|socket| (socket.ip().to_string(), socket)),
-        Address::Tls(endpoint) => Some((endpoint.host().to_owned(), endpoint.socket().ok()?)),
-    };
-    let mut listening = listeners.iter().filter_map(|listener| host_and_socket(&listener.address().ok()?));
-    let Some((mut host, socket)) = listening.next() else { return String::new() };
-    let port = socket.port();
-    if socket.ip().is_unspecified() {
-        if let Some((announced, _)) = settings.client_announce.rsplit_once(':') {
-            return format!("{announced}:{port}");
-        }
-        if let Some((peer_host, peer_socket)) = own_peer_address(settings).and_then(host_and_socket)
-            && !peer_socket.ip().is_unspecified()
-        {
-            if peer_socket.ip().is_loopback() {
-                warn!(
-                    "clients on other machines can connect to port {port}, but Sentinel, cluster and etcd \
-                     clients are then told to use {peer_host}: set client-announce to the HOST:PORT at which \
-                     they reach this node"
-                );
-            }
-            host = peer_host;
-        }
-    }
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// The cluster versions that this node supports. Tests of upgrades set `TEST_CLUSTER_VERSION`, so that a
@@ -294,9 +233,22 @@ pub(super) fn load_certificates(settings: &Settings) -> Result<Option<Certificat
 
 /// Listens on all addresses in the settings.
 pub(super) fn listen(settings: &Settings, tls: Option<Tls>) -> Result<Listeners, Failure> {
-    let (peers, clients) = (listen_on(&settings.peer)?, listen_on(&settings.client)?);
+    let (peers, (clients, roles)) = (listen_on(&settings.peer)?, listen_for_clients(settings)?);
     let (http, etcd) = (listen_on(&settings.http)?, listen_on(&settings.etcd)?);
-    Ok(Listeners { peers, clients, http, etcd, tls })
+    Ok(Listeners { peers, clients, roles, http, etcd, tls })
+}
+
+/// Listens on the addresses for clients. Also returns the role of each listener: an address can have several.
+pub(super) fn listen_for_clients(settings: &Settings) -> Result<(Vec<Listener>, Vec<ListenerRole>), Failure> {
+    let (mut listeners, mut roles) = (Vec::new(), Vec::new());
+    for (_, role) in settings.client_listeners() {
+        if !roles.contains(&role) {
+            let addresses = settings.client_listeners().filter(|(_, other)| *other == role);
+            listeners.extend(listen_on(&addresses.map(|(address, _)| address.clone()).collect::<Vec<_>>())?);
+            roles.resize(listeners.len(), role);
+        }
+    }
+    Ok((listeners, roles))
 }
 
 pub(super) fn listen_on(addresses: &[Address]) -> Result<Vec<Listener>, Failure> {

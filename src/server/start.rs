@@ -12,6 +12,8 @@ use quorate_base::limits::{
 };
 use quorate_base::time::Span;
 use quorate_net::Listener;
+use quorate_node::ListenerRole;
+use quorate_node::peers::ClientAddresses;
 use quorate_node::peers::PeerSettings;
 use quorate_node::recovery::{Findings, Storage};
 use quorate_node::workers::{LogWorker, SnapshotWorker};
@@ -110,7 +112,7 @@ const REQUEST_TIMEOUT_MAX: Span = Span::milliseconds(8_000);
 ///
 /// An error of the event loop, of a disk, or of a thread that cannot be started.
 pub fn run(setup: Setup) -> io::Result<()> {
-    run_in(Host::Process, setup, default_threads())
+    run_in(Host::Process, setup, Options { io_threads: default_threads(), ..Options::default() })
 }
 
 /// The schedule for the snapshots of a node that has just recovered.
@@ -122,8 +124,19 @@ fn snapshot_schedule(growth_min: u64, storage: &Storage<Directory>) -> SnapshotS
     schedule
 }
 
+/// The settings that [`Setup`] lacks.
+#[derive(Default)]
+pub(super) struct Options {
+    pub(super) io_threads: usize,
+    /// See `Node::announce_for_sentinel`.
+    pub(super) for_sentinel: Option<[ClientAddresses; 2]>,
+    /// The version of Redis that clients are told; empty for the default.
+    pub(super) redis_version: String,
+}
+
 /// Runs a node on this thread until it has shut down or halted.
-pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<()> {
+pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<()> {
+    let io_threads = options.io_threads;
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
@@ -171,7 +184,7 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
         versions: setup.versions,
         seed,
     };
-    let node = create_node(node, findings, clock);
+    let node = create_node(node, findings, clock, (&listeners, options));
     let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
     EventLoop {
         host,
@@ -195,9 +208,24 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
 }
 
 /// Creates the node, with the results of its recovery and a clock for the time of its log entries.
-fn create_node(setup: quorate_node::Setup, findings: Findings, clock: Clock) -> Node {
+fn create_node(
+    setup: quorate_node::Setup,
+    findings: Findings,
+    clock: Clock,
+    (listeners, options): (&Listeners, Options),
+) -> Node {
     static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
+    let election_timeout = setup.config.election_timeout;
     let mut node = Node::new(setup, clock.present());
+    if listeners.roles.contains(&ListenerRole::Single) {
+        node.ports.redis.act_as_single_server(election_timeout);
+    }
+    if let Some(addresses) = options.for_sentinel {
+        node.announce_for_sentinel(clock.now(), addresses);
+    }
+    if !options.redis_version.is_empty() {
+        node.ports.redis.report_version(&options.redis_version);
+    }
     findings.hand_to(&mut node.group.replica);
     node.group.replica.entry_time.clock = Some(|| CLOCK.now());
     node
@@ -227,6 +255,12 @@ fn log_addresses(listeners: &Listeners, clients_max: usize) {
         texts.join(", ")
     };
     info!("listening for clients at {}; client limit: {clients_max}", addresses(&listeners.clients));
+    for (name, role) in ListenerRole::NAMED {
+        let first = listeners.roles.iter().position(|it| *it == role);
+        if let Some((first, last)) = first.zip(listeners.roles.iter().rposition(|it| *it == role)) {
+            info!("role {name}: {}", addresses(&listeners.clients[first..=last]));
+        }
+    }
     info!("listening for other nodes at {}", addresses(&listeners.peers));
     if !listeners.http.is_empty() {
         info!("listening for HTTP at {}", addresses(&listeners.http));

@@ -194,5 +194,7 @@ rules! {
         PackedSizes,
         /// A node with less than 128 MiB leaves more of it to its clients, and holds fewer keys.
         LargerReserve,
+        /// Nodes tell each other about their clients, and the addresses of listeners with roles.
+        ListenerRoles,
     }
 }

@@ -51,6 +51,12 @@ impl Reply {
         Reply::Bulk(bytes.as_ref().to_vec())
     }
 
+    /// The text of a string. Panics for other replies.
+    pub fn text(&self) -> String {
+        let Reply::Bulk(bytes) = self else { panic!("{self:?} is not a string") };
+        String::from_utf8_lossy(bytes).into_owned()
+    }
+
     pub fn is_error(&self, beginning: &str) -> bool {
         matches!(self, Reply::Error(text) if text.starts_with(beginning))
     }
@@ -117,6 +123,11 @@ impl Client {
         read_reply(&mut self.0)
     }
 
+    /// Waits for more input, and returns whether it begins with a push message of RESP3.
+    pub fn is_push_next(&mut self) -> io::Result<bool> {
+        Ok(self.0.fill_buf()?.starts_with(b">"))
+    }
+
     /// Whether the node closes the connection, possibly after further replies.
     pub fn is_closed(&mut self) -> bool {
         let mut rest = Vec::new();
@@ -152,7 +163,8 @@ pub fn read_reply(input: &mut impl BufRead) -> io::Result<Reply> {
         "*" | ">" => Reply::Array(elements(number()?)?),
         "~" => Reply::Set(elements(number()?)?),
         "%" => Reply::Map(elements(2 * number()?)?),
-        "$" => {
+        // A verbatim string keeps its prefix, such as `txt:`.
+        "$" | "=" => {
             let mut bytes = vec![0; usize::try_from(number()?).expect("not negative") + 2];
             input.read_exact(&mut bytes)?;
             bytes.truncate(bytes.len() - 2);

@@ -1,9 +1,11 @@
 //! The context of a command that the receiving node executes without the store.
 
+use quorate_raft::NodeId;
 use quorate_store::{ClientId, DEFAULT_USER, Database, PasswordHash, UserId};
 use quorate_wire::resp::{Protocol, ReplyWriter};
 use serde::{Deserialize, Serialize};
 
+use super::listener_role::{ListenerRole, id_in_cluster};
 use super::modes::ReplyMode;
 use super::node_info::NodeInfo;
 use super::subscriptions::SubscriptionCounts;
@@ -58,6 +60,10 @@ pub struct ClientState {
     pub reply_mode: ReplyMode,
     /// The name and the version of the client library.
     pub library: (Box<str>, Box<str>),
+    /// The role of the listener to which it has connected.
+    pub role: ListenerRole,
+    /// This node, if the client sees the ids of a single server; see [`id_in_cluster`].
+    pub node_in_ids: Option<NodeId>,
 }
 
 /// The options of REPLCONF, which apply to SYNC.
@@ -109,6 +115,8 @@ impl ClientState {
             sync_options: SyncOptions::default(),
             reply_mode: ReplyMode::default(),
             library: Default::default(),
+            role: ListenerRole::default(),
+            node_in_ids: None,
         }
     }
 
@@ -119,8 +127,16 @@ impl ClientState {
             local_address: self.local_address.clone(),
             library: self.library.clone(),
             is_tls: self.is_tls,
+            role: self.role,
+            node_in_ids: self.node_in_ids,
             ..ClientState::new(self.id, &self.address)
         }
+    }
+
+    /// The reply to CLIENT ID.
+    pub(crate) fn shown_id(&self) -> i64 {
+        let id = self.node_in_ids.map_or(self.id, |node| id_in_cluster(node, self.id));
+        i64::try_from(id).unwrap_or(i64::MAX)
     }
 
     /// The name of the client's user: `default` before authentication.
@@ -130,8 +146,8 @@ impl ClientState {
 
     /// The fields of CLIENT LIST that identify the client, for ACL LOG.
     pub fn describe(&self) -> String {
-        let (name, user) = (String::from_utf8_lossy(&self.name), self.user_name());
-        let ClientState { id, address, local_address, protocol, database, library, .. } = self;
+        let (id, name, user) = (self.shown_id(), String::from_utf8_lossy(&self.name), self.user_name());
+        let ClientState { address, local_address, protocol, database, library, .. } = self;
         let (database, protocol, (library, version)) = (database.number(), protocol.version(), library);
         format!(
             "id={id} addr={address} laddr={local_address} name={name} db={database} user={user} \

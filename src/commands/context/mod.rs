@@ -4,16 +4,20 @@
 //! | module | contents |
 //! |---|---|
 //! | `call` | a request, with the state of its connection |
+//! | `listener_role` | whether a listener is a single server, a Sentinel, or a node of a Redis Cluster |
 //! | `node_info`, `health`, `shard_counts` | the state of the node, its store, its cluster and its shard |
 //! | `modes` | what CLIENT PAUSE, MONITOR and CONFIG SET change on a node |
 //! | `subscriptions`, `tracking` | which clients get messages about channels and changed keys |
+//! | `other_subscriptions` | the subscribers of the other nodes |
 //! | `statistics`, `slow_log`, `denials` | counters; commands that took long, or were denied |
 
 mod call;
 pub(super) mod denials;
 mod health;
+mod listener_role;
 mod modes;
 mod node_info;
+mod other_subscriptions;
 mod shard_counts;
 pub(super) mod slow_log;
 pub(super) mod statistics;
@@ -23,15 +27,20 @@ pub(super) mod tracking;
 pub use call::{AuthenticatedUser, Call, ClientState, SyncOptions};
 pub use denials::{DenialLog, DenialSource};
 pub use health::{Condition, NodeHealth};
-pub use modes::{Modes, Pause, ReplyMode, SharedModes};
+pub(crate) use listener_role::VERSION_WITHOUT_ROLE;
+pub use listener_role::{ListenerRole, id_in_cluster, node_and_connection};
+pub use modes::{ClientTotals, Modes, Pause, ReplyMode, SharedModes};
 pub(crate) use node_info::host_and_port;
 pub use node_info::{
     ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, NodeProcess, PersistenceInfo, ProcessInfo,
+    SentinelAddresses,
 };
 pub use shard_counts::ShardCounts;
 pub use slow_log::SlowCommand;
 pub use statistics::{
     CommandCounts, KeyCounts, LeaderChange, RecentLatencies, Rejection, SharedStatistics, Statistics,
 };
-pub use subscriptions::{Kind as SubscriptionKind, SharedSubscriptions, SubscriptionCounts, Subscriptions};
-pub use tracking::{Invalidation, SharedTracking, Tracking};
+pub use subscriptions::{
+    Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions,
+};
+pub use tracking::{Invalidation, SharedTracking, Tracking, redirect_of};

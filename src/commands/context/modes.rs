@@ -1,12 +1,14 @@
 //! What CLIENT PAUSE, CLIENT REPLY, MONITOR and CONFIG SET change on a node. `node::session` applies it to
 //! the requests and replies of clients.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use quorate_base::time::{Instant, Span};
+use serde::{Deserialize, Serialize};
 
+use super::node_info::ClientsInfo;
 use crate::hot_keys::HotKeys;
 
 /// Whether a client gets replies, as chosen with CLIENT REPLY.
@@ -61,6 +63,44 @@ pub struct Modes {
     pub wants_snapshot: Cell<bool>,
     /// Whether a client has sent SHUTDOWN.
     pub wants_shutdown: Cell<bool>,
+    /// Whether a client of another node gets the lines for MONITOR.
+    pub is_monitored_elsewhere: Cell<bool>,
+    /// The clients of all other nodes, if this node has a listener with the role `single`.
+    pub other_clients: Cell<ClientTotals>,
+    /// The setting `redis-version`.
+    pub redis_version: OnceCell<String>,
+}
+
+/// The numbers in the section `Clients` of INFO.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ClientTotals {
+    pub(crate) connected: u64,
+    pub(crate) connected_max: u64,
+    pub(crate) blocked: u64,
+    pub(crate) tracking: u64,
+}
+
+impl ClientTotals {
+    /// The numbers of a node. `blocked` is added to that in `clients`.
+    pub fn new(clients: ClientsInfo, blocked: usize, tracking: usize) -> ClientTotals {
+        ClientTotals {
+            connected: clients.connected as u64,
+            connected_max: clients.connected_max as u64,
+            blocked: (clients.blocked + blocked) as u64,
+            tracking: tracking as u64,
+        }
+    }
+
+    /// The sum for two nodes.
+    #[must_use]
+    pub fn plus(self, other: ClientTotals) -> ClientTotals {
+        ClientTotals {
+            connected: self.connected.saturating_add(other.connected),
+            connected_max: self.connected_max.saturating_add(other.connected_max),
+            blocked: self.blocked.saturating_add(other.blocked),
+            tracking: self.tracking.saturating_add(other.tracking),
+        }
+    }
 }
 
 /// The modes of a node, shared by the code that sets and reads them.
@@ -82,11 +122,16 @@ impl Modes {
         }
     }
 
+    /// Whether a client of any node gets the lines for MONITOR.
+    pub fn is_monitored(&self) -> bool {
+        !self.monitors.borrow().is_empty() || self.is_monitored_elsewhere.get()
+    }
+
     /// Whether no command has to be delayed, shown to monitors or counted for HOTKEYS. This is the usual
     /// case.
     pub fn are_unused(&self, now: Instant) -> bool {
         self.pause.get().is_none()
-            && self.monitors.borrow().is_empty()
+            && !self.is_monitored()
             && !self.hot_keys.borrow().as_ref().is_some_and(|hot_keys| hot_keys.is_active(now))
     }
 }

@@ -228,6 +228,17 @@ pub struct Member {
     pub address: String,
     /// Where clients reach it, as `HOST:PORT`; empty if that is unknown, or if it has only Unix sockets.
     pub client_address: Box<str>,
+    /// The addresses for clients in Sentinel mode, if its listeners have roles.
+    pub sentinel_addresses: Option<SentinelAddresses>,
+}
+
+/// Where clients in Sentinel mode reach a member, in the form of [`Member::client_address`].
+#[derive(Clone, Debug)]
+pub struct SentinelAddresses {
+    /// For its keys.
+    pub server: Box<str>,
+    /// For the commands of a Sentinel.
+    pub sentinel: Box<str>,
 }
 
 /// The connection to another member.
@@ -443,6 +454,7 @@ mod tests {
             role: MemberRole::Voter,
             address: String::new(),
             client_address: Box::default(),
+            sentinel_addresses: None,
         };
         let link = |id| Link {
             to: NodeId(id),

@@ -2,11 +2,16 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::rc::Rc;
 
 use quorate_base::limits::SUBSCRIPTIONS_BYTES_MAX;
+use quorate_raft::NodeId;
 use quorate_store::Message;
 use quorate_wire::resp::number::matches;
+use serde::{Deserialize, Serialize};
+
+use super::other_subscriptions::OtherSubscriptions;
 
 /// The subscriptions of a node, shared by the commands that change them and the code that delivers messages.
 pub type SharedSubscriptions = Rc<RefCell<Subscriptions>>;
@@ -22,10 +27,23 @@ pub struct Subscriptions {
     bytes: usize,
     /// The limit for [`Subscriptions::memory`] that the budget of the node sets.
     memory_max: Option<usize>,
+    /// The subscribers of the other nodes, if this node has a listener with the role `single`.
+    others: OtherSubscriptions,
+    /// The names whose number of subscribers has changed; `None` unless other nodes want to know that.
+    changes: Option<BTreeSet<(Kind, Rc<[u8]>)>>,
+}
+
+/// Whose subscribers a reply counts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Scope {
+    /// Those of this node.
+    Node,
+    /// Those of all nodes that respond.
+    Cluster,
 }
 
 /// What a client can subscribe to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Kind {
     /// The channel with a name.
     Channel,
@@ -36,7 +54,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::ShardChannel];
+    /// All kinds, in their order.
+    pub const ALL: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::ShardChannel];
 }
 
 /// The number of subscriptions of a client, by [`Kind`].
@@ -44,7 +63,7 @@ pub type SubscriptionCounts = [usize; 3];
 
 /// The approximate size of a subscription in addition to its name, in bytes: an element in each of the two
 /// maps.
-const SUBSCRIPTION_BYTES: usize = 128;
+pub(super) const SUBSCRIPTION_BYTES: usize = 128;
 
 /// With partly filled nodes of the trees, a subscription needs up to this many times its size.
 const MEMORY_FACTOR: usize = 2;
@@ -52,7 +71,7 @@ const MEMORY_FACTOR: usize = 2;
 impl Subscriptions {
     /// The approximate memory of all subscriptions, in bytes.
     pub fn memory(&self) -> usize {
-        MEMORY_FACTOR * self.bytes
+        MEMORY_FACTOR * (self.bytes + self.others.bytes)
     }
 
     /// Sets how many bytes the node has for subscriptions. Existing ones remain.
@@ -68,21 +87,25 @@ impl Subscriptions {
     /// Whether the size limit permits subscriptions to these channels or patterns.
     pub(crate) fn has_room_for(&self, names: &[&[u8]]) -> bool {
         let added: usize = names.iter().map(|name| name.len() + SUBSCRIPTION_BYTES).sum();
-        self.bytes + added
-            <= SUBSCRIPTIONS_BYTES_MAX.min(self.memory_max.unwrap_or(usize::MAX) / MEMORY_FACTOR)
+        self.bytes + self.others.bytes + added <= self.bytes_max()
+    }
+
+    fn bytes_max(&self) -> usize {
+        SUBSCRIPTIONS_BYTES_MAX.min(self.memory_max.unwrap_or(usize::MAX) / MEMORY_FACTOR)
     }
 
     /// Adds a subscription of a client, unless it exists.
-    pub(crate) fn add(&mut self, client: u64, kind: Kind, name: &[u8]) {
+    pub fn add(&mut self, client: u64, kind: Kind, name: &[u8]) {
         let name: Rc<[u8]> = name.into();
         if self.names.entry(client).or_default()[kind as usize].insert(Rc::clone(&name)) {
             self.bytes += name.len() + SUBSCRIPTION_BYTES;
+            self.changes.iter_mut().for_each(|changes| drop(changes.insert((kind, Rc::clone(&name)))));
             self.clients[kind as usize].entry(name).or_default().insert(client);
         }
     }
 
     /// Removes a subscription of a client, if it exists.
-    pub(crate) fn remove(&mut self, client: u64, kind: Kind, name: &[u8]) {
+    pub fn remove(&mut self, client: u64, kind: Kind, name: &[u8]) {
         let Some(names) = self.names.get_mut(&client) else { return };
         if !names[kind as usize].remove(name) {
             return;
@@ -91,6 +114,7 @@ impl Subscriptions {
             self.names.remove(&client);
         }
         self.bytes -= name.len() + SUBSCRIPTION_BYTES;
+        self.changes.iter_mut().for_each(|changes| drop(changes.insert((kind, name.into()))));
         let clients = &mut self.clients[kind as usize];
         if let Some(subscribers) = clients.get_mut(name) {
             subscribers.remove(&client);
@@ -131,7 +155,7 @@ impl Subscriptions {
     }
 
     /// The number of subscribers of a channel, without those of patterns.
-    pub(crate) fn count(&self, kind: Kind, name: &[u8]) -> usize {
+    pub fn count(&self, kind: Kind, name: &[u8]) -> usize {
         self.clients[kind as usize].get(name).map_or(0, BTreeSet::len)
     }
 
@@ -163,6 +187,86 @@ impl Subscriptions {
     /// reply to PUBLISH.
     pub fn count_receivers(&self, is_sharded: bool, channel: &[u8]) -> usize {
         self.receivers(is_sharded, channel).map(|(_, clients)| clients.len()).sum()
+    }
+}
+
+/// The subscribers of all nodes.
+impl Subscriptions {
+    /// Begins or ends to record the results of [`Subscriptions::take_changes`].
+    pub fn record_changes(&mut self, is_on: bool) {
+        self.changes = is_on.then(|| self.changes.take().unwrap_or_default());
+    }
+
+    /// Whether [`Subscriptions::take_changes`] would return something.
+    pub fn has_changes(&self) -> bool {
+        self.changes.as_ref().is_some_and(|changes| !changes.is_empty())
+    }
+
+    /// The channels and patterns for which the number of this node's subscribers has changed since the last call.
+    pub fn take_changes(&mut self) -> BTreeSet<(Kind, Rc<[u8]>)> {
+        self.changes.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// The channels and patterns of this node's subscribers in order, from the first one or after `last`.
+    pub fn names_after(&self, last: Option<&(Kind, Rc<[u8]>)>) -> impl Iterator<Item = (Kind, Rc<[u8]>)> {
+        let kinds = Kind::ALL.into_iter().filter(move |kind| last.is_none_or(|(first, _)| first <= kind));
+        kinds.flat_map(move |kind| {
+            let start = last.filter(|(first, _)| *first == kind);
+            let start = start.map_or(Bound::Unbounded, |(_, name)| Bound::Excluded(&**name));
+            let names = self.clients[kind as usize].range::<[u8], _>((start, Bound::Unbounded));
+            names.map(move |(name, _)| (kind, Rc::clone(name)))
+        })
+    }
+
+    /// Records the number of another node's subscribers. That node checks the limit, but it may have more
+    /// memory. So further names are ignored when those of the other nodes alone have reached the limit.
+    pub fn set_on_node(&mut self, node: NodeId, kind: Kind, name: &[u8], count: u32) {
+        if self.others.bytes < self.bytes_max() || self.others.contains(kind, name) {
+            self.others.set(node, kind, name, count);
+        }
+    }
+
+    /// Forgets the subscribers of another node.
+    pub fn forget_node(&mut self, node: NodeId) {
+        self.others.forget(node);
+    }
+
+    /// Like [`Subscriptions::count`], in a scope.
+    pub fn count_in(&self, scope: Scope, kind: Kind, name: &[u8]) -> usize {
+        let others = if scope == Scope::Cluster { self.others.count(kind, name) } else { 0 };
+        self.count(kind, name).saturating_add(others)
+    }
+
+    /// Like [`Subscriptions::count_receivers`], in a scope.
+    pub fn count_receivers_in(&self, scope: Scope, is_sharded: bool, channel: &[u8]) -> usize {
+        let own = self.count_receivers(is_sharded, channel);
+        match scope {
+            Scope::Node => own,
+            Scope::Cluster if is_sharded => {
+                own.saturating_add(self.others.count(Kind::ShardChannel, channel))
+            }
+            Scope::Cluster => {
+                let patterns =
+                    self.others.all(Kind::Pattern).filter(|(pattern, _)| matches(pattern, channel));
+                let direct = own.saturating_add(self.others.count(Kind::Channel, channel));
+                patterns.fold(direct, |sum, (_, count)| sum.saturating_add(count))
+            }
+        }
+    }
+
+    /// The channels or patterns with subscribers, each once.
+    pub(crate) fn names_in(&self, scope: Scope, kind: Kind) -> impl Iterator<Item = &[u8]> {
+        let others = (scope == Scope::Cluster).then(|| self.others.all(kind)).into_iter().flatten();
+        let others = others.filter(move |(name, _)| !self.clients[kind as usize].contains_key(*name));
+        self.all(kind).chain(others).map(|(name, _)| name)
+    }
+
+    /// The number of [`Subscriptions::names_in`].
+    pub(crate) fn count_names_in(&self, scope: Scope, kind: Kind) -> usize {
+        match scope == Scope::Cluster && self.others.bytes > 0 {
+            true => self.names_in(scope, kind).count(),
+            false => self.all(kind).len(),
+        }
     }
 }
 

@@ -192,7 +192,7 @@ impl Tracking {
     }
 
     /// The numbers of clients and of tracked keys.
-    pub(crate) fn counts(&self) -> (usize, usize) {
+    pub fn counts(&self) -> (usize, usize) {
         (self.clients.len(), self.readers.len())
     }
 
@@ -566,6 +566,15 @@ impl Tracking {
         self.clients.get(&client).map(|client| client.options.redirect)
     }
 
+    /// The clients whose messages go to another connection.
+    pub fn redirecting(&self) -> Vec<u64> {
+        self.clients
+            .iter()
+            .filter(|(_, client)| client.options.redirect.is_some())
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
     /// Records that the other connection that should get the messages for a client has ended. CLIENT
     /// TRACKINGINFO then shows the flag `broken_redirect`.
     pub fn break_redirect(&mut self, client: u64) {
@@ -580,6 +589,11 @@ impl Default for Tracking {
     fn default() -> Tracking {
         Tracking::new(0)
     }
+}
+
+/// The id in the option REDIRECT of a CLIENT TRACKING with valid options.
+pub fn redirect_of(words: &[&[u8]]) -> Option<u64> {
+    TrackingOptions::parse(&words[3..], |_| true).ok()?.redirect
 }
 
 impl TrackingOptions {

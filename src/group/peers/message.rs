@@ -9,6 +9,7 @@ use quorate_store::{ClusterTime, ClusterVersion};
 use serde::{Deserialize, Serialize};
 
 use super::client_addresses::ClientAddresses;
+use super::clients_message::ClientsMessage;
 use super::cluster_key::Mac;
 use super::handshake::Greeting;
 use crate::StateReport;
@@ -101,4 +102,9 @@ pub enum PeerMessage {
     /// How many bytes of keys and values the sender's disk can hold. Sent on every new connection, and after
     /// a change. Needs cluster version 7.
     DiskCapacity(u64),
+    /// Where clients in Sentinel mode reach the keys of the sender, and its Sentinel. Follows
+    /// `ClientAddresses` if its listeners have roles. Needs cluster version 7.
+    SentinelAddresses(ClientAddresses, ClientAddresses),
+    /// Something about the clients of the sender or the receiver. Needs cluster version 7.
+    Clients(ClientsMessage),
 }

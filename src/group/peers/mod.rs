@@ -24,6 +24,7 @@
 mod addresses;
 mod busy;
 mod client_addresses;
+mod clients_message;
 mod cluster_key;
 pub mod handshake;
 pub mod identities;
@@ -39,6 +40,7 @@ use std::sync::Arc;
 use addresses::PeerAddresses;
 pub use busy::BusyHeartbeats;
 pub use client_addresses::ClientAddresses;
+pub use clients_message::{ClientsAnswer, ClientsMessage, ClientsQuestion};
 pub use cluster_key::{BETWEEN_SHARDS, ClusterKey, Mac};
 use handshake::Greeting;
 pub use identities::{Hello, PeerIdentities, Process, Rejection};
@@ -54,6 +56,7 @@ use quorate_base::limits::{CLIENT_ADDRESS_BYTES_MAX, PEER_OUTPUT_RESERVE_BYTES, 
 use quorate_base::prng::Prng;
 use quorate_base::small_map::SmallMap;
 use quorate_base::time::{Instant, Span};
+use quorate_commands::SentinelAddresses;
 use quorate_net::Address;
 use quorate_raft::{Index, Membership, Message, NodeId, Term};
 use quorate_store::{ClusterVersion, Rule, SupportedVersions};
@@ -115,6 +118,8 @@ pub struct Peers {
     addresses: PeerAddresses,
     /// Where clients reach each node, this node included.
     client_addresses: BTreeMap<NodeId, ClientAddresses>,
+    /// For nodes whose listeners have roles: where clients in Sentinel mode reach the keys, and the Sentinel.
+    sentinel_addresses: BTreeMap<NodeId, [ClientAddresses; 2]>,
     /// The URL of the etcd port of each node, this node included.
     etcd_urls: BTreeMap<NodeId, Box<str>>,
     timeouts: Timeouts,
@@ -165,6 +170,7 @@ impl Peers {
             process,
             cluster_name: settings.cluster_name.into(),
             client_addresses: [(id, settings.client_addresses)].into(),
+            sentinel_addresses: BTreeMap::new(),
             etcd_urls: [(id, settings.etcd_url)].into(),
             id,
             own_address: own.map_or_else(Box::default, |(_, address)| address.to_string().into()),
@@ -194,6 +200,21 @@ impl Peers {
     /// Where clients reach a node, with or without TLS; empty if that is unknown.
     pub fn client_address(&self, id: NodeId, uses_tls: bool) -> Box<str> {
         self.client_addresses.get(&id).map_or("", |addresses| addresses.for_client(uses_tls)).into()
+    }
+
+    /// Where clients in Sentinel mode reach a node whose listeners have roles.
+    pub fn sentinel_addresses(&self, id: NodeId, uses_tls: bool) -> Option<SentinelAddresses> {
+        let addresses = self.sentinel_addresses.get(&id)?;
+        let [server, sentinel] = addresses.each_ref().map(|it| it.for_client(uses_tls).into());
+        Some(SentinelAddresses { server, sentinel })
+    }
+
+    /// Sets those addresses for this node or another member: for its keys, and for its Sentinel.
+    pub fn set_sentinel_addresses(&mut self, id: NodeId, addresses: [ClientAddresses; 2]) {
+        let is_valid = addresses.iter().all(|it| is_address(&it.tcp) && is_address(&it.tls));
+        if is_valid && (id == self.id || self.identities.is_peer(id)) {
+            self.sentinel_addresses.insert(id, addresses);
+        }
     }
 
     /// The URL of the etcd port of a node; empty if it has none, or if that is unknown.
@@ -239,10 +260,13 @@ impl Peers {
 
     /// A member has announced its addresses for clients. Returns whether they are new.
     pub fn set_client_addresses(&mut self, id: NodeId, addresses: ClientAddresses) -> bool {
+        // If its listeners still have roles, the next message says so.
+        let had_roles = self.sentinel_addresses.remove(&id).is_some();
         is_address(&addresses.tcp)
             && is_address(&addresses.tls)
             && self.identities.is_peer(id)
             && self.client_addresses.insert(id, addresses.clone()) != Some(addresses)
+            || had_roles
     }
 
     /// Applies a configuration of the cluster: keeps a connection to each of `peers`, and to other nodes only
@@ -251,6 +275,7 @@ impl Peers {
         let own_added_by_before = self.identities.own_added_by();
         self.addresses.configure(membership);
         self.client_addresses.retain(|id, _| *id == self.id || peers.contains(id));
+        self.sentinel_addresses.retain(|id, _| *id == self.id || peers.contains(id));
         self.etcd_urls.retain(|id, _| *id == self.id || peers.contains(id));
         self.storing.extend(self.identities.configure(peers, membership));
         if self.identities.own_added_by() != own_added_by_before {
@@ -570,6 +595,11 @@ impl Peers {
             self.send(to, &PeerMessage::ClientAddresses(own));
         } else if self.supports(to, Rule::NodeAnnouncements) {
             self.send(to, &PeerMessage::ClientAddress(own.first().into()));
+        }
+        if let Some([server, sentinel]) = self.sentinel_addresses.get(&self.id).cloned()
+            && self.supports(to, Rule::ListenerRoles)
+        {
+            self.send(to, &PeerMessage::SentinelAddresses(server, sentinel));
         }
         if self.supports(to, Rule::NodeAnnouncements) {
             self.send(to, &PeerMessage::EtcdUrl(self.etcd_url(self.id).into()));

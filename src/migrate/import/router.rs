@@ -63,7 +63,7 @@ impl Router {
     /// Finds all shards, and checks that they reply. `None` if `info`, the reply of the nodes to INFO, is not
     /// that of a shard.
     pub(super) fn find(mut first: Nodes, info: &Reply) -> Result<Option<Router>, Failure> {
-        if info.text().is_none_or(|info| field(&info, "cluster_enabled") != Some("1")) {
+        if info.text().is_none_or(|info| field(&info, "shard").is_none()) {
             return Ok(None);
         }
         let Shard { set, directory, .. } = read_state(&mut first)?;

@@ -4,6 +4,7 @@ use quorate_base::time::Now;
 use quorate_commands::Member;
 use quorate_group::peers::PeerMessage;
 use quorate_group::{ClientPort, ConnectionKind, Notice};
+use quorate_raft::NodeId;
 use quorate_store::NodeVersions;
 
 use crate::Node;
@@ -89,25 +90,11 @@ impl Node {
         // Clients that have disconnected while they waited in BLPOP are removed before the requests of this
         // turn are handled: an LPUSH must not give its element to such a client.
         self.group.unblock(now, &mut self.peers);
+        for peer in self.peers.lost.iter().chain(&self.peers.connected) {
+            self.ports.redis.reconnect(*peer);
+        }
         for (from, message) in others {
-            match message {
-                PeerMessage::ReportRequest => {
-                    self.for_each_port(|port, cluster| port.publish_counts(now.monotonic, cluster));
-                    let (ports, mut cluster) = self.parts();
-                    ports.monitor.send_report(now, from, &mut cluster);
-                }
-                PeerMessage::Report(text) => self.ports.monitor.receive_report(now, from, &text),
-                PeerMessage::ClientAddress(address) => {
-                    // `members` contains the address, so `configure` has to update it.
-                    self.group.output.members_changed |= self.peers.set_client_address(from, address);
-                }
-                PeerMessage::ClientAddresses(addresses) => {
-                    self.group.output.members_changed |= self.peers.set_client_addresses(from, addresses);
-                }
-                PeerMessage::NoLeases(term) => self.group.replica.record_term_without_leases(term),
-                PeerMessage::EtcdUrl(url) => self.peers.set_etcd_url(from, url),
-                message => self.group.receive(now, from, message, &mut self.peers),
-            }
+            self.receive_message(now, from, message);
         }
         if std::mem::take(&mut self.peers.has_lost_data) {
             self.group.replica.data_lost();
@@ -124,6 +111,36 @@ impl Node {
         }
         for peer in std::mem::take(&mut self.peers.connected) {
             self.group.connected(now, peer, &mut self.peers);
+        }
+    }
+
+    /// Handles a message that is not for the consensus core.
+    fn receive_message(&mut self, now: Now, from: NodeId, message: PeerMessage) {
+        match message {
+            PeerMessage::ReportRequest => {
+                self.for_each_port(|port, cluster| port.publish_counts(now.monotonic, cluster));
+                let (ports, mut cluster) = self.parts();
+                ports.monitor.send_report(now, from, &mut cluster);
+            }
+            PeerMessage::Report(text) => self.ports.monitor.receive_report(now, from, &text),
+            PeerMessage::ClientAddress(address) => {
+                // `members` contains the address, so `configure` has to update it.
+                self.group.output.members_changed |= self.peers.set_client_address(from, address);
+            }
+            PeerMessage::ClientAddresses(addresses) => {
+                self.group.output.members_changed |= self.peers.set_client_addresses(from, addresses);
+            }
+            PeerMessage::SentinelAddresses(server, sentinel) => {
+                self.peers.set_sentinel_addresses(from, [server, sentinel]);
+                self.group.output.members_changed = true;
+            }
+            PeerMessage::Clients(message) => {
+                let (ports, mut cluster) = self.parts();
+                ports.redis.receive_from_node(now, from, message, &mut cluster);
+            }
+            PeerMessage::NoLeases(term) => self.group.replica.record_term_without_leases(term),
+            PeerMessage::EtcdUrl(url) => self.peers.set_etcd_url(from, url),
+            message => self.group.receive(now, from, message, &mut self.peers),
         }
     }
 

@@ -68,6 +68,8 @@ pub(super) struct Client {
     pub(super) replica_wait: Option<Box<ReplicaWait>>,
     /// Whether the client waits for an element (BLPOP), or WAIT pauses before it asks the leader again.
     pub(super) is_blocked: bool,
+    /// Whether its output and its next commands wait until other nodes have answered; see `other_nodes`.
+    pub(super) is_held: bool,
     /// Whether the batch in progress is a command that may block.
     pub(super) may_block: bool,
     /// How its wait ends if it blocks, because CLIENT UNBLOCK has come before that was known.
@@ -149,6 +151,7 @@ impl Client {
             in_progress: None,
             replica_wait: None,
             is_blocked: false,
+            is_held: false,
             may_block: false,
             early_end: None,
             session: Session::new(number, address),
@@ -216,6 +219,7 @@ impl Client {
             || (self.is_output_full() || !self.pushes.is_empty())
                 && self.in_progress.is_none()
                 && !self.is_blocked
+                && !self.is_held
     }
 
     /// Whether the unsent replies have reached the share. A large one is in memory until its last byte is
@@ -294,6 +298,7 @@ impl Client {
     /// the client would not know whether its writes were executed.
     pub(super) fn is_finished(&self) -> bool {
         self.session.is_closing()
+            && !self.is_held
             && self.in_progress.is_none()
             && self.remaining.is_none()
             && self.session.migration.is_none()
@@ -327,6 +332,7 @@ impl Client {
     pub(super) fn takes_requests(&self) -> bool {
         self.in_progress.is_none()
             && !self.is_blocked
+            && !self.is_held
             && self.pushes.is_empty()
             && !self.permits.contains(&Permit::Awaited)
             && (self.remaining.is_some() || self.bytes_to_discard.is_none() && !self.session.is_closing())
@@ -487,12 +493,15 @@ impl Client {
     }
 
     pub(super) fn has_output(&self) -> bool {
-        self.unsent_bytes() > 0 || !self.pushes.is_empty()
+        !self.is_held && (self.unsent_bytes() > 0 || !self.pushes.is_empty())
     }
 
     /// What is sent next: replies together with short messages, then longer messages. A longer message that
     /// was passed to the socket comes first.
     pub(super) fn output(&mut self) -> &[u8] {
+        if self.is_held {
+            return &[];
+        }
         if !self.pushes.is_begun() {
             if let Some(queue) = &self.large_replies {
                 return queue.next();
@@ -607,6 +616,7 @@ impl Client {
         let waits = self.state().is_subscriber()
             || self.state().is_monitor
             || self.is_blocked
+            || self.is_held
             || self.session.transfer.is_some()
             || self.session.migration.is_some();
         self.in_progress.is_none() && !waits
@@ -849,11 +859,12 @@ impl Client {
         self.session.state()
     }
 
-    /// The line of this client in CLIENT LIST, with the fields of Redis in their order. `fd` is the id, and
-    /// the fields about buffers that do not exist here are 0. `redirect` is that of CLIENT TRACKING.
-    pub(super) fn describe(&self, now: Instant, redirect: Option<Option<u64>>) -> String {
+    /// The line of this client in CLIENT LIST, with the fields of Redis in their order. `fd` is its number,
+    /// and the fields about buffers that do not exist here are 0. `redirect` is that of CLIENT TRACKING.
+    pub(super) fn describe(&self, now: Instant, id: u64, redirect: Option<Option<u64>>) -> String {
         let seconds = |since: Instant| (now - since).0 / 1_000_000;
-        let ClientState { id, address, local_address, library: (library, version), .. } = self.state();
+        let ClientState { id: number, address, local_address, library: (library, version), .. } =
+            self.state();
         let [channels, patterns, shards] = self.state().subscriptions;
         let (name, user) = (String::from_utf8_lossy(&self.state().name), self.state().user_name());
         let (database, protocol) = (self.state().database.number(), self.state().protocol.version());
@@ -862,26 +873,29 @@ impl Client {
         let redirect = redirect.map_or("-1".into(), |id| id.unwrap_or(0).to_string());
         let events = if self.has_output() { "rw" } else { "r" };
         format!(
-            "id={id} addr={address} laddr={local_address} fd={id} name={name} age={} idle={} flags={} \
+            "id={id} addr={address} laddr={local_address} fd={number} name={name} age={} idle={} flags={} \
              db={database} sub={channels} psub={patterns} ssub={shards} multi={queued} watch={watched} \
              qbuf={} qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={} tot-mem={} \
              events={events} cmd={} user={user} redir={redirect} resp={protocol} lib-name={library} \
              lib-ver={version}\n",
             seconds(self.connected_at),
             seconds(self.last_active),
-            match self.session.is_in_transaction() {
-                true => "x",
-                false if self.state().is_monitor => "O",
-                false if self.is_blocked => "b",
-                false if self.state().is_subscriber() => "P",
-                false if self.state().is_tracking => "t",
-                false => "N",
-            },
+            self.flags(),
             self.buffers.input().len() + self.backlog.as_ref().map_or(0, |backlog| backlog.len()),
             self.unsent_bytes() + self.pushes.bytes(),
             self.held_bytes() + self.large_replies.as_ref().map_or(0, |queue| queue.shared_bytes()),
             self.session.last_command().map_or("NULL", |command| command.name),
         )
+    }
+
+    /// The field `flags` in CLIENT LIST.
+    fn flags(&self) -> String {
+        let (state, is_in_transaction) = (self.state(), self.session.is_in_transaction());
+        let conditions =
+            [state.is_monitor, state.is_subscriber(), is_in_transaction, self.is_blocked, state.is_tracking];
+        let flags: String =
+            "OPxbt".chars().zip(conditions).filter(|(_, is_set)| *is_set).map(|it| it.0).collect();
+        if flags.is_empty() { "N".into() } else { flags }
     }
 
     /// Writes the reply to a command about client connections, such as CLIENT LIST, which

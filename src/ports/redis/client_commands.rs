@@ -1,4 +1,4 @@
-//! CLIENT INFO, LIST, KILL, TRACKING and UNBLOCK: commands about the client connections of this node.
+//! CLIENT INFO, LIST, KILL, TRACKING and UNBLOCK: parses the commands about client connections.
 
 use std::borrow::Cow;
 use std::mem::discriminant;
@@ -182,11 +182,11 @@ impl Filter {
         if words.is_empty() { Ok(filter) } else { Err(SYNTAX.into()) }
     }
 
-    /// Whether the filter selects a client. `caller` is the connection that has sent the command.
-    pub(super) fn matches(&self, now: Instant, client: &Client, caller: u64) -> bool {
+    /// Whether the filter selects a client. `id` is its id as the sender of the command sees it.
+    pub(super) fn matches(&self, now: Instant, client: &Client, id: u64, is_caller: bool) -> bool {
         let state = client.state();
         let is_true = |condition: &Condition| match condition {
-            Condition::Ids(ids) => ids.contains(&state.id),
+            Condition::Ids(ids) => ids.contains(&id),
             Condition::Kind(kind) => {
                 *kind == if state.is_subscriber() { ClientKind::Subscriber } else { ClientKind::Normal }
             }
@@ -205,6 +205,6 @@ impl Filter {
             Condition::Idle(time) => client.last_active() + *time <= now,
         };
         self.conditions.iter().all(|(condition, is_wanted)| is_true(condition) == *is_wanted)
-            && !(self.skips_caller && state.id == caller)
+            && !(self.skips_caller && is_caller)
     }
 }

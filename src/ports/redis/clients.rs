@@ -1,6 +1,7 @@
 //! All client connections: which of them are read from, the requests that they send, and the replies.
 
 mod budget;
+mod requests;
 mod stalls;
 mod targets;
 
@@ -15,19 +16,22 @@ use quorate_commands::{
     AuthenticatedUser, Flags, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions,
     SharedTracking, Tracking,
 };
+use quorate_group::peers::ClientsMessage;
 use quorate_group::{
     Action, ClientBatch, ConnectionId, DISCARD_TIMEOUT, End, Notice, Outcome, Read, Received, RequestNumber,
 };
+use quorate_raft::NodeId;
 use quorate_store::Users;
-use quorate_wire::resp::{Bounds, OwnedRequest};
+use quorate_wire::resp::Bounds;
 
 use self::stalls::Stalls;
 use self::targets::Target;
 use super::client::{Client, Permit, bounds};
-use super::client_commands::ClientsRequest;
 use super::client_memory::ClientMemory;
+use super::other_nodes::Need;
 use super::permits::PermitSize;
 use super::push_queue::{Frame, WaitingBytes};
+use super::session::Session;
 use super::shared_replies::SharedReplies;
 
 /// How often HTTP requests to the Redis port are reported at most.
@@ -84,6 +88,13 @@ pub(super) struct Clients {
     targets: BTreeMap<ConnectionId, Target>,
     /// The clients whose MIGRATE has begun to wait for another server in this turn.
     exchanging: Vec<ConnectionId>,
+    /// The clients that have begun to wait for other nodes in this turn.
+    pub(super) needs: Vec<Need>,
+    /// The blocked requests that the latest CLIENT KILL or CLIENT UNBLOCK has ended. Until the leader has removed
+    /// them, they could get an element that a client of another node adds.
+    pub(super) ending: Vec<RequestNumber>,
+    /// The invalidations of this turn for connections at other nodes.
+    pub(super) for_other_nodes: Vec<(NodeId, ClientsMessage)>,
 }
 
 impl Clients {
@@ -124,6 +135,9 @@ impl Clients {
             waiting: WaitingBytes::default(),
             targets: BTreeMap::new(),
             exchanging: Vec::new(),
+            needs: Vec::new(),
+            ending: Vec::new(),
+            for_other_nodes: Vec::new(),
         }
     }
 
@@ -291,88 +305,13 @@ impl Clients {
                 client.block();
                 self.delayed.push(*connection);
             }
-            let request = client.session.clients_request.take();
-            clients_requests.extend(request.map(|request| (*connection, request)));
-        }
-        for (connection, request) in clients_requests {
-            self.answer_clients_request(now, connection, &request);
-        }
-    }
-
-    /// Answers a command about client connections, such as CLIENT LIST.
-    fn answer_clients_request(&mut self, now: Now, caller: ConnectionId, request: &ClientsRequest) {
-        let caller_id = caller.0 as u64;
-        let mut found: Vec<ConnectionId> = match request {
-            ClientsRequest::Unblock(client, end) => return self.unblock(now, caller, *client, *end),
-            ClientsRequest::Track(words) => return self.track(caller, words),
-            ClientsRequest::Info => vec![caller],
-            ClientsRequest::List(filter)
-            | ClientsRequest::Kill(filter)
-            | ClientsRequest::KillAddress(filter) => {
-                let all = self.connections.iter();
-                all.filter(|(_, client)| filter.matches(now.monotonic, client, caller_id))
-                    .map(|(id, _)| *id)
-                    .collect()
+            let Session { clients_request, questions, .. } = &mut client.session;
+            if clients_request.is_some() || !questions.is_empty() {
+                clients_requests.push(((*connection, clients_request.take()), std::mem::take(questions)));
             }
-        };
-        found.sort_unstable();
-        let is_kill = matches!(request, ClientsRequest::Kill(_) | ClientsRequest::KillAddress(_));
-        let listed = if is_kill { &[] } else { &found[..] };
-        let describe = |id: &ConnectionId| {
-            self.connections[id].describe(now.monotonic, self.tracking.borrow().redirect(id.0 as u64))
-        };
-        let lines: String = listed.iter().map(describe).collect();
-        let Some(client) = self.connections.get_mut(&caller) else { return };
-        client.write(|reply| match request {
-            ClientsRequest::KillAddress(_) if found.is_empty() => reply.error("ERR No such client"),
-            ClientsRequest::KillAddress(_) => reply.ok(),
-            ClientsRequest::Kill(_) => reply.integer(i64::try_from(found.len()).unwrap_or(i64::MAX)),
-            _ => reply.verbatim(*b"txt", lines.as_bytes()),
-        });
-        if is_kill {
-            if found.contains(&caller) {
-                // The caller still gets the reply.
-                client.session.close();
-            }
-            self.killed.extend(found.into_iter().filter(|id| *id != caller));
         }
-    }
-
-    /// Answers CLIENT TRACKING.
-    fn track(&mut self, caller: ConnectionId, words: &OwnedRequest) {
-        let words: Vec<&[u8]> = words.view().iter().collect();
-        let is_connected =
-            |id: u64| usize::try_from(id).is_ok_and(|id| self.connections.contains_key(&ConnectionId(id)));
-        let result = self.tracking.borrow_mut().configure(caller.0 as u64, &words, is_connected);
-        let Some(client) = self.connections.get_mut(&caller) else { return };
-        if let Ok(is_on) = result {
-            client.session.set_tracking(is_on);
-        }
-        client.write(|reply| match &result {
-            Ok(_) => reply.ok(),
-            Err(error) => reply.error(&error.0),
-        });
-    }
-
-    /// Answers CLIENT UNBLOCK. The blocked client gets its reply once it has been removed from the queue.
-    fn unblock(&mut self, now: Now, caller: ConnectionId, client: u64, end: End) {
-        let target = usize::try_from(client).ok().and_then(|id| self.connections.get_mut(&ConnectionId(id)));
-        let blocked = target.filter(|client| client.may_block).and_then(|client| {
-            client.early_end = Some(end);
-            // The command has ended now, although its reply needs a log entry.
-            client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
-            client.in_progress.map(|number| (number, client.is_blocked))
-        });
-        self.unblocked.extend(blocked.filter(|(_, is_queued)| *is_queued).map(|(number, _)| (number, end)));
-        let paused = self.paused.iter().find(|(_, connection)| connection.0 as u64 == client).copied();
-        // A WAIT that pauses sends its next request to the leader at once, and ends with the answer.
-        let is_paused = paused.is_some_and(|(until, connection)| {
-            self.paused.remove(&(until, connection));
-            self.paused.insert((Instant(0), connection));
-            self.connections.get_mut(&connection).is_some_and(|client| client.end_wait())
-        });
-        if let Some(client) = self.connections.get_mut(&caller) {
-            client.write(|reply| reply.integer((is_paused || blocked.is_some()).into()));
+        for (request, questions) in clients_requests {
+            self.begin_request(now, request, questions, node);
         }
     }
 

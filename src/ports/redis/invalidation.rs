@@ -11,11 +11,13 @@ use std::rc::Rc;
 
 use quorate_base::time::{Instant, Now};
 use quorate_commands::Invalidation;
+use quorate_group::peers::ClientsMessage;
 use quorate_group::{Changes, ClientBatch, ClusterView, ConnectionId, Requester, SubscriberLoss};
 use quorate_raft::Index;
 use quorate_store::Key;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
+use super::client::Client;
 use super::clients::Clients;
 use super::push_queue::Frame;
 use super::subscribers::connection;
@@ -80,32 +82,47 @@ enum Form {
 impl Clients {
     /// Tells clients which of their cached keys are outdated. The message is encoded once for each form.
     fn invalidate(&mut self, invalidation: &Invalidation) {
-        let mut frames = [None, None];
-        for client in &invalidation.clients {
+        let (mut frames, keys) = ([None, None], invalidation.keys.as_deref());
+        for reader in invalidation.clients.iter().copied() {
             // The client may have ended tracking since the message was created.
-            let Some(redirect) = self.tracking.borrow().redirect(*client) else { continue };
-            let receiver = connection(redirect.unwrap_or(*client));
-            let Some(state) = self.get_mut(receiver).map(|receiver| receiver.state()) else {
-                redirect.into_iter().for_each(|redirect| self.report_broken_redirect(*client, redirect));
-                continue;
-            };
-            let form = match state.protocol {
-                Protocol::Resp3 => Form::Push,
-                Protocol::Resp2 if redirect.is_some() && state.is_subscriber() => Form::Message,
-                // As in Redis: RESP2 has no messages outside of subscriptions.
-                Protocol::Resp2 => continue,
-            };
-            let keys = invalidation.keys.as_deref();
-            let frame =
-                frames[form as usize].get_or_insert_with(|| Frame::new(encode(form, keys), &self.waiting));
-            self.push(receiver, &Rc::clone(frame));
+            let Some(redirect) = self.tracking.borrow().redirect(reader) else { continue };
+            let target = if redirect.is_some() { self.target_of(reader) } else { Some((None, reader)) };
+            if let Some((Some(node), target)) = target {
+                let keys = keys.unwrap_or_default().to_vec();
+                self.for_other_nodes.push((node, ClientsMessage::Invalidation { reader, target, keys }));
+            } else if let Some(target) = target.and_then(|(_, target)| self.find(target)) {
+                self.push_invalidation(target, redirect.is_some(), keys, &mut frames);
+            } else {
+                self.report_broken_redirect(reader);
+            }
         }
     }
 
+    /// Sends an invalidation message to a connection. `frames` keeps each form of it for further connections.
+    pub(crate) fn push_invalidation(
+        &mut self,
+        target: ConnectionId,
+        is_redirected: bool,
+        keys: Option<&[Key]>,
+        frames: &mut [Option<Rc<Frame>>; 2],
+    ) {
+        let Some(state) = self.get(target).map(Client::state) else { return };
+        let form = match state.protocol {
+            Protocol::Resp3 => Form::Push,
+            Protocol::Resp2 if is_redirected && state.is_subscriber() => Form::Message,
+            // As in Redis: RESP2 has no messages outside of subscriptions.
+            Protocol::Resp2 => return,
+        };
+        let frame =
+            frames[form as usize].get_or_insert_with(|| Frame::new(encode(form, keys), &self.waiting));
+        self.push(target, frame);
+    }
+
     /// The connection that should get the messages for a client has ended.
-    fn report_broken_redirect(&mut self, client: u64, redirect: u64) {
-        self.tracking.borrow_mut().break_redirect(client);
-        let client: ConnectionId = connection(client);
+    pub(crate) fn report_broken_redirect(&mut self, reader: u64) {
+        let Some(Some(redirect)) = self.tracking.borrow().redirect(reader) else { return };
+        self.tracking.borrow_mut().break_redirect(reader);
+        let client: ConnectionId = connection(reader);
         if self.get_mut(client).is_some_and(|client| client.state().protocol == Protocol::Resp3) {
             let mut bytes = Vec::new();
             let mut writer = ReplyWriter::new(&mut bytes, Protocol::Resp3);

@@ -2,7 +2,7 @@
 //!
 //! `port` has what the node calls. `clients` shares the memory and the turn among all connections; a `client`
 //! is one of them, and its `session` has the state of the protocol. `subscribers`, `invalidation` and
-//! `monitors` send what clients get without a request.
+//! `monitors` send what clients get without a request. `other_nodes` adds the clients of the other nodes.
 
 mod backlog;
 mod client;
@@ -17,6 +17,7 @@ mod membership_commands;
 mod memory_limits;
 mod migration;
 mod monitors;
+mod other_nodes;
 mod permits;
 mod port;
 mod push_queue;

@@ -5,7 +5,7 @@
 
 use quorate_commands::{
     Access, AuthenticatedUser, ClientState, Command, CommandError, Credentials, Flags, Handshake, Hello,
-    NodeInfo,
+    ListenerRole, NodeInfo,
 };
 use quorate_store::{DEFAULT_USER, PasswordHash, Rule, Value};
 use quorate_wire::resp::ReplyWriter;
@@ -18,7 +18,7 @@ pub(super) struct Login {
     password: Option<PasswordHash>,
     /// The other arguments of HELLO; `None` for AUTH.
     hello: Option<Hello>,
-    /// Whether this node leads: the reply to HELLO contains its role.
+    /// Whether the reply to HELLO calls this node a master.
     is_leader: bool,
 }
 
@@ -37,8 +37,9 @@ impl Login {
         if node.awaits_password {
             return Err(awaits_password());
         }
-        let hello = hello.map(|hello| hello.in_shard(node.shard.is_some()));
-        let login = Login { user: None, password: None, hello, is_leader: node.is_leader() };
+        let hello = hello.map(|hello| hello.at(client.role, node));
+        let is_leader = node.is_leader() || client.role.on(node) == ListenerRole::Single;
+        let login = Login { user: None, password: None, hello, is_leader };
         let Some(Credentials { user, password }) = credentials else {
             return if client.user.is_some() || node.needs_no_password() {
                 Ok((login, None))

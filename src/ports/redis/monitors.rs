@@ -1,15 +1,17 @@
 //! MONITOR: sends the commands that this node receives from its clients, and those of the scripts that it
-//! executes, to the clients that have asked for them.
+//! executes, to the clients that have asked for them. Those of a single server also get the commands of the
+//! other nodes.
 //!
 //! Like messages for subscribers, the lines wait in a queue with a limit, and a client that does not read
 //! them is disconnected.
 
 use quorate_base::time::Now;
-use quorate_commands::{Access, AuthenticatedUser};
+use quorate_commands::{Access, AuthenticatedUser, ListenerRole};
 use quorate_group::{ClusterView, ConnectionId, SubscriberLoss};
 use quorate_store::{Database, Users};
 use quorate_wire::resp::quote;
 
+use super::client::Client;
 use super::clients::Clients;
 use super::push_queue::Frame;
 use super::subscribers::connection;
@@ -19,27 +21,46 @@ impl RedisPort {
     /// Passes the lines about the commands of this turn to the clients that have sent MONITOR.
     pub(super) fn deliver_monitored(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let mut lines = std::mem::take(&mut *self.clients.modes.lines.borrow_mut());
+        if !lines.is_empty() {
+            self.send_monitored(&lines, cluster);
+        }
         let room =
             if self.clients.modes.monitors.borrow().is_empty() { 0 } else { self.clients.modes.bytes_max };
         for (database, words) in cluster.store().interpreter().calls.take(room) {
             let microseconds = cluster.wall_clocks(now).time().0 * 1_000;
             write_line(microseconds, database, "lua", words.iter().map(Vec::as_slice), &mut lines);
         }
-        if lines.is_empty() {
-            return;
+        if !lines.is_empty() {
+            self.push_lines(lines, |_| true, cluster);
         }
+    }
+
+    /// Passes the lines of another node to the monitors of a single server.
+    pub(super) fn deliver_lines_of_other_node(&mut self, lines: &[u8], cluster: &mut ClusterView<'_>) {
+        self.push_lines(lines.to_vec(), is_for_cluster, cluster);
+    }
+
+    fn push_lines(&mut self, lines: Vec<u8>, is_wanted: fn(&Client) -> bool, cluster: &mut ClusterView<'_>) {
+        let receivers = |clients: &Clients| {
+            let monitors = clients.monitors().into_iter();
+            monitors.filter(|monitor| clients.get(*monitor).is_some_and(is_wanted)).collect::<Vec<_>>()
+        };
         // Above this limit, lines are missing.
         let slow = if lines.len() > self.clients.modes.bytes_max {
-            self.clients.monitors()
+            receivers(&self.clients)
         } else {
             self.clients.slow_subscribers()
         };
         self.disconnect_subscribers(&slow, SubscriberLoss::Slow, cluster);
         let frame = Frame::new(lines, &self.clients.waiting);
-        for monitor in self.clients.monitors() {
+        for monitor in receivers(&self.clients) {
             self.clients.push(monitor, &frame);
         }
     }
+}
+
+fn is_for_cluster(monitor: &Client) -> bool {
+    monitor.state().role == ListenerRole::Single
 }
 
 /// Appends the line for a command. `source` is the address of its client, or `lua`.
@@ -63,6 +84,11 @@ impl Clients {
     /// The clients that have sent MONITOR.
     fn monitors(&self) -> Vec<ConnectionId> {
         self.modes.monitors.borrow().iter().copied().map(connection).collect()
+    }
+
+    /// Whether a client of a single server has sent MONITOR.
+    pub(super) fn has_monitors_of_cluster(&self) -> bool {
+        self.monitors().into_iter().any(|monitor| self.get(monitor).is_some_and(is_for_cluster))
     }
 
     /// The clients that have sent MONITOR, and whose users may not do that any more.

@@ -4,18 +4,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use quorate_base::time::{Instant, Now};
-use quorate_commands::{COMMANDS, ClientsInfo, DenialLog, Rejection};
+use quorate_commands::{COMMANDS, ClientsInfo, DenialLog, ListenerRole, Rejection};
 use quorate_group::{
     Action, Caller, Changes, ClientPort, ClientsState, ClusterView, ConnectionId, ConnectionKind, Notice,
     Outcome, Port, Read, Received, RequestNumber,
 };
-use quorate_raft::Index;
+use quorate_raft::{Index, NodeId};
 use quorate_store::Value;
 use quorate_store::shards::Shard;
 
 use crate::client::Client;
 use crate::clients::Clients;
 use crate::long_replies::LongReplies;
+use crate::other_nodes::OtherNodes;
 use crate::shard_logins::ShardLogins;
 use crate::subscribers::OwnSlots;
 use crate::up_to_date::UpToDateCheck;
@@ -61,6 +62,7 @@ pub struct RedisPort {
     denials: Arc<DenialLog>,
     pub(crate) own_slots: OwnSlots,
     pub(crate) shard_logins: ShardLogins,
+    pub(crate) others: OtherNodes,
 }
 
 impl RedisPort {
@@ -74,6 +76,7 @@ impl RedisPort {
             denials: Arc::default(),
             own_slots: OwnSlots::default(),
             shard_logins: ShardLogins::default(),
+            others: OtherNodes::default(),
         }
     }
 
@@ -89,7 +92,7 @@ impl RedisPort {
         }
     }
 
-    fn counts(&self) -> ClientsInfo {
+    pub(crate) fn counts(&self) -> ClientsInfo {
         ClientsInfo {
             connected: self.clients.len(),
             connected_max: self.clients.limit,
@@ -103,6 +106,18 @@ impl RedisPort {
         if let Some(client) = self.clients.get_mut(connection) {
             client.session.set_tls();
         }
+    }
+
+    /// Sets the role of the listener to which a client has connected. `node` is this node.
+    pub fn set_role(&mut self, connection: ConnectionId, role: ListenerRole, node: NodeId) {
+        if let Some(client) = self.clients.get_mut(connection) {
+            client.session.set_role(role, node);
+        }
+    }
+
+    /// Makes all listeners report this version of Redis.
+    pub fn report_version(&mut self, version: &str) {
+        self.clients.modes.redis_version.get_or_init(|| version.to_owned());
     }
 
     /// Sets the address of this node to which a client has connected, for CLIENT LIST.
@@ -242,7 +257,7 @@ impl Port for RedisPort {
     }
 
     fn deadline(&self, now: Instant) -> Option<Instant> {
-        self.clients.deadline(now)
+        self.clients.deadline(now).into_iter().chain(self.deadline_for_other_nodes(now)).min()
     }
 }
 
@@ -307,6 +322,7 @@ impl ClientPort for RedisPort {
         self.deliver_invalidations(changes, cluster);
         self.deliver_messages(changes, cluster);
         self.end_moved_subscriptions(cluster.store());
+        self.inform_other_nodes(now, cluster);
         cluster.count_clients(self.counts());
     }
 

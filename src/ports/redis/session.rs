@@ -7,20 +7,22 @@ mod catch_up;
 mod errors;
 mod modes;
 pub(super) mod replies;
+mod roles;
 mod transaction;
 
-use quorate_base::limits::{BLOCKING_COMMAND_BYTES_MAX, KEY_BYTES_MAX, TOKEN_BYTES_MAX};
+use quorate_base::limits::{BLOCKING_COMMAND_BYTES_MAX, TOKEN_BYTES_MAX};
 use quorate_base::time::{Instant, WallClock};
 use quorate_commands as commands;
 use quorate_commands::{
     AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, DenialSource,
-    Flags, Mark, NodeInfo, Rejection, Run, Special, Subscriptions, WatchedKey, Words,
+    Flags, ListenerRole, Mark, NodeInfo, Rejection, Run, Special, Subscriptions, WatchedKey, Words,
 };
+use quorate_group::peers::ClientsQuestion;
 use quorate_group::{AdminRequest, Administration, ClientBatch};
+use quorate_raft::NodeId;
 use quorate_store::shards::SlotSet;
-use quorate_store::{Bytes, DEFAULT_USER, Database, Key, RequestId, Rule, Token, Users, Value};
+use quorate_store::{Bytes, DEFAULT_USER, Key, RequestId, Rule, Token, Users, Value};
 use quorate_wire::resp::errors::ErrorKind;
-use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{ReplyWriter, Request};
 
 use crate::client_commands::ClientsRequest;
@@ -32,6 +34,7 @@ use crate::replica_wait::ReplicaWait;
 use crate::session::catch_up::Freshness;
 use crate::session::errors::Errors;
 use crate::session::replies::{QueuedReply, write_selected};
+use crate::session::roles::execution;
 use crate::session::transaction::{LOCAL_REPLY_BYTES, Transaction, certain_replicas};
 use crate::{login, membership_commands};
 
@@ -47,6 +50,8 @@ pub(super) struct Session {
     pub(super) freshness: Freshness,
     /// A command about all client connections, to be answered before anything else is handled.
     pub(super) clients_request: Option<Box<ClientsRequest>>,
+    /// What the other nodes have to answer before the replies of this turn are sent.
+    pub(super) questions: Vec<ClientsQuestion>,
     /// The state of a WAIT whose next question to the leader is not submitted yet.
     pub(super) next_wait: Option<Box<ReplicaWait>>,
     /// The SYNC in progress.
@@ -99,6 +104,7 @@ impl Session {
             errors: Errors::default(),
             freshness: Freshness::default(),
             clients_request: None,
+            questions: Vec::new(),
             next_wait: None,
             transfer: None,
             migration: None,
@@ -135,6 +141,12 @@ impl Session {
     /// Sets the address of this node to which the client has connected.
     pub(super) fn set_local_address(&mut self, address: &str) {
         self.state.local_address = address.into();
+    }
+
+    /// Sets the role of the listener to which the client has connected. `node` is this node.
+    pub(super) fn set_role(&mut self, role: ListenerRole, node: NodeId) {
+        (self.state.role, self.state.node_in_ids) =
+            (role, Some(node).filter(|_| role == ListenerRole::Single));
     }
 
     /// CLIENT TRACKING was enabled or disabled.
@@ -269,7 +281,7 @@ impl Session {
                 self.queue_request(request, LOCAL_REPLY_BYTES, output);
             }
             Run::Local(run) => {
-                let reply = self.call(run, words, node);
+                let reply = self.call_for_all_nodes((command, run), words, node);
                 self.write(reply, output);
             }
             Run::WriteUsers(_) if command.flags.has(Flags::SETS_USER) && self.transaction.is_none() => {
@@ -278,7 +290,8 @@ impl Session {
             Run::Publish { is_sharded } if self.transaction.is_none() => {
                 match self.add_to_batch(None, command, command.arguments(words), batch) {
                     Ok(()) => {
-                        self.queue.push(QueuedReply::Published(count_receivers(node, is_sharded, words[1])));
+                        let count = self.count_receivers(node, is_sharded, words[1]);
+                        self.queue.push(QueuedReply::Published(count));
                     }
                     Err(error) => self.reject(&error, output),
                 }
@@ -404,8 +417,12 @@ impl Session {
         } else if !self.queue.is_empty() {
             return Handled::Deferred;
         } else {
+            let before = (self.state.subscriptions, self.state.is_monitor);
             let reply = self.call(run, words, node);
             self.write(reply, output);
+            if before != (self.state.subscriptions, self.state.is_monitor) {
+                self.ask_other_nodes(node, || ClientsQuestion::Confirm);
+            }
         }
         Handled::Done
     }
@@ -433,6 +450,7 @@ impl Session {
     /// Whether the client may send this command. For commands that the store executes, the store checks the
     /// permissions of the user.
     fn check(&self, command: &'static Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
+        self.state.role.check(command, node)?;
         self.state.check_subscriptions(command)?;
         // The usual case, in which no permission is needed.
         if self.state.user.is_none() && node.is_open() {
@@ -524,14 +542,7 @@ impl Session {
             Special::Shutdown => self.shut_down(request, node, output),
             Special::Sync => self.begin_transfer(node, batch, output),
             Special::Select => self.select(request, node, output),
-            Special::Reset => {
-                node.subscriptions.borrow_mut().remove_client(self.state.id);
-                node.tracking.borrow_mut().remove(self.state.id);
-                node.modes.monitors.borrow_mut().remove(&self.state.id);
-                let (counts, errors) = (std::mem::take(&mut self.counts), std::mem::take(&mut self.errors));
-                *self = Session { state: self.state.reset(), counts, errors, ..Session::new(0, "") };
-                self.reply(output, |writer| writer.simple("RESET"));
-            }
+            Special::Reset => self.reset(node, output),
             Special::Once => return self.once(request, node, batch, output),
             Special::RaftAdd
             | Special::RaftPromote
@@ -544,6 +555,21 @@ impl Session {
             Special::RaftBackup => return self.back_up(request, batch, output),
         }
         Handled::Done
+    }
+
+    /// `RESET`
+    fn reset(&mut self, node: &NodeInfo, output: &mut Vec<u8>) {
+        let was_subscriber = self.state.is_subscriber();
+        node.subscriptions.borrow_mut().remove_client(self.state.id);
+        node.tracking.borrow_mut().remove(self.state.id);
+        node.modes.monitors.borrow_mut().remove(&self.state.id);
+        let (counts, errors) = (std::mem::take(&mut self.counts), std::mem::take(&mut self.errors));
+        let (state, questions) = (self.state.reset(), std::mem::take(&mut self.questions));
+        *self = Session { state, counts, errors, questions, ..Session::new(0, "") };
+        if was_subscriber {
+            self.ask_other_nodes(node, || ClientsQuestion::Confirm);
+        }
+        self.reply(output, |writer| writer.simple("RESET"));
     }
 
     /// `RAFT.BACKUP`
@@ -666,7 +692,7 @@ impl Session {
     /// SELECT. In a transaction, it changes the database of the connection only if EXEC executes the
     /// transaction.
     fn select(&mut self, request: Request<'_>, node: &NodeInfo, output: &mut Vec<u8>) {
-        let selected = to_selected(request.get(1).expect("SELECT has an argument"), node);
+        let selected = self.to_selected(request.get(1).expect("SELECT has an argument"), node);
         match &mut self.transaction {
             Some(transaction) => {
                 transaction.database = selected.unwrap_or(transaction.database);
@@ -694,7 +720,12 @@ impl Session {
             return Handled::Deferred;
         } else {
             match ClientsRequest::parse(special, request, &node.users) {
-                Ok(request) => self.clients_request = Some(Box::new(request)),
+                Ok(parsed) => {
+                    self.clients_request = Some(Box::new(parsed));
+                    if self.last_command.is_some_and(|command| command.flags.has(Flags::FOR_ALL_NODES)) {
+                        self.ask_other_nodes(node, || execution(request.iter()));
+                    }
+                }
                 Err(error) => self.reply(output, |writer| writer.error(&error)),
             }
         }
@@ -768,23 +799,6 @@ impl Session {
         }
         Handled::Done
     }
-}
-
-/// The database in the argument of SELECT. Shards have only database 0.
-fn to_selected(word: &[u8], node: &NodeInfo) -> Result<Database, CommandError> {
-    if node.shard.is_some() && parse_i64(word).is_some_and(|number| number != 0) {
-        return Err(CommandError::new("SELECT is not allowed in cluster mode"));
-    }
-    commands::to_database(word)
-}
-
-/// The number of this node's subscribers that get a message on this channel.
-fn count_receivers(node: &NodeInfo, is_sharded: bool, channel: &[u8]) -> usize {
-    // The store rejects PUBLISH to a longer name, and comparing it with patterns could take long.
-    if channel.len() > KEY_BYTES_MAX {
-        return 0;
-    }
-    node.subscriptions.borrow().count_receivers(is_sharded, channel)
 }
 
 /// Whether a command is `CONFIG SET requirepass password`.

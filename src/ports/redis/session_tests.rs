@@ -29,6 +29,7 @@ impl TestClient {
             role: MemberRole::Voter,
             address: format!("tcp:10.0.0.{id}:16379"),
             client_address: address.into(),
+            sentinel_addresses: None,
         });
         let (term, commit) = (Term(4), Index(9));
         let last = Position { term, index: commit };

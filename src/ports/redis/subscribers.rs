@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use quorate_base::time::Now;
-use quorate_commands::{Access, AuthenticatedUser, ClientState};
+use quorate_commands::{Access, AuthenticatedUser, ClientState, ListenerRole};
 use quorate_group::{Changes, ClusterView, ConnectionId, Notice, Port, SubscriberLoss};
 use quorate_raft::NodeId;
 use quorate_store::shards::SlotSet;
@@ -96,7 +96,9 @@ impl RedisPort {
         let info = cluster.info(now);
         for (uses_tls, info) in [(false, &info), (true, &info.for_tls())] {
             if let Some(message) = quorate_commands::switch_master(info, former) {
-                self.clients.deliver(&message, |client| client.is_tls == uses_tls);
+                let is_sentinel = |role| matches!(role, ListenerRole::Mixed | ListenerRole::Sentinel);
+                self.clients
+                    .deliver(&message, |client| client.is_tls == uses_tls && is_sentinel(client.role));
             }
         }
     }

@@ -27,6 +27,7 @@ use quorate_base::time::Span;
 use quorate_console::arguments::{self, value};
 use quorate_console::{Failure, path, to_utf8};
 use quorate_net::{Address, ClientCertificates, Endpoint, Url};
+use quorate_node::ListenerRole;
 use quorate_raft::NodeId;
 use quorate_runtime::Placement;
 use quorate_storage::node_files::IDENTITY;
@@ -43,6 +44,9 @@ pub struct Settings {
     /// The data directory.
     pub data: String,
     pub(super) client: Vec<Address>,
+    /// The role of each address in `client`.
+    client_roles: Vec<ListenerRole>,
+    pub(super) redis_version: String,
     pub(super) peer: Vec<Address>,
     pub(super) http: Vec<Address>,
     pub(super) etcd: Vec<Address>,
@@ -118,9 +122,15 @@ static SETTINGS: &[Setting] = &[
     },
     Setting {
         name: "client",
-        value: Value::Addresses(Url::Redis, |settings| &mut settings.client),
+        value: Value::ClientAddresses,
         default: DefaultValue::Text("tcp:localhost:6379"),
-        help: "listen addresses for clients",
+        help: "listen addresses for clients; each can have a role, as in single=tcp:0.0.0.0:6379",
+    },
+    Setting {
+        name: "redis-version",
+        value: Value::Text("VERSION", 11, |settings| &mut settings.redis_version),
+        default: DefaultValue::Derived("8.8.0 with a role, else 7.4.0", "8.8.0"),
+        help: "version of Redis that clients are told",
     },
     Setting {
         name: "client-announce",
@@ -406,6 +416,11 @@ impl Settings {
         Ok(())
     }
 
+    /// The addresses for clients, with their roles.
+    pub(crate) fn client_listeners(&self) -> impl Iterator<Item = (&Address, ListenerRole)> {
+        self.client.iter().zip(self.client_roles.iter().copied())
+    }
+
     /// The addresses at which this node listens, with the names of their settings.
     pub(crate) fn listen_addresses(&self) -> impl Iterator<Item = (&'static str, &Address)> {
         let lists =
@@ -434,6 +449,10 @@ impl Settings {
         let is_valid = matches!(announced, Ok(Address::Tcp(endpoint)) if endpoint.port() > 0);
         if !self.client_announce.is_empty() && !is_valid {
             return Err(given.error("client-announce", &format!("{:?}", self.client_announce), "HOST:PORT"));
+        }
+        let is_number = |part: &str| part.bytes().all(|it| it.is_ascii_digit()) && part.parse::<u8>().is_ok();
+        if given.has("redis-version") && self.redis_version.split('.').map(is_number).ne([true; 3]) {
+            return Err(given.error_of("redis-version", "three numbers, as in 8.8.0"));
         }
         if self.join && self.bootstrap {
             let (join, bootstrap) = (given.source("join"), given.source("bootstrap"));

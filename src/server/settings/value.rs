@@ -8,6 +8,7 @@ use quorate_base::time::Span;
 use quorate_base::units::{ShortSuffix, parse_milliseconds, parse_size};
 use quorate_console::path;
 use quorate_net::{ADDRESS_FORMS, Address, ClientCertificates, Url, quote_address};
+use quorate_node::ListenerRole;
 use quorate_raft::NodeId;
 use quorate_runtime::Placement;
 use quorate_store::EvictionPolicy;
@@ -36,6 +37,8 @@ pub(super) enum Value {
     ClientCertificates(Field<ClientCertificates>),
     /// Listen addresses, separated by commas. Those for HTTP are optional, so the list can be empty.
     Addresses(Url, Field<Vec<Address>>),
+    /// The same for clients. Each address can begin with `ROLE=`.
+    ClientAddresses,
     /// `ID=ADDRESS` of each node, separated by commas.
     Peers(Field<Vec<(NodeId, Address)>>),
 }
@@ -51,7 +54,7 @@ pub(super) enum Unit {
 impl Value {
     /// Whether the flag can be repeated.
     pub(super) fn is_list(&self) -> bool {
-        matches!(self, Value::Addresses(..) | Value::Peers(_))
+        matches!(self, Value::Addresses(..) | Value::ClientAddresses | Value::Peers(_))
     }
 
     /// Whether the setting can be empty. Then there is no file, or no address.
@@ -88,6 +91,11 @@ impl Value {
                 let valid = Some(addresses).filter(|addresses| addresses.len() <= LISTENERS_MAX);
                 *field(settings) = valid.ok_or_else(invalid)?;
             }
+            Value::ClientAddresses => {
+                let listeners = text.split(',').map(parse_with_role).collect::<Result<Vec<_>, _>>()?;
+                let valid = Some(listeners).filter(|listeners| listeners.len() <= LISTENERS_MAX);
+                (settings.client, settings.client_roles) = valid.ok_or_else(invalid)?.into_iter().unzip();
+            }
             Value::Peers(field) => *field(settings) = parse_peers(text)?,
         }
         Ok(())
@@ -104,6 +112,14 @@ impl Value {
             Value::EvictionPolicy(field) => json!(field(settings).name()),
             Value::ClientCertificates(field) => json!(field(settings).name()),
             Value::Addresses(_, field) => field(settings).iter().map(Address::to_string).collect(),
+            Value::ClientAddresses => {
+                let prefix =
+                    |role: ListenerRole| role.name().map(|name| format!("{name}=")).unwrap_or_default();
+                settings
+                    .client_listeners()
+                    .map(|(address, role)| format!("{}{address}", prefix(role)))
+                    .collect()
+            }
             Value::Peers(field) => {
                 field(settings).iter().map(|(id, address)| format!("{}={address}", id.0)).collect()
             }
@@ -129,7 +145,7 @@ impl Value {
             }
             Value::ClientCertificates(_) => "none, optional or required".to_owned(),
             Value::Addresses(..) if self.can_be_empty() => format!("up to {LISTENERS_MAX} addresses"),
-            Value::Addresses(..) => format!("1 to {LISTENERS_MAX} addresses"),
+            Value::Addresses(..) | Value::ClientAddresses => format!("1 to {LISTENERS_MAX} addresses"),
             Value::Peers(_) => format!("ID=ADDRESS of 1 to {REPLICAS_MAX} nodes, each id once"),
         }
     }
@@ -144,7 +160,7 @@ impl Value {
             Value::Text(placeholder, ..) => placeholder,
             Value::File(_) => "FILE",
             Value::Placement(_) | Value::EvictionPolicy(_) | Value::ClientCertificates(_) => "NAME",
-            Value::Addresses(..) => "ADDRESS,...",
+            Value::Addresses(..) | Value::ClientAddresses => "ADDRESS,...",
             Value::Peers(_) => "ID=ADDRESS,...",
         }
     }
@@ -176,6 +192,20 @@ fn short(bytes: u64) -> String {
 fn parse_address(text: &str, url: Url) -> Result<Address, String> {
     let invalid = |reason| format!("{} ({reason}; {ADDRESS_FORMS})", quote_address(text.trim()));
     Address::parse_only(text, url).map_err(invalid)
+}
+
+/// Parses `[ROLE=]ADDRESS`.
+fn parse_with_role(text: &str) -> Result<(Address, ListenerRole), String> {
+    // The path of a Unix socket can contain `=`, too.
+    let prefixed = text.split_once('=').filter(|(name, _)| !name.contains([':', '/']));
+    let Some((name, address)) = prefixed else {
+        return Ok((parse_address(text, Url::Redis)?, ListenerRole::Mixed));
+    };
+    match ListenerRole::NAMED.into_iter().find(|(known, _)| name.trim().eq_ignore_ascii_case(known)) {
+        Some((_, role)) => Ok((parse_address(address, Url::Redis)?, role)),
+        None if !address.contains(':') => Ok((parse_address(text, Url::Redis)?, ListenerRole::Mixed)),
+        None => Err(format!("{} (the roles are single, sentinel and cluster)", quote_address(text.trim()))),
+    }
 }
 
 fn parse_peers(text: &str) -> Result<Vec<(NodeId, Address)>, String> {

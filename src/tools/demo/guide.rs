@@ -50,15 +50,29 @@ pub(super) fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
          {program} status --watch{quorate_tls} --connect {}\n\n  \
          Python  redis.{python}port={port}{python_tls})\n  \
          Rust    redis::{rust}\"{scheme}://127.0.0.1:{port}/\"{rust_end}\n\n\
-         {}{}To see a failover, kill a node (kill -9 PID) while you write through another one.\n\
+         {}{}{}To see a failover, kill a node (kill -9 PID) while you write through another one.\n\
          Ctrl-C stops the nodes; the next start uses the same data.\n\n",
         nodes.len(),
         layout.directory.display(),
         quoted(&socket),
         addresses[0],
         addresses[..layout.shard_size].join(","),
+        single_guide(layout, scheme),
         etcd_guide(layout),
         dashboard.unwrap_or_default(),
+    )
+}
+
+/// The addresses with the role `single`. Empty if there are none.
+fn single_guide(layout: &Layout, scheme: &str) -> String {
+    let ports = layout.nodes.iter().filter_map(|node| node.single_port);
+    let urls: Vec<String> = ports.map(|port| format!("{scheme}://127.0.0.1:{port}")).collect();
+    if urls.is_empty() {
+        return String::new();
+    }
+    format!(
+        "For applications, the cluster is one Redis server at each of these:\n\n  {}\n\n",
+        urls.join("\n  ")
     )
 }
 

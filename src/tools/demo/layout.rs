@@ -30,6 +30,9 @@ const PEER_PORT_OFFSET: u16 = 10_000;
 /// Difference between the HTTP port and the client port of a node.
 const HTTP_PORT_OFFSET: u16 = 1_000;
 
+/// The preferred difference between the port of a node as a single server and its client port.
+const SINGLE_PORT_OFFSET: u16 = 2_000;
+
 /// The number of nodes of a new demo.
 const NODES_DEFAULT: u16 = 3;
 
@@ -65,6 +68,8 @@ pub(super) struct NodeLayout {
     pub(super) http_port: Option<u16>,
     /// The port of the etcd API, if there is one.
     pub(super) etcd_port: Option<u16>,
+    /// The port with the role `single`, if there is one.
+    pub(super) single_port: Option<u16>,
     has_tls: bool,
     /// The working directory of the process. Relative to it, the paths of Unix sockets are short, as the
     /// operating system requires.
@@ -90,14 +95,19 @@ impl Layout {
         for id in 1..=count {
             create_private_directory(&directory.join(format!("node{id}"))).map_err(unusable)?;
         }
-        // With `--program`, the nodes may be of an older release without HTTP.
+        // With `--program`, the nodes may be of an older release without HTTP and roles.
         let has_http = options.program.is_none();
         let mut offsets = vec![0];
         offsets.extend(has_tcp_peers.then_some(PEER_PORT_OFFSET));
         offsets.extend(has_http.then_some(HTTP_PORT_OFFSET));
         let first_port = find_ports(options.port, count, &offsets)?;
-        let first_etcd_port =
-            options.has_etcd.then(|| find_etcd_ports(first_port, count, &offsets)).transpose()?;
+        let mut chosen: Vec<u32> = ports(first_port, count, &offsets).collect();
+        let mut further =
+            |is_wanted: bool, from| is_wanted.then(|| find_further_ports(from, count, &mut chosen));
+        let first_etcd_port = further(options.has_etcd, ETCD_PORT_DEFAULT).transpose()?;
+        let preferred =
+            first_port.checked_add(SINGLE_PORT_OFFSET + count).map_or(PORT_DEFAULT, |it| it - count);
+        let first_single_port = further(has_http && shards == 1, preferred).transpose()?;
         let program = options.program.clone().map_or_else(std::env::current_exe, fs::canonicalize);
         let program = program.map_err(|error| Failure::io(format!("cannot find the program: {error}")))?;
         if options.has_tls {
@@ -111,7 +121,8 @@ impl Layout {
         let node = |id: u16| {
             let members = (1..=count).filter(|other| (other - 1) / size == (id - 1) / size);
             let peers: Vec<String> = members.map(|id| format!("{id}={}", peer(id))).collect();
-            let etcd_port = first_etcd_port.map(|first| client_port(first, id));
+            let [etcd_port, single_port] =
+                [first_etcd_port, first_single_port].map(|it| Some(client_port(it?, id)));
             let client_port = client_port(first_port, id);
             let mut arguments = vec!["serve".to_owned(), "--bootstrap".to_owned()];
             for (name, value) in [
@@ -125,18 +136,29 @@ impl Layout {
                 arguments.extend([name.to_owned(), value]);
             }
             let http_port = has_http.then_some(client_port + HTTP_PORT_OFFSET);
-            if let Some(port) = http_port {
-                arguments.extend(["--http".to_owned(), format!("tcp:localhost:{port}")]);
-            }
-            if let Some(port) = etcd_port {
-                arguments.extend(["--etcd".to_owned(), format!("{scheme}:localhost:{port}")]);
+            for (name, address) in [
+                ("--client", single_port.map(|port| format!("single={scheme}:localhost:{port}"))),
+                ("--http", http_port.map(|port| format!("tcp:localhost:{port}"))),
+                ("--etcd", etcd_port.map(|port| format!("{scheme}:localhost:{port}"))),
+            ] {
+                arguments.extend(address.into_iter().flat_map(|address| [name.to_owned(), address]));
             }
             if options.has_tls {
                 arguments.extend(TLS_OPTIONS.as_flattened().iter().map(|word| (*word).to_owned()));
             }
             arguments.extend(options.serve_options.iter().cloned());
             let (directory, program, has_tls) = (directory.clone(), program.clone(), options.has_tls);
-            NodeLayout { id, client_port, http_port, etcd_port, has_tls, directory, program, arguments }
+            NodeLayout {
+                id,
+                client_port,
+                http_port,
+                etcd_port,
+                single_port,
+                has_tls,
+                directory,
+                program,
+                arguments,
+            }
         };
         let ca = options.has_tls.then(|| directory.join(certificates::CA));
         let nodes = (1..=count).map(node).collect();
@@ -238,13 +260,14 @@ fn ports(first: u16, count: u16, offsets: &[u16]) -> impl Iterator<Item = u32> {
     })
 }
 
-/// Returns the first of `count` consecutive free ports for the etcd API. They differ from the ports that
-/// [`find_ports`] has chosen, which are still free.
-fn find_etcd_ports(first_client_port: u16, count: u16, offsets: &[u16]) -> Result<u16, Failure> {
-    let chosen: Vec<u32> = ports(first_client_port, count, offsets).collect();
+/// Returns the first of `count` consecutive free ports, at or after `from`. They differ from the ports that are
+/// `chosen`, which are still free, and are added to these.
+fn find_further_ports(from: u16, count: u16, chosen: &mut Vec<u32>) -> Result<u16, Failure> {
     let is_usable = |port| !chosen.contains(&port) && is_free(port);
-    let found = (ETCD_PORT_DEFAULT..=u16::MAX).find(|first| ports(*first, count, &[0]).all(is_usable));
-    found.ok_or_else(|| Failure::io(format!("there are no {count} consecutive free ports for the etcd API")))
+    let found = (from..=u16::MAX).find(|first| ports(*first, count, &[0]).all(is_usable));
+    let first = found.ok_or_else(|| Failure::io(format!("there are no {count} consecutive free ports")))?;
+    chosen.extend(ports(first, count, &[0]));
+    Ok(first)
 }
 
 /// Returns the first of `count` consecutive free ports, one for each node. For each of the `offsets`, the
@@ -293,7 +316,8 @@ mod tests {
         let error = find_ports(Some(65_000), 3, &[HTTP_PORT_OFFSET]).unwrap_err().message;
         assert!(error.contains("port 66000, which does not exist"), "{error}");
         assert!(find_ports(None, 3, &[0, PEER_PORT_OFFSET]).unwrap() >= PORT_DEFAULT);
-        assert!(find_etcd_ports(ETCD_PORT_DEFAULT, 3, &[0]).unwrap() >= ETCD_PORT_DEFAULT + 3);
+        let chosen = &mut ports(ETCD_PORT_DEFAULT, 3, &[0]).collect();
+        assert!(find_further_ports(ETCD_PORT_DEFAULT, 3, chosen).unwrap() >= ETCD_PORT_DEFAULT + 3);
         assert_eq!(client_port(65_533, 3), u16::MAX);
     }
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_client::{
-    RequestError, ShardClient, is_same_cluster, parse_database, parse_info, reported_address,
+    RequestError, ShardClient, is_same_cluster, parse_client_addresses, parse_database, parse_info,
+    reported_address,
 };
 use quorate_net::Address;
 use quorate_store::Database;
@@ -52,20 +53,32 @@ fn info(client: &mut ShardClient) -> Result<Info, RequestError> {
     Ok(parse_info(&client.request(&["INFO", "all"])?.text().unwrap_or_default()))
 }
 
+/// The ids and client addresses of the nodes in the cluster or shard whose node has sent `info`.
+fn nodes(client: &mut ShardClient, info: &Info) -> Result<Vec<(u16, String)>, RequestError> {
+    if let Some(listed) = parse_client_addresses(info) {
+        return Ok(listed.into_iter().map(|(id, address)| (id, address.to_owned())).collect());
+    }
+    let parse = |line: &str| {
+        let [name, endpoint, _, ..] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+        let id = name.get(8..).and_then(|digits| u16::from_str_radix(digits, 16).ok()).unwrap_or(0);
+        Some((id, endpoint.split('@').next().unwrap_or_default().to_owned()))
+    };
+    // The name of a node begins with the id of its shard.
+    let shard = info.get("shard").map_or("", String::as_str);
+    let lines = client.request(&["CLUSTER", "NODES"])?.text().unwrap_or_default();
+    Ok(lines.lines().filter(|line| line.starts_with(shard)).filter_map(parse).collect())
+}
+
 impl Survey {
     /// Queries the nodes of the cluster to which `client` is connected.
     pub(super) fn of(client: &mut ShardClient, timeout: Duration) -> Result<Survey, RequestError> {
-        let (own, nodes) = repeat(timeout, || Ok((info(client)?, client.request(&["CLUSTER", "NODES"])?)))?;
+        let own = repeat(timeout, || info(client))?;
+        let nodes = repeat(timeout, || nodes(client, &own))?;
         let (first, mut survey) = (&client.addresses()[0], Survey { infos: vec![own], ..Survey::default() });
-        // The name of a node begins with the id of its shard.
-        let shard = survey.infos[0].get("shard").cloned().unwrap_or_default();
-        for line in nodes.text().unwrap_or_default().lines().filter(|line| line.starts_with(&shard)) {
-            let [name, endpoint, flags, ..] = line.split(' ').collect::<Vec<_>>()[..] else { continue };
-            let id = name.get(8..).and_then(|digits| u16::from_str_radix(digits, 16).ok()).unwrap_or(0);
-            let endpoint = endpoint.split('@').next().unwrap_or_default();
-            match reported_address(endpoint, matches!(first, Address::Tls(_)), first) {
+        for (id, endpoint) in nodes {
+            match reported_address(&endpoint, matches!(first, Address::Tls(_)), first) {
                 None => survey.without_address.push(id),
-                Some(_) if flags.contains("myself") => {}
+                Some(_) if survey.infos[0].get("node") == Some(&id.to_string()) => {}
                 Some(address) => match info(&mut ShardClient::new(vec![address.clone()], client.access())) {
                     Ok(info) if is_same_cluster(&info, &survey.infos[0]) => {
                         survey.infos.push(info);

@@ -1,4 +1,5 @@
-//! Finds the other nodes of a cluster from one node, which lists their client addresses in `CLUSTER NODES`.
+//! Finds the other nodes of a cluster from one node, which lists their client addresses in `CLUSTER NODES`
+//! or `INFO`.
 //!
 //! Such an address may be unusable from here, or belong to another server: by default, nodes only accept
 //! clients of their own machine. So the identity of each node is checked, and a failure is not shown for a
@@ -8,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_base::limits::REPLICAS_MAX;
-use quorate_client::{Access, Client, is_same_cluster, reported_address};
+use quorate_client::{Access, Client, is_same_cluster, parse_client_addresses, reported_address};
 use quorate_net::Address;
 
 use super::query::{Problem, TIMEOUT, probe, query};
@@ -30,10 +31,10 @@ impl Discovery {
     /// Returns `first`, followed by the rows of the other nodes.
     pub(super) fn complete(&mut self, first: Row, access: &Access) -> Vec<Row> {
         if let (address, Ok(report)) = &first
-            && let Some(nodes) = cluster_nodes(address, access)
+            && let Some(others) = listed_nodes(report, address)
+                .or_else(|| Some(parse_nodes(&cluster_nodes(address, access)?, address)))
         {
-            self.first = report.clone();
-            self.others = parse_nodes(&nodes, address);
+            (self.first, self.others) = (report.clone(), others);
         }
         let mut rows = vec![first];
         thread::scope(|scope| {
@@ -61,6 +62,15 @@ impl Discovery {
         });
         (address, report)
     }
+}
+
+/// The other nodes in the INFO of a single server at `first`.
+fn listed_nodes(report: &Report, first: &Address) -> Option<Vec<(String, Address)>> {
+    let parse = |(id, address): (u16, &str)| {
+        let id = Some(id.to_string()).filter(|id| id != report.text("node"))?;
+        Some((id, reported_address(address, matches!(first, Address::Tls(_)), first)?))
+    };
+    Some(parse_client_addresses(&report.fields)?.into_iter().filter_map(parse).take(REPLICAS_MAX).collect())
 }
 
 /// The reply to `CLUSTER NODES`. `None` if there is none, for example because the user lacks the permission.

@@ -47,7 +47,7 @@ impl Session {
             self.state.reply_mode = mode;
             return handled;
         }
-        if !node.modes.monitors.borrow().is_empty() && self.is_authenticated(node) {
+        if node.modes.is_monitored() && self.is_authenticated(node) {
             show(&words, &self.state, node);
         }
         if let Some(command) = command.filter(|command| command.uses_store() && self.is_authenticated(node)) {

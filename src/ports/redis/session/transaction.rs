@@ -14,8 +14,8 @@ use quorate_wire::resp::{OwnedRequest, ReplyWriter, Request};
 
 use crate::client::bounds;
 use crate::encoding::write_value;
+use crate::session::Session;
 use crate::session::replies::{ExecReply, MISSING_REPLY, QueuedReply, write_selected};
-use crate::session::{Session, count_receivers, to_selected};
 
 /// A WATCH whose keys have no revisions yet.
 #[derive(Debug)]
@@ -225,7 +225,7 @@ impl Session {
         let reply = |command| match command {
             TransactionCommand::Store => match stored.next().map(|it| (it.command.run, it)) {
                 Some((Run::Publish { is_sharded }, publish)) => {
-                    ExecReply::Published(count_receivers(node, is_sharded, publish.arguments()[0]))
+                    ExecReply::Published(self.count_receivers(node, is_sharded, publish.arguments()[0]))
                 }
                 _ => ExecReply::Value,
             },
@@ -258,10 +258,10 @@ impl Session {
             Ok((_, Run::Local(_))) if is_too_long => {
                 self.encode(|writer| writer.error(LOCAL_REPLIES_TOO_LONG))
             }
-            Ok((_, Run::Local(run))) => self.call(run, &words, node),
+            Ok((command, Run::Local(run))) => self.call_for_all_nodes((command, run), &words, node),
             Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
             Ok((_, Run::Special(Special::Select))) => {
-                self.encode(|writer| write_selected(writer, to_selected(words[1], node)))
+                self.encode(|writer| write_selected(writer, self.to_selected(words[1], node)))
             }
             Ok((command, Run::Special(Special::Wait))) => match commands::Wait::parse(command, &words[1..]) {
                 Ok(wait) => {

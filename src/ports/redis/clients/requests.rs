@@ -1,0 +1,197 @@
+//! Executes the commands about client connections, such as CLIENT LIST and CLIENT KILL.
+//!
+//! For a client of a single server, the other nodes execute them, too, and the reply has the results of all.
+
+use quorate_base::time::{Instant, Now};
+use quorate_commands::{ListenerRole, NodeInfo, id_in_cluster, node_and_connection, redirect_of};
+use quorate_group::peers::{ClientsAnswer, ClientsQuestion};
+use quorate_group::{ConnectionId, End};
+use quorate_raft::NodeId;
+use quorate_wire::resp::OwnedRequest;
+
+use super::{Clients, enqueue};
+use crate::client::Client;
+use crate::client_commands::{ClientsRequest, Filter};
+use crate::other_nodes::{Need, Purpose};
+
+const INCOMPLETE: &str =
+    "ERR too much data waits between the nodes, so the command has not reached all; try again";
+
+/// Finds the client with an id: its node unless that is this one, and the number of its connection. `ids_of` is
+/// this node if the id is that of a single server.
+fn locate(id: u64, ids_of: Option<NodeId>) -> Option<(Option<NodeId>, u64)> {
+    let Some(own) = ids_of else { return Some((None, id)) };
+    node_and_connection(id).map(|(node, connection)| (Some(node).filter(|node| *node != own), connection))
+}
+
+impl Clients {
+    /// Executes the command of a client, and replies, unless other nodes have to be asked first. `questions`
+    /// are those that its commands of this turn have caused.
+    pub(super) fn begin_request(
+        &mut self,
+        now: Now,
+        (caller, request): (ConnectionId, Option<Box<ClientsRequest>>),
+        mut questions: Vec<ClientsQuestion>,
+        node: &NodeInfo,
+    ) {
+        let Some(state) = self.get(caller).map(Client::state) else { return };
+        let (ids_of, covers_cluster) = (state.node_in_ids, state.role.on(node) == ListenerRole::Single);
+        let mut purpose = Purpose::Confirmation;
+        if let Some(request) = request {
+            let mut result = self.execute_request(now, &request, Some(caller), ids_of);
+            let mut is_asked = covers_cluster && *request != ClientsRequest::Info;
+            if let ClientsRequest::Track(words) = &*request {
+                let words: Vec<&[u8]> = words.view().iter().collect();
+                match redirect_of(&words).and_then(|id| locate(id, ids_of)) {
+                    Some((Some(other), target)) if is_asked => {
+                        questions.push(ClientsQuestion::Redirect(other, target));
+                    }
+                    target => {
+                        let is_open = target.is_some_and(|(at, it)| at.is_none() && self.find(it).is_some());
+                        (result.count, is_asked) = (is_open.into(), false);
+                    }
+                }
+            }
+            match is_asked {
+                true => purpose = Purpose::Reply(*request, result),
+                false => self.write_result(caller, &request, &result),
+            }
+        }
+        let ending = std::mem::take(&mut self.ending);
+        if let Some(client) = self.connections.get_mut(&caller).filter(|_| !questions.is_empty()) {
+            client.is_held = true;
+            self.needs.push(Need { caller, questions, purpose, ending });
+        }
+    }
+
+    /// The other nodes have answered, so the output of a client can be sent.
+    pub(crate) fn release(&mut self, connection: ConnectionId) {
+        if let Some(client) = self.connections.get_mut(&connection) {
+            client.is_held = false;
+            enqueue(&mut self.busy, connection, client);
+        }
+    }
+
+    /// Executes a command for the connections of this node. `caller` is `None` for a client of another node.
+    /// `ids_of` is this node if the caller uses the ids of a single server.
+    pub(crate) fn execute_request(
+        &mut self,
+        now: Now,
+        request: &ClientsRequest,
+        caller: Option<ConnectionId>,
+        ids_of: Option<NodeId>,
+    ) -> ClientsAnswer {
+        let id_of = |connection: u64| ids_of.map_or(connection, |node| id_in_cluster(node, connection));
+        let select = |filter: &Filter| {
+            let all = self.connections.iter().filter(|(connection, client)| {
+                filter.matches(
+                    now.monotonic,
+                    client,
+                    id_of(connection.0 as u64),
+                    Some(**connection) == caller,
+                )
+            });
+            let mut found: Vec<ConnectionId> = all.map(|(connection, _)| *connection).collect();
+            found.sort_unstable();
+            found
+        };
+        let describe = |connection: &ConnectionId| {
+            let number = connection.0 as u64;
+            let redirect = self.tracking.borrow().redirect(number);
+            self.connections[connection].describe(now.monotonic, id_of(number), redirect)
+        };
+        let listing = |lines: String| ClientsAnswer { lines: lines.into(), ..ClientsAnswer::default() };
+        let count = match request {
+            ClientsRequest::Info => return listing(caller.iter().map(describe).collect()),
+            ClientsRequest::List(filter) => return listing(select(filter).iter().map(describe).collect()),
+            ClientsRequest::Kill(filter) | ClientsRequest::KillAddress(filter) => {
+                let found = select(filter);
+                self.kill(&found, caller);
+                found.len() as u64
+            }
+            ClientsRequest::Unblock(id, end) => {
+                let own = locate(*id, ids_of).filter(|(node, _)| node.is_none());
+                own.and_then(|(_, it)| self.find(it)).is_some_and(|it| self.unblock(now, it, *end)).into()
+            }
+            ClientsRequest::Track(_) => 0,
+        };
+        ClientsAnswer { count, ..ClientsAnswer::default() }
+    }
+
+    fn kill(&mut self, found: &[ConnectionId], caller: Option<ConnectionId>) {
+        for connection in found {
+            let Some(client) = self.connections.get_mut(connection) else { continue };
+            if Some(*connection) == caller {
+                // The caller still gets the reply.
+                client.session.close();
+            } else {
+                self.ending.extend(client.in_progress.filter(|_| client.may_block));
+                self.killed.push(*connection);
+            }
+        }
+    }
+
+    /// Writes the reply to a command, from its result on one node or on all.
+    pub(crate) fn write_result(
+        &mut self,
+        caller: ConnectionId,
+        request: &ClientsRequest,
+        result: &ClientsAnswer,
+    ) {
+        if let (ClientsRequest::Track(words), false) = (request, result.is_cut) {
+            return self.track(caller, words, result.count > 0);
+        }
+        let Some(client) = self.connections.get_mut(&caller) else { return };
+        client.write(|reply| match request {
+            _ if result.is_cut => reply.error(INCOMPLETE),
+            ClientsRequest::KillAddress(_) if result.count == 0 => reply.error("ERR No such client"),
+            ClientsRequest::KillAddress(_) => reply.ok(),
+            ClientsRequest::Info | ClientsRequest::List(_) => {
+                reply.verbatim(*b"txt", result.lines.as_bytes())
+            }
+            _ => reply.integer(i64::try_from(result.count).unwrap_or(i64::MAX)),
+        });
+    }
+
+    /// Answers CLIENT TRACKING. `has_target` says whether the connection in its option REDIRECT exists.
+    fn track(&mut self, caller: ConnectionId, words: &OwnedRequest, has_target: bool) {
+        let Some(client) = self.connections.get_mut(&caller) else { return };
+        let words: Vec<&[u8]> = words.view().iter().collect();
+        let result = self.tracking.borrow_mut().configure(caller.0 as u64, &words, |_| has_target);
+        if let Ok(is_on) = result {
+            client.session.set_tracking(is_on);
+        }
+        client.write(|reply| match &result {
+            Ok(_) => reply.ok(),
+            Err(error) => reply.error(&error.0),
+        });
+    }
+
+    /// The connection to which a client has redirected its invalidations; see [`locate`].
+    pub(crate) fn target_of(&self, reader: u64) -> Option<(Option<NodeId>, u64)> {
+        let ids_of = self.get(self.find(reader)?)?.state().node_in_ids;
+        locate(self.tracking.borrow().redirect(reader)??, ids_of)
+    }
+
+    /// Ends the wait of a client, and returns whether it was blocked. It gets its reply once it has been
+    /// removed from the queue.
+    fn unblock(&mut self, now: Now, connection: ConnectionId, end: End) -> bool {
+        let blocked =
+            self.connections.get_mut(&connection).filter(|client| client.may_block).and_then(|client| {
+                let is_first = client.early_end.replace(end).is_none();
+                self.ending.extend(client.in_progress.filter(|_| is_first));
+                // The command has ended now, although its reply needs a log entry.
+                client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
+                client.in_progress.map(|number| (number, client.is_blocked))
+            });
+        self.unblocked.extend(blocked.filter(|(_, is_queued)| *is_queued).map(|(number, _)| (number, end)));
+        let paused = self.paused.iter().find(|(_, paused)| *paused == connection).copied();
+        // A WAIT that pauses sends its next request to the leader at once, and ends with the answer.
+        let is_paused = paused.is_some_and(|(until, connection)| {
+            self.paused.remove(&(until, connection));
+            self.paused.insert((Instant(0), connection));
+            self.connections.get_mut(&connection).is_some_and(|client| client.end_wait())
+        });
+        is_paused || blocked.is_some()
+    }
+}

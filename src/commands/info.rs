@@ -14,7 +14,6 @@ use super::context::statistics::UnsuccessfulCalls;
 use super::context::subscriptions::Kind;
 use super::context::{
     Call, ClientTotals, Condition, ListenerRole, Member, NodeHealth, NodeInfo, ProcessInfo, ShardCounts,
-    host_and_port,
 };
 use super::sentinel;
 use super::spec::Command;
@@ -26,21 +25,21 @@ struct Section {
     is_default: bool,
     /// Whether a Sentinel has it, and whether other servers do.
     is_present: (bool, bool),
-    write: fn(&NodeInfo, Context<'_>) -> String,
+    write: fn(&NodeInfo, Context) -> String,
 }
 
 /// What a section needs beside the state of the node.
 #[derive(Clone, Copy)]
-struct Context<'a> {
+struct Context {
     process: ProcessInfo,
     /// The role in which the client's listener acts.
     role: ListenerRole,
-    /// The address of that listener.
-    address: &'a str,
+    /// The port of that listener.
+    port: u16,
 }
 
 /// A section that INFO without arguments shows.
-const fn section(title: &'static str, write: fn(&NodeInfo, Context<'_>) -> String) -> Section {
+const fn section(title: &'static str, write: fn(&NodeInfo, Context) -> String) -> Section {
     Section { title, is_default: true, is_present: (true, true), write }
 }
 
@@ -82,7 +81,7 @@ pub(super) fn info(call: &mut Call<'_, '_>) {
     let asks_for_all = asks_for("all") || asks_for("everything");
     call.client.has_read_info = true;
     let role = call.client.role.on(call.node);
-    let context = Context { process: (call.node.process.info)(), role, address: &call.client.local_address };
+    let context = Context { process: (call.node.process.info)(), role, port: call.port() };
     let shown = SECTIONS
         .iter()
         .filter(
@@ -96,8 +95,7 @@ pub(super) fn info(call: &mut Call<'_, '_>) {
     call.reply.verbatim(*b"txt", texts.collect::<Vec<_>>().join("\r\n").as_bytes());
 }
 
-fn server(node: &NodeInfo, Context { process, role, address }: Context<'_>) -> String {
-    let own_port = Some(host_and_port(address).1).filter(|port| *port > 0 && role != ListenerRole::Mixed);
+fn server(node: &NodeInfo, Context { process, role, port }: Context) -> String {
     format!(
         "redis_version:{}\r\nredis_mode:{}\r\nquorate_version:{}\r\nos:{}\r\n\
          arch_bits:{}\r\nprocess_id:{}\r\nrun_id:{}\r\ntcp_port:{}\r\n\
@@ -110,7 +108,7 @@ fn server(node: &NodeInfo, Context { process, role, address }: Context<'_>) -> S
         usize::BITS,
         process.id,
         hexadecimal::encode(&node.process.run_id),
-        own_port.unwrap_or_else(|| node.port()),
+        port,
         node.clock.microseconds,
         process.uptime,
         process.uptime / 86_400,
@@ -412,7 +410,7 @@ fn raft(node: &NodeInfo) -> String {
 
 /// Where the tools of quorate find the other nodes, at a listener without CLUSTER NODES.
 fn client_addresses(node: &NodeInfo, role: ListenerRole) -> String {
-    if role != ListenerRole::Single {
+    if !matches!(role, ListenerRole::Single | ListenerRole::Sentinel) {
         return String::new();
     }
     let members = node.members.iter().map(|member| format!("{}={}", member.id.0, member.client_address));

@@ -25,7 +25,7 @@ use quorate_wire::resp::number::matches;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::arguments::{to_key, to_pattern};
-use super::context::subscriptions::{Kind, Scope, SubscriptionCounts, Subscriptions};
+use super::context::subscriptions::{Kind, SubscriptionCounts, Subscriptions};
 use super::context::{Call, ClientState};
 use super::error::CommandError;
 use super::execute::{common_slot, redirection};
@@ -171,12 +171,8 @@ fn subscribe(call: &mut Call<'_, '_>, kind: Kind) {
         return call.reply.error(&error);
     }
     if !call.node.subscriptions.borrow().has_room_for(names) {
-        return call.reply.error(match call.client.role.scope(call.node) {
-            Scope::Node => {
-                "ERR the clients of this node have too many subscriptions; connect to another node"
-            }
-            Scope::Cluster => "ERR the clients of this cluster have too many subscriptions",
-        });
+        let error = "ERR the clients of this node have too many subscriptions; connect to another node";
+        return call.reply.error(error);
     }
     for name in names {
         call.node.subscriptions.borrow_mut().add(call.client.id, kind, name);

@@ -291,10 +291,12 @@ pub(super) fn get(call: &mut Call<'_, '_>) {
     let is_wanted =
         |name: &str| patterns.iter().any(|pattern| matches_ignoring_case(pattern, name.as_bytes()));
     let mut found: Vec<_> = all(call.node).into_iter().filter(|(name, _)| is_wanted(name)).collect();
-    for (name, value) in found.iter_mut().filter(|_| call.client.role.is_in_cluster(call.node)) {
+    let is_in_cluster = call.client.role.is_in_cluster(call.node);
+    for (name, value) in &mut found {
         match *name {
-            "databases" => "1".clone_into(value),
-            "cluster-enabled" => "yes".clone_into(value),
+            "databases" if is_in_cluster => "1".clone_into(value),
+            "cluster-enabled" if is_in_cluster => "yes".clone_into(value),
+            "port" => *value = call.port().to_string(),
             _ => {}
         }
     }

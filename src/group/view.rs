@@ -359,30 +359,37 @@ impl ClusterView<'_> {
 
 /// The clients of other nodes.
 impl ClusterView<'_> {
-    /// The other members that respond, and that can tell this node about their clients.
-    pub fn nodes_with_clients(&self, now: Instant) -> SmallVec<[NodeId; 8]> {
-        let responds = |node: &NodeId| {
-            self.peers.supports(*node, Rule::ListenerRoles) && !self.group.has_stopped_replying(now, *node)
-        };
-        self.shared.members.iter().map(|member| member.id).filter(responds).collect()
+    /// The other members that are connected, and that understand messages about clients.
+    pub fn nodes_with_clients(&self) -> SmallVec<[NodeId; 8]> {
+        let members = self.shared.members.iter().map(|member| member.id);
+        members
+            .filter(|node| !self.shared.is_removed && self.peers.supports(*node, Rule::ListenerRoles))
+            .collect()
     }
 
-    /// Whether a node is a member, or is connected to this one.
-    pub fn knows_node(&self, node: NodeId) -> bool {
-        self.shared.members.iter().any(|member| member.id == node) || self.peers.supported(node).is_some()
+    /// Whether the leader still gets replies from a node, as far as this node knows.
+    pub fn responds(&self, now: Instant, node: NodeId) -> bool {
+        !self.group.has_stopped_replying(now, node)
     }
 
-    /// Whether a node understands messages about clients, and not much output waits for it.
-    pub fn has_room_for_reports(&self, node: NodeId) -> bool {
-        self.peers.supports(node, Rule::ListenerRoles) && !self.peers.is_congested(node)
+    /// Whether a node is a member.
+    pub fn is_member(&self, node: NodeId) -> bool {
+        self.shared.members.iter().any(|member| member.id == node)
     }
 
-    /// Sends a message, and returns whether that was possible. When much output waits, only questions and
-    /// answers are sent: they are short, and a client waits for them.
+    /// Whether a node has opened a connection to this one.
+    pub fn is_connected_from(&self, node: NodeId) -> bool {
+        self.peers.supported(node).is_some()
+    }
+
+    /// Whether so much output waits for a node that only short messages should be added.
+    pub fn is_congested(&self, node: NodeId) -> bool {
+        self.peers.is_congested(node)
+    }
+
+    /// Sends a message, and returns whether that was possible.
     pub fn send_about_clients(&mut self, to: NodeId, message: ClientsMessage) -> bool {
-        let is_awaited = matches!(message, ClientsMessage::Question(..) | ClientsMessage::Answer(..));
-        (is_awaited && self.peers.supports(to, Rule::ListenerRoles) || self.has_room_for_reports(to))
-            && self.peers.send(to, &PeerMessage::Clients(message))
+        self.peers.supports(to, Rule::ListenerRoles) && self.peers.send(to, &PeerMessage::Clients(message))
     }
 
     /// The number of this node's clients that wait for an element.

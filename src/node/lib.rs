@@ -110,7 +110,7 @@ impl Node {
     /// A node that has read its disks and has no connections yet.
     pub fn new(setup: Setup, now: Now) -> Node {
         let Setup { config, recovered, store, snapshots, peers, seed, .. } = setup;
-        let id = config.id;
+        let (id, election_timeout) = (config.id, config.election_timeout);
         let active = store.version_of_data();
         let (pause, silence) =
             (PauseDetector::new(now.monotonic, config.election_timeout), Silence::new(&config));
@@ -120,7 +120,8 @@ impl Node {
         replica.enable_low_latency();
         replica.configure_memory_limit(setup.memory_limit);
         let Setup { clients_max, value_bytes_max, subscriber_bytes_max, .. } = setup;
-        let ports = Ports::new(Limits { clients_max, value_bytes_max, subscriber_bytes_max }, seed);
+        let mut ports = Ports::new(Limits { clients_max, value_bytes_max, subscriber_bytes_max }, seed);
+        ports.redis.set_patience(election_timeout);
         let mut run_id = [0; 20];
         (setup.random)(&mut run_id);
         let process = NodeProcess { run_id, secret_tag: 0, info: setup.process, random: setup.random };

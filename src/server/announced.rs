@@ -12,6 +12,8 @@ use crate::settings::Settings;
 
 /// What this node tells the others.
 pub(crate) struct Announced {
+    /// The role of each listener for clients.
+    pub(crate) roles: Vec<ListenerRole>,
     /// For clients in cluster mode, and for the tools.
     pub(crate) clients: ClientAddresses,
     /// If listeners have roles: for the keys in Sentinel mode, and for the Sentinel.
@@ -31,27 +33,50 @@ struct Reachable {
 impl Announced {
     /// The setting `client-announce` replaces the first address, and the host of all others.
     pub(crate) fn new(settings: &Settings, listeners: &Listeners) -> Announced {
-        let reachable = |(number, listener): (usize, &Listener)| {
+        let roles = roles_of(settings, &listeners.clients);
+        let reachable = |(listener, role): (&Listener, &ListenerRole)| {
             let (address, is_tls) =
                 (reachable_address(settings, listener)?, matches!(listener, Listener::Tls(..)));
-            Some(Reachable { role: listeners.role(number), is_tls, address })
+            Some(Reachable { role: *role, is_tls, address })
         };
-        let mut all: Vec<Reachable> = listeners.clients.iter().enumerate().filter_map(reachable).collect();
+        let mut all: Vec<Reachable> = listeners.clients.iter().zip(&roles).filter_map(reachable).collect();
         if !settings.client_announce.is_empty() {
             if all.is_empty() {
-                all.push(Reachable { role: listeners.role(0), is_tls: false, address: String::new() });
+                all.push(Reachable {
+                    role: roles.first().copied().unwrap_or_default(),
+                    is_tls: false,
+                    address: String::new(),
+                });
             }
             all[0].address.clone_from(&settings.client_announce);
         }
-        let has_roles = listeners.roles.iter().any(|role| *role != Mixed);
+        let has_roles = roles.iter().any(|role| *role != Mixed);
         Announced {
             clients: choose(&all, &[Cluster, Mixed, Single]),
             // Only without a role is a follower a replica, as libraries expect that read from replicas.
             for_sentinel: has_roles
                 .then(|| [choose(&all, &[Mixed, Single, Cluster]), choose(&all, &[Sentinel, Mixed])]),
             etcd_url: etcd_url(settings, &listeners.etcd),
+            roles,
         }
     }
+}
+
+/// The role of each listener. They have the order of their addresses, but a host name can have several.
+fn roles_of(settings: &Settings, listeners: &[Listener]) -> Vec<ListenerRole> {
+    let socket_of = |address: &Address| host_and_socket(address, false).map(|(_, socket)| socket);
+    let (mut addresses, mut role, mut port_of_name) = (settings.client_listeners().peekable(), Mixed, None);
+    let role_of = |listener: &Listener| {
+        let socket = listener.address().ok().and_then(|address| socket_of(&address));
+        let port = socket.map(|socket| socket.port());
+        let is_its =
+            |(next, _): &(&Address, _)| port.is_none() || port != port_of_name || socket_of(next) == socket;
+        if let Some((address, next_role)) = addresses.next_if(is_its) {
+            (role, port_of_name) = (next_role, port.filter(|_| address.name().is_some()));
+        }
+        role
+    };
+    listeners.iter().map(role_of).collect()
 }
 
 /// The first addresses with and without TLS, of the first of these roles that has one.
@@ -130,12 +155,11 @@ mod tests {
 
     /// What a node with these flags announces. The ports of its listeners become P0, P1 and so on.
     fn announced(flags: &str) -> Vec<String> {
-        let words: Vec<String> = format!("--data d {flags}").split(' ').map(str::to_owned).collect();
+        let words: Vec<String> =
+            format!("--data d --peer 127.0.0.1:0 {flags}").split(' ').map(str::to_owned).collect();
         let Ok(Action::Serve(settings)) = parse(&words, []) else { panic!("{flags} are valid") };
-        let (clients, roles) = crate::serve::listen_for_clients(&settings).unwrap();
-        let etcd = crate::listen(&settings.etcd).unwrap();
-        let listeners = Listeners { clients, roles, etcd, ..Listeners::default() };
-        let Announced { clients, for_sentinel, etcd_url } = Announced::new(&settings, &listeners);
+        let listeners = crate::serve::listen(&settings, None).unwrap();
+        let Announced { clients, for_sentinel, etcd_url, .. } = Announced::new(&settings, &listeners);
         let all = std::iter::once(clients).chain(for_sentinel.into_iter().flatten());
         let mut texts: Vec<String> = all.map(|it| format!("{} {}", it.tcp, it.tls).trim().into()).collect();
         texts.extend(Some(etcd_url).filter(|url| !url.is_empty()));
@@ -150,6 +174,10 @@ mod tests {
     fn each_kind_of_client_is_sent_to_a_listener_with_its_role() {
         assert_eq!(announced("--client 127.0.0.1:0"), ["127.0.0.1:P0"]);
         assert_eq!(announced("--client single=127.0.0.1:0"), ["127.0.0.1:P0", "127.0.0.1:P0", ""]);
+        assert_eq!(
+            announced("--client single=localhost:0,sentinel=127.0.0.2:0")[2].get(..10),
+            Some("127.0.0.2:")
+        );
         let all = "--client sentinel=127.0.0.1:0,single=127.0.0.1:0,cluster=127.0.0.1:0";
         assert_eq!(announced(all), ["127.0.0.1:P2", "127.0.0.1:P1", "127.0.0.1:P0"]);
         assert_eq!(

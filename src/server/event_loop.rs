@@ -21,7 +21,7 @@ use quorate_node::turn::{
     Step, Surroundings, {self},
 };
 use quorate_node::workers::{LogRequest, SnapshotRequest};
-use quorate_node::{Action, ConnectionId, ConnectionKind, Job, Node, Notice, Read, Received};
+use quorate_node::{Action, ConnectionId, ConnectionKind, Job, ListenerRole, Node, Notice, Read, Received};
 use quorate_raft::NodeId;
 use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events, await_readable};
 use quorate_storage::disk::Directory;
@@ -82,6 +82,8 @@ pub(super) struct EventLoop {
     pub(super) clock: Clock,
     pub(super) node: Node,
     pub(super) listeners: Listeners,
+    /// The roles of the listeners for clients.
+    pub(super) roles: Vec<ListenerRole>,
     /// The file with the identities of the other nodes.
     pub(super) files: NodeFiles<Directory>,
     /// Reports of the other threads.
@@ -318,8 +320,7 @@ impl EventLoop {
             }
             let Some(listener) = self.state.ready_listeners.pop_front() else { break };
             self.state.ready_listeners.push_back(listener);
-            let accepted =
-                self.listeners.accept(listener).and_then(|(caller, stream)| self.add(now, caller, stream));
+            let accepted = self.listeners.accept(listener).and_then(|it| self.add(now, listener, it));
             let Err(error) = accepted else { continue };
             match error.kind() {
                 // No connection is waiting. An event reports the next one.
@@ -341,16 +342,16 @@ impl EventLoop {
         self.state.accept_pause_end = None;
     }
 
-    /// Adds an accepted connection.
-    fn add(&mut self, now: Now, caller: Caller, stream: Stream) -> io::Result<()> {
+    /// Adds a connection that the listener with this number has accepted.
+    fn add(&mut self, now: Now, listener: usize, (caller, stream): (Caller, Stream)) -> io::Result<()> {
         let id = match caller {
-            Caller::Client(role) => {
+            Caller::Client => {
                 let address = stream.remote_address();
                 let id = self.node.accept_client(now.monotonic, &address, stream.is_local());
                 if matches!(stream, Stream::Tls(_)) {
                     self.node.set_tls(id);
                 }
-                self.node.set_role(id, role);
+                self.node.set_role(id, self.roles.get(listener).copied().unwrap_or_default());
                 self.node.set_local_address(id, &stream.local_address());
                 id
             }
@@ -368,7 +369,7 @@ impl EventLoop {
             self.state.handshakes.begin(now.monotonic, id);
         }
         // A connection that the node has rejected is closed in this turn.
-        let is_for_io_thread = matches!(caller, Caller::Client(_) | Caller::Etcd) && self.node.is_client(id);
+        let is_for_io_thread = matches!(caller, Caller::Client | Caller::Etcd) && self.node.is_client(id);
         let kept = if is_for_io_thread { self.io.add(id, stream) } else { Some(stream) };
         let Some(stream) = kept else { return Ok(()) };
         let socket = register(&mut self.node, now, id, stream, self.poll.registry());

@@ -11,7 +11,6 @@ use log::warn;
 use mio::{Registry, Token};
 use quorate_base::limits::{CLIENT_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
 use quorate_net::{Address, Listener, Stream, Tls, TlsConnector};
-use quorate_node::ListenerRole;
 use quorate_raft::MEMBERS_MAX;
 
 /// File descriptors that clients cannot use: for files, threads and libraries, and for connections above the
@@ -30,8 +29,6 @@ const RESERVED_DESCRIPTORS_PER_IO_THREAD: usize = 2;
 pub struct Listeners {
     /// For clients.
     pub clients: Vec<Listener>,
-    /// The roles of the first listeners in `clients`. The others have none.
-    pub roles: Vec<ListenerRole>,
     /// For the other nodes.
     pub peers: Vec<Listener>,
     /// For monitoring over HTTP.
@@ -87,8 +84,8 @@ pub fn listen(addresses: &[Address]) -> io::Result<Vec<Listener>> {
 /// What has opened an accepted connection. This follows from the listener.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Caller {
-    /// A client of the Redis protocol, at a listener with this role.
-    Client(ListenerRole),
+    /// A client of the Redis protocol.
+    Client,
     /// Another node.
     Peer,
     /// A client of the HTTP port.
@@ -116,11 +113,6 @@ impl Listeners {
         self.register(registry, first)
     }
 
-    /// The role of the listener with this number in `clients`.
-    pub(super) fn role(&self, listener: usize) -> ListenerRole {
-        self.roles.get(listener).copied().unwrap_or_default()
-    }
-
     /// The number of listeners, and so of the tokens that `register` uses.
     pub(super) fn count(&self) -> usize {
         self.clients.len() + self.peers.len() + self.http.len() + self.etcd.len()
@@ -134,7 +126,7 @@ impl Listeners {
         let first_etcd = first_http + self.http.len();
         let client_tls = tls.map(|tls| &tls.clients);
         Ok(if listener < first_peer {
-            (Caller::Client(self.role(listener)), self.clients[listener].accept(client_tls)?)
+            (Caller::Client, self.clients[listener].accept(client_tls)?)
         } else if listener < first_http {
             let peer_tls = tls.and_then(|tls| tls.peers.as_ref());
             let stream = self.peers[listener - first_peer].accept(peer_tls)?;

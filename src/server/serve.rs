@@ -10,7 +10,6 @@ use quorate_base::time::Span;
 use quorate_console::password::PASSWORD_VARIABLE;
 use quorate_console::{Failure, announce, password, start_log};
 use quorate_net::{Address, Listener, Tls, TlsFiles};
-use quorate_node::ListenerRole;
 use quorate_node::peers::{ClusterKey, PeerIdentities, PeerSettings, Process};
 use quorate_node::recovery::journal::Executor;
 use quorate_raft::{Config, NodeId, Payload, ReadMode, Recovered, Replication, Transport};
@@ -102,13 +101,13 @@ fn serve_in(
     if settings.protected_mode && first_password.is_none() && storage.store.users().needs_no_password() {
         warn_of_protected_mode(&listeners.clients);
     }
-    let announced = Announced::new(settings, &listeners);
+    let Announced { roles, clients, for_sentinel, etcd_url } = Announced::new(settings, &listeners);
     let peers = PeerSettings {
         key: ClusterKey::new(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),
         id,
-        client_addresses: announced.clients,
-        etcd_url: announced.etcd_url.into(),
+        client_addresses: clients,
+        etcd_url: etcd_url.into(),
         identities: PeerIdentities::new(id, identity.incarnation, !founders.is_empty(), recorded_peers),
         process: Process { number: arbitrary_seed(), pid: std::process::id() },
         addresses: settings.peers.clone(),
@@ -137,7 +136,7 @@ fn serve_in(
         on_ready: Box::new(move || announce_ready(owns_process, id)),
     };
     let (io_threads, redis_version) = (settings.io_threads, settings.redis_version.clone());
-    run_in(host, setup, Options { io_threads, for_sentinel: announced.for_sentinel, redis_version })
+    run_in(host, setup, Options { io_threads, roles, for_sentinel, redis_version })
         .map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
     // The next start replaces a file that could not be removed.
     socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));
@@ -233,22 +232,9 @@ pub(super) fn load_certificates(settings: &Settings) -> Result<Option<Certificat
 
 /// Listens on all addresses in the settings.
 pub(super) fn listen(settings: &Settings, tls: Option<Tls>) -> Result<Listeners, Failure> {
-    let (peers, (clients, roles)) = (listen_on(&settings.peer)?, listen_for_clients(settings)?);
+    let (peers, clients) = (listen_on(&settings.peer)?, listen_on(&settings.client)?);
     let (http, etcd) = (listen_on(&settings.http)?, listen_on(&settings.etcd)?);
-    Ok(Listeners { peers, clients, roles, http, etcd, tls })
-}
-
-/// Listens on the addresses for clients. Also returns the role of each listener: an address can have several.
-pub(super) fn listen_for_clients(settings: &Settings) -> Result<(Vec<Listener>, Vec<ListenerRole>), Failure> {
-    let (mut listeners, mut roles) = (Vec::new(), Vec::new());
-    for (_, role) in settings.client_listeners() {
-        if !roles.contains(&role) {
-            let addresses = settings.client_listeners().filter(|(_, other)| *other == role);
-            listeners.extend(listen_on(&addresses.map(|(address, _)| address.clone()).collect::<Vec<_>>())?);
-            roles.resize(listeners.len(), role);
-        }
-    }
-    Ok((listeners, roles))
+    Ok(Listeners { peers, clients, http, etcd, tls })
 }
 
 pub(super) fn listen_on(addresses: &[Address]) -> Result<Vec<Listener>, Failure> {

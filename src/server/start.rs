@@ -13,8 +13,7 @@ use quorate_base::limits::{
 use quorate_base::time::Span;
 use quorate_net::Listener;
 use quorate_node::ListenerRole;
-use quorate_node::peers::ClientAddresses;
-use quorate_node::peers::PeerSettings;
+use quorate_node::peers::{ClientAddresses, PeerSettings};
 use quorate_node::recovery::{Findings, Storage};
 use quorate_node::workers::{LogWorker, SnapshotWorker};
 use quorate_node::{Node, SnapshotSchedule};
@@ -128,6 +127,8 @@ fn snapshot_schedule(growth_min: u64, storage: &Storage<Directory>) -> SnapshotS
 #[derive(Default)]
 pub(super) struct Options {
     pub(super) io_threads: usize,
+    /// The roles of the listeners for clients.
+    pub(super) roles: Vec<ListenerRole>,
     /// See `Node::announce_for_sentinel`.
     pub(super) for_sentinel: Option<[ClientAddresses; 2]>,
     /// The version of Redis that clients are told; empty for the default.
@@ -184,7 +185,7 @@ pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<(
         versions: setup.versions,
         seed,
     };
-    let node = create_node(node, findings, clock, (&listeners, options));
+    let node = create_node(node, findings, clock, &options);
     let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
     EventLoop {
         host,
@@ -192,6 +193,7 @@ pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<(
         clock,
         node,
         listeners,
+        roles: options.roles,
         files,
         reports,
         log,
@@ -208,19 +210,13 @@ pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<(
 }
 
 /// Creates the node, with the results of its recovery and a clock for the time of its log entries.
-fn create_node(
-    setup: quorate_node::Setup,
-    findings: Findings,
-    clock: Clock,
-    (listeners, options): (&Listeners, Options),
-) -> Node {
+fn create_node(setup: quorate_node::Setup, findings: Findings, clock: Clock, options: &Options) -> Node {
     static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
-    let election_timeout = setup.config.election_timeout;
     let mut node = Node::new(setup, clock.present());
-    if listeners.roles.contains(&ListenerRole::Single) {
-        node.ports.redis.act_as_single_server(election_timeout);
+    if options.roles.contains(&ListenerRole::Single) {
+        node.ports.redis.act_as_single_server();
     }
-    if let Some(addresses) = options.for_sentinel {
+    if let Some(addresses) = options.for_sentinel.clone() {
         node.announce_for_sentinel(clock.now(), addresses);
     }
     if !options.redis_version.is_empty() {
@@ -255,12 +251,6 @@ fn log_addresses(listeners: &Listeners, clients_max: usize) {
         texts.join(", ")
     };
     info!("listening for clients at {}; client limit: {clients_max}", addresses(&listeners.clients));
-    for (name, role) in ListenerRole::NAMED {
-        let first = listeners.roles.iter().position(|it| *it == role);
-        if let Some((first, last)) = first.zip(listeners.roles.iter().rposition(|it| *it == role)) {
-            info!("role {name}: {}", addresses(&listeners.clients[first..=last]));
-        }
-    }
     info!("listening for other nodes at {}", addresses(&listeners.peers));
     if !listeners.http.is_empty() {
         info!("listening for HTTP at {}", addresses(&listeners.http));

@@ -17,9 +17,10 @@ use super::single_server::{single, started};
 const OBSERVERS: usize = 3;
 const CONNECTIONS: usize = OBSERVERS + 6;
 
-/// The fields of CLIENT LIST that do not describe sockets, buffers or times.
-const FIELDS: [&str; 12] =
-    ["id", "name", "flags", "db", "sub", "psub", "ssub", "multi", "watch", "cmd", "redir", "resp"];
+/// The fields of CLIENT LIST that do not describe sockets, buffers or times. `watch` is missing, because
+/// Redis stops adding keys once one of them has changed.
+const FIELDS: [&str; 11] =
+    ["id", "name", "flags", "db", "sub", "psub", "ssub", "multi", "cmd", "redir", "resp"];
 
 /// The commands that need no care. `K` becomes a key, `C` a channel, `P` a pattern, and `N` a number.
 const PLAIN: [&str; 30] = [
@@ -134,7 +135,8 @@ impl Comparison {
         let word = |word: &str| match word {
             "K" => format!("key{}", self.below(8)),
             "C" => ["news", "nets", "sport"][self.below(3)].to_owned(),
-            "P" => ["ne*", "*t*"][self.below(2)].to_owned(),
+            // They match different channels, because Redis visits patterns in any order.
+            "P" => ["ne*", "*or*"][self.below(2)].to_owned(),
             "N" => self.below(1_000).to_string(),
             _ => word.to_owned(),
         };
@@ -283,7 +285,7 @@ impl Comparison {
 fn three_nodes_give_the_replies_and_messages_of_one_redis() {
     let number =
         |name, default| env::var(name).map_or(default, |text| text.parse::<u64>().expect("a number"));
-    let nodes = Nodes::new("single-difference", 3).with_election_timeout(20_000);
+    let nodes = Nodes::new("single-difference", 3).with_election_timeout(10_000);
     let Some(redis) = Redis::start_release(Release::Redis8, &nodes.folder, &[]) else { return };
     let mut comparison = Comparison {
         nodes: started(nodes),

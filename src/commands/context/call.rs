@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::listener_role::{ListenerRole, id_in_cluster};
 use super::modes::ReplyMode;
-use super::node_info::NodeInfo;
+use super::node_info::{NodeInfo, host_and_port};
 use super::subscriptions::SubscriptionCounts;
 
 /// A command being answered by the node that received it.
@@ -166,6 +166,12 @@ impl<'a> Call<'a, '_> {
     /// The word at `index`; the name is at 0.
     pub(crate) fn word(&self, index: usize) -> Option<&'a [u8]> {
         self.words.get(index).copied()
+    }
+
+    /// The port of the client's listener if that has a role, and otherwise the announced one.
+    pub(crate) fn port(&self) -> u16 {
+        let (_, port) = host_and_port(&self.client.local_address);
+        if port > 0 && self.client.role != ListenerRole::Mixed { port } else { self.node.port() }
     }
 
     /// Whether the word at `index` exists and is `option`, in upper or lower case.

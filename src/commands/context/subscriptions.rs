@@ -29,6 +29,10 @@ pub struct Subscriptions {
     memory_max: Option<usize>,
     /// The subscribers of the other nodes, if this node has a listener with the role `single`.
     others: OtherSubscriptions,
+    /// How many names both this node and others have, by [`Kind`].
+    common: [usize; 3],
+    /// Whether names of other nodes were ignored, because there was no room.
+    lacks_others: bool,
     /// The names whose number of subscribers has changed; `None` unless other nodes want to know that.
     changes: Option<BTreeSet<(Kind, Rc<[u8]>)>>,
 }
@@ -87,7 +91,7 @@ impl Subscriptions {
     /// Whether the size limit permits subscriptions to these channels or patterns.
     pub(crate) fn has_room_for(&self, names: &[&[u8]]) -> bool {
         let added: usize = names.iter().map(|name| name.len() + SUBSCRIPTION_BYTES).sum();
-        self.bytes + self.others.bytes + added <= self.bytes_max()
+        self.bytes + added <= self.bytes_max()
     }
 
     fn bytes_max(&self) -> usize {
@@ -99,8 +103,13 @@ impl Subscriptions {
         let name: Rc<[u8]> = name.into();
         if self.names.entry(client).or_default()[kind as usize].insert(Rc::clone(&name)) {
             self.bytes += name.len() + SUBSCRIPTION_BYTES;
-            self.changes.iter_mut().for_each(|changes| drop(changes.insert((kind, Rc::clone(&name)))));
-            self.clients[kind as usize].entry(name).or_default().insert(client);
+            if let Some(changes) = &mut self.changes {
+                changes.insert((kind, Rc::clone(&name)));
+            }
+            let is_common = self.others.contains(kind, &name);
+            let subscribers = self.clients[kind as usize].entry(name).or_default();
+            self.common[kind as usize] += usize::from(is_common && subscribers.is_empty());
+            subscribers.insert(client);
         }
     }
 
@@ -114,12 +123,15 @@ impl Subscriptions {
             self.names.remove(&client);
         }
         self.bytes -= name.len() + SUBSCRIPTION_BYTES;
-        self.changes.iter_mut().for_each(|changes| drop(changes.insert((kind, name.into()))));
+        if let Some(changes) = &mut self.changes {
+            changes.insert((kind, name.into()));
+        }
         let clients = &mut self.clients[kind as usize];
         if let Some(subscribers) = clients.get_mut(name) {
             subscribers.remove(&client);
             if subscribers.is_empty() {
                 clients.remove(name);
+                self.common[kind as usize] -= usize::from(self.others.contains(kind, name));
             }
         }
     }
@@ -218,17 +230,32 @@ impl Subscriptions {
         })
     }
 
-    /// Records the number of another node's subscribers. That node checks the limit, but it may have more
-    /// memory. So further names are ignored when those of the other nodes alone have reached the limit.
+    /// Records the number of another node's subscribers. The other nodes together have the same limit as this
+    /// one. Further names are ignored.
     pub fn set_on_node(&mut self, node: NodeId, kind: Kind, name: &[u8], count: u32) {
-        if self.others.bytes < self.bytes_max() || self.others.contains(kind, name) {
-            self.others.set(node, kind, name, count);
+        let was_known = self.others.contains(kind, name);
+        if !was_known && self.others.bytes >= self.bytes_max() {
+            self.lacks_others |= count > 0;
+            return;
         }
+        self.others.set(node, kind, name, count);
+        if self.clients[kind as usize].contains_key(name) {
+            self.common[kind as usize] += usize::from(self.others.contains(kind, name));
+            self.common[kind as usize] -= usize::from(was_known);
+        }
+    }
+
+    /// Whether the other nodes have to send all their names again, because there is room for the ignored ones.
+    pub fn take_need_of_copies(&mut self) -> bool {
+        self.others.bytes < self.bytes_max() / 2 && std::mem::take(&mut self.lacks_others)
     }
 
     /// Forgets the subscribers of another node.
     pub fn forget_node(&mut self, node: NodeId) {
         self.others.forget(node);
+        self.common = Kind::ALL.map(|kind| {
+            self.others.all(kind).filter(|(name, _)| self.clients[kind as usize].contains_key(*name)).count()
+        });
     }
 
     /// Like [`Subscriptions::count`], in a scope.
@@ -263,10 +290,8 @@ impl Subscriptions {
 
     /// The number of [`Subscriptions::names_in`].
     pub(crate) fn count_names_in(&self, scope: Scope, kind: Kind) -> usize {
-        match scope == Scope::Cluster && self.others.bytes > 0 {
-            true => self.names_in(scope, kind).count(),
-            false => self.all(kind).len(),
-        }
+        let only_others = self.others.all(kind).len() - self.common[kind as usize];
+        self.all(kind).len() + if scope == Scope::Cluster { only_others } else { 0 }
     }
 }
 
@@ -296,6 +321,28 @@ mod tests {
         subscriptions.remove_client(1);
         assert!(subscriptions.is_empty() && subscriptions.clients.iter().all(BTreeMap::is_empty));
         assert_eq!(subscriptions.bytes, 0);
+    }
+
+    #[test]
+    fn names_of_other_nodes_count_once_and_are_requested_again_if_there_was_no_room() {
+        let mut subscriptions = Subscriptions::default();
+        subscriptions.set_memory_max(MEMORY_FACTOR * 3 * SUBSCRIPTION_BYTES);
+        subscriptions.add(1, Kind::Channel, b"a");
+        for (node, name) in [(2, b"a"), (3, b"a"), (2, b"b"), (2, b"c"), (3, b"d")] {
+            subscriptions.set_on_node(NodeId(node), Kind::Channel, name, 2);
+        }
+        subscriptions.add(1, Kind::Channel, b"b");
+        let count = |it: &Subscriptions| it.count_names_in(Scope::Cluster, Kind::Channel);
+        assert_eq!(
+            (count(&subscriptions), subscriptions.count_in(Scope::Cluster, Kind::Channel, b"a")),
+            (3, 5)
+        );
+        assert!(!subscriptions.take_need_of_copies());
+        subscriptions.remove(1, Kind::Channel, b"a");
+        assert_eq!(count(&subscriptions), 3);
+        subscriptions.forget_node(NodeId(2));
+        assert_eq!(count(&subscriptions), 2);
+        assert!(subscriptions.take_need_of_copies() && !subscriptions.take_need_of_copies());
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub enum ClientsMessage {
     },
     /// The target of an `Invalidation` for the receiver's connection with this number has disconnected.
     RedirectBroken(u64),
-    /// The lines of MONITOR for commands that the sender has received.
+    /// The lines of MONITOR for commands that the sender has received. Empty if some are missing.
     Monitored(Bytes),
 }
 
@@ -61,6 +61,15 @@ pub struct ClientsAnswer {
     /// The lines of CLIENT LIST.
     #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub lines: Box<str>,
-    /// Whether lines are missing, because too much output was waiting.
-    pub is_cut: bool,
+    /// Whether a node has not executed the command, or has too many lines.
+    pub is_incomplete: bool,
+}
+
+impl ClientsAnswer {
+    /// Adds the result of another node.
+    pub fn add(&mut self, other: &ClientsAnswer) {
+        self.count = self.count.saturating_add(other.count);
+        self.lines = [&*self.lines, &*other.lines].concat().into();
+        self.is_incomplete |= other.is_incomplete;
+    }
 }

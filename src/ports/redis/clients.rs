@@ -16,11 +16,9 @@ use quorate_commands::{
     AuthenticatedUser, Flags, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions,
     SharedTracking, Tracking,
 };
-use quorate_group::peers::ClientsMessage;
 use quorate_group::{
     Action, ClientBatch, ConnectionId, DISCARD_TIMEOUT, End, Notice, Outcome, Read, Received, RequestNumber,
 };
-use quorate_raft::NodeId;
 use quorate_store::Users;
 use quorate_wire::resp::Bounds;
 
@@ -28,7 +26,7 @@ use self::stalls::Stalls;
 use self::targets::Target;
 use super::client::{Client, Permit, bounds};
 use super::client_memory::ClientMemory;
-use super::other_nodes::Need;
+use super::other_nodes::{Need, Redirected};
 use super::permits::PermitSize;
 use super::push_queue::{Frame, WaitingBytes};
 use super::session::Session;
@@ -88,13 +86,13 @@ pub(super) struct Clients {
     targets: BTreeMap<ConnectionId, Target>,
     /// The clients whose MIGRATE has begun to wait for another server in this turn.
     exchanging: Vec<ConnectionId>,
-    /// The clients that have begun to wait for other nodes in this turn.
+    /// The clients that wait for other nodes, which were not asked yet.
     pub(super) needs: Vec<Need>,
     /// The blocked requests that the latest CLIENT KILL or CLIENT UNBLOCK has ended. Until the leader has removed
     /// them, they could get an element that a client of another node adds.
     pub(super) ending: Vec<RequestNumber>,
     /// The invalidations of this turn for connections at other nodes.
-    pub(super) for_other_nodes: Vec<(NodeId, ClientsMessage)>,
+    pub(super) redirected: Redirected,
 }
 
 impl Clients {
@@ -137,7 +135,7 @@ impl Clients {
             exchanging: Vec::new(),
             needs: Vec::new(),
             ending: Vec::new(),
-            for_other_nodes: Vec::new(),
+            redirected: Redirected::default(),
         }
     }
 
@@ -556,7 +554,7 @@ impl Clients {
     pub(super) fn is_flushed(&self) -> bool {
         self.connections
             .values()
-            .all(|client| client.unsent_bytes() == 0 && client.session.migration.is_none())
+            .all(|client| client.unsent_bytes() == 0 && client.session.migration.is_none() && !client.is_held)
     }
 }
 

@@ -11,7 +11,6 @@ use std::rc::Rc;
 
 use quorate_base::time::{Instant, Now};
 use quorate_commands::Invalidation;
-use quorate_group::peers::ClientsMessage;
 use quorate_group::{Changes, ClientBatch, ClusterView, ConnectionId, Requester, SubscriberLoss};
 use quorate_raft::Index;
 use quorate_store::Key;
@@ -88,8 +87,7 @@ impl Clients {
             let Some(redirect) = self.tracking.borrow().redirect(reader) else { continue };
             let target = if redirect.is_some() { self.target_of(reader) } else { Some((None, reader)) };
             if let Some((Some(node), target)) = target {
-                let keys = keys.unwrap_or_default().to_vec();
-                self.for_other_nodes.push((node, ClientsMessage::Invalidation { reader, target, keys }));
+                self.redirected.add(reader, (node, target), keys.unwrap_or_default());
             } else if let Some(target) = target.and_then(|(_, target)| self.find(target)) {
                 self.push_invalidation(target, redirect.is_some(), keys, &mut frames);
             } else {

@@ -45,8 +45,8 @@ impl RedisPort {
             let monitors = clients.monitors().into_iter();
             monitors.filter(|monitor| clients.get(*monitor).is_some_and(is_wanted)).collect::<Vec<_>>()
         };
-        // Above this limit, lines are missing.
-        let slow = if lines.len() > self.clients.modes.bytes_max {
+        // In both cases, lines are missing.
+        let slow = if lines.is_empty() || lines.len() > self.clients.modes.bytes_max {
             receivers(&self.clients)
         } else {
             self.clients.slow_subscribers()

@@ -160,6 +160,12 @@ impl RedisPort {
         cluster.close(id, last_output.to_vec());
     }
 
+    pub(crate) fn close_killed(&mut self, cluster: &mut ClusterView<'_>) {
+        for id in std::mem::take(&mut self.clients.killed) {
+            self.close(id, &[], cluster);
+        }
+    }
+
     /// Adds the commands that scripts have called to the statistics.
     fn count_script_calls(&self, cluster: &ClusterView<'_>) {
         for (row, count) in cluster.store().interpreter().calls.take_counts() {
@@ -283,9 +289,7 @@ impl ClientPort for RedisPort {
         }
         self.clients.notices.drain(..).for_each(|notice| cluster.notify(notice));
         self.clients.unblocked.drain(..).for_each(|(number, end)| cluster.unblock(number, end));
-        for id in std::mem::take(&mut self.clients.killed) {
-            self.close(id, &[], cluster);
-        }
+        self.close_killed(cluster);
     }
 
     fn answer(

@@ -90,7 +90,7 @@ pub(super) fn open(
             if joined_cluster.is_none() {
                 return Ok(None);
             }
-            (listeners.clients, listeners.roles) = crate::serve::listen_for_clients(settings)?;
+            listeners.clients = listen_on(&settings.client)?;
             listeners.http = listen_on(&settings.http)?;
             listeners.etcd = listen_on(&settings.etcd)?;
         }

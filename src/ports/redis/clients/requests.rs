@@ -14,8 +14,7 @@ use crate::client::Client;
 use crate::client_commands::{ClientsRequest, Filter};
 use crate::other_nodes::{Need, Purpose};
 
-const INCOMPLETE: &str =
-    "ERR too much data waits between the nodes, so the command has not reached all; try again";
+const INCOMPLETE: &str = "ERR the command has not reached all nodes, or its reply is too long";
 
 /// Finds the client with an id: its node unless that is this one, and the number of its connection. `ids_of` is
 /// this node if the id is that of a single server.
@@ -38,7 +37,10 @@ impl Clients {
         let (ids_of, covers_cluster) = (state.node_in_ids, state.role.on(node) == ListenerRole::Single);
         let mut purpose = Purpose::Confirmation;
         if let Some(request) = request {
-            let mut result = self.execute_request(now, &request, Some(caller), ids_of);
+            let mut result = match *request {
+                ClientsRequest::List(_) if covers_cluster => ClientsAnswer::default(),
+                _ => self.execute_request(now, &request, Some(caller), ids_of),
+            };
             let mut is_asked = covers_cluster && *request != ClientsRequest::Info;
             if let ClientsRequest::Track(words) = &*request {
                 let words: Vec<&[u8]> = words.view().iter().collect();
@@ -138,12 +140,12 @@ impl Clients {
         request: &ClientsRequest,
         result: &ClientsAnswer,
     ) {
-        if let (ClientsRequest::Track(words), false) = (request, result.is_cut) {
+        if let (ClientsRequest::Track(words), false) = (request, result.is_incomplete) {
             return self.track(caller, words, result.count > 0);
         }
         let Some(client) = self.connections.get_mut(&caller) else { return };
         client.write(|reply| match request {
-            _ if result.is_cut => reply.error(INCOMPLETE),
+            _ if result.is_incomplete => reply.error(INCOMPLETE),
             ClientsRequest::KillAddress(_) if result.count == 0 => reply.error("ERR No such client"),
             ClientsRequest::KillAddress(_) => reply.ok(),
             ClientsRequest::Info | ClientsRequest::List(_) => {

@@ -4,11 +4,13 @@
 //!   of clients. So PUBLISH and PUBSUB need no further message.
 //! * `questions`: for CLIENT LIST and similar commands, a node asks the others. The reply to SUBSCRIBE waits
 //!   for their answers, too, so that it is counted everywhere afterwards.
+//! * `answers`: the other side of that.
 //! * `redirects`: invalidations of CLIENT TRACKING for a connection to another node.
 //!
-//! None of this is in the log, so it needs no leader and no disk. A node that does not respond has no clients,
-//! as far as the others are concerned. Without such a listener in the cluster, no message is sent.
+//! None of this is in the log, so it needs no leader and no disk. A node that does not respond has no
+//! clients, as far as the others are concerned. Without such a listener in the cluster, no message is sent.
 
+mod answers;
 mod questions;
 mod redirects;
 mod reports;
@@ -18,19 +20,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::ClientTotals;
 use quorate_group::peers::ClientsMessage;
-use quorate_group::{ClusterView, ConnectionId, RequestNumber};
+use quorate_group::{ClusterView, ConnectionId};
 use quorate_raft::NodeId;
 
+use self::answers::Answer;
 use self::questions::Round;
 pub(crate) use self::questions::{Need, Purpose};
+pub(crate) use self::redirects::Redirected;
 use self::reports::Reader;
 use crate::port::RedisPort;
 
 /// What this node knows of the clients of other nodes, and what it has told them.
 #[derive(Debug, Default)]
 pub(crate) struct OtherNodes {
-    /// If this node has a listener with the role `single`: how long a reply waits for a node at most.
-    patience: Option<Span>,
+    /// Whether this node has a listener with the role `single`.
+    is_single: bool,
+    /// How long a reply waits for a node at most.
+    patience: Span,
     /// The responding nodes whose clients this node counts.
     sources: BTreeMap<NodeId, Source>,
     /// The nodes that count the clients of this node.
@@ -38,12 +44,13 @@ pub(crate) struct OtherNodes {
     /// The questions in progress, by their numbers.
     rounds: BTreeMap<u64, Round>,
     last_round: u64,
-    /// The size of the lines in `rounds`, in bytes.
-    answer_bytes: usize,
-    /// The nodes that have let a question time out. No reply waits for them until they answer again.
-    late: BTreeSet<NodeId>,
-    /// Messages that must follow the reports of this turn, and the end of these requests.
-    answers: Vec<(NodeId, ClientsMessage, Vec<RequestNumber>)>,
+    /// The nodes that have let a question time out, each with the time at which it is asked again. They count
+    /// as not responding until they answer.
+    late: BTreeMap<NodeId, Instant>,
+    /// The answers that were not sent yet.
+    answers: Vec<Answer>,
+    /// The connections to this node that get invalidations from each other node.
+    redirect_targets: BTreeMap<NodeId, BTreeSet<ConnectionId>>,
     /// The earliest time for the next report of the totals.
     next_totals: Instant,
     /// When a turn is needed, although no event occurs.
@@ -58,14 +65,17 @@ struct Source {
     /// Whether it sends the lines for MONITOR.
     is_monitored: bool,
     totals: ClientTotals,
-    /// The connections to this node that get invalidations from it.
-    redirect_targets: BTreeSet<ConnectionId>,
 }
 
 impl RedisPort {
-    /// Prepares for listeners with the role `single`. Replies wait for a node for at most `patience`.
-    pub fn act_as_single_server(&mut self, patience: Span) {
-        self.others.patience = Some(patience);
+    /// Sets how long a reply waits for another node at most.
+    pub fn set_patience(&mut self, patience: Span) {
+        self.others.patience = patience;
+    }
+
+    /// Prepares for listeners with the role `single`.
+    pub fn act_as_single_server(&mut self) {
+        self.others.is_single = true;
     }
 
     /// A connection to another node was opened or lost, or that node has restarted. So messages may be lost.
@@ -93,10 +103,14 @@ impl RedisPort {
             ClientsMessage::Interest(true) => drop(self.others.readers.insert(from, Reader::default())),
             ClientsMessage::Interest(false) => drop(self.others.readers.remove(&from)),
             ClientsMessage::Monitoring(is_on) => {
-                self.others.readers.get_mut(&from).into_iter().for_each(|it| it.has_monitors = is_on);
+                if let Some(reader) = self.others.readers.get_mut(&from) {
+                    reader.has_monitors = is_on;
+                }
             }
-            // This node had a listener with that role before its restart.
-            ClientsMessage::Subscriptions { .. } if self.others.patience.is_none() => {
+            // The reports were requested before a restart, or before this cluster became a shard.
+            ClientsMessage::Subscriptions { .. }
+                if !self.others.is_single || cluster.store().shard().is_some() =>
+            {
                 cluster.send_about_clients(from, ClientsMessage::Interest(false));
             }
             ClientsMessage::Subscriptions { .. } if source.is_none() => {}
@@ -110,13 +124,13 @@ impl RedisPort {
                 }
             }
             ClientsMessage::Totals(totals) => {
-                source.into_iter().for_each(|source| source.totals = totals);
+                if let Some(source) = source {
+                    source.totals = totals;
+                }
                 self.sum_totals();
             }
             ClientsMessage::Question(number, question) => {
-                let answer = self.answer_question(now, from, question, cluster);
-                let ending = std::mem::take(&mut self.clients.ending);
-                self.others.answers.push((from, ClientsMessage::Answer(number, answer), ending));
+                self.answer_node(now, (from, number), question, cluster)
             }
             ClientsMessage::Answer(number, answer) => self.add_answer(from, number, &answer),
             ClientsMessage::Invalidation { reader, target, keys } => {
@@ -125,27 +139,22 @@ impl RedisPort {
             ClientsMessage::RedirectBroken(reader) => self.clients.report_broken_redirect(reader),
             ClientsMessage::Monitored(lines) => self.deliver_lines_of_other_node(&lines, cluster),
         }
-        let is_monitored = self.others.readers.values().any(|reader| reader.has_monitors);
-        self.clients.modes.is_monitored_elsewhere.set(is_monitored);
     }
 
     /// Sends the messages of this turn to the other nodes, and ends the questions that need no more answers.
     pub(crate) fn inform_other_nodes(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
-        let OtherNodes { patience, readers, answers, .. } = &self.others;
-        if patience.is_none() && readers.is_empty() && answers.is_empty() && self.clients.needs.is_empty() {
+        self.others.deadline = None;
+        self.clients.modes.is_monitored_elsewhere.set(self.nodes_with_monitors(cluster).next().is_some());
+        let OtherNodes { is_single, readers, answers, .. } = &self.others;
+        if !is_single && readers.is_empty() && answers.is_empty() && self.clients.needs.is_empty() {
             return self.clients.subscriptions.borrow_mut().record_changes(false);
         }
-        self.others.deadline = None;
+        self.find_late_nodes(now.monotonic, cluster);
         self.update_sources(now.monotonic, cluster);
         self.report(now.monotonic, cluster);
         self.send_invalidations(cluster);
-        let is_ready = |ending: &[RequestNumber]| !ending.iter().any(|number| cluster.is_pending(*number));
-        let ready: Vec<_> = self.others.answers.extract_if(.., |(_, _, ending)| is_ready(ending)).collect();
-        for (to, answer, _) in ready {
-            cluster.send_about_clients(to, answer);
-        }
-        self.ask(now.monotonic, cluster);
-        self.end_rounds(now.monotonic, cluster);
+        self.send_answers(now.monotonic, cluster);
+        self.ask(now, cluster);
     }
 
     /// When [`RedisPort::inform_other_nodes`] has work.
@@ -158,21 +167,22 @@ impl RedisPort {
 
     /// Begins to count the clients of the nodes that respond, and forgets those of all others.
     fn update_sources(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
-        if self.others.patience.is_none() {
-            return;
-        }
-        let responding = cluster.nodes_with_clients(now);
+        let mut responding = cluster.nodes_with_clients();
+        let is_wanted = self.others.is_single && cluster.store().shard().is_none();
+        responding
+            .retain(|node| is_wanted && !self.others.late.contains_key(node) && cluster.responds(now, *node));
         let lost = self.others.sources.extract_if(.., |node, _| !responding.contains(node));
-        for (node, source) in lost.collect::<Vec<_>>() {
+        for (node, _) in lost.collect::<Vec<_>>() {
             self.clients.subscriptions.borrow_mut().forget_node(node);
-            self.clients.empty_caches(&source.redirect_targets);
-            self.others.late.remove(&node);
+            self.end_redirects(node);
+            self.close_killed(cluster);
             self.sum_totals();
         }
         let has_monitors = self.clients.has_monitors_of_cluster();
+        let needs_copies = self.clients.subscriptions.borrow_mut().take_need_of_copies();
         for node in responding {
             let source = self.others.sources.entry(node).or_default();
-            if !source.is_asked {
+            if !source.is_asked || needs_copies {
                 source.is_asked = cluster.send_about_clients(node, ClientsMessage::Interest(true));
                 source.is_monitored = false;
             }

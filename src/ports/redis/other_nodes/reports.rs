@@ -3,8 +3,10 @@
 //! A report has the present number of subscribers of a channel, and not a difference. So the reports of
 //! changes can be sent between the parts of a long copy of all subscriptions.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{ClientTotals, SubscriptionKind, Subscriptions};
 use quorate_group::ClusterView;
@@ -16,6 +18,9 @@ use crate::port::RedisPort;
 
 /// A message ends with the name at which it reaches this size, in bytes.
 const MESSAGE_BYTES: usize = 256 << 10;
+
+/// Changes up to this size are also sent while much output waits, in bytes: SUBSCRIBE waits for them.
+const SHORT_BYTES: usize = 4 << 10;
 
 /// What a name needs in a message beside its bytes.
 const COUNT_BYTES: usize = 16;
@@ -30,6 +35,9 @@ type Name = (SubscriptionKind, Rc<[u8]>);
 #[derive(Debug, Default)]
 pub(super) struct Reader {
     copy: Progress,
+    /// The names whose changes were not sent yet, and their size in bytes.
+    changed: BTreeSet<Name>,
+    changed_bytes: usize,
     /// The totals that it has.
     totals: Option<ClientTotals>,
     /// Whether it wants the lines for MONITOR.
@@ -48,28 +56,41 @@ enum Progress {
 impl Reader {
     /// Messages to this node may be lost.
     pub(super) fn begin_again(&mut self) {
-        (self.copy, self.totals) = (Progress::Nothing, None);
+        *self = Reader { has_monitors: self.has_monitors, ..Reader::default() };
     }
 
-    /// Sends the changed names, and the next part of the copy. Returns `false` if a message was not sent.
+    /// Remembers changes, unless a new copy would be shorter.
+    fn add_changes(&mut self, own: &Subscriptions, changed: &BTreeSet<Name>) {
+        for name in changed.iter().filter(|_| !matches!(self.copy, Progress::Nothing)) {
+            if self.changed.insert(name.clone()) {
+                self.changed_bytes += name.1.len() + COUNT_BYTES;
+            }
+        }
+        if self.changed_bytes > own.memory() + MESSAGE_BYTES {
+            self.begin_again();
+        }
+    }
+
+    /// Sends the changes, and the next part of the copy. Returns `false` if something has to wait for room.
     fn update(
         &mut self,
         own: &Subscriptions,
-        changed: &[Name],
+        has_room: bool,
         send: &mut dyn FnMut(ClientsMessage) -> bool,
     ) -> bool {
-        let mut changed = changed.iter().cloned().peekable();
-        while !matches!(self.copy, Progress::Nothing) && changed.peek().is_some() {
-            if !send(ClientsMessage::Subscriptions { is_first: false, counts: next_part(own, &mut changed) })
-            {
-                self.copy = Progress::Nothing;
+        while !self.changed.is_empty() && (has_room || self.changed_bytes <= SHORT_BYTES) {
+            let counts = next_part(own, &mut std::iter::from_fn(|| self.changed.pop_first()));
+            self.changed_bytes -= counts.iter().map(|(_, name, _)| name.len() + COUNT_BYTES).sum::<usize>();
+            if !send(ClientsMessage::Subscriptions { is_first: false, counts }) {
+                self.begin_again();
                 return false;
             }
         }
         let last = match &self.copy {
+            Progress::All => return true,
+            _ if !has_room => return false,
             Progress::Nothing => None,
             Progress::Through(name) => Some(name),
-            Progress::All => return true,
         };
         let mut rest = own.names_after(last).peekable();
         let counts = next_part(own, &mut rest);
@@ -105,22 +126,20 @@ impl RedisPort {
     /// Sends each reader what has changed.
     pub(super) fn report(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
         let mut own = self.clients.subscriptions.borrow_mut();
-        let changed: Vec<Name> = own.take_changes().into_iter().collect();
+        let changed = own.take_changes();
         own.record_changes(!self.others.readers.is_empty());
         let (counts, tracking) = (self.counts(), self.clients.tracking.borrow().counts().0);
         let totals = ClientTotals::new(counts, cluster.blocked_count(), tracking);
         let (mut next, is_due) = (None, self.others.next_totals <= now);
-        self.others.readers.retain(|node, _| cluster.knows_node(*node));
+        // A new member can ask before this node knows that it is one.
+        self.others.readers.retain(|node, _| cluster.is_member(*node) || cluster.is_connected_from(*node));
+        let reachable = cluster.nodes_with_clients();
         for (node, reader) in &mut self.others.readers {
-            // The next message from that node, or the next heartbeat, causes another attempt.
-            if !cluster.has_room_for_reports(*node) {
-                if !changed.is_empty() {
-                    reader.begin_again();
-                }
-                continue;
-            }
+            reader.add_changes(&own, &changed);
+            let has_room = !cluster.is_congested(*node);
             let mut send = |message| cluster.send_about_clients(*node, message);
-            if !reader.update(&own, &changed, &mut send) {
+            // The next message from that node, or the next heartbeat, causes another attempt.
+            if !reachable.contains(node) || !reader.update(&own, has_room, &mut send) {
                 continue;
             }
             if reader.totals != Some(totals) && is_due && send(ClientsMessage::Totals(totals)) {
@@ -135,10 +154,19 @@ impl RedisPort {
         next.into_iter().for_each(|time| self.others.wake_at(time));
     }
 
-    /// Passes lines for MONITOR to the nodes that want them.
+    /// The members that get the lines for MONITOR.
+    pub(super) fn nodes_with_monitors(&self, cluster: &ClusterView<'_>) -> impl Iterator<Item = NodeId> {
+        let nodes =
+            self.others.readers.iter().filter(|(_, reader)| reader.has_monitors).map(|(node, _)| *node);
+        nodes.filter(move |node| cluster.nodes_with_clients().contains(node))
+    }
+
+    /// Passes lines for MONITOR to the nodes that want them. If they are too long, a node only learns that.
     pub(crate) fn send_monitored(&self, lines: &[u8], cluster: &mut ClusterView<'_>) {
-        let readers = self.others.readers.iter().filter(|(_, reader)| reader.has_monitors);
-        for node in readers.map(|(node, _): (&NodeId, _)| *node) {
+        for node in self.nodes_with_monitors(cluster).collect::<Vec<_>>() {
+            let bytes_max =
+                if cluster.is_congested(node) { SHORT_BYTES } else { self.clients.modes.bytes_max };
+            let lines = if lines.len() <= bytes_max.min(VALUE_BYTES_MAX) { lines } else { &[] };
             cluster.send_about_clients(node, ClientsMessage::Monitored(lines.into()));
         }
     }
@@ -168,8 +196,9 @@ mod tests {
                     _ => own.add(client, kind(number), &name(number)),
                 }
             }
-            let changed: Vec<Name> = own.take_changes().into_iter().collect();
-            reader.update(&own, &changed, &mut |message| {
+            let changed = own.take_changes();
+            reader.add_changes(&own, &changed);
+            reader.update(&own, turn % 4 != 1, &mut |message| {
                 let ClientsMessage::Subscriptions { is_first, counts } = message else {
                     panic!("{message:?}")
                 };

@@ -2,7 +2,9 @@
 
 use quorate_base::time::{Instant, Span};
 use quorate_commands as commands;
-use quorate_commands::{ClientState, Command, Flags, Modes, NodeInfo, Pause, ReplyMode, Run, Special, Words};
+use quorate_commands::{
+    ClientState, Command, Flags, ListenerRole, Modes, NodeInfo, Pause, ReplyMode, Run, Special, Words,
+};
 use quorate_group::ClientBatch;
 use quorate_wire::resp::Request;
 
@@ -31,7 +33,8 @@ impl Session {
         }
         let words = Words::new(request.iter());
         let command = commands::find(&words).ok();
-        let pause = node.modes.pause.get();
+        // Libraries must still find the leader.
+        let pause = node.modes.pause.get().filter(|_| self.state.role != ListenerRole::Sentinel);
         if command.zip(pause).is_some_and(|(command, pause)| {
             let ends_writes = command.is(Special::Exec) && self.has_queued_writes();
             delays(pause, node.now, command, &words, ends_writes)

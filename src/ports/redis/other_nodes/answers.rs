@@ -1,0 +1,91 @@
+//! Answers the questions of other nodes, which have checked the permissions of their clients.
+
+use quorate_base::limits::VALUE_BYTES_MAX;
+use quorate_base::time::{Instant, Now};
+use quorate_commands::{self as commands, Call, ClientState, Flags, Run};
+use quorate_group::peers::{ClientsAnswer, ClientsMessage, ClientsQuestion};
+use quorate_group::{ClusterView, RequestNumber};
+use quorate_raft::NodeId;
+use quorate_store::Bytes;
+use quorate_wire::resp::{OwnedRequest, Protocol, ReplyWriter};
+
+use crate::client_commands::ClientsRequest;
+use crate::port::RedisPort;
+
+/// A message that must follow the reports of its turn.
+#[derive(Debug)]
+pub(super) struct Answer {
+    to: NodeId,
+    message: ClientsMessage,
+    /// It also follows the end of these requests; see `Clients::ending`.
+    ending: Vec<RequestNumber>,
+    /// Without a leader, they do not end. Then it is sent at this time, while the other node still waits.
+    deadline: Instant,
+}
+
+impl RedisPort {
+    /// Handles the question of a node.
+    pub(super) fn answer_node(
+        &mut self,
+        now: Now,
+        (from, number): (NodeId, u64),
+        question: ClientsQuestion,
+        cluster: &mut ClusterView<'_>,
+    ) {
+        let incomplete = || ClientsAnswer { is_incomplete: true, ..ClientsAnswer::default() };
+        let answer = match question {
+            ClientsQuestion::Confirm => ClientsAnswer::default(),
+            // A removed node does not learn which permissions were revoked since.
+            _ if !cluster.is_member(from) => incomplete(),
+            ClientsQuestion::Redirect(node, target) => {
+                let is_open = node == cluster.id() && self.accept_redirect(from, target);
+                ClientsAnswer { count: is_open.into(), ..ClientsAnswer::default() }
+            }
+            ClientsQuestion::Execute(words) => match self.execute(now, &words, cluster) {
+                Some(answer) if answer.lines.len() > VALUE_BYTES_MAX => incomplete(),
+                answer => answer.unwrap_or_default(),
+            },
+        };
+        self.others.answers.push(Answer {
+            to: from,
+            message: ClientsMessage::Answer(number, answer),
+            ending: std::mem::take(&mut self.clients.ending),
+            deadline: now.monotonic + self.others.patience.divided(2),
+        });
+    }
+
+    /// Sends the answers that need not wait any more.
+    pub(super) fn send_answers(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
+        let is_ready =
+            |it: &mut Answer| it.deadline <= now || !it.ending.iter().any(|it| cluster.is_pending(*it));
+        for Answer { to, message, .. } in self.others.answers.extract_if(.., is_ready).collect::<Vec<_>>() {
+            // If it cannot be sent, this node counts as not responding, until it answers another question.
+            cluster.send_about_clients(to, message);
+        }
+        if let Some(deadline) = self.others.answers.first().map(|answer| answer.deadline) {
+            self.others.wake_at(deadline);
+        }
+    }
+
+    /// Executes a command for the clients of this node. `None` if this is no such command, or if it is not valid
+    /// here.
+    fn execute(&mut self, now: Now, words: &[Bytes], cluster: &ClusterView<'_>) -> Option<ClientsAnswer> {
+        let request = OwnedRequest::new(words)?;
+        let words: Vec<&[u8]> = request.view().iter().collect();
+        let command = commands::find(&words).ok().filter(|it| it.flags.has(Flags::FOR_ALL_NODES))?;
+        let node = cluster.info(now);
+        match command.run {
+            Run::Local(run) => {
+                let (client, mut output) = (&mut ClientState::new(0, ""), Vec::new());
+                let reply = &mut ReplyWriter::new(&mut output, Protocol::default());
+                run(&mut Call { words: &words, client, node: &node, reply });
+                Some(ClientsAnswer::default())
+            }
+            Run::Special(special) => {
+                let request = ClientsRequest::parse(special, request.view(), &node.users).ok()?;
+                Some(self.clients.execute_request(now, &request, None, Some(node.id)))
+            }
+            _ => None,
+        }
+    }
+}

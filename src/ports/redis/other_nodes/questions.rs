@@ -78,7 +78,9 @@ impl RedisPort {
                     ClientsQuestion::Confirm => responds && (count > 1 || others.readers.contains_key(&node)),
                     ClientsQuestion::Redirect(only, _) => responds && (count > 1 || only == node),
                     // A frozen node executes it when it continues: it may have got CLIENT PAUSE before.
-                    ClientsQuestion::Execute(_) => responds || !(is_list && place + 1 == count),
+                    ClientsQuestion::Execute(_) => {
+                        responds || !(is_list && place + 1 == count || cluster.is_congested(node))
+                    }
                 };
                 let message = || ClientsMessage::Question(others.last_round, question.clone());
                 let is_sent = is_asked && cluster.send_about_clients(node, message());

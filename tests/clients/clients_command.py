@@ -14,7 +14,7 @@ from developer.command_options import (EXIT_FAILED, EXIT_PASSED, BuildFailed, Pa
 
 from . import (control_plane, etcd_administration, etcd_failover, etcdctl, examples, failover,
                haproxy, install, kube_apiserver, kubernetes, raw_protocol,
-               redis_benchmark, redis_tools, scripts, sentinel)
+               redis_benchmark, redis_tools, scripts, sentinel, single_server)
 from .certificates import make_certificates
 from .endpoint import PASSWORD, USER, Endpoint, endpoints, etcd_endpoints, tls_endpoints
 from .install import NotAvailable
@@ -29,6 +29,9 @@ target/clients. Clients that cannot be installed are skipped with a message.
 a learner of its own cluster while leaders crash and freeze, or behind HAProxy in rolling restarts.
 
 `haproxy` stands for clients behind the packaged HAProxy, while the leader fails.
+
+`single-server` stands for programs that ask what the server is, or count its clients. Behind
+HAProxy, while leaders are killed, they must give the same answers as with one Redis.
 
 `etcd-administration` stands for commands of etcdctl that change members, the leader or users.
 
@@ -96,6 +99,7 @@ INSTALLERS: Dict[str, Callable[[], object]] = {
     "etcd3-py": install.etcd3_py,
     "etcd3-js": install.etcd3_js,
     "etcd-client": install.etcd_client,
+    "single-server": single_server.install,
     "kube-apiserver": install.kube_apiserver,
     "control-plane": install.kube_apiserver,
 }
@@ -112,7 +116,8 @@ LONG_TIMEOUTS = ["--election-timeout", "10000", "--heartbeat", "100"]
 NAMES = [*CLIENTS, *WITH_ALL_NODES]
 APPLICATIONS = "applications"
 # Each of these has its own cluster, whose nodes fail or change.
-WITH_FAILURES = {"haproxy": haproxy.run, "etcd-administration": etcd_administration.run,
+WITH_FAILURES = {"haproxy": haproxy.run, "single-server": single_server.run,
+                 "etcd-administration": etcd_administration.run,
                  "etcd-failover": etcd_failover.run, "kubernetes": kubernetes.run,
                  "kube-apiserver": kube_apiserver.run, "control-plane": control_plane.run}
 

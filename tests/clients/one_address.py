@@ -1,6 +1,7 @@
 """The ways from an application to a cluster, and the failures that it must survive on each of them.
 
-The learner and HAProxy use the files in packaging/one-address, with other addresses and paths.
+The learner and HAProxy use the files in packaging/one-address, with other addresses and paths. So
+their applications are at listeners with the role `single`.
 """
 
 import os
@@ -132,7 +133,8 @@ class Learner(Follower):
             return super().command(name) + ["--peer-secret-file", self._secret]
         settings = self._adapted("learner.toml", {
             "/var/lib/quorate": os.path.join(self.data, name), "/etc/quorate/secret": self._secret,
-            "tcp:127.0.0.1:6379": f"tcp:{HOST}:{self.address()}", "tcp:10.0.0.4:16379": self._peer})
+            "single=tcp:127.0.0.1:6379": f"single=tcp:{HOST}:{self.address()}",
+            "tcp:10.0.0.4:16379": self._peer})
         return [*PROGRAM, "serve", "--config", settings, "--cluster", CLUSTER]
 
     def start_all(self) -> None:
@@ -148,6 +150,7 @@ class BehindHaproxy(Follower):
     """HAProxy distributes the connections of the application. The nodes are restarted in turn."""
 
     breaks_connections = True
+    role_prefix = "single="
 
     def __init__(self, logs: str, data: str):
         system_package("haproxy", "haproxy")

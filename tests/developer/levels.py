@@ -49,7 +49,7 @@ ON_REQUEST = [
     "clients --require celery --through haproxy",
     "clients --require celery rq --through busy-follower",
     "clients --require celery rq --through busy-leader",
-    "clients --require haproxy etcd-administration etcd-failover",
+    "clients --require haproxy single-server etcd-administration etcd-failover",
     "clients --require kubernetes kube-apiserver control-plane",
     "monitoring --require", "queue", "shards move large cost", "patroni", "packages --require",
     # Only a build with assertions can be stopped in each step of a move.

@@ -16,6 +16,8 @@ class Quorate(Servers):
     """The nodes. Each of them is also a Sentinel for clients."""
 
     name = "quorate, Sentinel mode"
+    # What precedes the address for clients, such as "single=".
+    role_prefix = ""
 
     def __init__(self, logs: str, data: str):
         super().__init__(logs, data)
@@ -30,7 +32,7 @@ class Quorate(Servers):
                 build.BINARY, "serve", "--bootstrap", "--cluster", CLUSTER,
                 "--id", str(self.names().index(name) + 1),
                 "--data", os.path.join(self.data, name),
-                "--client", "tcp:%s:%d" % (HOST, self._ports[name]),
+                "--client", "%stcp:%s:%d" % (self.role_prefix, HOST, self._ports[name]),
                 "--peers", ",".join(self._peers)]
 
     def _info(self, name: str) -> Dict[str, str]:

@@ -108,10 +108,15 @@ class Program:
             self._process.stdin.write(b"\n")
         while not self.failure and len(self.answers()) == before:
             if self._process.poll() is not None:
-                self.failure = f"status {self._process.returncode}: {self._lines()[-1:]}"
+                self.failure = f"status {self._process.returncode}: {self._last_error()}"
             elif time.monotonic() > deadline:
-                self.failure = f"no answer within {ROUND_TIMEOUT} seconds: {self._lines()[-1:]}"
+                self.failure = f"no answer within {ROUND_TIMEOUT} seconds: {self._last_error()}"
             time.sleep(0.05)
+
+    def _last_error(self) -> list[str]:
+        """The last line that names an error, or else the last line. Tracebacks can have a frame."""
+        lines = self._lines()
+        return ([line for line in lines if "Error" in line] or lines)[-1:]
 
     def _lines(self) -> list[str]:
         with open(self._log, encoding="utf-8", errors="replace") as file:

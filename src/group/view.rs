@@ -10,6 +10,7 @@ use quorate_raft::{NodeId, Status, Term};
 use quorate_replica::RequestNumber;
 use quorate_store::{ClusterTime, Rule, Store, Value};
 use serde::Serialize;
+use smallvec::SmallVec;
 
 use crate::buffers::{ConnectionId, ConnectionIds, ConnectionKind};
 use crate::clock_check::FineClock;
@@ -19,7 +20,7 @@ use crate::info::{ClientsState, EtcdCounts};
 use crate::jobs::Job;
 use crate::notice::Notice;
 use crate::output::{Action, StorageRequests};
-use crate::peers::{ClusterKey, Mac, PeerMessage, Peers};
+use crate::peers::{ClientsMessage, ClusterKey, Mac, PeerMessage, Peers};
 use crate::pending::End;
 use crate::request::{ClientBatch, Requester};
 use crate::shared_changes::SharedChange;
@@ -353,5 +354,46 @@ impl ClusterView<'_> {
     /// Sends the report of this node to a node that has requested it.
     pub fn send_report(&mut self, to: NodeId, report: String) {
         self.peers.send(to, &PeerMessage::Report(report.into()));
+    }
+}
+
+/// The clients of other nodes.
+impl ClusterView<'_> {
+    /// The other members that are connected, and that understand messages about clients.
+    pub fn nodes_with_clients(&self) -> SmallVec<[NodeId; 8]> {
+        let members = self.shared.members.iter().map(|member| member.id);
+        members
+            .filter(|node| !self.shared.is_removed && self.peers.supports(*node, Rule::ListenerRoles))
+            .collect()
+    }
+
+    /// Whether the leader still gets replies from a node, as far as this node knows.
+    pub fn responds(&self, now: Instant, node: NodeId) -> bool {
+        !self.group.has_stopped_replying(now, node)
+    }
+
+    /// Whether a node is a member.
+    pub fn is_member(&self, node: NodeId) -> bool {
+        self.shared.members.iter().any(|member| member.id == node)
+    }
+
+    /// Whether a node has opened a connection to this one.
+    pub fn is_connected_from(&self, node: NodeId) -> bool {
+        self.peers.supported(node).is_some()
+    }
+
+    /// Whether so much output waits for a node that only short messages should be added.
+    pub fn is_congested(&self, node: NodeId) -> bool {
+        self.peers.is_congested(node)
+    }
+
+    /// Sends a message, and returns whether that was possible.
+    pub fn send_about_clients(&mut self, to: NodeId, message: ClientsMessage) -> bool {
+        self.peers.supports(to, Rule::ListenerRoles) && self.peers.send(to, &PeerMessage::Clients(message))
+    }
+
+    /// The number of this node's clients that wait for an element.
+    pub fn blocked_count(&self) -> usize {
+        self.group.pending.blocked_count()
     }
 }

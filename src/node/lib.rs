@@ -24,8 +24,9 @@ mod shutdown;
 pub mod turn;
 
 use quorate_base::time::{Instant, Now, Span};
+pub use quorate_commands::ListenerRole;
 use quorate_commands::{Member, NodeProcess, ProcessInfo};
-use quorate_group::peers::{PeerSettings, Peers};
+use quorate_group::peers::{ClientAddresses, PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
     Action, Buffers, ConnectionId, ConnectionKind, DiskSpace, Group, Job, JobResult, LeaderLoss, Notice,
@@ -109,7 +110,7 @@ impl Node {
     /// A node that has read its disks and has no connections yet.
     pub fn new(setup: Setup, now: Now) -> Node {
         let Setup { config, recovered, store, snapshots, peers, seed, .. } = setup;
-        let id = config.id;
+        let (id, election_timeout) = (config.id, config.election_timeout);
         let active = store.version_of_data();
         let (pause, silence) =
             (PauseDetector::new(now.monotonic, config.election_timeout), Silence::new(&config));
@@ -119,7 +120,8 @@ impl Node {
         replica.enable_low_latency();
         replica.configure_memory_limit(setup.memory_limit);
         let Setup { clients_max, value_bytes_max, subscriber_bytes_max, .. } = setup;
-        let ports = Ports::new(Limits { clients_max, value_bytes_max, subscriber_bytes_max }, seed);
+        let mut ports = Ports::new(Limits { clients_max, value_bytes_max, subscriber_bytes_max }, seed);
+        ports.redis.set_patience(election_timeout);
         let mut run_id = [0; 20];
         (setup.random)(&mut run_id);
         let process = NodeProcess { run_id, secret_tag: 0, info: setup.process, random: setup.random };
@@ -151,6 +153,13 @@ impl Node {
     /// The id of this node.
     pub fn id(&self) -> NodeId {
         self.id
+    }
+
+    /// Announces where clients in Sentinel mode reach the keys of this node, and its Sentinel. That is needed
+    /// if its listeners have roles.
+    pub fn announce_for_sentinel(&mut self, now: Instant, addresses: [ClientAddresses; 2]) {
+        self.peers.set_sentinel_addresses(self.id, addresses);
+        self.configure(now);
     }
 
     /// The ports, and the rest of the node as they see it.
@@ -208,6 +217,7 @@ impl Node {
                 role: member.role,
                 address: self.peers.address(member.id).unwrap_or_default(),
                 client_address: self.peers.client_address(member.id, uses_tls),
+                sentinel_addresses: self.peers.sentinel_addresses(member.id, uses_tls),
             });
             members.collect()
         };

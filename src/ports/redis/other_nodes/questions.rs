@@ -1,0 +1,146 @@
+//! Holds the reply to a client until the other nodes have answered.
+//!
+//! A reply does not wait for a node to which there is no connection, or that the leader reports as not
+//! responding. A node that has just frozen delays replies once, for at most an election timeout.
+
+use quorate_base::time::{Instant, Now};
+use quorate_group::peers::{ClientsAnswer, ClientsMessage, ClientsQuestion};
+use quorate_group::{ClusterView, ConnectionId, RequestNumber};
+use quorate_raft::NodeId;
+
+use crate::client_commands::ClientsRequest;
+use crate::port::RedisPort;
+
+/// A client whose output is held, and what the other nodes are asked.
+#[derive(Debug)]
+pub(crate) struct Need {
+    pub(crate) caller: ConnectionId,
+    /// The last one gets the answers that count.
+    pub(crate) questions: Vec<ClientsQuestion>,
+    pub(crate) purpose: Purpose,
+    /// See `Clients::ending`.
+    pub(crate) ending: Vec<RequestNumber>,
+}
+
+/// What happens with the answers.
+#[derive(Debug)]
+pub(crate) enum Purpose {
+    /// The reply is written already.
+    Confirmation,
+    /// They are added to this result of the node itself, and then are the reply to the request. The node adds
+    /// its own lines of CLIENT LIST at the end.
+    Reply(ClientsRequest, ClientsAnswer),
+}
+
+/// A question in progress.
+#[derive(Debug)]
+pub(super) struct Round {
+    need: Need,
+    awaited: Vec<NodeId>,
+    /// On the clock for timeouts.
+    deadline: Instant,
+}
+
+impl Need {
+    fn is_list(&self) -> bool {
+        matches!(self.purpose, Purpose::Reply(ClientsRequest::List(_), _))
+    }
+}
+
+impl RedisPort {
+    /// Sends the new questions, and releases the clients for which no answer is expected any more. Lists can be
+    /// long, so only one is requested at a time.
+    pub(super) fn ask(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        self.end_rounds(now, cluster);
+        let mut has_list = self.others.rounds.values().any(|round| round.need.is_list());
+        let may_begin = |need: &mut Need| !need.is_list() || !std::mem::replace(&mut has_list, true);
+        for need in self.clients.needs.extract_if(.., may_begin).collect::<Vec<_>>() {
+            self.begin_round(now.monotonic, need, cluster);
+        }
+        self.end_rounds(now, cluster);
+        if !self.clients.needs.is_empty() && !self.others.rounds.values().any(|round| round.need.is_list()) {
+            self.others.wake_at(now.monotonic);
+        }
+        if let Some(deadline) = self.others.rounds.values().next().map(|round| round.deadline) {
+            self.others.wake_at(cluster.timeout_check(now.monotonic, deadline));
+        }
+    }
+
+    fn begin_round(&mut self, now: Instant, mut need: Need, cluster: &mut ClusterView<'_>) {
+        let (others, mut awaited) = (&mut self.others, Vec::new());
+        let (is_list, count) = (need.is_list(), need.questions.len());
+        for (place, question) in std::mem::take(&mut need.questions).into_iter().enumerate() {
+            others.last_round += 1;
+            awaited.clear();
+            for node in cluster.nodes_with_clients() {
+                let responds = others.sources.contains_key(&node);
+                let is_asked = match question {
+                    ClientsQuestion::Confirm => responds && (count > 1 || others.readers.contains_key(&node)),
+                    ClientsQuestion::Redirect(only, _) => responds && (count > 1 || only == node),
+                    // A frozen node executes it when it continues: it may have got CLIENT PAUSE before.
+                    ClientsQuestion::Execute(_) => {
+                        responds || !(is_list && place + 1 == count || cluster.is_congested(node))
+                    }
+                };
+                let message = || ClientsMessage::Question(others.last_round, question.clone());
+                let is_sent = is_asked && cluster.send_about_clients(node, message());
+                awaited.extend((is_sent && responds).then_some(node));
+                if let Purpose::Reply(_, result) = &mut need.purpose {
+                    result.is_incomplete |= is_asked && responds && !is_sent;
+                }
+            }
+        }
+        let deadline = cluster.timeout_clock(now) + others.patience;
+        others.rounds.insert(others.last_round, Round { need, awaited, deadline });
+    }
+
+    /// Handles the answer of a node.
+    pub(super) fn add_answer(&mut self, from: NodeId, number: u64, answer: &ClientsAnswer) {
+        self.others.late.remove(&from);
+        let Some(round) = self.others.rounds.get_mut(&number).filter(|it| it.awaited.contains(&from)) else {
+            return;
+        };
+        round.awaited.retain(|node| *node != from);
+        if let Purpose::Reply(_, result) = &mut round.need.purpose {
+            result.add(answer);
+        }
+    }
+
+    /// Marks the nodes that have let a question time out, and asks them again regularly.
+    pub(super) fn find_late_nodes(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
+        let (others, time) = (&mut self.others, cluster.timeout_clock(now));
+        for round in others.rounds.values().take_while(|round| round.deadline <= time) {
+            others.late.extend(round.awaited.iter().map(|node| (*node, now + others.patience)));
+        }
+        others.late.retain(|node, next| {
+            if *next <= now {
+                *next = now + others.patience;
+                cluster.send_about_clients(*node, ClientsMessage::Question(0, ClientsQuestion::Confirm));
+            }
+            cluster.is_member(*node)
+        });
+    }
+
+    fn end_rounds(&mut self, now: Now, cluster: &ClusterView<'_>) {
+        let (others, time) = (&mut self.others, cluster.timeout_clock(now.monotonic));
+        let is_over = |_: &u64, round: &mut Round| {
+            round.awaited.retain(|node| others.sources.contains_key(node));
+            round.need.ending.retain(|number| cluster.is_pending(*number) && round.deadline > time);
+            round.awaited.is_empty() && round.need.ending.is_empty()
+        };
+        for (_, Round { need, .. }) in others.rounds.extract_if(.., is_over) {
+            if let Purpose::Reply(request, mut result) = need.purpose {
+                if let ClientsRequest::List(_) = request {
+                    result.add(&self.clients.execute_request(
+                        now,
+                        &request,
+                        Some(need.caller),
+                        Some(cluster.id()),
+                    ));
+                }
+                self.clients.write_result(need.caller, &request, &result);
+            }
+            self.clients.release(need.caller);
+        }
+    }
+}

@@ -6,7 +6,8 @@
 //! 4. third nodes, which forward the addresses that they know.
 //!
 //! If an address does not work, the next one is tried. For example, when a node was moved, the settings of
-//! the others still contain its old address.
+//! the others still contain its old address. But an address with TLS in the settings is never replaced by one
+//! without: the configuration keeps that with which a node was added.
 //!
 //! The last source is needed when a node that joined later becomes the leader. A founder that was
 //! disconnected while the node joined does not connect to it, and the configuration contains no addresses of
@@ -72,7 +73,9 @@ impl PeerAddresses {
     /// The addresses of a node in the order of priority. Some may be equal.
     pub(super) fn all(&self, id: NodeId) -> impl Iterator<Item = &Address> {
         let sources = [&self.from_settings, &self.from_membership, &self.from_nodes];
-        sources.into_iter().filter_map(move |known| known.get(&id))
+        let needs_tls = matches!(self.from_settings.get(&id), Some(Address::Tls(_)));
+        let addresses = sources.into_iter().filter_map(move |known| known.get(&id));
+        addresses.filter(move |address| !(needs_tls && matches!(address, Address::Tcp(_))))
     }
 
     /// The address of a node with the highest priority.
@@ -92,6 +95,18 @@ mod tests {
     use quorate_raft::{Change, Index};
 
     use super::*;
+
+    #[test]
+    fn an_address_with_tls_in_the_settings_is_not_replaced_by_one_without() {
+        let address = |text| Address::parse_only(text, Url::Peer).unwrap();
+        let (node, secure) = (NodeId(4), address("tls:old:2"));
+        let mut addresses = PeerAddresses::new(&[(node, secure.clone())]);
+        let add = Change::Add { id: node, note: "tcp:old:1".into() };
+        addresses.configure(&Membership::of_voters(&[NodeId(1)]).with_change(&add, Index(1)));
+        assert_eq!(addresses.next(node, &secure), Some(secure.clone()));
+        addresses.record(node, "tls:new:2");
+        assert_eq!(addresses.next(node, &secure), Some(address("tls:new:2")));
+    }
 
     #[test]
     fn settings_come_before_the_configuration_and_that_before_announced_addresses() {

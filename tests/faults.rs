@@ -31,6 +31,7 @@ mod faults {
     mod catch_up;
     mod claims;
     mod client_budget;
+    mod client_settings;
     mod clocks;
     mod connections;
     mod damage;
@@ -53,6 +54,7 @@ mod faults {
     mod greedy_clients;
     mod hanging_disk;
     mod hidden_failover;
+    mod host_names;
     mod hostile_clients;
     mod http;
     mod http2_clients;

@@ -107,5 +107,7 @@ fn the_memory_of_scattered_keys_is_freed() {
     let (mut store, loaded) = filled(ROWS[2].2);
     let deleted = (0..ITEMS).filter(|at| at % 10 != 0);
     let freed = -growth(|| deleted.for_each(|at| execute(&mut store, ITEMS, &format!("del key:{at:08}"))));
-    assert!(freed > loaded * 3 / 4, "{freed} of {loaded}");
+    // The store records the latest deleted keys for WATCH, with 12 bytes each.
+    let recorded = (12 * ITEMS * 9 / 10).cast_signed();
+    assert!(freed + recorded > loaded * 3 / 4, "{freed} of {loaded}");
 }

@@ -8,13 +8,13 @@ use std::fmt;
 use std::io::{
     BufRead, BufReader, Read, Write, {self},
 };
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use quorate_base::limits::LIST_DEPTH_MAX;
 use quorate_console::CONNECT_VARIABLE;
-use quorate_net::{Address, TlsConnector};
+use quorate_net::{Address, Endpoint, TlsConnector};
 use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
@@ -131,9 +131,9 @@ impl Client {
                 stream.set_read_timeout(timeout)?;
                 Box::new(stream)
             }
-            Address::Tcp(endpoint) => Box::new(connect_tcp(&endpoint.socket()?, timeout)?),
+            Address::Tcp(endpoint) => Box::new(connect_tcp(endpoint, timeout)?),
             Address::Tls(endpoint) => {
-                let stream = connect_tcp(&endpoint.socket()?, timeout)?;
+                let stream = connect_tcp(endpoint, timeout)?;
                 let mut stream = tls.connect(stream, endpoint.host())?;
                 // The socket blocks, so an incomplete handshake means that its timeout has expired.
                 if !stream.handshake()? {
@@ -208,9 +208,9 @@ pub fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
     request
 }
 
-fn connect_tcp(address: &SocketAddr, timeout: Option<Duration>) -> io::Result<TcpStream> {
+fn connect_tcp(endpoint: &Endpoint, timeout: Option<Duration>) -> io::Result<TcpStream> {
     let connect_timeout = timeout.map_or(CONNECT_TIMEOUT, |timeout| timeout.min(CONNECT_TIMEOUT));
-    let stream = TcpStream::connect_timeout(address, connect_timeout)?;
+    let stream = endpoint.connect_blocking(connect_timeout)?;
     stream.set_nodelay(true)?;
     stream.set_write_timeout(timeout)?;
     stream.set_read_timeout(timeout)?;

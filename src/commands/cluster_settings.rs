@@ -1,7 +1,7 @@
 //! CONFIG SET for the settings that hold for the whole cluster. They are changed through the log.
 
 use quorate_store::shards::ItemName;
-use quorate_store::{ClusterVersion, EvictionPolicy, Rule, Setting, Store, Value};
+use quorate_store::{ClusterVersion, Rule, Setting, Store, Value};
 
 use super::arguments::Arguments;
 use super::context::NodeInfo;
@@ -28,8 +28,22 @@ pub fn is_for_cluster(command: &Command, words: &[&[u8]]) -> bool {
         && words[2..].iter().step_by(2).any(|name| Setting::find(name).is_some())
 }
 
+/// Like [`is_for_cluster`], on a node with this state. Until the cluster has the version for
+/// `stream-node-max-entries`, each node accepts that setting without an effect, as earlier releases do.
+pub fn changes_cluster(command: &Command, words: &[&[u8]], node: &NodeInfo) -> bool {
+    command.flags.has(Flags::SETS_CONFIG)
+        && words[2..].iter().step_by(2).any(|name| find(name, node).is_some())
+}
+
+/// The setting with this name, if it is one of the whole cluster.
+pub(super) fn find(name: &[u8], node: &NodeInfo) -> Option<&'static Setting> {
+    // A node has the default version until it has executed the first entries of the log.
+    let is_earlier = node.version > ClusterVersion::default() && !node.version.has(Rule::StreamBlockSetting);
+    Setting::find(name).filter(|setting| !(is_earlier && setting.name == Setting::STREAM_NODE_MAX_ENTRIES))
+}
+
 /// The arguments of the internal command `_config` that changes cluster-wide settings on all nodes, for a
-/// CONFIG SET.
+/// CONFIG SET. Settings without an effect can accompany them, and this node stores these at once.
 ///
 /// # Errors
 ///
@@ -40,15 +54,19 @@ pub fn cluster_settings(words: &[&[u8]], node: &NodeInfo) -> Result<Vec<Vec<u8>>
         return Err(CommandError::syntax());
     }
     check_duplicates(pairs)?;
-    let mut arguments = Vec::new();
+    let (mut arguments, mut without_effect) = (Vec::new(), Vec::new());
     for [name, value] in pairs {
-        let converted = match Setting::find(name) {
+        let converted = match find(name, node) {
             Some(setting) => setting
                 .normalize(&String::from_utf8_lossy(value))
                 .map(|value| [setting.name.to_owned(), value]),
             None if settings::has_value(node, name, value) => continue,
             None => {
-                settings::check_change(node, name, value)?;
+                let change = settings::Change::new(node, name, value)?;
+                if change.has_no_effect() {
+                    without_effect.push(change);
+                    continue;
+                }
                 let reason = "this is not a cluster-wide setting, but another one is; use two commands";
                 Err(reason.to_owned())
             }
@@ -56,6 +74,7 @@ pub fn cluster_settings(words: &[&[u8]], node: &NodeInfo) -> Result<Vec<Vec<u8>>
         let converted = converted.map_err(|reason| failure(name, &reason))?;
         arguments.extend(converted.map(String::into_bytes));
     }
+    without_effect.into_iter().for_each(|change| change.apply(node));
     Ok(arguments)
 }
 
@@ -79,7 +98,7 @@ fn change_settings(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     for pair in args.chunks(2) {
         let [name, value] = pair else { return Err(CommandError::syntax()) };
         let [name, value] = [name, value].map(|word| String::from_utf8_lossy(word));
-        settings.set(&name, &value).map_err(|reason| CommandError::new(&reason))?;
+        settings.set_in(store.version(), &name, &value).map_err(|reason| CommandError::new(&reason))?;
     }
     store.change_settings(settings);
     let changed = args.iter().step_by(2).filter_map(|name| Setting::find(name));
@@ -89,11 +108,9 @@ fn change_settings(store: &mut Store, args: &Arguments<'_>) -> Outcome {
 
 /// The cluster version that the settings and values in `_config` need.
 fn needed_version(arguments: &[&[u8]]) -> ClusterVersion {
-    let versions = arguments.iter().filter_map(|word| match std::str::from_utf8(word).ok()? {
-        Setting::ONCE_BYTES_MAX => Some(Rule::TimedTokens.since()),
-        Setting::SCRIPT_STEPS_MAX => Some(Rule::ScriptStepsSetting.since()),
-        word => EvictionPolicy::named(word).map(EvictionPolicy::version),
-    });
+    let version =
+        |[name, value]: &[&[u8]; 2]| Some(Setting::find(name)?.version(&String::from_utf8_lossy(value)));
+    let versions = arguments.as_chunks().0.iter().filter_map(version);
     versions.max().unwrap_or_default()
 }
 
@@ -118,6 +135,9 @@ mod tests {
             ("maxmemory-policy", "allkeys-fifo", None),
             ("notify-keyspace-events", "EKA", Some("AKE")),
             ("notify-keyspace-events", "", Some("")),
+            ("notify-keyspace-events", "VchoI", Some("hocIV")),
+            ("stream-node-max-entries", "7", Some("7")),
+            ("stream-node-max-entries", "-1", None),
             ("notify-keyspace-events", "Km", None),
             ("notify-keyspace-events", "?", None),
             ("timeout", "0", None),
@@ -131,5 +151,16 @@ mod tests {
             &NodeInfo::default(),
         );
         assert!(without_value.is_err());
+    }
+
+    #[test]
+    fn the_size_of_stream_blocks_is_accepted_in_every_version_and_beside_settings_without_an_effect() {
+        let words = ["CONFIG", "SET", "stream-node-max-entries", "5", "hz", "20"].map(str::as_bytes);
+        let command = crate::find(&words).expect("it is in the table");
+        let [earlier, node] = [ClusterVersion::V6, ClusterVersion::V7]
+            .map(|version| NodeInfo { version, ..NodeInfo::default() });
+        assert!(!changes_cluster(command, &words, &earlier) && changes_cluster(command, &words, &node));
+        assert_eq!(cluster_settings(&words, &node).ok(), Some(vec![words[2].to_vec(), b"5".to_vec()]));
+        assert!(settings::has_value(&node, b"hz", b"20"));
     }
 }

@@ -90,14 +90,14 @@ pub use batch::{
     identification, identified, new_version, new_wall_offset, password_reset, replica_count, skipped_entry,
     skipping, transaction, unblocking, without_growth, without_growth_of, without_growth_on_disk,
 };
-pub use cluster_settings::{cluster_settings, is_for_cluster};
+pub use cluster_settings::{changes_cluster, cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};
 pub use context::{
     AuthenticatedUser, Call, ClientState, ClientsInfo, ClockInfo, CommandCounts, Condition, DenialLog,
     DenialSource, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link, Member, Modes, NodeHealth,
-    NodeInfo, NodeProcess, Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode,
-    ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, SlowCommand, Statistics,
-    SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking,
+    NodeInfo, NodeProcess, OutputLimit, OutputLimits, Pause, PersistenceInfo, ProcessInfo, RecentLatencies,
+    Rejection, ReplyMode, ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking,
+    SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking,
 };
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;

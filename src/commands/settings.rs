@@ -2,7 +2,7 @@
 //!
 //! * [`Setting`](quorate_store::Setting): settings of the whole cluster, which `cluster_settings` changes
 //!   through the log.
-//! * [`TUNABLES`]: settings of this node, until it restarts.
+//! * [`TUNABLES`] and [`OUTPUT_LIMITS`]: settings of this node, until it restarts.
 //! * [`INTERNALS`]: settings that only tune how Redis works inside, such as its encodings. They have no
 //!   effect here. But programs set them when they start, and stop at an error. So each node returns what was
 //!   set, until it restarts.
@@ -16,8 +16,8 @@ use quorate_base::time::Span;
 use quorate_base::units::{ShortSuffix, parse_size};
 use quorate_wire::resp::number::{matches_ignoring_case, parse_i64};
 
-use super::cluster_settings::{check_duplicates, failure};
-use super::context::{Call, NodeInfo};
+use super::cluster_settings::{self, check_duplicates, failure};
+use super::context::{Call, NodeInfo, OutputLimits};
 use super::error::CommandError;
 
 /// A setting that only tunes how Redis works inside.
@@ -75,6 +75,7 @@ static INTERNALS: [Internal; 50] = [
     bytes("zset-max-listpack-value", 0, 64).formerly("zset-max-ziplist-value"),
     bytes("hll-sparse-max-bytes", 0, 3_000),
     bytes("stream-node-max-bytes", 0, 4_096),
+    // Only before cluster version 7.
     integer("stream-node-max-entries", 0..=i64::MAX, 100),
     // Background work, and when memory is freed.
     integer("hz", 0..=INT_MAX, 10),
@@ -122,7 +123,7 @@ static INTERNALS: [Internal; 50] = [
 const SECOND: Span = Span::milliseconds(1_000);
 
 /// A setting that CONFIG SET can change.
-struct Tunable {
+pub(super) struct Tunable {
     name: &'static str,
     values: Values,
     get: fn(&NodeInfo) -> i64,
@@ -130,7 +131,7 @@ struct Tunable {
 }
 
 /// The settings of a node that CONFIG SET changes until the node restarts.
-const TUNABLES: [Tunable; 8] = [
+const TUNABLES: [Tunable; 9] = [
     Tunable {
         name: "acllog-max-len",
         // Each denial searches all entries.
@@ -185,7 +186,16 @@ const TUNABLES: [Tunable; 8] = [
         get: |node| to_i64(node.modes.timeout.get().0 / SECOND.0),
         set: |node, value| node.modes.timeout.set(SECOND.times(value.unsigned_abs())),
     },
+    Tunable {
+        name: "tcp-keepalive",
+        values: Values::Integer(0..=INT_MAX),
+        get: |node| to_i64(node.modes.tcp_keepalive.get()),
+        set: |node, value| node.modes.tcp_keepalive.set(value.unsigned_abs()),
+    },
 ];
+
+/// The only such setting whose value is not a number.
+const OUTPUT_LIMITS: &str = "client-output-buffer-limit";
 
 fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
@@ -256,6 +266,7 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
     settings.push(("notify-keyspace-events", node.events.to_string()));
     settings.push((quorate_store::Setting::SCRIPT_STEPS_MAX, node.script_steps_max.to_string()));
     settings.push((quorate_store::Setting::ONCE_BYTES_MAX, node.once_bytes_max.to_string()));
+    settings.push(("unixsocketperm", format!("{:o}", node.modes.socket_mode.get())));
     settings.push(("port", node.port().to_string()));
     // A write needs a majority, which includes the leader.
     let replicas = (node.quorum() - 1).to_string();
@@ -268,9 +279,14 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
 fn all(node: &NodeInfo) -> Vec<(&'static str, String)> {
     let mut settings = fixed(node);
     settings.extend(TUNABLES.iter().map(|it| (it.name, it.values.show((it.get)(node)))));
+    settings.push((OUTPUT_LIMITS, node.modes.output_limits.get().show(node.modes.bytes_max)));
     let changed = node.modes.internals.borrow();
     for Internal { name, old_name, values, default } in &INTERNALS {
-        let value = values.show(*changed.get(name).unwrap_or(default));
+        let is_replicated = cluster_settings::find(name.as_bytes(), node).is_some();
+        let value = match is_replicated {
+            true => node.stream_node_max_entries.to_string(),
+            false => values.show(*changed.get(name).unwrap_or(default)),
+        };
         settings.extend(old_name.map(|old_name| (old_name, value.clone())));
         settings.push((name, value));
     }
@@ -299,8 +315,9 @@ pub(super) fn get(call: &mut Call<'_, '_>) {
 }
 
 /// A valid change of a setting.
-enum Change {
+pub(super) enum Change {
     Tunable(&'static Tunable, i64),
+    OutputLimits(OutputLimits),
     Internal(&'static str, i64),
     /// The setting already has this value, and cannot have another one.
     None,
@@ -308,12 +325,16 @@ enum Change {
 
 impl Change {
     /// Checks a change that CONFIG SET requests.
-    fn new(node: &NodeInfo, name: &[u8], value: &[u8]) -> Result<Change, CommandError> {
+    pub(super) fn new(node: &NodeInfo, name: &[u8], value: &[u8]) -> Result<Change, CommandError> {
         let is_named = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
         let failed = |reason: String| failure(name, &reason);
         if let Some(tunable) = TUNABLES.iter().find(|it| is_named(it.name)) {
             let number = tunable.values.parse(value).map_err(failed)?;
             return Ok(Change::Tunable(tunable, number));
+        }
+        if is_named(OUTPUT_LIMITS) {
+            let limits = node.modes.output_limits.get().with(&String::from_utf8_lossy(value));
+            return limits.map(Change::OutputLimits).map_err(|reason| failure(name, reason));
         }
         let is_internal = |it: &&Internal| is_named(it.name) || it.old_name.is_some_and(is_named);
         if let Some(internal) = INTERNALS.iter().find(is_internal) {
@@ -332,10 +353,15 @@ impl Change {
         Err(failed(format!("can't set immutable config; it is '{present}' while the node runs")))
     }
 
-    fn apply(self, node: &NodeInfo) {
+    pub(super) fn has_no_effect(&self) -> bool {
+        matches!(self, Change::Internal(..))
+    }
+
+    pub(super) fn apply(self, node: &NodeInfo) {
         match self {
             Change::Tunable(tunable, value) => (tunable.set)(node, value),
             Change::Internal(name, value) => drop(node.modes.internals.borrow_mut().insert(name, value)),
+            Change::OutputLimits(limits) => node.modes.output_limits.set(limits),
             Change::None => {}
         }
     }
@@ -347,11 +373,6 @@ pub(super) fn has_value(node: &NodeInfo, name: &[u8], value: &[u8]) -> bool {
     let text = String::from_utf8_lossy(value);
     let present = all(node).into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));
     present.is_some_and(|(_, present)| present.eq_ignore_ascii_case(&text))
-}
-
-/// Checks a change of a setting of this node, without making it.
-pub(super) fn check_change(node: &NodeInfo, name: &[u8], value: &[u8]) -> Result<(), CommandError> {
-    Change::new(node, name, value).map(drop)
 }
 
 /// `CONFIG SET name value ...`, for settings of this node. Changes all of them, or none if there is an error.

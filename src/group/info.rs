@@ -170,6 +170,7 @@ impl ClusterView<'_> {
             events: self.group.replica.store().events(),
             script_steps_max: self.group.replica.store().script_steps_max(),
             once_bytes_max: self.group.replica.store().once_bytes_max(),
+            stream_node_max_entries: self.store().databases().settings().stream_node_max_entries(),
             shard: self.store().shard().cloned(),
         }
     }

@@ -33,6 +33,7 @@ pub enum Notice {
     ConnectionOutdated { from: NodeId },
     NoAddress { of: NodeId },
     SlowClient { address: Box<str> },
+    OutputLimit { address: Box<str> },
     HttpClient { address: Box<str> },
     Paused { milliseconds: u64, closed: usize },
     SubscribersLost { count: usize, cause: SubscriberLoss },
@@ -79,6 +80,25 @@ pub enum SubscriberLoss {
     Permission,
 }
 
+impl SubscriberLoss {
+    fn reason(self) -> &'static str {
+        match self {
+            SubscriberLoss::Slow => {
+                "their unread messages exceeded the limit (setting subscriber-bytes-max, or \
+                 client-output-buffer-limit)"
+            }
+            SubscriberLoss::Gap => {
+                "they may have missed messages: this node was far behind, or had too many at once"
+            }
+            SubscriberLoss::NoLeader => {
+                "this node has known no leader for a long time, and may have been removed from its cluster"
+            }
+            SubscriberLoss::Removed => "this node was removed from its cluster",
+            SubscriberLoss::Permission => "their users may not use the channels any more",
+        }
+    }
+}
+
 impl Notice {
     /// Whether the operator may have to act. Such events are logged as warnings.
     pub fn is_warning(&self) -> bool {
@@ -93,6 +113,7 @@ impl Notice {
                 | Notice::TransferBecauseDiskSlow { .. }
                 | Notice::Rejected { .. }
                 | Notice::SlowClient { .. }
+                | Notice::OutputLimit { .. }
                 | Notice::HttpClient { .. }
                 | Notice::Paused { .. }
                 | Notice::SubscribersLost { cause: SubscriberLoss::Slow, .. }
@@ -326,25 +347,16 @@ impl Notice {
                 "disconnected the client at {address}: it did not finish a large request or read a large \
                  reply, and other clients were waiting for the memory"
             ),
+            Notice::OutputLimit { address } => {
+                format!("disconnected the client at {address}: it exceeded client-output-buffer-limit")
+            }
             Notice::HttpClient { address } => format!(
                 "possible security attack: disconnected the client at {address}, because it sent an HTTP \
                  request to the port for Redis clients; a website may have sent it through a browser. \
                  Further ones are not logged for a minute"
             ),
             Notice::SubscribersLost { count, cause } => {
-                let cause = match cause {
-                    SubscriberLoss::Slow => {
-                        "their unread messages exceeded the limit (setting subscriber-bytes-max)"
-                    }
-                    SubscriberLoss::Gap => "this node was far behind, and they may have missed messages",
-                    SubscriberLoss::NoLeader => {
-                        "this node has known no leader for a long time, and may have been removed from its \
-                         cluster"
-                    }
-                    SubscriberLoss::Removed => "this node was removed from its cluster",
-                    SubscriberLoss::Permission => "their users may not use the channels any more",
-                };
-                format!("disconnected {count} subscribers: {cause}")
+                format!("disconnected {count} subscribers: {}", cause.reason())
             }
             other => unreachable!("{other:?} is not about a connection"),
         }

@@ -19,6 +19,8 @@ pub(super) struct JsonSettings {
     pub(super) encode_invalid: usize,
     /// Whether hexadecimal numbers, infinity and NaN are decoded.
     pub(super) decode_invalid: usize,
+    /// Whether decoded arrays get a metatable, with which they remain arrays when they are empty.
+    pub(super) marks_arrays: usize,
 }
 
 impl Default for JsonSettings {
@@ -33,6 +35,7 @@ impl Default for JsonSettings {
             keeps_buffer: 1,
             encode_invalid: 0,
             decode_invalid: 1,
+            marks_arrays: 0,
         }
     }
 }

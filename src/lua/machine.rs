@@ -88,20 +88,24 @@ pub struct Rules {
     pub redis_8_scripts: bool,
     /// The buffers of library functions and the code of `loadstring` count for the memory.
     pub counted_buffers: bool,
+    /// `cjson` has `decode_array_with_array_mt`, and encodes the tables that it has marked as arrays.
+    pub marked_json_arrays: bool,
 }
 
 impl Rules {
-    const ALL: Rules = Rules {
+    pub(super) const ALL: Rules = Rules {
         isolated_scripts: true,
         steps_follow_work: true,
         redis_8_scripts: true,
         counted_buffers: true,
+        marked_json_arrays: true,
     };
     const NONE: Rules = Rules {
         isolated_scripts: false,
         steps_follow_work: false,
         redis_8_scripts: false,
         counted_buffers: false,
+        marked_json_arrays: false,
     };
 }
 

@@ -6,7 +6,6 @@ use std::io::{
 };
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -17,6 +16,8 @@ use mio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use mio::{Interest, Registry, Token};
 use quorate_base::escape::is_printable;
 
+use super::keepalive::Keepalive;
+use super::socket_file;
 use super::tls::{TlsAcceptor, TlsConnector, TlsStream};
 
 /// An address to listen on or to connect to.
@@ -36,13 +37,16 @@ pub struct Endpoint {
     /// An IP address or a name.
     host: Box<str>,
     port: u16,
-    /// The address of the host; `None` if a name was not looked up.
+    /// The first address of the host; `None` if a name was not looked up.
     resolved: Option<SocketAddr>,
+    /// The other addresses of a name.
+    others: Box<[SocketAddr]>,
 }
 
 impl From<SocketAddr> for Endpoint {
     fn from(address: SocketAddr) -> Endpoint {
-        Endpoint { host: address.ip().to_string().into(), port: address.port(), resolved: Some(address) }
+        let host = address.ip().to_string().into();
+        Endpoint { host, port: address.port(), resolved: Some(address), others: Box::default() }
     }
 }
 
@@ -76,7 +80,7 @@ impl Endpoint {
                 host.trim_matches(['[', ']'])
             )),
             _ if host.bytes().all(|byte| byte.is_ascii_graphic() && !b"/@?#".contains(&byte)) => {
-                Ok(Endpoint { host: host.into(), port, resolved: None })
+                Ok(Endpoint { host: host.into(), port, resolved: None, others: Box::default() })
             }
             _ => Err("the host is not valid".into()),
         }
@@ -92,7 +96,7 @@ impl Endpoint {
         self.port
     }
 
-    /// The address of the host.
+    /// The first address of the host.
     ///
     /// # Errors
     ///
@@ -101,6 +105,26 @@ impl Endpoint {
         self.resolved
             .ok_or_else(|| io::Error::other(format!("the address of {} is not known yet", self.host)))
     }
+
+    /// All addresses of the host; none if a name was not looked up.
+    pub fn sockets(&self) -> impl Iterator<Item = SocketAddr> {
+        self.resolved.iter().chain(&self.others).copied()
+    }
+
+    /// Opens a blocking connection to the first address of the host that accepts it within `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// That of the first address, if all fail.
+    pub fn connect_blocking(&self, timeout: Duration) -> io::Result<std::net::TcpStream> {
+        let connect = |address: &SocketAddr| std::net::TcpStream::connect_timeout(address, timeout);
+        connect(&self.socket()?)
+            .or_else(|error| self.others.iter().find_map(|other| connect(other).ok()).ok_or(error))
+    }
+
+    fn set_sockets(&mut self, found: &[SocketAddr]) {
+        (self.resolved, self.others) = (found.first().copied(), found.iter().skip(1).copied().collect());
+    }
 }
 
 /// Whether a text has only the characters of host names and IPv4 addresses.
@@ -108,24 +132,38 @@ pub fn is_host_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
-/// Looks up the IP address of the host in `HOST:PORT`. This can take seconds.
+/// Looks up the first IP address of the host in `HOST:PORT`; see [`look_up_all`].
 ///
 /// # Errors
 ///
 /// Why the host has no address.
 pub fn look_up(host_and_port: &str) -> Result<SocketAddr, String> {
-    // `localhost` can have the addresses `::1` and 127.0.0.1. Nodes listen at 127.0.0.1 by default, so `::1`
-    // is only used if there is no other address.
-    let found = match host_and_port.to_socket_addrs() {
-        Ok(found) => found,
-        // Minimal containers have no file that contains this name.
-        Err(error) => match host_and_port.strip_prefix("localhost:").map(str::parse) {
-            Some(Ok(port)) => return Ok((Ipv4Addr::LOCALHOST, port).into()),
-            _ => return Err(error.to_string()),
-        },
-    };
-    let found = found.min_by_key(|found| found.ip() == IpAddr::V6(Ipv6Addr::LOCALHOST));
-    found.ok_or_else(|| "the host has no address".to_owned())
+    look_up_all(host_and_port).map(|found| found[0])
+}
+
+/// Maximum number of IP addresses of a host name that are used.
+const HOST_ADDRESSES_MAX: usize = 32;
+
+/// Looks up the IP addresses of the host in `HOST:PORT`, in the order in which to try them. There is at least
+/// one. This can take seconds.
+///
+/// # Errors
+///
+/// Why the host has no address.
+pub fn look_up_all(host_and_port: &str) -> Result<Vec<SocketAddr>, String> {
+    // Minimal containers have no file that contains this name.
+    if let Some(Ok(port)) = host_and_port.strip_prefix("localhost:").map(str::parse::<u16>) {
+        return Ok(vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]);
+    }
+    let mut found = Vec::new();
+    for address in host_and_port.to_socket_addrs().map_err(|error| error.to_string())? {
+        if found.len() < HOST_ADDRESSES_MAX && !found.contains(&address) {
+            found.push(address);
+        }
+    }
+    // Nodes listen at 127.0.0.1 by default, so `::1` comes last.
+    found.sort_by_key(|found| found.ip() == IpAddr::V6(Ipv6Addr::LOCALHOST));
+    if found.is_empty() { Err("the host has no address".to_owned()) } else { Ok(found) }
 }
 
 /// The forms of an address, for errors.
@@ -268,7 +306,7 @@ impl Address {
         if let Address::Tcp(endpoint) | Address::Tls(endpoint) = self
             && endpoint.resolved.is_none()
         {
-            endpoint.resolved = Some(look_up(&endpoint.to_string())?);
+            endpoint.set_sockets(&look_up_all(&endpoint.to_string())?);
         }
         Ok(())
     }
@@ -309,11 +347,40 @@ impl Address {
     /// The same address, with `found` as the result of looking up its host. The name is kept, because TLS
     /// checks the certificate against it. The address of a Unix socket does not change.
     #[must_use]
-    pub fn at(mut self, found: SocketAddr) -> Address {
+    pub fn at(self, found: SocketAddr) -> Address {
+        self.at_all(&[found])
+    }
+
+    /// Like [`Address::at`], for a name with several addresses.
+    #[must_use]
+    pub fn at_all(mut self, found: &[SocketAddr]) -> Address {
         if let Address::Tcp(endpoint) | Address::Tls(endpoint) = &mut self {
-            endpoint.resolved = Some(found);
+            endpoint.set_sockets(found);
         }
         self
+    }
+
+    /// The known IP addresses of the host; none for a Unix socket.
+    pub fn sockets(&self) -> Vec<SocketAddr> {
+        match self {
+            Address::Unix(_) => Vec::new(),
+            Address::Tcp(endpoint) | Address::Tls(endpoint) => endpoint.sockets().collect(),
+        }
+    }
+
+    /// If the host has several addresses, selects the first one that accepts a connection within `timeout`.
+    /// For callers of [`Address::connect`], which uses only one.
+    #[must_use]
+    pub fn at_reachable(self, timeout: Duration) -> Address {
+        let (Address::Tcp(endpoint) | Address::Tls(endpoint)) = &self else { return self };
+        if endpoint.others.is_empty() {
+            return self;
+        }
+        match endpoint.connect_blocking(timeout).and_then(|stream| stream.peer_addr()) {
+            Ok(reached) => self.at(reached),
+            // The connection of the caller reports the error.
+            Err(_) => self,
+        }
     }
 
     /// Starts to listen. Replaces the file of a Unix socket if no process listens on it.
@@ -347,37 +414,39 @@ impl Address {
         match self {
             Address::Tcp(endpoint) => Ok(Listener::Tcp(bind(endpoint)?)),
             Address::Tls(endpoint) => Ok(Listener::Tls(bind(endpoint)?, endpoint.host.clone())),
-            Address::Unix(path) => {
-                let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
-                // After any other error, such as a missing permission, a process may still listen.
-                if is_socket
-                    && let Err(error) = std::os::unix::net::UnixStream::connect(path)
-                    && error.kind() == io::ErrorKind::ConnectionRefused
-                {
-                    fs::remove_file(path)?;
-                }
-                Ok(Listener::Unix(UnixListener::bind(path)?, path.clone()))
-            }
+            Address::Unix(path) => Ok(Listener::Unix(socket_file::listen(path, None)?, path.clone())),
         }
     }
 
-    /// Starts to connect. When the stream becomes writable, [`Stream::check`] returns the result; with TLS, a
-    /// handshake follows.
+    /// Like [`Address::listen_beside`]. If there is a `mode`, a Unix socket gets these permissions.
+    ///
+    /// # Errors
+    ///
+    /// Those of the operating system.
+    pub fn listen_with_mode(&self, others: &[Address], mode: Option<u32>) -> io::Result<Listener> {
+        match self {
+            Address::Unix(path) => Ok(Listener::Unix(socket_file::listen(path, mode)?, path.clone())),
+            Address::Tcp(_) | Address::Tls(_) => self.listen_beside(others),
+        }
+    }
+
+    /// Starts to connect to the first address of the host. When the stream becomes writable,
+    /// [`Stream::check`] returns the result; with TLS, a handshake follows.
     ///
     /// # Errors
     ///
     /// Those of the operating system, or that `tls` has no trusted CA.
     pub fn connect(&self, tls: &TlsConnector) -> io::Result<Stream> {
-        match self {
-            Address::Unix(path) => Ok(Stream::Unix(UnixStream::connect(path)?)),
-            Address::Tcp(endpoint) => {
-                Ok(Stream::Tcp(configure_tcp(TcpStream::connect(endpoint.socket()?)?)?))
-            }
+        let stream = match self {
+            Address::Unix(path) => Stream::Unix(UnixStream::connect(path)?),
+            Address::Tcp(endpoint) => Stream::Tcp(configure_tcp(TcpStream::connect(endpoint.socket()?)?)?),
             Address::Tls(endpoint) => {
                 let stream = configure_tcp(TcpStream::connect(endpoint.socket()?)?)?;
-                Ok(Stream::Tls(Box::new(tls.connect(stream, &endpoint.host)?)))
+                Stream::Tls(Box::new(tls.connect(stream, &endpoint.host)?))
             }
-        }
+        };
+        stream.set_keepalive(Keepalive::QUICK)?;
+        Ok(stream)
     }
 }
 
@@ -417,23 +486,11 @@ fn bind_ipv6_only(address: SocketAddr) -> io::Result<TcpListener> {
 /// How many connections wait until they are accepted, as in mio.
 const LISTEN_BACKLOG: i32 = 1024;
 
-/// Sets the options of TCP connections. Nagle's algorithm is disabled, because the application already
-/// combines messages. Keepalive probes detect within 20 s that the other side of an idle connection is gone.
+/// Disables Nagle's algorithm, because the application already combines messages.
 fn configure_tcp(stream: TcpStream) -> io::Result<TcpStream> {
     stream.set_nodelay(true)?;
-    let keepalive = socket2::TcpKeepalive::new()
-        .with_time(KEEPALIVE_INTERVAL)
-        .with_interval(KEEPALIVE_INTERVAL)
-        .with_retries(KEEPALIVE_RETRIES);
-    socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     Ok(stream)
 }
-
-/// Idle time before the first keepalive probe, and the time between two probes.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Number of keepalive probes without a reply after which the connection is closed.
-const KEEPALIVE_RETRIES: u32 = 3;
 
 /// A connection between nodes is closed if sent data is not acknowledged within this time.
 const USER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -471,8 +528,7 @@ impl Listener {
             Listener::Tcp(listener) => Ok(Address::Tcp(listener.local_addr()?.into())),
             Listener::Tls(listener, host) => {
                 let address = listener.local_addr()?;
-                let resolved = Some(address);
-                Ok(Address::Tls(Endpoint { host: host.clone(), port: address.port(), resolved }))
+                Ok(Address::Tls(Endpoint { host: host.clone(), ..address.into() }))
             }
         }
     }
@@ -560,6 +616,16 @@ impl Stream {
             Stream::Tcp(stream) => Some(stream),
             Stream::Tls(stream) => Some(stream.stream()),
         }
+    }
+
+    /// Starts the keepalive probes of a TCP connection.
+    ///
+    /// # Errors
+    ///
+    /// Those of the operating system.
+    pub fn set_keepalive(&self, keepalive: Keepalive) -> io::Result<()> {
+        let Some(stream) = self.tcp() else { return Ok(()) };
+        socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive.to_options())
     }
 
     /// Sets `TCP_USER_TIMEOUT`: if sent data is not acknowledged, the connection is closed after 5 s instead
@@ -808,6 +874,20 @@ mod tests {
         assert_eq!(literal.name(), None);
         let Address::Tcp(literal) = literal else { panic!("a port") };
         assert!(literal.socket().is_ok());
+    }
+
+    #[test]
+    fn a_blocking_connection_tries_all_addresses_of_a_name() {
+        let [closed, open] = [(); 2].map(|()| {
+            let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+            socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).unwrap();
+            (socket.local_addr().unwrap().as_socket().unwrap(), socket)
+        });
+        open.1.listen(4).unwrap();
+        let (name, timeout) = (Address::parse_only("db:1", Url::Redis).unwrap(), Duration::from_secs(60));
+        assert_eq!(name.clone().at_all(&[closed.0, open.0]).at_reachable(timeout).sockets(), [open.0]);
+        let Address::Tcp(dead) = name.at_all(&[closed.0, closed.0]) else { panic!("a port") };
+        assert_eq!(dead.connect_blocking(timeout).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
     }
 
     #[test]

@@ -7,11 +7,15 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 
 mod address;
+mod keepalive;
 mod socket;
+mod socket_file;
 mod tls;
 
 pub use address::{
-    ADDRESS_FORMS, Address, Endpoint, Listener, Stream, Url, is_host_name, look_up, quote_address,
+    ADDRESS_FORMS, Address, Endpoint, Listener, Stream, Url, is_host_name, look_up, look_up_all,
+    quote_address,
 };
+pub use keepalive::Keepalive;
 pub use socket::Socket;
 pub use tls::{ClientCertificates, Tls, TlsAcceptor, TlsConnector, TlsFiles, TlsStream};

@@ -517,7 +517,7 @@ impl Replica {
         output.snapshot_chunks.append(&mut self.effects.snapshot_chunks);
         output.invalid.append(&mut self.effects.invalid);
         output.leader = self.raft.leader();
-        output.has_message_gap |= std::mem::take(&mut self.has_message_gap);
+        output.has_message_gap |= std::mem::take(&mut self.has_message_gap) | self.store.take_message_gap();
         output.blocking.append(&mut self.blocking);
         output.has_blocking_gap |= std::mem::take(&mut self.has_blocking_gap);
         let has_blocking_news = std::mem::take(&mut self.has_blocking_news);

@@ -239,6 +239,10 @@ impl Replica {
     pub(super) fn propose_eviction(&mut self, now: Now) {
         let usage = self.memory_limit().usage();
         self.store.databases_mut().track_usage(usage);
+        if usage.is_some() {
+            let is_leading = self.raft.is_leader() && self.has_applied_term();
+            self.store.databases_mut().see_all_reads(is_leading.then(|| self.clock.time(now.monotonic)));
+        }
         if !self.must_evict() {
             return;
         }

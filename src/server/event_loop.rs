@@ -16,7 +16,7 @@ use mio::event::Event;
 use mio::{Events, Poll, Registry, Token};
 use quorate_base::id_map::IdMap;
 use quorate_base::time::{Instant, Now, Span};
-use quorate_net::{Address, Socket, Stream};
+use quorate_net::{Address, Keepalive, Socket, Stream};
 use quorate_node::turn::{
     Step, Surroundings, {self},
 };
@@ -73,7 +73,7 @@ pub(super) const WAKE: Token = Token(0);
 const FIRST_LISTENER: usize = 1;
 
 /// The token of a connection is this number plus its id. No listener has such a high token.
-const FIRST_CONNECTION: usize = 1 << 8;
+const FIRST_CONNECTION: usize = 1 << 12;
 
 /// A node with its sockets, its clock, and access to the other threads.
 pub(super) struct EventLoop {
@@ -141,8 +141,8 @@ impl Connection {
             if !self.socket.is_writable() {
                 return Ok(());
             }
-            self.is_opening = false;
             self.socket.check()?;
+            self.is_opening = false;
             node.connected(now, id);
         }
         if self.socket.is_readable() {
@@ -343,6 +343,10 @@ impl EventLoop {
 
     /// Adds an accepted connection.
     fn add(&mut self, now: Now, caller: Caller, stream: Stream) -> io::Result<()> {
+        if caller != Caller::Peer {
+            let seconds = self.node.ports.redis.state().modes.tcp_keepalive.get();
+            Keepalive::after_seconds(seconds).map_or(Ok(()), |it| stream.set_keepalive(it))?;
+        }
         let id = match caller {
             Caller::Client => {
                 let address = stream.remote_address();
@@ -377,12 +381,19 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Removes a connection that has failed, and tells the node.
+    /// Removes a connection that has failed, and tells the node. If it could not be opened, first tries the
+    /// other addresses of its host.
     pub(super) fn fail(&mut self, now: Now, id: ConnectionId, error: &io::Error) {
-        self.state.connections.remove(&id);
+        let was_open = self.state.connections.remove(&id).is_some_and(|it| !it.is_opening);
+        // An error of TLS says more than that of the next address would.
+        let is_unreachable = !was_open && error.kind() != ErrorKind::InvalidData;
+        if is_unreachable && let Some(next) = self.host_names.next(id, error) {
+            return self.open(now, id, &next);
+        }
+        let cause = self.host_names.end(now.monotonic, id, was_open).filter(|_| is_unreachable);
         self.io.close(now.monotonic, id, &[]);
         self.state.handshakes.end(id);
-        self.node.disconnected(now, id, &error.to_string());
+        self.node.disconnected(now, id, &cause.unwrap_or_else(|| error.to_string()));
     }
 
     /// Opens a connection to another node.
@@ -392,7 +403,7 @@ impl EventLoop {
             Ok(socket) => {
                 self.state.connections.insert(id, Connection { socket, is_opening: true });
             }
-            Err(error) => self.node.disconnected(now, id, &error.to_string()),
+            Err(error) => self.fail(now, id, &error),
         }
     }
 
@@ -405,8 +416,8 @@ impl EventLoop {
                 Report::Snapshot(report) => self.node.snapshot_report(now, report),
                 Report::Io(batch) => self.take_io_batch(now, batch),
                 Report::Job(result) => self.node.job_done(result),
-                Report::HostLookedUp(name, address) => {
-                    for (id, address) in self.host_names.looked_up(&name, address) {
+                Report::HostLookedUp(name, found) => {
+                    for (id, address) in self.host_names.looked_up(now.monotonic, &name, found) {
                         self.open(now, id, &address);
                     }
                 }
@@ -579,7 +590,7 @@ impl Surroundings for EventLoop {
     fn carry_out(&mut self, now: Now, action: Action) {
         match action {
             Action::Connect(id, address) => {
-                if let Some(address) = self.host_names.resolve(id, address) {
+                if let Some(address) = self.host_names.resolve(now.monotonic, id, address) {
                     self.open(now, id, &address);
                 }
             }
@@ -591,7 +602,8 @@ impl Surroundings for EventLoop {
                 }
             }
             Action::Close(id, final_reply) => {
-                self.host_names.cancel(id);
+                let was_open = self.state.connections.get(&id).is_some_and(|it| !it.is_opening);
+                self.host_names.end(now.monotonic, id, was_open);
                 self.io.close(now.monotonic, id, &final_reply);
                 self.state.handshakes.end(id);
                 if let Some(mut connection) = self.state.connections.remove(&id)

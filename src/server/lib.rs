@@ -17,6 +17,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 
 pub mod allocator;
+mod binding;
 mod certificates;
 mod cluster;
 mod control_group;
@@ -45,9 +46,10 @@ mod spin;
 mod start;
 mod test_steps;
 
+pub use binding::listen;
 pub use certificates::Certificates;
 pub use cluster::{Cluster, ClusterBuilder};
 pub use joining::wait_for_cluster;
-pub use listeners::{Listeners, listen};
+pub use listeners::Listeners;
 pub use serve::{check_files, serve};
 pub use start::{Setup, catch_signals, run};

@@ -4,13 +4,11 @@
 //! its next segment, the process ends. So the client limit is the limit of the operating system minus a
 //! reserve.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::{fs, io};
 
-use log::warn;
 use mio::{Registry, Token};
 use quorate_base::limits::{CLIENT_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
-use quorate_net::{Address, Listener, Stream, Tls, TlsConnector};
+use quorate_net::{Address, Keepalive, Listener, Stream, Tls, TlsConnector};
 use quorate_raft::MEMBERS_MAX;
 
 /// File descriptors that clients cannot use: for files, threads and libraries, and for connections above the
@@ -37,48 +35,6 @@ pub struct Listeners {
     pub etcd: Vec<Listener>,
     /// For addresses with TLS, if there are any.
     pub tls: Option<Tls>,
-}
-
-/// Listens on all of these addresses. The host `localhost` stands for 127.0.0.1 and `::1`, because clients
-/// may look up either. Some machines have no `::1`.
-///
-/// # Errors
-///
-/// Says which address cannot be used, and why.
-pub fn listen(addresses: &[Address]) -> io::Result<Vec<Listener>> {
-    let failure = |address: &Address, error: &io::Error| {
-        io::Error::new(error.kind(), format!("cannot listen on {address}: {error}"))
-    };
-    let mut listeners = Vec::new();
-    for address in addresses {
-        let with_host = |host: IpAddr, port: u16| address.clone().at((host, port).into());
-        let localhost = match address {
-            Address::Tcp(endpoint) | Address::Tls(endpoint) if endpoint.host() == "localhost" => {
-                Some(endpoint)
-            }
-            _ => None,
-        };
-        let Some(endpoint) = localhost else {
-            listeners.push(address.listen_beside(addresses).map_err(|error| failure(address, &error))?);
-            continue;
-        };
-        let ipv4 = with_host(Ipv4Addr::LOCALHOST.into(), endpoint.port());
-        let listener = ipv4.listen().map_err(|error| failure(&ipv4, &error))?;
-        // The operating system may have chosen the port.
-        let port = if let Address::Tcp(used) | Address::Tls(used) = listener.address()? {
-            used.port()
-        } else {
-            endpoint.port()
-        };
-        listeners.push(listener);
-        let ipv6 = with_host(Ipv6Addr::LOCALHOST.into(), port);
-        match ipv6.listen() {
-            Ok(listener) => listeners.push(listener),
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => warn!("{}", failure(&ipv6, &error)),
-            Err(_) => {}
-        }
-    }
-    Ok(listeners)
 }
 
 /// What has opened an accepted connection. This follows from the listener.
@@ -130,6 +86,7 @@ impl Listeners {
         } else if listener < first_http {
             let peer_tls = tls.and_then(|tls| tls.peers.as_ref());
             let stream = self.peers[listener - first_peer].accept(peer_tls)?;
+            stream.set_keepalive(Keepalive::QUICK)?;
             stream.set_user_timeout()?;
             (Caller::Peer, stream)
         } else if listener < first_etcd {

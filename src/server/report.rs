@@ -21,9 +21,9 @@ pub(super) enum Report {
     Job(JobResult),
     /// New certificates for new connections.
     Certificates(Box<Tls>),
-    /// The result of a lookup: the host name and port, such as `node1:7000`, and their address. `None` if the
-    /// lookup has failed.
-    HostLookedUp(String, Option<SocketAddr>),
+    /// The result of a lookup: the host name and port, such as `node1:7000`, and their addresses. There are
+    /// none if the lookup has failed.
+    HostLookedUp(String, Vec<SocketAddr>),
     /// The process has received a signal to terminate, or an embedded node is stopped.
     Terminate,
     /// An embedded node ends immediately: it is killed, or one of its threads has failed.

@@ -133,7 +133,7 @@ fn serve_in(
         signals,
         on_ready: Box::new(move || announce_ready(owns_process, id)),
     };
-    run_in(host, setup, settings.io_threads)
+    run_in(host, setup, settings.socket_options())
         .map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
     // The next start replaces a file that could not be removed.
     socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));
@@ -157,7 +157,7 @@ fn warn_of_loopback(settings: &Settings) {
     if settings.peers.len() > 1
         && let Some(own @ (Address::Tcp(endpoint) | Address::Tls(endpoint))) = own_peer_address(settings)
         && let Some(name) = own.name().filter(|name| !name.starts_with("localhost:"))
-        && endpoint.socket().is_ok_and(|address| address.ip().is_loopback())
+        && endpoint.sockets().all(|address| address.ip().is_loopback())
     {
         warn!(
             "{name} is a loopback address on this machine, so other machines cannot reach this node: use its \
@@ -294,13 +294,22 @@ pub(super) fn load_certificates(settings: &Settings) -> Result<Option<Certificat
 
 /// Listens on all addresses in the settings.
 pub(super) fn listen(settings: &Settings, tls: Option<Tls>) -> Result<Listeners, Failure> {
-    let (peers, clients) = (listen_on(&settings.peer)?, listen_on(&settings.client)?);
-    let (http, etcd) = (listen_on(&settings.http)?, listen_on(&settings.etcd)?);
+    let (peers, clients) = (listen_on(&settings.peer)?, listen_with_permissions(settings, &settings.client)?);
+    let (http, etcd) = (listen_on(&settings.http)?, listen_with_permissions(settings, &settings.etcd)?);
     Ok(Listeners { peers, clients, http, etcd, tls })
 }
 
 pub(super) fn listen_on(addresses: &[Address]) -> Result<Vec<Listener>, Failure> {
     crate::listen(addresses).map_err(|error| Failure::io(error.to_string()))
+}
+
+/// Like [`listen_on`], with the permissions in `unixsocketperm`.
+pub(super) fn listen_with_permissions(
+    settings: &Settings,
+    addresses: &[Address],
+) -> Result<Vec<Listener>, Failure> {
+    let mode = Some(settings.unixsocketperm).filter(|mode| *mode > 0);
+    crate::binding::listen_with_mode(addresses, mode).map_err(|error| Failure::io(error.to_string()))
 }
 
 /// The members in the newest stored configuration, committed or not.

@@ -86,6 +86,22 @@ pub struct Setup {
     pub on_ready: Box<dyn Fn()>,
 }
 
+/// The settings for the sockets of clients.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SocketOptions {
+    pub(super) io_threads: usize,
+    /// In seconds.
+    pub(super) tcp_keepalive: u64,
+    /// The setting `unixsocketperm`, for CONFIG GET.
+    pub(super) socket_mode: u32,
+}
+
+impl Default for SocketOptions {
+    fn default() -> SocketOptions {
+        SocketOptions { io_threads: default_threads(), tcp_keepalive: 300, socket_mode: 0 }
+    }
+}
+
 /// Delays the effect of signals until the node runs, so that they do not interrupt the recovery of the log.
 ///
 /// # Errors
@@ -110,7 +126,7 @@ const REQUEST_TIMEOUT_MAX: Span = Span::milliseconds(8_000);
 ///
 /// An error of the event loop, of a disk, or of a thread that cannot be started.
 pub fn run(setup: Setup) -> io::Result<()> {
-    run_in(Host::Process, setup, default_threads())
+    run_in(Host::Process, setup, SocketOptions::default())
 }
 
 /// The schedule for the snapshots of a node that has just recovered.
@@ -123,7 +139,8 @@ fn snapshot_schedule(growth_min: u64, storage: &Storage<Directory>) -> SnapshotS
 }
 
 /// Runs a node on this thread until it has shut down or halted.
-pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<()> {
+pub(super) fn run_in(host: Host, setup: Setup, options: SocketOptions) -> io::Result<()> {
+    let io_threads = options.io_threads;
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
@@ -171,7 +188,7 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
         versions: setup.versions,
         seed,
     };
-    let node = create_node(node, findings, clock);
+    let node = create_node(node, findings, options, clock);
     let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
     EventLoop {
         host,
@@ -195,11 +212,14 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
 }
 
 /// Creates the node, with the results of its recovery and a clock for the time of its log entries.
-fn create_node(setup: quorate_node::Setup, findings: Findings, clock: Clock) -> Node {
+fn create_node(setup: quorate_node::Setup, findings: Findings, options: SocketOptions, clock: Clock) -> Node {
     static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
     let mut node = Node::new(setup, clock.present());
     findings.hand_to(&mut node.group.replica);
     node.group.replica.entry_time.clock = Some(|| CLOCK.now());
+    let modes = node.ports.redis.state().modes;
+    modes.tcp_keepalive.set(options.tcp_keepalive);
+    modes.socket_mode.set(options.socket_mode);
     node
 }
 

@@ -1,4 +1,5 @@
-//! When the keys of a database were last accessed, or how often, for the eviction policies LRU and LFU.
+//! When the keys of a database were last accessed, or how often, for the eviction policies LRU and LFU,
+//! and for OBJECT.
 //!
 //! This is only recorded while such a policy is in use, and takes no memory otherwise. It is in a table of
 //! its own, which needs 10 to 12 bytes for each key. The first bits of the key's hash select a row, and the
@@ -68,6 +69,10 @@ struct Row([Cell; CELLS]);
 pub(super) struct AccessTimes {
     pub(super) usage: Usage,
     parts: [Vec<Row>; PARTS],
+    /// Since when all accesses have been recorded. `None` if other nodes execute reads.
+    pub(super) complete_since: Option<ClusterTime>,
+    /// The latest access among the keys that have lost their cells.
+    displaced: Cell,
 }
 
 impl Cell {
@@ -135,7 +140,8 @@ fn new_part(keys: usize) -> Vec<Row> {
 impl AccessTimes {
     /// A table for this number of keys. All of them count as never accessed.
     pub(super) fn new(keys: usize, usage: Usage) -> AccessTimes {
-        AccessTimes { usage, parts: std::array::from_fn(|_| new_part(keys)) }
+        let parts = std::array::from_fn(|_| new_part(keys));
+        AccessTimes { usage, parts, complete_since: None, displaced: Cell::default() }
     }
 
     fn row(&self, hash: u32) -> &Row {
@@ -158,7 +164,11 @@ impl AccessTimes {
         };
         let cell =
             cells.iter().find(|cell| cell.is_empty()).or_else(|| cells.iter().max_by_key(dispensability));
-        cell.expect("a row has cells").set(hash, accesses);
+        let cell = cell.expect("a row has cells");
+        if self.usage == Usage::Recency && dispensability(&cell) < dispensability(&&self.displaced) {
+            self.displaced.set(0, cell.get().1);
+        }
+        cell.set(hash, accesses);
     }
 
     /// Records an access to a key with this hash. `number` differs from that of the previous access.
@@ -198,6 +208,13 @@ impl AccessTimes {
     /// [`Usage::Recency`].
     pub(super) fn idle(&self, hash: u32, now: ClusterTime) -> u32 {
         elapsed(self.accesses(hash), units(now))
+    }
+
+    /// Like [`AccessTimes::idle`], but never too long, although accesses can be unknown.
+    pub(super) fn certain_idle_milliseconds(&self, hash: u32, now: ClusterTime) -> u64 {
+        let access = self.row(hash).find(hash).unwrap_or(&self.displaced).get().1;
+        let known = self.complete_since.map_or(0, |since| now.0.saturating_sub(since.0));
+        known.min(u64::from(elapsed(access, units(now))) << 6)
     }
 
     /// To be called for each write, with the number of keys.
@@ -262,6 +279,18 @@ mod tests {
         (0..KEYS - 1_000).for_each(|number| times.forget(hash(number)));
         (0..PARTS).for_each(|_| times.resize(1_000, time(KEYS)));
         assert_eq!((count_known(&times, 0..KEYS), bytes(&times)), (1_000, 24 << 10));
+    }
+
+    #[test]
+    fn a_key_without_a_cell_does_not_seem_more_idle_than_it_is() {
+        let (mut times, now) = (AccessTimes::new(0, Usage::Recency), ClusterTime(6_400));
+        // These hashes have the same row, which has no room for the first one.
+        (1..=17).for_each(|hash| times.record(hash, ClusterTime(u64::from(hash) * 64), 0));
+        assert_eq!(times.certain_idle_milliseconds(17, now), 0, "other nodes may have read it");
+        times.complete_since = Some(ClusterTime(0));
+        assert_eq!([1, 17].map(|hash| times.certain_idle_milliseconds(hash, now)), [99 * 64, 83 * 64]);
+        times.complete_since = Some(ClusterTime(6_000));
+        assert_eq!(times.certain_idle_milliseconds(17, now), 400);
     }
 
     #[test]

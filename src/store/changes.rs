@@ -19,6 +19,8 @@ pub enum Change {
     AllKeys,
     /// The name of a keyspace notification.
     Event(Key, &'static str),
+    /// The same for an event about these fields of a hash.
+    Fields(Key, &'static str, Vec<Box<[u8]>>),
 }
 
 impl Change {

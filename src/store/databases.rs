@@ -23,6 +23,7 @@ use super::entry::{Entry, Revision};
 use super::extension;
 use super::key::Key;
 use super::keyspace::{Count, Keyspace};
+use super::recent_deletions::RecentDeletions;
 use super::settings::Settings;
 use super::shards::SlotSet;
 use super::types::{ClusterTime, Database, WallOffset};
@@ -41,6 +42,7 @@ pub struct Databases {
     changes: Vec<(Database, Change)>,
     /// Whether changes are recorded.
     records_changes: bool,
+    pub(super) recent_deletions: RecentDeletions,
     settings: Settings,
     version: ClusterVersion,
     /// The number of keys that were evicted since this node has started.
@@ -58,6 +60,7 @@ impl Default for Databases {
             unused: unused_keyspace(ClusterVersion::default()),
             changes: Vec::new(),
             records_changes: false,
+            recent_deletions: RecentDeletions::default(),
             settings: Settings::default(),
             version: ClusterVersion::default(),
             evicted: 0,
@@ -80,7 +83,7 @@ impl Databases {
     }
 
     /// Calls `change` with the keys of a database. Then copies their new revision to the other databases, and
-    /// collects the recorded changes.
+    /// collects the deletions and the recorded changes.
     pub fn change<R>(&mut self, database: Database, change: impl FnOnce(&mut Keyspace) -> R) -> R {
         let index = index_of(database);
         if self.spaces.len() <= index {
@@ -88,6 +91,9 @@ impl Databases {
         }
         let result = change(&mut self.spaces[index]);
         self.spaces[index].end_command();
+        if let Some(deletions) = self.spaces[index].deletions.as_mut().filter(|it| !it.is_empty()) {
+            std::mem::take(deletions).into_iter().for_each(|it| self.recent_deletions.add(database, it));
+        }
         if self.spaces.len() > 1 {
             let revision = self.spaces[index].revision();
             self.spaces.iter_mut().for_each(|space| space.set_revision(revision));
@@ -103,6 +109,23 @@ impl Databases {
     pub fn notify(&mut self, database: Database, key: &Key, event: &'static str) {
         if self.records_changes {
             self.changes.push((database, Change::Event(key.clone(), event)));
+        }
+    }
+
+    /// For WATCH: whether a key that was missing at this revision has been missing ever since. This can be
+    /// `false` by mistake, but from cluster version 7 on only after very many deletions.
+    pub fn is_missing_since(&self, database: Database, key: &Key, revision: Revision) -> bool {
+        let space = self.get(database);
+        space.is_missing_since(key, revision)
+            || self.version.has(Rule::RecentDeletions)
+                && space.has_no_entry_since(key, revision)
+                && self.recent_deletions.lacks(database, key.view(), revision)
+    }
+
+    /// Begins the table of recent deletions, when its cluster version becomes active.
+    pub(super) fn begin_recent_deletions(&mut self) {
+        if self.spaces.iter().any(|space| !space.deleted.is_empty()) {
+            self.recent_deletions = RecentDeletions::after(self.revision());
         }
     }
 
@@ -137,6 +160,7 @@ impl Databases {
             let mut new = Keyspace::with_clock(first.clock(), first.wall_offset(), first.revision());
             new.record_changes(self.records_changes);
             new.set_version(self.version);
+            new.settings = self.settings;
             if first.old_entries.is_recording() {
                 new.old_entries.begin();
             }
@@ -329,12 +353,18 @@ impl Databases {
         self.unused = unused_keyspace(version);
     }
 
+    /// Changes the settings of the cluster, also for the commands.
+    pub(super) fn set_settings(&mut self, settings: Settings) {
+        self.settings = settings;
+        self.spaces.iter_mut().for_each(|space| space.settings = settings);
+    }
+
     /// The settings of the cluster.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// The settings of the cluster, to change them.
+    /// The same, to change them. Commands only see what `Store::change_settings` has set.
     pub fn settings_mut(&mut self) -> &mut Settings {
         &mut self.settings
     }
@@ -397,6 +427,12 @@ impl Databases {
         self.spaces.iter_mut().for_each(|space| space.track_usage(usage));
     }
 
+    /// Tells the databases whether this node executes all reads at this time, for OBJECT IDLETIME.
+    pub fn see_all_reads(&mut self, now: Option<ClusterTime>) {
+        let now = now.filter(|_| self.version.has(Rule::IdleTimes));
+        self.spaces.iter_mut().for_each(|space| space.see_all_reads(now));
+    }
+
     /// For each database in [`Databases::stored`]: the average time until its keys expire, in milliseconds.
     pub fn average_times_to_live(&self) -> impl Iterator<Item = u64> {
         self.spaces.iter().map(Keyspace::average_time_to_live)
@@ -433,7 +469,7 @@ impl Databases {
         }
         let numbers = [sum, self.clock().0, self.revision().0].map(u64::to_le_bytes);
         let digest = xxh3_64_with_seed(numbers.as_flattened(), self.wall_offset().to_bits());
-        digest.wrapping_add(self.settings.digest())
+        digest.wrapping_add(self.settings.digest()).wrapping_add(self.recent_deletions.digest())
     }
 
     /// Recalculates the digests of all databases, to check the snapshot of an earlier build.
@@ -493,6 +529,7 @@ impl PartialEq for Databases {
     fn eq(&self, other: &Databases) -> bool {
         let clocks = |all: &Databases| (all.clock(), all.wall_offset(), all.revision());
         (clocks(self), self.settings) == (clocks(other), other.settings)
+            && self.recent_deletions == other.recent_deletions
             && Database::all().all(|database| {
                 let (one, other) = (self.get(database), other.get(database));
                 let are_empty = one.entries() == 0 && other.entries() == 0;

@@ -3,8 +3,8 @@
 //! A transaction that watches a missing key must not be executed if the key was created and deleted since. To
 //! save memory, keys share a fixed number of slots, which their hashes select. A slot contains the hash and
 //! the revision of the key that was deleted last, but only the highest revision of all others. So a
-//! transaction can fail without need: if two other keys of the same slot were created and deleted after
-//! WATCH.
+//! key can seem deleted if two other keys of the same slot were created and deleted after WATCH. From cluster
+//! version 7 on, `recent_deletions` decides then.
 
 use quorate_base::codec::{
     DecodeError, {self},
@@ -61,6 +61,11 @@ impl DeletedKeys {
     /// Records that all keys are deleted at this revision.
     pub(super) fn add_all(&mut self, revision: Revision) {
         *self = DeletedKeys { all_deleted_at: revision, ..DeletedKeys::default() };
+    }
+
+    /// The revision at which all keys were last deleted at once.
+    pub(super) fn all_deleted_at(&self) -> Revision {
+        self.all_deleted_at
     }
 
     /// The highest revision that the key with this hash can have had when it was deleted. The actual revision

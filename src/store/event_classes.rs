@@ -4,12 +4,12 @@
 
 use std::fmt;
 
-/// A set of classes, and whether messages are published for keys, for events, or both.
+/// A set of classes, and whether messages are published for keys, for events, or for fields.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct EventClasses(u16);
+pub struct EventClasses(u32);
 
 /// The letters in the order in which Redis returns them.
-const LETTERS: [(EventClasses, u8); 13] = [
+const LETTERS: [(EventClasses, u8); 20] = [
     (EventClasses::GENERIC, b'g'),
     (EventClasses::STRING, b'$'),
     (EventClasses::LIST, b'l'),
@@ -20,9 +20,16 @@ const LETTERS: [(EventClasses, u8); 13] = [
     (EventClasses::EVICTED, b'e'),
     (EventClasses::STREAM, b't'),
     (EventClasses::MODULE, b'd'),
+    (EventClasses::ARRAY, b'a'),
     (EventClasses::NEW, b'n'),
+    (EventClasses::OVERWRITTEN, b'o'),
+    (EventClasses::TYPE_CHANGED, b'c'),
     (EventClasses::BY_KEY, b'K'),
     (EventClasses::BY_EVENT, b'E'),
+    (EventClasses::FIELDS_BY_KEY, b'S'),
+    (EventClasses::FIELDS_BY_EVENT, b'T'),
+    (EventClasses::BY_FIELD, b'I'),
+    (EventClasses::FIELDS_BY_EVENT_AND_KEY, b'V'),
 ];
 
 impl EventClasses {
@@ -52,8 +59,25 @@ impl EventClasses {
     pub const BY_KEY: EventClasses = EventClasses(1 << 11);
     /// Publish in the channel of the event.
     pub const BY_EVENT: EventClasses = EventClasses(1 << 12);
+    /// Commands for arrays, which this store does not have. `A` includes it.
+    const ARRAY: EventClasses = EventClasses(1 << 13);
+    /// Keys whose whole value is replaced. Not part of `A`.
+    pub const OVERWRITTEN: EventClasses = EventClasses(1 << 14);
+    /// Keys whose value is replaced by one of another type. Not part of `A`.
+    pub const TYPE_CHANGED: EventClasses = EventClasses(1 << 15);
+    /// Publish the fields in the channel of the key.
+    pub const FIELDS_BY_KEY: EventClasses = EventClasses(1 << 16);
+    /// Publish the fields in the channel of the event.
+    pub const FIELDS_BY_EVENT: EventClasses = EventClasses(1 << 17);
+    /// Publish in the channel of each field.
+    pub const BY_FIELD: EventClasses = EventClasses(1 << 18);
+    /// Publish the fields in the channel of the event and the key.
+    pub const FIELDS_BY_EVENT_AND_KEY: EventClasses = EventClasses(1 << 19);
 
-    /// The classes that `A` stands for.
+    /// The four kinds of channels for fields.
+    const FIELD_CHANNELS: EventClasses = EventClasses(0b1111 << 16);
+
+    /// The classes that `A` stands for, except for arrays.
     const ALL: EventClasses = EventClasses((1 << 10) - 1);
 
     /// Parses the value of the setting. `None` if it contains an unknown letter.
@@ -66,7 +90,21 @@ impl EventClasses {
             };
             classes.0 |= class.0;
         }
+        if classes.has(EventClasses::ALL) {
+            classes.0 &= !EventClasses::ARRAY.0;
+        }
         Some(classes)
+    }
+
+    /// Whether a value of the setting has only letters that releases before cluster version 7 know.
+    pub(super) fn are_of_redis_7(text: &str) -> bool {
+        text.chars().all(|letter| "Ag$lshzxeKEtdn".contains(letter))
+    }
+
+    /// Whether messages with the names of fields are published.
+    #[inline]
+    pub fn names_fields(self) -> bool {
+        self.0 & EventClasses::FIELD_CHANNELS.0 != 0
     }
 
     /// Whether it includes all of `other`.
@@ -74,9 +112,9 @@ impl EventClasses {
         self.0 & other.0 == other.0
     }
 
-    /// Whether any event is published. This needs at least one class of events, and one of `K` and `E`.
+    /// Whether any event is published. This needs at least one class of events, and one kind of channels.
     pub fn is_enabled(self) -> bool {
-        let channels = EventClasses::BY_KEY.0 | EventClasses::BY_EVENT.0;
+        let channels = EventClasses::BY_KEY.0 | EventClasses::BY_EVENT.0 | EventClasses::FIELD_CHANNELS.0;
         self.0 & channels != 0 && self.0 & !channels != 0
     }
 }
@@ -101,7 +139,7 @@ mod tests {
 
     #[test]
     fn classes_are_written_as_in_redis() {
-        // The replies of Redis 7.0.15 to CONFIG GET, except that Redis omits `n` after `A`.
+        // The replies of Redis to CONFIG GET, except that Redis omits `n`, `o` and `c` after `A`.
         for (set, get) in [
             ("KEA", "AKE"),
             ("Kn", "nK"),
@@ -109,6 +147,8 @@ mod tests {
             ("Kxe", "xeK"),
             ("Exz", "zxE"),
             ("AK", "AK"),
+            ("VITSEKcona", "anocKESTIV"),
+            ("aAo", "Ao"),
             ("", ""),
         ] {
             let classes = EventClasses::parse(set.as_bytes()).expect("valid");

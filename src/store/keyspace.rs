@@ -29,6 +29,8 @@ use super::garbage::{FREED_PER_TURN, Garbage};
 use super::hash_ends::{HashEnd, HashEnds};
 use super::key::{Key, KeyRef};
 use super::object::{Collection, ExpiringHash, Object, ObjectRef, Removed, WrongType};
+use super::recent_deletions::Deletion;
+use super::settings::Settings;
 use super::shards::SlotSet;
 use super::sizes::Sizes;
 use super::slots::Slot;
@@ -65,7 +67,11 @@ pub struct Keyspace {
     revision: Revision,
     /// The deleted keys, for WATCH. Empty before version 4 of the cluster, because earlier releases do not
     /// record them.
-    deleted: DeletedKeys,
+    pub(super) deleted: DeletedKeys,
+    /// The deletions that [`Databases`](super::Databases) has not collected yet; `None` if it does not.
+    pub(super) deletions: Option<Vec<Deletion>>,
+    /// A copy of the settings of the cluster.
+    pub(super) settings: Settings,
     /// The sum of the digests of all entries, in which those that are not hashed count as 0.
     pub(super) digest: u64,
     /// Includes the keys of all strings that were not hashed after their last change. The next SETBIT or
@@ -211,6 +217,12 @@ impl Keyspace {
     /// Sets the active version of the cluster.
     pub(super) fn set_version(&mut self, version: ClusterVersion) {
         self.version = version;
+        self.deletions = version.has(Rule::RecentDeletions).then(Vec::new);
+    }
+
+    /// The settings of the cluster.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     /// The revision of the latest change.
@@ -241,6 +253,28 @@ impl Keyspace {
     #[inline]
     pub fn records_events(&self) -> bool {
         self.changes.are_recorded || self.writes.is_some()
+    }
+
+    /// Whether keyspace notifications need the names of fields.
+    #[inline]
+    pub fn records_fields(&self) -> bool {
+        self.changes.are_recorded && self.settings.events().names_fields()
+    }
+
+    /// Like [`Keyspace::notify`], for an event about these fields of a hash.
+    #[inline]
+    pub fn notify_fields<F: AsRef<[u8]>>(
+        &mut self,
+        key: &Key,
+        event: &'static str,
+        fields: impl IntoIterator<Item = F>,
+    ) {
+        if self.records_fields() {
+            let fields = fields.into_iter().map(|field| field.as_ref().into()).collect();
+            self.changes.list.push(Change::Fields(key.clone(), event, fields));
+        } else {
+            self.notify(key, event);
+        }
     }
 
     #[cold]
@@ -346,6 +380,20 @@ impl Keyspace {
         times.map_or(0, |times| times.idle(key.hash(), self.clock))
     }
 
+    /// Sets the time from which this node has executed all reads; `None` if others execute some.
+    pub(super) fn see_all_reads(&mut self, since: Option<ClusterTime>) {
+        if let Some(times) = &mut self.access_times {
+            times.complete_since = since.map(|since| times.complete_since.unwrap_or(since));
+        }
+    }
+
+    /// For OBJECT IDLETIME: a time in which the key has certainly not been accessed on any node, in seconds.
+    /// It differs between nodes.
+    pub fn idle_seconds(&self, key: &Key) -> u64 {
+        let times = self.accesses(Usage::Recency);
+        times.map_or(0, |times| times.certain_idle_milliseconds(key.hash(), self.now) / 1_000)
+    }
+
     /// How often a key is accessed, as OBJECT FREQ returns it. `None` if that is not recorded. It differs
     /// between nodes.
     pub fn frequency(&self, key: &Key) -> Option<u8> {
@@ -431,6 +479,13 @@ impl Keyspace {
         self.access(key).map(|(_, entry)| entry)
     }
 
+    /// Like [`Keyspace::peek`], but counts as a lookup. For commands that only describe a key, such as TTL.
+    pub fn inspect(&self, key: &Key) -> Option<EntryRef<'_>> {
+        let found = self.peek(key);
+        self.lookups[usize::from(found.is_some())].add(1);
+        found
+    }
+
     /// Like [`Keyspace::get`], with the slot of the entry.
     fn access(&self, key: &Key) -> Option<(Slot, EntryRef<'_>)> {
         let found = self.entries.find(key).map(|slot| (slot, self.entries.at(slot)));
@@ -438,7 +493,7 @@ impl Keyspace {
         if let Some(times) = &self.access_times
             && found.is_some()
         {
-            times.record(key.hash(), self.clock, self.lookups[1].get());
+            times.record(key.hash(), self.now.max(self.clock), self.lookups[1].get());
         }
         self.lookups[usize::from(found.is_some())].add(1);
         found
@@ -494,10 +549,15 @@ impl Keyspace {
     /// For WATCH: whether a key that was missing at this revision has been missing ever since. Other deleted
     /// keys can make this `false` by mistake (see `deleted`).
     pub fn is_missing_since(&self, key: &Key, revision: Revision) -> bool {
+        self.has_no_entry_since(key, revision) && self.deleted.latest(key.hash()) <= revision
+    }
+
+    /// The same, if the key was not deleted by itself.
+    pub(super) fn has_no_entry_since(&self, key: &Key, revision: Revision) -> bool {
         // An expired key may still be stored. If its entry is older than the WATCH, the key was not created
         // again since.
         let was_expired = |entry: EntryRef<'_>| !self.is_live(entry) && entry.revision() <= revision;
-        self.entries.get(key).is_none_or(was_expired) && self.deleted.latest(key.hash()) <= revision
+        self.entries.get(key).is_none_or(was_expired) && self.deleted.all_deleted_at() <= revision
     }
 
     /// The number of keys. Takes time proportional to the number of expired keys that were not deleted yet.
@@ -582,25 +642,38 @@ impl Keyspace {
         let has_expired = |entry: &EntryRef<'_>| entry.next_field_expiry().is_some_and(|time| time <= clock);
         let Some(entry) = self.entries.get(key).filter(has_expired) else { return 0 };
         let hash = ExpiringHash::of(entry.value()).expect("only hashes have fields that expire");
+        // How many names are copied for the event.
+        let records_fields = self.records_fields();
+        let listed = |count: usize| if records_fields { count } else { 0 };
         if !self.is_live(entry) {
             if !entry.is_expired(clock) {
+                let fields: Vec<Box<[u8]>> =
+                    hash.expired(clock).take(listed(usize::MAX)).map(Into::into).collect();
                 self.expired_fields += hash.fields().len() as u64;
-                self.notify(key, Change::FIELDS_EXPIRED);
+                self.notify_fields(key, Change::FIELDS_EXPIRED, fields);
             }
             self.take(key);
             return 1;
         }
-        let names: Vec<&[u8]> = names.iter().copied().filter(|name| hash.has_expired(name, clock)).collect();
+        let mut names: Vec<&[u8]> =
+            names.iter().copied().filter(|name| hash.has_expired(name, clock)).collect();
         if names.is_empty() && count_max == 0 {
             return 0;
         }
         let remove = |hash: &mut ExpiringHash| {
-            (names.iter().filter(|name| hash.remove(name)).count(), hash.remove_expired(clock, count_max))
+            names.retain(|name| hash.remove(name));
+            let others: Vec<Box<[u8]>> =
+                hash.expired(clock).take(listed(count_max)).map(Into::into).collect();
+            (others, hash.remove_expired(clock, count_max))
         };
-        let (named, others) = self.change(key, remove).expect("it is a hash");
-        self.expired_fields += (named + others) as u64;
-        self.notify(key, Change::FIELDS_EXPIRED);
-        others
+        let (others, count) = self.change(key, remove).expect("it is a hash");
+        self.expired_fields += (names.len() + count) as u64;
+        self.notify_fields(
+            key,
+            Change::FIELDS_EXPIRED,
+            names.into_iter().chain(others.iter().map(|it| &**it)),
+        );
+        count
     }
 
     /// Sets the value of a key. If the expiry time has already passed, the key is deleted instead.
@@ -850,6 +923,9 @@ impl Keyspace {
         if self.version.has(Rule::DeletionMarks) {
             self.deleted.add(key.hash(), entry.revision());
         }
+        if let Some(deletions) = &mut self.deletions {
+            deletions.push(Deletion::new(key.view(), entry.revision()));
+        }
         (!entry.view().is_expired(self.clock)).then_some(entry)
     }
 
@@ -894,6 +970,10 @@ impl Keyspace {
             self.version.has(Rule::FlushMarksEachKey) && self.entries.len() <= SEPARATELY_MARKED_KEYS_MAX;
         if marks_each {
             self.entries.iter().for_each(|(key, entry)| self.deleted.add(key.hash(), entry.revision()));
+            if let Some(deletions) = &mut self.deletions {
+                deletions
+                    .extend(self.entries.iter().map(|(key, entry)| Deletion::new(key, entry.revision())));
+            }
         }
         if self.extension.is_some() {
             self.entries

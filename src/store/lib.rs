@@ -50,6 +50,7 @@ mod key;
 mod keyspace;
 mod messages;
 mod object;
+mod recent_deletions;
 mod record;
 mod restored;
 mod room;

@@ -23,6 +23,10 @@ pub(super) struct Messages {
     /// Whether there may be a message for subscribers of any node. Then the leader sends the commit index to
     /// the followers at once, because they deliver messages when they execute the entry.
     has_published: bool,
+    /// The size of the messages for which [`Messages::reserve`] was called, in bytes.
+    reserved: usize,
+    /// Whether it has refused some.
+    pub(super) has_gap: bool,
 }
 
 impl Messages {
@@ -32,6 +36,15 @@ impl Messages {
         if self.are_wanted {
             self.messages.push(Message { is_sharded, channel: channel.into(), payload: payload.into() });
         }
+    }
+
+    /// Whether messages of this size are wanted, and do not exceed `bytes_max` together with earlier ones.
+    pub(super) fn reserve(&mut self, bytes: usize, bytes_max: usize) -> bool {
+        if self.are_wanted {
+            self.reserved = self.reserved.saturating_add(bytes);
+            self.has_gap |= self.reserved > bytes_max;
+        }
+        self.are_wanted && !self.has_gap
     }
 
     /// Records that there may be a message for the subscribers of other nodes.
@@ -58,6 +71,7 @@ impl Messages {
     /// Moves all messages to the end of `messages`. Returns the same as [`Messages::has_published`].
     pub(super) fn take(&mut self, messages: &mut Vec<Message>) -> bool {
         messages.append(&mut self.messages);
+        self.reserved = 0;
         std::mem::take(&mut self.has_published)
     }
 }

@@ -194,5 +194,15 @@ rules! {
         PackedSizes,
         /// A node with less than 128 MiB leaves more of it to its clients, and holds fewer keys.
         LargerReserve,
+        /// The latest deletions are recorded one by one, so those of other keys abort no transaction.
+        RecentDeletions,
+        /// `notify-keyspace-events` has the classes for overwritten keys, changed types, arrays and fields.
+        Redis8EventClasses,
+        /// `stream-node-max-entries` is a setting of the cluster.
+        StreamBlockSetting,
+        /// `cjson` marks arrays with a metatable on request, and encodes marked tables as arrays.
+        MarkedJsonArrays,
+        /// Followers forward all reads under an LRU policy, so OBJECT IDLETIME knows the last access.
+        IdleTimes,
     }
 }

@@ -9,11 +9,13 @@ use std::fmt::Write;
 use quorate_base::codec::DecodeError;
 use quorate_base::limits::{ONCE_BYTES_MAX, ONCE_BYTES_SETTING, SCRIPT_STEPS_MAX, SCRIPT_STEPS_SETTING};
 use quorate_base::units::{ShortSuffix, parse_size};
+use quorate_wire::resp::number::parse_i64;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::access_times::Usage;
 use super::event_classes::EventClasses;
 use super::version::ClusterVersion;
+use crate::Rule;
 
 /// The settings that were changed with CONFIG SET. All others have the value in the configuration of each
 /// node.
@@ -24,6 +26,7 @@ pub struct Settings {
     notify_keyspace_events: Option<EventClasses>,
     script_steps_max: Option<usize>,
     once_bytes_max: Option<usize>,
+    stream_node_max_entries: Option<u64>,
 }
 
 /// How much memory the keys may use, and what happens when they need more.
@@ -71,7 +74,7 @@ pub struct Setting {
     set: fn(&mut Settings, &str) -> Result<(), String>,
 }
 
-static SETTINGS: [Setting; 5] = [
+static SETTINGS: [Setting; 6] = [
     Setting {
         name: "maxmemory",
         get: |settings| settings.maxmemory.map(|bytes| bytes.to_string()),
@@ -94,14 +97,11 @@ static SETTINGS: [Setting; 5] = [
         },
     },
     Setting {
-        name: "notify-keyspace-events",
+        name: Setting::EVENTS,
         get: |settings| settings.notify_keyspace_events.map(|classes| classes.to_string()),
         set: |settings, value| {
-            let classes = EventClasses::parse(value.as_bytes()).ok_or(if value.contains('m') {
-                "Class 'm' is not supported: reads are not replicated."
-            } else {
-                "Invalid event class character. Use 'Ag$lshzxeKEtdn'."
-            })?;
+            let classes = EventClasses::parse(value.as_bytes());
+            let classes = classes.ok_or_else(|| invalid_classes(value, "Ag$lshzxeKEtdnocaSTIV"))?;
             settings.notify_keyspace_events = Some(classes);
             Ok(())
         },
@@ -129,9 +129,36 @@ static SETTINGS: [Setting; 5] = [
             Ok(())
         },
     },
+    Setting {
+        name: Setting::STREAM_NODE_MAX_ENTRIES,
+        get: |settings| settings.stream_node_max_entries.map(|entries| entries.to_string()),
+        set: |settings, value| {
+            let entries = parse_i64(value.as_bytes()).ok_or("argument couldn't be parsed into an integer")?;
+            let range = |_| format!("argument must be between 0 and {} inclusive", i64::MAX);
+            settings.stream_node_max_entries = Some(u64::try_from(entries).map_err(range)?);
+            Ok(())
+        },
+    },
 ];
 
+const UNKNOWN: &str = "unknown setting of the cluster";
+
+/// The error for a value of `notify-keyspace-events` with other letters than these.
+fn invalid_classes(value: &str, letters: &str) -> String {
+    if value.contains('m') {
+        "Class 'm' is not supported: reads are not replicated.".to_owned()
+    } else {
+        format!("Invalid event class character. Use '{letters}'.")
+    }
+}
+
 impl Setting {
+    /// The name of the classes of keyspace notifications.
+    pub const EVENTS: &str = "notify-keyspace-events";
+
+    /// The name of the limit for the entries in a block of a stream. It needs cluster version 7.
+    pub const STREAM_NODE_MAX_ENTRIES: &str = "stream-node-max-entries";
+
     /// The name of the limit for the tokens and replies of `ONCE`. It needs cluster version 7.
     pub const ONCE_BYTES_MAX: &str = "once-bytes-max";
 
@@ -141,6 +168,17 @@ impl Setting {
     /// The setting with this name, in upper or lower case.
     pub fn find(name: &[u8]) -> Option<&'static Setting> {
         SETTINGS.iter().find(|setting| name.eq_ignore_ascii_case(setting.name.as_bytes()))
+    }
+
+    /// The cluster version that a log entry with this value needs.
+    pub fn version(&self, value: &str) -> ClusterVersion {
+        match self.name {
+            Setting::ONCE_BYTES_MAX => Rule::TimedTokens.since(),
+            Setting::SCRIPT_STEPS_MAX => Rule::ScriptStepsSetting.since(),
+            Setting::STREAM_NODE_MAX_ENTRIES => Rule::StreamBlockSetting.since(),
+            Setting::EVENTS if !EventClasses::are_of_redis_7(value) => Rule::Redis8EventClasses.since(),
+            _ => EvictionPolicy::named(value).map(EvictionPolicy::version).unwrap_or_default(),
+        }
     }
 
     /// Converts a value to its form in log entries, for example `1kb` to `1024`.
@@ -156,13 +194,11 @@ impl Setting {
 }
 
 impl MemoryLimit {
-    /// What the leader must record about accesses. Frequencies are also recorded without a limit, for OBJECT
-    /// FREQ.
+    /// What the leader must record about accesses. They are also recorded without a limit, for OBJECT FREQ
+    /// and OBJECT IDLETIME.
     pub fn usage(self) -> Option<Usage> {
         match self.policy {
-            EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru if self.bytes > 0 => {
-                Some(Usage::Recency)
-            }
+            EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru => Some(Usage::Recency),
             EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => Some(Usage::Frequency),
             _ => None,
         }
@@ -225,8 +261,22 @@ impl Settings {
     ///
     /// If there is no such setting, or the value is not valid.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
-        let setting = Setting::find(name.as_bytes()).ok_or("unknown setting of the cluster")?;
+        let setting = Setting::find(name.as_bytes()).ok_or(UNKNOWN)?;
         (setting.set)(self, value)
+    }
+
+    /// Like [`Settings::set`], in a log entry of a cluster with this version.
+    ///
+    /// # Errors
+    ///
+    /// Also those of release 0.4.0, for what needs a later version.
+    pub fn set_in(&mut self, version: ClusterVersion, name: &str, value: &str) -> Result<(), String> {
+        let setting = Setting::find(name.as_bytes()).ok_or(UNKNOWN)?;
+        match setting.name {
+            _ if setting.version(value) <= version.max(ClusterVersion::V6) => (setting.set)(self, value),
+            Setting::EVENTS => Err(invalid_classes(value, "Ag$lshzxeKEtdn")),
+            _ => Err(UNKNOWN.to_owned()),
+        }
     }
 
     /// The memory limit. `configured` is the limit in the configuration of the node, which applies until it
@@ -261,6 +311,11 @@ impl Settings {
     /// The same if it was changed.
     pub(super) fn chosen_once_bytes_max(&self) -> Option<usize> {
         self.once_bytes_max
+    }
+
+    /// The most entries in a new block of a stream; 0: only its size is limited.
+    pub fn stream_node_max_entries(&self) -> u64 {
+        self.stream_node_max_entries.unwrap_or(crate::stream::BLOCK_ENTRIES)
     }
 
     /// The settings for a snapshot; empty if none was changed.

@@ -75,6 +75,8 @@ struct SnapshotInProgress {
     /// What the shard has exchanged with others, encoded.
     sharing: Option<Vec<u8>>,
     tokens: VecDeque<Chunk>,
+    /// The recent deletions, encoded.
+    deletions: VecDeque<Vec<u8>>,
     /// The size of a block, in bytes.
     bytes: usize,
 }
@@ -93,6 +95,7 @@ enum NextPart {
     Shard(usize),
     Sharing,
     Keys,
+    Deletions,
     Replies,
     Tokens,
 }
@@ -278,6 +281,9 @@ impl Store {
             // Their interpreters have the rules of the earlier version.
             drop(self.interpreter().take_loaded());
         }
+        if version.has(Rule::RecentDeletions) && !self.version.has(Rule::RecentDeletions) {
+            self.databases.begin_recent_deletions();
+        }
         self.version = self.version.max(version);
         self.databases.set_version(self.version);
     }
@@ -302,7 +308,7 @@ impl Store {
 
     /// Changes the settings of the cluster.
     pub fn change_settings(&mut self, settings: Settings) {
-        *self.databases.settings_mut() = settings;
+        self.databases.set_settings(settings);
         // The setting `notify-keyspace-events` may have changed, which determines whether changes are
         // recorded.
         self.set_recorded(self.messages.are_wanted, self.keeps_outdated);
@@ -327,7 +333,7 @@ impl Store {
                 let key = match change {
                     Change::Key(key, _) => Some(key.clone()),
                     Change::AllKeys => None,
-                    Change::Event(..) => continue,
+                    Change::Event(..) | Change::Fields(..) => continue,
                 };
                 self.outdated.push(OutdatedKey { key, origin });
             }
@@ -380,6 +386,17 @@ impl Store {
     /// Publishes a message in a channel, or in a shard channel.
     pub fn publish(&mut self, is_sharded: bool, channel: &[u8], payload: &[u8]) {
         self.messages.add(is_sharded, channel, payload);
+    }
+
+    /// Whether to publish messages of this size in bytes, which can be far larger than their command. If this
+    /// node has no memory for them, its subscribers must be disconnected; see [`Store::take_message_gap`].
+    pub fn reserve_messages(&mut self, bytes: usize) -> bool {
+        self.messages.reserve(bytes, self.room.reply_bytes_max())
+    }
+
+    /// Whether messages were left out since the last call.
+    pub fn take_message_gap(&mut self) -> bool {
+        std::mem::take(&mut self.messages.has_gap)
     }
 
     /// Whether any message was published since the last call of [`Store::take_messages`], even if this node
@@ -477,6 +494,7 @@ impl Store {
             shard,
             sharing,
             tokens,
+            deletions: Block::of_recent_deletions(&self.databases.recent_deletions).into(),
             bytes,
         });
         self.databases.begin_snapshot(bytes);
@@ -498,6 +516,7 @@ impl Store {
                 NextPart::Shard(number) => snapshot.shard.as_ref().and_then(|it| Block::of_shard(it, number)),
                 NextPart::Sharing => snapshot.sharing.take(),
                 NextPart::Keys => self.databases.next_snapshot_block(),
+                NextPart::Deletions => snapshot.deletions.pop_front(),
                 NextPart::Replies => self.sessions.next_snapshot_block(snapshot.bytes),
                 NextPart::Tokens => {
                     snapshot.tokens.pop_front().map(|it| Block::of_tokens(it.time, &it.records))
@@ -514,11 +533,12 @@ impl Store {
                 (NextPart::Shard(number), Some(_)) => snapshot.next = NextPart::Shard(number + 1),
                 (NextPart::Shard(_), None) => snapshot.next = NextPart::Sharing,
                 (NextPart::Sharing, _) => snapshot.next = NextPart::Keys,
-                (NextPart::Keys, None) => snapshot.next = NextPart::Replies,
+                (NextPart::Keys, None) => snapshot.next = NextPart::Deletions,
+                (NextPart::Deletions, None) => snapshot.next = NextPart::Replies,
                 (NextPart::Replies, None) => snapshot.next = NextPart::Tokens,
                 (NextPart::Tokens, None) => self.snapshot = None,
                 // More blocks of keys or replies may follow.
-                (NextPart::Keys | NextPart::Replies | NextPart::Tokens, Some(_)) => {}
+                (NextPart::Keys | NextPart::Deletions | NextPart::Replies | NextPart::Tokens, Some(_)) => {}
             }
             if block.is_some() {
                 return block;

@@ -125,6 +125,9 @@ fn values_are_read_as_redis_reads_them() {
         ("bind \"10.0.0.1 ::1\"", "client = [\"tcp:10.0.0.1:6379\", \"tcp:[::1]:6379\"]"),
         ("bind\ndir /run\nunixsocket a", "client = [\"unix:/run/a\"]"),
         ("port 00\nunixsocket /a", "client = [\"unix:/a\"]"),
+        ("unixsocket /a\nunixsocketperm 0770", "unixsocketperm = \"770\""),
+        ("tcp-keepalive 60", "tcp-keepalive = 60"),
+        ("stream-node-max-entries 10", "config set stream-node-max-entries 10"),
         ("client-output-buffer-limit normal 0 0 0 PUBSUB 1mb 0 0", "subscriber-bytes-max = 1048576"),
     ] {
         let converted = convert(configuration);

@@ -32,7 +32,9 @@ pub(super) fn is_avoided(request: &[String], read: &mut dyn FnMut(&[&str]) -> Va
         // Redis ignores an empty rule.
         ["acl", "setuser", ..] => has(&[""]),
         // These numbers overflow in Redis.
-        ["lset" | "lindex" | "bitfield" | "restore", ..] => has(&[LARGEST, SMALLEST]),
+        ["lset" | "lindex" | "bitfield" | "restore" | "restore-asking", ..] => has(&[LARGEST, SMALLEST]),
+        // Both servers reject these numbers, but can give different reasons.
+        ["xread" | "xnack", ..] => words.windows(2).any(|pair| matches!(pair, ["BLOCK" | "IDS", LARGEST])),
         // Our sums are exact, and below 10^21. Redis rounds them.
         ["incrbyfloat", key, ..] => has_long_number(&words, &read(&["get", key])),
         ["increx", key, ..] if has(&["BYFLOAT"]) => has_long_number(&words, &read(&["get", key])),

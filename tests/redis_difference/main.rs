@@ -34,6 +34,7 @@ mod generated;
 mod known_differences;
 mod notifications;
 mod order;
+mod redis_8;
 mod scripts;
 mod servers;
 mod settings;

@@ -53,14 +53,15 @@ fn compare_with(server: Server) {
     let mut redis = Redis::start(server, "notifications");
     let seed = setting("REDIS_DIFFERENCE_SEED", 1);
     let mut subscriber = redis.connect();
-    for request in [["subscribe", MARKER], ["psubscribe", "__key*"]] {
+    for request in [["subscribe", MARKER], ["psubscribe", "__*"]] {
         subscriber.send(&words(&request));
         subscriber.answer();
     }
-    redis.ask(&words(&["config", "set", "notify-keyspace-events", "KEAn"]));
+    let classes = if server == Server::Redis88 { "KEAnocSTIV" } else { "KEAn" };
+    redis.ask(&words(&["config", "set", "notify-keyspace-events", classes]));
     let mut ours = Ours::like(server);
     let mut settings = *ours.store.databases().settings();
-    settings.set("notify-keyspace-events", "KEAn").expect("valid classes");
+    settings.set("notify-keyspace-events", classes).expect("valid classes");
     ours.store.change_settings(settings);
     ours.store.set_recorded(true, false);
     let mut prng = Prng::new(seed);

@@ -25,7 +25,6 @@ const NAMES: &[&str] = &[
     "zset-max-ziplist-value",
     "hll-sparse-max-bytes",
     "stream-node-max-bytes",
-    "stream-node-max-entries",
     "dynamic-hz",
     "activerehashing",
     "active-expire-effort",
@@ -69,6 +68,18 @@ const NAMES: &[&str] = &[
 const VALUES: &[&str] =
     &["0", "1", "50", "-1", "-3", "3000000000", "20kb", "1M", "yes", "No", "x", "9223372036854775808"];
 
+const OUTPUT_LIMITS: &[&str] = &[
+    "pubsub 32mb 8mb 60",
+    "NORMAL 1g 2m 3 replica 4kb 5 6",
+    "slave 0 0 0 normal 1gb 0 0 normal 0 0 0",
+    "normal 9 9 9 master 0 0 0",
+    "normal 1 2",
+    "normal x 0 0",
+    "normal 0 -1 0",
+    "normal 0 0 -1",
+    "",
+];
+
 /// The reply of a node to a command that needs no store.
 fn ask_node(client: &mut ClientState, node: &NodeInfo, request: &[&str]) -> Value {
     let words: Vec<&[u8]> = request.iter().map(|word| word.as_bytes()).collect();
@@ -109,6 +120,14 @@ fn compare_with(server: Server) {
             compare(&["config", "set", name, value]);
             compare(&["CONFIG", "GET", name]);
         }
+    }
+    for limits in OUTPUT_LIMITS {
+        compare(&["config", "set", "client-output-buffer-limit", limits]);
+        compare(&["config", "get", "client-output-buffer-limit"]);
+    }
+    for seconds in VALUES {
+        compare(&["config", "set", "tcp-keepalive", seconds]);
+        compare(&["config", "get", "tcp-keepalive"]);
     }
     compare(&["config", "set", "hash-max-ziplist-entries", "7"]);
     compare(&["config", "get", "hash-max-listpack-entries"]);

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `call` | a request, with the state of its connection |
 //! | `node_info`, `health`, `shard_counts` | the state of the node, its store, its cluster and its shard |
-//! | `modes` | what CLIENT PAUSE, MONITOR and CONFIG SET change on a node |
+//! | `modes`, `output_limits` | what CLIENT PAUSE, MONITOR and CONFIG SET change on a node |
 //! | `subscriptions`, `tracking` | which clients get messages about channels and changed keys |
 //! | `statistics`, `slow_log`, `denials` | counters; commands that took long, or were denied |
 
@@ -14,6 +14,7 @@ pub(super) mod denials;
 mod health;
 mod modes;
 mod node_info;
+mod output_limits;
 mod shard_counts;
 pub(super) mod slow_log;
 pub(super) mod statistics;
@@ -28,6 +29,7 @@ pub(crate) use node_info::host_and_port;
 pub use node_info::{
     ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, NodeProcess, PersistenceInfo, ProcessInfo,
 };
+pub use output_limits::{OutputLimit, OutputLimits};
 pub use shard_counts::ShardCounts;
 pub use slow_log::SlowCommand;
 pub use statistics::{

@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use quorate_base::time::{Instant, Span};
 
+use super::output_limits::OutputLimits;
 use crate::hot_keys::HotKeys;
 
 /// Whether a client gets replies, as chosen with CLIENT REPLY.
@@ -45,6 +46,12 @@ pub struct Modes {
     pub hot_keys: RefCell<Option<HotKeys>>,
     /// After this time, idle clients are disconnected; 0: never.
     pub timeout: Cell<Span>,
+    /// The setting `tcp-keepalive` for new connections, in seconds.
+    pub tcp_keepalive: Cell<u64>,
+    /// The setting `unixsocketperm`.
+    pub socket_mode: Cell<u32>,
+    /// The setting `client-output-buffer-limit`.
+    pub output_limits: Cell<OutputLimits>,
     /// Limit for the requests and replies of all clients that do not read at present, in bytes.
     pub unread_bytes_max: Cell<usize>,
     /// The setting `maxmemory-clients`: bytes, or if it is negative, percent of `maxmemory`.

@@ -78,6 +78,8 @@ pub struct NodeInfo {
     pub script_steps_max: usize,
     /// The limit for the tokens and replies of `ONCE`, in bytes.
     pub once_bytes_max: usize,
+    /// The most entries in a new block of a stream.
+    pub stream_node_max_entries: u64,
     /// The state of this shard; `None` if the cluster has no shards.
     pub shard: Option<Arc<Shard>>,
 }
@@ -212,6 +214,7 @@ impl Default for NodeInfo {
             events: EventClasses::default(),
             script_steps_max: quorate_base::limits::SCRIPT_STEPS_MAX,
             once_bytes_max: quorate_base::limits::ONCE_BYTES_MAX,
+            stream_node_max_entries: quorate_store::stream::BLOCK_ENTRIES,
             shard: None,
         }
     }

@@ -43,7 +43,7 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
             store.databases_mut().change(watched.database, expire);
             notifications::publish(store, None);
         }
-        if !watched.is_unchanged(store.databases().get(watched.database)) {
+        if !watched.is_unchanged(store.databases()) {
             return Ok(Value::Nil);
         }
     }

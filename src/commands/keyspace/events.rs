@@ -11,6 +11,8 @@ use crate::arguments::Arguments;
 pub(crate) const NEW: &str = "new";
 pub(crate) const EXPIRE: &str = "expire";
 pub(crate) const PERSIST: &str = "persist";
+pub(crate) const OVERWRITTEN: &str = "overwritten";
+pub(crate) const TYPE_CHANGED: &str = "type_changed";
 
 /// Emits an event for the key in the first argument.
 #[inline]
@@ -34,22 +36,61 @@ pub(super) fn counted(
     Value::count(count)
 }
 
-/// Sets the value of a key, and emits events, unless the expiry time has passed.
+/// Like [`emit`], for an event about the field in the second argument.
+#[inline]
+pub(super) fn emit_field(store: &mut Keyspace, args: &Arguments<'_>, event: &'static str) {
+    if store.records_events() {
+        store.notify_fields(&Key::new(args[0]), event, [args[1]]);
+    }
+}
+
+/// Sets the value of a key, and emits events, unless the expiry time has passed. The events about a replaced
+/// value come first.
 #[inline]
 pub(crate) fn put(store: &mut Keyspace, key: Key, value: Object, expiry: Expiry, events: &[&'static str]) {
     if !store.records_events() || expiry.has_passed(store.clock()) {
         return store.put(key, value, expiry);
     }
+    let replaced = replacement_events(store, &key, &value);
     store.put(key.clone(), value, expiry);
-    events.iter().for_each(|event| store.notify(&key, event));
+    replaced.iter().chain(events).for_each(|event| store.notify(&key, event));
 }
 
-/// Sets the value of a key that counts as new even if it exists, because Redis deletes it first.
-pub(super) fn put_new(store: &mut Keyspace, key: &Key, value: Object, expiry: Expiry) {
-    if store.records_events() && !expiry.has_passed(store.clock()) && store.peek(key).is_some() {
+/// Stores a value that was computed from the old one, which therefore does not count as overwritten.
+pub(super) fn update(store: &mut Keyspace, key: &Key, value: Object, event: &'static str) {
+    store.put(key.clone(), value, Expiry::Keep);
+    store.notify(key, event);
+}
+
+/// Sets the value of a key that counts as new even if it exists, because Redis deletes it first. Unless the
+/// expiry time has passed, `notify` emits the events of the command, and those about a replaced value follow.
+pub(super) fn put_new(
+    store: &mut Keyspace,
+    key: &Key,
+    value: Object,
+    expiry: Expiry,
+    notify: impl FnOnce(&mut Keyspace),
+) {
+    if !store.records_events() || expiry.has_passed(store.clock()) {
+        return store.put(key.clone(), value, expiry);
+    }
+    let replaced = replacement_events(store, key, &value);
+    if !replaced.is_empty() {
         store.notify(key, NEW);
     }
     store.put(key.clone(), value, expiry);
+    notify(store);
+    replaced.iter().for_each(|event| store.notify(key, event));
+}
+
+/// The events for the present value of a key, if it is replaced by this one.
+fn replacement_events(store: &Keyspace, key: &Key, new: &Object) -> &'static [&'static str] {
+    // The names are compared, because a hash has another type when its fields expire.
+    match store.peek(key).map(|old| old.value().object_type().name()) {
+        None => &[],
+        Some(old) if old == new.view().object_type().name() => &[OVERWRITTEN],
+        Some(_) => &[OVERWRITTEN, TYPE_CHANGED],
+    }
 }
 
 /// Changes the expiry time of a key, and emits the event if the key remains.

@@ -230,7 +230,7 @@ fn persist(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `TTL key` and its variants.
 fn ttl(store: &Keyspace, args: &Arguments<'_>, unit: Unit, base: TimeBase) -> Outcome {
-    let Some(entry) = store.get(&args.key(0)?) else { return Ok(Value::Integer(NO_KEY)) };
+    let Some(entry) = store.inspect(&args.key(0)?) else { return Ok(Value::Integer(NO_KEY)) };
     let Some(expiry) = entry.expires_at() else { return Ok(Value::Integer(NO_EXPIRY)) };
     let milliseconds = milliseconds_until(store, expiry, base);
     let number = match unit {

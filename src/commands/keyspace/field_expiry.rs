@@ -166,7 +166,6 @@ fn expire_fields(
         return Ok(replies);
     }
     make_expiring(store, key);
-    store.notify(key, if time <= clock { "hdel" } else { "hexpire" });
     let set = |hash: &mut ExpiringHash, field: &[u8]| {
         if !hash.fields().contains(field) {
             NO_KEY
@@ -180,7 +179,11 @@ fn expire_fields(
             SET
         }
     };
-    Ok(store.change(key, |hash: &mut ExpiringHash| fields.iter().map(|field| set(hash, field)).collect())?)
+    let replies: Vec<i64> =
+        store.change(key, |hash: &mut ExpiringHash| fields.iter().map(|field| set(hash, field)).collect())?;
+    let changed = fields.iter().zip(&replies).filter(|(_, reply)| [SET, DELETED].contains(reply));
+    store.notify_fields(key, if time <= clock { "hdel" } else { "hexpire" }, changed.map(|(field, _)| field));
+    Ok(replies)
 }
 
 /// `HSETEX key [option ...] FIELDS number field value ...`: sets all fields, or none.
@@ -205,7 +208,7 @@ fn hsetex(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
             Hash::insert(hash, field, value, version);
         }
     })?;
-    store.notify(&key, "hset");
+    store.notify_fields(&key, "hset", &names);
     if let Some(Expiry::At(time)) = expiry {
         expire_fields(store, &key, &names, &Condition::default(), time)?;
     }
@@ -232,9 +235,7 @@ fn hgetdel(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (key, fields) = (args.key(0)?, to_fields(store, &args[1..])?);
     let values = values_of(store, args, fields, true)?;
     if values.iter().any(|value| *value != Value::Nil) {
-        persist(store, &key, fields.iter().copied())?;
-        store.change(&key, |hash: &mut Hash| hash.remove_all(fields))?;
-        store.notify(&key, "hdel");
+        super::hashes::delete_fields(store, &key, fields)?;
     }
     Ok(Value::Array(values))
 }
@@ -314,7 +315,8 @@ fn persist_fields(store: &mut Keyspace, key: &Key, fields: &[&[u8]]) -> Result<V
         replies.push(Value::Integer(expiry.err().unwrap_or(SET)));
     }
     if replies.contains(&Value::Integer(SET)) {
-        store.notify(key, "hpersist");
+        let changed = fields.iter().zip(&replies).filter(|(_, reply)| **reply == Value::Integer(SET));
+        store.notify_fields(key, "hpersist", changed.map(|(field, _)| field));
     }
     Ok(replies)
 }

@@ -1,6 +1,8 @@
 //! Hashes: fields with values.
 
-use quorate_store::{Hash, Keyspace, LISTED_MAX, Name, Rule, Value};
+use std::collections::BTreeSet;
+
+use quorate_store::{Collection, Hash, Key, Keyspace, LISTED_MAX, Name, Rule, Value};
 use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
 
 use super::collections::{Scan, random_positions, reply, to_random_options};
@@ -126,7 +128,7 @@ fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Result<usize, CommandError
     // As in Redis, a field that is set does not expire any more.
     field_expiry::persist(store, &key, pairs.iter().map(|[field, _]| *field))?;
     let count = store.change(&key, insert)?;
-    store.notify(&key, "hset");
+    store.notify_fields(&key, "hset", pairs.iter().map(|[field, _]| field));
     Ok(count)
 }
 
@@ -136,7 +138,10 @@ fn setnx(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let insert_new =
         |hash: &mut Hash| !hash.view().contains(field) && Hash::insert(hash, field, value, version);
     let is_new = store.change(&args.key(0)?, insert_new)?;
-    Ok(events::counted(store, args, "hset", is_new.into()))
+    if is_new {
+        events::emit_field(store, args, "hset");
+    }
+    Ok(Value::flag(is_new))
 }
 
 /// `HGET key field`
@@ -169,11 +174,28 @@ fn all<'a, const N: usize>(
 
 /// `HDEL key field ...`
 fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let key = args.key(0)?;
-    field_expiry::persist(store, &key, args[1..].iter().copied())?;
-    let remove = |hash: &mut Hash| hash.remove_all(&args[1..]);
-    let count = store.change(&key, remove)?;
-    Ok(events::counted(store, args, "hdel", count))
+    delete_fields(store, &args.key(0)?, &args[1..]).map(Value::count)
+}
+
+/// Deletes fields, with their event. Returns the number of those that existed.
+pub(super) fn delete_fields(
+    store: &mut Keyspace,
+    key: &Key,
+    fields: &[&[u8]],
+) -> Result<usize, CommandError> {
+    let mut deleted = Vec::new();
+    if store.records_fields()
+        && let Some(hash) = store.peek(key).and_then(|entry| Hash::of(entry.value()))
+    {
+        let mut seen = BTreeSet::new();
+        deleted.extend(fields.iter().filter(|field| hash.contains(field) && seen.insert(**field)));
+    }
+    field_expiry::persist(store, key, fields.iter().copied())?;
+    let count = store.change(key, |hash: &mut Hash| hash.remove_all(fields))?;
+    if count > 0 {
+        store.notify_fields::<&[u8]>(key, "hdel", deleted);
+    }
+    Ok(count)
 }
 
 /// `HINCRBY key field increment`
@@ -186,7 +208,7 @@ fn incrby(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     store.change(&args.key(0)?, |hash: &mut Hash| {
         Hash::insert(hash, field, write_i64(sum, &mut IntegerText::default()), version)
     })?;
-    events::emit(store, args, "hincrby");
+    events::emit_field(store, args, "hincrby");
     Ok(Value::Integer(sum))
 }
 
@@ -204,7 +226,7 @@ fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let sum = number.checked_add(increment);
     let sum = sum.ok_or_else(|| CommandError::new("increment would produce NaN or Infinity"))?.to_string();
     store.change(&args.key(0)?, |hash: &mut Hash| Hash::insert(hash, field, sum.as_bytes(), version))?;
-    events::emit(store, args, "hincrbyfloat");
+    events::emit_field(store, args, "hincrbyfloat");
     Ok(Value::Bytes(sum.into()))
 }
 

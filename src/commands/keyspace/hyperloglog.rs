@@ -15,7 +15,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_store::{Expiry, Key, Keyspace, Value};
+use quorate_store::{Key, Keyspace, Value};
 
 use super::events;
 use crate::arguments::Arguments;
@@ -112,7 +112,7 @@ impl HyperLogLog {
     }
 
     /// Encodes the registers as the value of a key.
-    fn store(&self, store: &mut Keyspace, key: Key) {
+    fn store(&self, store: &mut Keyspace, key: &Key) {
         let (encoding, body) = match encode_sparse(&self.0) {
             Some(body) => (SPARSE, body),
             None => (DENSE, encode_dense(&self.0)),
@@ -123,7 +123,7 @@ impl HyperLogLog {
         // Mark the estimate as outdated.
         bytes[HEAD_BYTES - 1] = 1 << 7;
         bytes.extend(body);
-        events::put(store, key, bytes.into(), Expiry::Keep, &["pfadd"]);
+        events::update(store, key, bytes.into(), "pfadd");
     }
 
     fn add(&mut self, element: &[u8]) {
@@ -283,7 +283,7 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     args[1..].iter().for_each(|element| new.add(element));
     let is_changed = old.as_ref() != Some(&new);
     if is_changed {
-        new.store(store, key);
+        new.store(store, &key);
     }
     Ok(Value::flag(is_changed))
 }
@@ -310,6 +310,6 @@ fn count(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `PFMERGE destination [key ...]`
 fn merge(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let result = merged(store, args)?;
-    result.store(store, args.key(0)?);
+    result.store(store, &args.key(0)?);
     Ok(Value::Okay)
 }

@@ -36,13 +36,13 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(N) with N keys"
         "Returns how many of the given keys exist."
         syntax "key [key ...]"
-        => Run::Read(exists),
+        => Run::Read(|store, args| count_keys(store, args, |key| store.inspect(key).is_some())),
         tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
     "touch" -2 [READONLY FAST] [KEYSPACE] Keys::All(usage::RO),
         "generic" "3.2.1" "O(N) with N keys"
         "Returns how many of the given keys exist."
         syntax "key [key ...]"
-        => Run::Read(exists),
+        => Run::Read(|store, args| count_keys(store, args, |key| store.contains(key))),
         tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
     "type" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO),
         "generic" "1.0.0" "O(1)"
@@ -110,14 +110,15 @@ fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     Ok(Value::count(keys.iter().filter(|key| store.take(key).is_some()).count()))
 }
 
-fn exists(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
+/// EXISTS and TOUCH. Only the latter counts as an access.
+fn count_keys(store: &Keyspace, args: &Arguments<'_>, exists: impl Fn(&Key) -> bool) -> Outcome {
     let keys = args.many_keys(store.version())?;
-    Ok(Value::count(keys.iter().filter(|key| store.contains(key)).count()))
+    Ok(Value::count(keys.iter().filter(|key| exists(key)).count()))
 }
 
 fn value_type(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let name = |entry: EntryRef<'_>| entry.value().object_type().name();
-    Ok(Value::Text(store.get(&args.key(0)?).map_or("none", name).into()))
+    Ok(Value::Text(store.inspect(&args.key(0)?).map_or("none", name).into()))
 }
 
 fn list(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
@@ -169,9 +170,10 @@ fn random_key(store: &Keyspace, _: &Arguments<'_>) -> Outcome {
 fn move_value(store: &mut Keyspace, from: &Key, to: &Key) {
     if let Some(entry) = store.take(from) {
         let expiry = entry.expires_at().map_or(Expiry::Never, Expiry::At);
-        events::put_new(store, to, entry.into_value(), expiry);
-        store.notify(from, "rename_from");
-        store.notify(to, "rename_to");
+        events::put_new(store, to, entry.into_value(), expiry, |store| {
+            store.notify(from, "rename_from");
+            store.notify(to, "rename_to");
+        });
     }
 }
 
@@ -219,8 +221,7 @@ fn copy(databases: &mut Databases, database: Database, args: &Arguments<'_>) -> 
     let Some(entry) = databases.get(database).get(&from) else { return Ok(Value::flag(false)) };
     let (value, expiry) = (entry.to_object(), entry.expires_at().map_or(Expiry::Never, Expiry::At));
     databases.change(target, |store| {
-        events::put_new(store, &to, value, expiry);
-        store.notify(&to, "copy_to");
+        events::put_new(store, &to, value, expiry, |store| store.notify(&to, "copy_to"));
     });
     Ok(Value::flag(true))
 }

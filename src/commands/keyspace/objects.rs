@@ -39,9 +39,9 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Local(|call| help(call, COMMANDS));
     "object|idletime" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "2.2.3" "O(1)"
-        "Returns 0: the time of the last access is not tracked."
+        "Returns the seconds since the last access to a key, if the eviction policy is LRU."
         syntax "key"
-        => Run::Read(|store, args| of_entry(store, args, |_| Ok(Value::Integer(0)))),
+        => Run::Read(idle_time),
         tips: &[tips::VARYING_OUTPUT];
     "object|refcount" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "2.2.3" "O(1)"
@@ -89,9 +89,13 @@ const NO_FREQUENCY: &str = "An LFU maxmemory policy is not selected, access freq
                             note that when switching between policies at runtime LRU and LFU data will take \
                             some time to adjust.";
 
+const NO_IDLE_TIME: &str = "An LFU maxmemory policy is selected, idle time not tracked. Please note that \
+                            when switching between policies at runtime LRU and LFU data will take some time \
+                            to adjust.";
+
 /// Calls `reply` with the entry of the key, and returns its result. Returns nil if the key does not exist.
 fn of_entry(store: &Keyspace, args: &Arguments<'_>, reply: impl FnOnce(EntryRef<'_>) -> Outcome) -> Outcome {
-    store.get(&args.key(0)?).map_or(Ok(Value::Nil), reply)
+    store.inspect(&args.key(0)?).map_or(Ok(Value::Nil), reply)
 }
 
 /// `OBJECT FREQ key`. Each node has its own counters, so a log entry cannot read them.
@@ -102,6 +106,17 @@ fn frequency(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     }
     let frequency = store.frequency(&key).filter(|_| args.is_local);
     frequency.map(|frequency| Value::Integer(frequency.into())).ok_or_else(|| CommandError::new(NO_FREQUENCY))
+}
+
+/// `OBJECT IDLETIME key`. Programs delete keys that seem idle, so the reply is 0 wherever an access may be
+/// unknown. That includes log entries, which must have the same result on all nodes.
+fn idle_time(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
+    let key = args.key(0)?;
+    of_entry(store, args, |_| match args.is_local {
+        true if store.frequency(&key).is_some() => Err(CommandError::new(NO_IDLE_TIME)),
+        true => Ok(Value::Integer(store.idle_seconds(&key).cast_signed())),
+        false => Ok(Value::Integer(0)),
+    })
 }
 
 /// The largest list for which Redis uses a listpack, in bytes.
@@ -176,7 +191,7 @@ fn memory_usage(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         _ => return Err(CommandError::syntax()),
     }
     let key = args.key(0)?;
-    Ok(store.get(&key).map_or(Value::Nil, |entry| Value::count(entry.memory(&key, store.version()))))
+    Ok(store.inspect(&key).map_or(Value::Nil, |entry| Value::count(entry.memory(&key, store.version()))))
 }
 
 /// `MEMORY STATS`: the fields of Redis for which there is a real value

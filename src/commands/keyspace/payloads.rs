@@ -36,6 +36,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Write(restore),
         work: restoring_steps,
         script_work: ScriptWork::Payload;
+    "restore-asking" -4 [WRITE DENYOOM ASKING UNKNOWN_GROWTH DECODES_PAYLOAD VERSION_7] [KEYSPACE DANGEROUS]
+        Keys::One(usage::OW_UPDATE),
+        "server" "3.0.0" "O(N) with N elements"
+        "Like RESTORE. MIGRATE sends it from a Redis Cluster."
+        syntax "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
+        => Run::Write(restore),
+        work: restoring_steps,
+        script_work: ScriptWork::Payload;
 };
 
 /// `DUMP key`
@@ -222,10 +230,7 @@ pub(crate) fn restore_with(
         _ => Expiry::At(expiry_time(args.command, ttl, Unit::Milliseconds, base, store)?.time),
     };
     let value = decode(store)?;
-    events::put_new(store, &key, value, expiry);
-    if !expiry.has_passed(store.clock()) {
-        store.notify(&key, "restore");
-    }
+    events::put_new(store, &key, value, expiry, |store| store.notify(&key, "restore"));
     Ok(Value::Okay)
 }
 

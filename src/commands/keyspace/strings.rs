@@ -382,7 +382,7 @@ fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         .checked_add(increment)
         .ok_or_else(|| CommandError::new("increment would produce NaN or Infinity"))?;
     let text = Bytes::from(sum.to_string());
-    events::put(store, key, text.clone().into(), Expiry::Keep, &["incrbyfloat"]);
+    events::update(store, &key, text.clone().into(), "incrbyfloat");
     Ok(Value::Bytes(text))
 }
 

@@ -4,7 +4,7 @@
 //! `_exec`, which the store executes atomically, if the revisions of the watched keys have not changed since
 //! WATCH.
 
-use quorate_store::{Database, EntryRef, Key, Keyspace, Revision, Rule, Value};
+use quorate_store::{Database, Databases, EntryRef, Key, Keyspace, Revision, Rule, Value};
 
 use crate::arguments::Arguments;
 use crate::spec::{Command, Keys, Outcome, Run, Special, commands, usage};
@@ -106,13 +106,13 @@ impl WatchedKey {
         Some(WatchedKey { database, key: Key::new(key), revision: Revision(u64::from_le_bytes(*revision)) })
     }
 
-    /// Whether the key has not changed since WATCH. `store` is its database.
-    pub(crate) fn is_unchanged(&self, store: &Keyspace) -> bool {
+    /// Whether the key has not changed since WATCH.
+    pub(crate) fn is_unchanged(&self, databases: &Databases) -> bool {
         // For a key that did not exist, `watched_revision` has added `Revision::LIMIT` to the revision of the
         // database.
         match self.revision.0.checked_sub(Revision::LIMIT.0) {
-            Some(since) => store.is_missing_since(&self.key, Revision(since)),
-            None => revision_in(store, &self.key) == self.revision,
+            Some(since) => databases.is_missing_since(self.database, &self.key, Revision(since)),
+            None => revision_in(databases.get(self.database), &self.key) == self.revision,
         }
     }
 }

@@ -151,3 +151,34 @@ fn keys_works_with_more_than_a_million_keys_from_version_7_on() {
     );
     assert_eq!(shell.apply(&batch), found);
 }
+
+#[test]
+fn the_idle_time_counts_from_the_last_access_if_all_accesses_are_known() {
+    use quorate_store::Usage;
+    let mut shell = Shell::new();
+    let start = ClusterTime(shell.clock);
+    shell.store.databases_mut().track_usage(Some(Usage::Recency));
+    shell.execute("set k v");
+    // No log entry advances the clock.
+    let read_at = |shell: &mut Shell, second: u64, command: &str| {
+        shell.store.set_now(ClusterTime(start.0 + second * 1_000 + 500));
+        format_reply(&shell.read(command))
+    };
+    assert_eq!(read_at(&mut shell, 5, "object idletime k"), "0", "other nodes may execute reads");
+    shell.store.databases_mut().see_all_reads(Some(start));
+    for command in ["exists k", "type k", "ttl k", "object encoding k", "memory usage k", "object idletime k"]
+    {
+        read_at(&mut shell, 6, command);
+    }
+    assert_eq!(read_at(&mut shell, 7, "object idletime k"), "7");
+    read_at(&mut shell, 8, "touch k");
+    assert_eq!(read_at(&mut shell, 8, "object idletime k"), "0");
+    assert_eq!(read_at(&mut shell, 9, "object idletime missing"), "nil");
+    shell.wait(20_000);
+    assert_eq!(shell.apply(&Batch::one(&["object|idletime", "k"])), Value::Integer(0), "a log entry");
+    shell.run_script(&[("object idletime k", "11")]);
+    shell.store.databases_mut().track_usage(Some(Usage::Frequency));
+    assert!(
+        format_reply(&shell.read("object idletime k")).starts_with("-ERR An LFU maxmemory policy is sel")
+    );
+}

@@ -188,8 +188,10 @@ fn jobs_have_the_same_effects_as_the_thread_of_the_node() {
         assert!(compare(&shell, &unrelated, &restore(&payload[..payload.len() - 1])), "{key}");
         let mut restored = Shell { store: shell.store.clone(), clock: shell.clock };
         assert_eq!(restored.apply(&restore(&payload)), Value::Okay);
-        assert!(restored.read("dump new") == Value::Bytes(payload), "{key}");
-        tested.push("restore");
+        assert!(restored.read("dump new") == Value::Bytes(payload.clone()), "{key}");
+        let asking = Batch::one(&[&b"restore-asking"[..], b"new", b"500", &payload]);
+        assert!(key != "set" || compare(&shell, &unrelated, &asking));
+        tested.extend(["restore", "restore-asking"]);
     }
     for command in LARGE_READS {
         let batch = parse(command).expect("valid");

@@ -148,6 +148,92 @@ fn events_follow_what_a_command_does_and_not_the_final_value() {
     }
 }
 
+#[test]
+fn a_replaced_value_has_events_but_a_changed_one_has_none() {
+    for (command, events) in [
+        ("set s 2", "overwritten=s set=s"),
+        ("set l 2", "overwritten=l type_changed=l set=l"),
+        ("set new 2", "set=new"),
+        ("sort l STORE s", "overwritten=s type_changed=s sortstore=s"),
+        ("rename s l", "rename_from=s rename_to=l overwritten=l type_changed=l"),
+        ("copy plain expiring REPLACE", "copy_to=expiring overwritten=expiring"),
+        ("incrbyfloat s 1", "incrbyfloat=s"),
+        ("expire s 9", "expire=s"),
+    ] {
+        let mut shell = shell("EAoc");
+        for fill in ["set s 1", "rpush l 1", "hset plain f 1", "hsetex expiring EX 9 FIELDS 1 f 1"] {
+            shell.execute(fill);
+        }
+        shell.published();
+        shell.execute(command);
+        assert_eq!(shell.published().replace("event:", ""), events, "{command}");
+    }
+}
+
+#[test]
+fn fields_are_published_in_four_channels() {
+    let mut shell = shell("hSTIV");
+    shell.execute("hset k a 1 bc 2");
+    let messages = "space:k=hset|1:a,2:bc event:hset=1:k|1:a,2:bc spaceitem:k\na=hset spaceitem:k\nbc=hset \
+                    spaceevent:hset|k=1:a,2:bc";
+    assert_eq!(shell.published().replace("__subkey", ""), messages);
+    shell.execute("hset k\nl a 1");
+    assert!(!shell.published().contains("item"), "that channel would be ambiguous");
+}
+
+#[test]
+fn events_name_the_fields_that_have_changed() {
+    for (command, events) in [
+        ("hdel k a x a b", "hdel|1:a,1:b"),
+        ("hgetdel k FIELDS 2 x b", "hdel|1:b"),
+        ("hsetnx k a 2", ""),
+        ("hincrby k x 2", "hincrby|1:x"),
+        ("hexpire k 9 NX FIELDS 3 a b x", "hexpire|1:a"),
+        ("hexpire k 0 FIELDS 2 x a", "hdel|1:a"),
+        ("hpersist k FIELDS 2 a b", "hpersist|1:b"),
+        ("hsetex k EX 9 FIELDS 1 x 1", "hset|1:x hexpire|1:x"),
+    ] {
+        let mut shell = shell("AS");
+        ["hset k a 1 b 1 c 1", "hpexpire k 10 FIELDS 2 b c"]
+            .iter()
+            .for_each(|fill| drop(shell.execute(fill)));
+        shell.published();
+        shell.execute(command);
+        assert_eq!(shell.published().replace("__subkeyspace:k=", ""), events, "{command}");
+    }
+    let mut shell = shell("AS");
+    ["hset some a 1", "hsetex some PX 9 FIELDS 2 b 1 c 1", "hsetex all PX 10 FIELDS 2 a 1 b 1"]
+        .iter()
+        .for_each(|fill| drop(shell.execute(fill)));
+    shell.published();
+    shell.wait(10);
+    shell.apply(&Batch::one(&["_expire"]));
+    assert_eq!(shell.published().replace("__subkeyspace:", ""), "some=hexpired|1:b,1:c all=hexpired|1:a,1:b");
+}
+
+#[test]
+fn messages_for_each_field_of_a_long_key_are_bounded() {
+    let mut shell = shell("hI");
+    let fields: String = (0..2_000).map(|number| format!(" {number} v")).collect();
+    shell.run_script(&[(&format!("hset {}{fields}", "k".repeat(60_000)), "2000")]);
+    assert!(shell.store.take_message_gap() && shell.published().is_empty());
+    shell.execute("hset k a 1");
+    assert!(!shell.store.take_message_gap() && !shell.published().is_empty());
+}
+
+#[test]
+fn later_settings_need_version_7_and_get_the_errors_of_earlier_releases() {
+    for (name, value, error) in [
+        ("notify-keyspace-events", "Eo", "-ERR Invalid event class character. Use 'Ag$lshzxeKEtdn'."),
+        ("stream-node-max-entries", "5", "-ERR unknown setting of the cluster"),
+    ] {
+        let batch = Batch::one(&["_config", name, value]);
+        assert_eq!(batch.version(), ClusterVersion::V7);
+        assert_eq!(format_reply(&Shell::with_version(ClusterVersion::V6).apply(&batch)), error);
+    }
+    assert_eq!(Batch::one(&["_config", "notify-keyspace-events", "AnKE"]).version(), ClusterVersion::V4);
+}
+
 /// Finds a new command that forgets its event. As in Redis, most changes of consumer groups have none.
 #[test]
 fn every_command_that_changes_a_key_has_events() {

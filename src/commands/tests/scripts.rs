@@ -400,3 +400,16 @@ fn a_reply_has_a_limited_number_of_levels_and_parts() {
         assert_eq!(shell.log(&["eval", script, "0"]), error, "{script}");
     }
 }
+
+#[test]
+fn empty_json_arrays_remain_arrays_on_request_from_version_7_on() {
+    let script = "cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('[[],{},[1]]'))";
+    let marked = "return cjson.encode(setmetatable({}, {__is_cjson_array = true}))";
+    let mut shell = Shell::with_version(ClusterVersion::V6);
+    assert!(shell.log(&["eval", script, "0"]).contains("decode_array_with_array_mt"));
+    assert_eq!(shell.log(&["eval", marked, "0"]), "\"{}\"");
+    shell.apply(&new_version(ClusterVersion::V7));
+    assert_eq!(shell.log(&["eval", script, "0"]), "\"[[],{},[1]]\"");
+    assert_eq!(shell.log(&["eval", marked, "0"]), "\"[]\"");
+    assert_eq!(shell.log(&["eval", "return cjson.encode(cjson.decode('[]'))", "0"]), "\"{}\"");
+}

@@ -163,3 +163,14 @@ fn cluster_version_5_has_none_of_the_newer_options() {
         ("xinfo consumers s g", "[]"),
     ]);
 }
+
+#[test]
+fn a_setting_decides_which_entries_are_trimmed_together() {
+    for (setting, trimmed) in [("100", "200"), ("7", "287"), ("1", "100"), ("0", "255"), ("1000", "255")] {
+        let mut shell = Shell::new();
+        shell.apply(&Batch::one(&["_config", "stream-node-max-entries", setting]));
+        shell.store = snapshots::restore(&snapshots::snapshot(&mut shell.store, 100)).expect("it is valid");
+        (1..=300).for_each(|id| drop(shell.execute(&format!("3> xadd s {id} f v"))));
+        shell.run_script(&[("3> xtrim s MAXLEN ~ 10", trimmed)]);
+    }
+}

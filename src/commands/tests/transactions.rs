@@ -177,6 +177,67 @@ fn a_watched_missing_key_that_was_created_and_deleted_has_changed() {
     }
 }
 
+/// Creates these keys, and deletes them.
+fn create_and_delete(shell: &mut Shell, numbers: std::ops::Range<usize>) {
+    for first in numbers.step_by(1_000) {
+        let keys =
+            |end: &str| (first..first + 1_000).map(|it| format!(" other:{it}{end}")).collect::<String>();
+        shell.execute(&format!("mset{}", keys(" v")));
+        shell.run_script(&[(&format!("del{}", keys("")), "1000")]);
+    }
+}
+
+/// How many of 300 transactions are aborted, each of which watches a key with this prefix.
+fn count_aborted(shell: &mut Shell, prefix: &str, seen: Revision) -> usize {
+    let watched = (0..300).map(|number| (Key::from(&*format!("{prefix}{number}")), seen));
+    watched.filter(|watched| transact(shell, std::slice::from_ref(watched), &[]) == "nil").count()
+}
+
+#[test]
+fn deletions_of_other_keys_do_not_stop_a_transaction() {
+    let mut shell = Shell::new();
+    // The table is full before WATCH.
+    create_and_delete(&mut shell, 100_000..350_000);
+    for number in 0..300 {
+        shell.run_script(&[
+            (&format!("set earlier:{number} v"), "OK"),
+            (&format!("del earlier:{number}"), "1"),
+        ]);
+    }
+    let seen = revision(&mut shell, "missing");
+    for others in [0..1_000, 1_000..100_000] {
+        create_and_delete(&mut shell, others);
+        let blocks = snapshot(&mut shell.store, 1 << 20);
+        assert!(blocks.concat().len() < 5 << 19, "the table is bounded");
+        let mut restored = Shell { store: restore(&blocks).expect("it is valid"), clock: shell.clock };
+        assert!(restored.store == shell.store);
+        for shell in [&mut restored, &mut shell] {
+            assert_eq!(["missing:", "other:"].map(|prefix| count_aborted(shell, prefix, seen)), [0, 300]);
+            assert_eq!(count_aborted(shell, "earlier:", seen), 0, "these were deleted before WATCH");
+        }
+    }
+    create_and_delete(&mut shell, 100_000..300_000);
+    assert_eq!(count_aborted(&mut shell, "other:", seen), 300, "a forgotten deletion still counts");
+}
+
+#[test]
+fn deletions_before_version_7_stop_transactions_as_they_did() {
+    let mut shell = Shell::with_version(ClusterVersion::V6);
+    let before = revision(&mut shell, "missing");
+    create_and_delete(&mut shell, 0..2_000);
+    let aborted = count_aborted(&mut shell, "missing:", before);
+    assert!(aborted > 100, "{aborted}");
+    shell.apply(&new_version(ClusterVersion::V7));
+    shell.store = restore(&snapshot(&mut shell.store, 100)).expect("it is valid");
+    assert_eq!(
+        ["missing:", "other:"].map(|prefix| count_aborted(&mut shell, prefix, before)),
+        [aborted, 300]
+    );
+    let after = revision(&mut shell, "missing");
+    create_and_delete(&mut shell, 2_000..4_000);
+    assert_eq!(count_aborted(&mut shell, "missing:", after), 0);
+}
+
 #[test]
 fn a_missing_key_is_watched_in_a_database_that_was_never_used() {
     let mut shell = Shell::new();

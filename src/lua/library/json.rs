@@ -21,10 +21,20 @@ const VALUE_STEPS: usize = 16;
 /// The work of `cjson.new`, in steps.
 const NEW_STEPS: usize = 256;
 
+/// A table is an array if its metatable has this field.
+const ARRAY_MARK: &str = "__is_cjson_array";
+
+/// The function that only exists with `Rules::marked_json_arrays`.
+const MARK_ARRAYS: &str = "decode_array_with_array_mt";
+
 /// The order of the functions determines that of `pairs(cjson)`.
-const FUNCTIONS: [(&str, LibraryFunction); 10] = [
+const FUNCTIONS: [(&str, LibraryFunction); 11] = [
     ("encode", encode),
     ("decode", decode),
+    (MARK_ARRAYS, |machine, _, arguments| {
+        check_count(arguments, 1)?;
+        choice_setting(machine, arguments, &["off", "on"], |settings| &mut settings.marks_arrays)
+    }),
     ("encode_sparse_array", set_sparse_array),
     ("encode_max_depth", |machine, _, arguments| {
         check_count(arguments, 1)?;
@@ -54,6 +64,10 @@ const FUNCTIONS: [(&str, LibraryFunction); 10] = [
 ];
 
 pub(super) fn add(machine: &mut Machine) {
+    if machine.rules.marked_json_arrays {
+        // The name becomes permanent, so that later uses need no memory.
+        machine.name(ARRAY_MARK);
+    }
     let library = create(machine, 0);
     machine.set_field(machine.globals(), "cjson", Value::Table(library));
 }
@@ -61,7 +75,8 @@ pub(super) fn add(machine: &mut Machine) {
 /// Creates a table like `cjson`, whose functions use the settings with this number.
 fn create(machine: &mut Machine, settings: usize) -> TableId {
     let library = machine.heap.table(0, 0);
-    for (name, function) in FUNCTIONS {
+    let has_marks = machine.rules.marked_json_arrays;
+    for (name, function) in FUNCTIONS.into_iter().filter(|(name, _)| has_marks || *name != MARK_ARRAYS) {
         let function = machine.heap.function(Function::Library(function, [to_number(settings)].into()));
         machine.set_field(library, name, function);
     }
@@ -278,8 +293,11 @@ impl Encoder {
 
     /// The length if the table is encoded as an array: its highest key, if all keys are positive integers.
     /// `None` for an object, which includes an empty table. An excessively sparse array is an object or an
-    /// error, depending on the settings.
+    /// error, depending on the settings. A table that is marked as an array always has the length `#`.
     fn array_length(&self, machine: &mut Machine, table: TableId) -> Result<Option<usize>, Error> {
+        if is_marked_array(machine, table) {
+            return Ok(Some(machine.heap.length(table)));
+        }
         let (mut highest, mut count, mut key) = (0_i32, 0_i32, Value::Nil);
         while let Some((next, _)) = next_field(machine, table, key)? {
             machine.charge(VALUE_STEPS)?;
@@ -332,6 +350,24 @@ impl Encoder {
         }
         self.write(machine, b"\"")
     }
+}
+
+fn is_marked_array(machine: &mut Machine, table: TableId) -> bool {
+    let metatable = machine.heap.tables.get(table.0).metatable.filter(|_| machine.rules.marked_json_arrays);
+    metatable.is_some_and(|metatable| {
+        let mark = machine.name(ARRAY_MARK);
+        !matches!(machine.heap.get(metatable, mark), Value::Nil | Value::Boolean(false))
+    })
+}
+
+/// Gives a new table a read-only metatable that marks it as an array.
+fn mark_array(machine: &mut Machine, table: TableId) -> Result<(), Error> {
+    machine.charge(VALUE_STEPS)?;
+    let metatable = machine.heap.table(0, 1);
+    machine.set_field(metatable, ARRAY_MARK, Value::Boolean(true));
+    machine.protect(metatable, None);
+    machine.heap.tables.get_mut(table.0).metatable = Some(metatable);
+    Ok(())
 }
 
 fn unsupported(value: Value, reason: &str) -> Error {
@@ -471,6 +507,9 @@ impl Decoder<'_> {
             Token::Null => Value::Null,
             Token::ArrayBegin => {
                 let table = self.descend(machine, 2)?;
+                if self.settings.marks_arrays != 0 {
+                    mark_array(machine, table)?;
+                }
                 *token = self.token(machine)?;
                 if !matches!(token.0, Token::ArrayEnd) {
                     self.stack += 1;

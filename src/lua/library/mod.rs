@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use super::error::Error;
 use super::heap::Function;
-use super::machine::{Arguments, LibraryFunction, Machine};
+use super::machine::{Arguments, LibraryFunction, Machine, Rules};
 use super::names::Name;
 use super::number::to_integer;
 use super::value::{StringId, TableId, Value};
@@ -37,7 +37,13 @@ fn until_zero(text: &[u8]) -> &[u8] {
 impl Machine {
     /// An interpreter whose global variables are all libraries.
     pub fn with_libraries() -> Machine {
+        Machine::with_libraries_for(Rules::ALL)
+    }
+
+    /// The same with the functions that exist under these rules. [`Machine::use_rules`] must follow.
+    pub fn with_libraries_for(rules: Rules) -> Machine {
         let mut machine = Machine::new();
+        machine.rules.marked_json_arrays = rules.marked_json_arrays;
         base::add(&mut machine);
         coroutines::add(&mut machine);
         json::add(&mut machine);

@@ -1,7 +1,7 @@
 //! The libraries `cjson`, `cmsgpack` and `struct`.
 
 use super::language::NoHost;
-use crate::{Failure, Limits, Machine};
+use crate::{Failure, Limits, Machine, Rules};
 
 /// Functions and what they return in Redis 7.0.15.
 const CASES: &str = include_str!("encodings.txt");
@@ -19,7 +19,7 @@ const SHOW: &str = "local function show(v) \
 const LIMITS: Limits = Limits { steps: 20_000_000, memory_bytes: 16 << 20 };
 
 fn machine() -> Machine {
-    let mut machine = Machine::with_libraries();
+    let mut machine = Machine::with_libraries_for(Rules { marked_json_arrays: false, ..Rules::ALL });
     machine.finish_setup();
     machine
 }

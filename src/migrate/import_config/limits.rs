@@ -3,7 +3,8 @@
 use quorate_base::limits::{CLIENT_CONNECTIONS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_base::units::{ShortSuffix, parse_size};
 use quorate_console::Failure;
-use quorate_store::{EventClasses, EvictionPolicy};
+use quorate_store::stream::BLOCK_ENTRIES;
+use quorate_store::{EventClasses, EvictionPolicy, Setting};
 
 use super::output::Output;
 use super::source::Source;
@@ -30,6 +31,11 @@ pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<(), Fa
     if let Some(bytes) = source.take("proto-max-bulk-len", SIZE, size)? {
         let limit = bytes.clamp(KEY_BYTES_MAX as u64, VALUE_BYTES_MAX as u64);
         output.set("value-bytes-max", limit, "the longest value; at most 64 MiB");
+    }
+    let entries = |text: &str| text.parse::<i64>().ok().filter(|entries| *entries >= 0);
+    let entries = source.take(Setting::STREAM_NODE_MAX_ENTRIES, "a number", entries)?;
+    if let Some(entries) = entries.filter(|entries| entries.unsigned_abs() != BLOCK_ENTRIES) {
+        output.command(&["config", "set", Setting::STREAM_NODE_MAX_ENTRIES, &entries.to_string()]);
     }
     convert_output_buffers(source, output)?;
     convert_notifications(source, output)

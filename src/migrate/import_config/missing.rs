@@ -74,7 +74,7 @@ const MISSING: &[(&str, &[&str])] = &[
             "*-max-ziplist-*",
             "*-max-intset-entries",
             "hll-sparse-max-bytes",
-            "stream-node-max-*",
+            "stream-node-max-bytes",
             "array-*",
             "list-compress-depth",
             "activerehashing",
@@ -101,7 +101,6 @@ const MISSING: &[(&str, &[&str])] = &[
             "tracking-table-max-keys",
             "client-query-buffer-limit",
             "tcp-backlog",
-            "tcp-keepalive",
             "bind-source-addr",
             "socket-mark-id",
             "acllog-max-len",
@@ -121,10 +120,7 @@ const MISSING: &[(&str, &[&str])] = &[
         "not supported: modules",
         &["loadmodule", "loadmodule-ex", "*.*", "search-*", "ts-*", "bf-*", "cf-*", "vset-*"],
     ),
-    (
-        "not supported: the umask of the node decides who can use a socket",
-        &["unixsocketperm", "unixsocketgroup"],
-    ),
+    ("not supported: a socket has the group of the node", &["unixsocketgroup"]),
     ("not supported", &["tls-*", "rdma-*", "stream-idmp-*", "databases"]),
 ];
 

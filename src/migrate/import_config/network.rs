@@ -46,6 +46,14 @@ pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<(), Fa
         output.problem(&cause, "there is no address for clients");
     }
     output.set("client", addresses, "change this while Redis still uses the addresses");
+    let octal = |text: &str| u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
+    if let Some(mode) = source.take("unixsocketperm", "an octal number up to 777", octal)? {
+        output.set("unixsocketperm", format!("{mode:o}"), "");
+    }
+    let seconds = |text: &str| text.parse::<i32>().ok().filter(|seconds| *seconds >= 0);
+    if let Some(seconds) = source.take("tcp-keepalive", "a number of seconds", seconds)? {
+        output.set("tcp-keepalive", seconds, "");
+    }
     if tls.is_some() { convert_tls(source, output) } else { Ok(()) }
 }
 

@@ -1,6 +1,7 @@
 //! All client connections: which of them are read from, the requests that they send, and the replies.
 
 mod budget;
+mod output_limits;
 mod stalls;
 mod targets;
 
@@ -44,6 +45,7 @@ pub(super) struct Clients {
     pub(super) limit: usize,
     memory: ClientMemory,
     stalls: Stalls,
+    soft_deadlines: output_limits::SoftDeadlines,
     shared_replies: SharedReplies,
     /// Connections with requests to handle, or replies to send. Each is in the queue only once.
     busy: VecDeque<ConnectionId>,
@@ -99,6 +101,7 @@ impl Clients {
             limit,
             memory: ClientMemory::new(bounds.bulk_bytes_max + REQUEST_ROOM_BYTES),
             stalls: Stalls::default(),
+            soft_deadlines: BTreeMap::new(),
             shared_replies: SharedReplies::default(),
             busy: VecDeque::new(),
             bounds,
@@ -586,6 +589,7 @@ impl Clients {
         };
         client.mark_sent(count);
         self.statistics.borrow_mut().output_bytes += count as u64;
+        self.check_soft_limit(connection);
         self.update(connection, actions);
     }
 
@@ -609,6 +613,7 @@ impl Clients {
             .chain(delayed)
             .chain(idle)
             .chain(self.stall_deadline(now))
+            .chain(self.soft_deadlines.values().copied())
             .chain(self.target_deadline(now))
             .min()
     }

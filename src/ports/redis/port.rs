@@ -307,6 +307,10 @@ impl ClientPort for RedisPort {
         self.deliver_invalidations(changes, cluster);
         self.deliver_messages(changes, cluster);
         self.end_moved_subscriptions(cluster.store());
+        self.clients
+            .exceed_output_limits(now.monotonic)
+            .into_iter()
+            .for_each(|id| self.close(id, &[], cluster));
         cluster.count_clients(self.counts());
     }
 

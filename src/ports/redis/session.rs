@@ -262,7 +262,7 @@ impl Session {
             Run::Special(special) => return self.handle_special(special, request, batch, node, output),
             Run::Local(_) if sets_password(command, words) => self.set_password(words[3], batch, output),
             // CONFIG SET of a setting of the whole cluster becomes a command that changes the store.
-            Run::Local(_) if commands::is_for_cluster(command, words) => {
+            Run::Local(_) if commands::changes_cluster(command, words, node) => {
                 self.change_settings(request, words, node, batch, output);
             }
             Run::Local(_) if self.transaction.is_some() => {

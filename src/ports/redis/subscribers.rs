@@ -148,9 +148,10 @@ impl Clients {
     /// Returns the connections that have more unread messages than allowed. If the unread messages of all
     /// subscribers exceed the total limit, it also returns those with the most.
     pub(super) fn slow_subscribers(&mut self) -> Vec<ConnectionId> {
+        let limit = self.subscriber_limit();
         let total_limit =
-            self.subscriber_bytes_max.saturating_mul(TOTAL_FACTOR).min(self.messages_bytes_max());
-        let limit = self.subscriber_bytes_max.min(total_limit);
+            limit.max(self.subscriber_bytes_max).saturating_mul(TOTAL_FACTOR).min(self.messages_bytes_max());
+        let limit = limit.min(total_limit);
         // If the messages for all subscribers together do not exceed the limit, those for one subscriber do
         // not either.
         if self.waiting.get() <= limit {

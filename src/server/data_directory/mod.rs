@@ -36,7 +36,7 @@ use quorate_storage::wal::ReadError;
 use quorate_store::SupportedVersions;
 use signal_hook::iterator::Signals;
 
-use super::serve::{listen, listen_on, load_certificates, read_first_password};
+use super::serve::{listen, listen_on, listen_with_permissions, load_certificates, read_first_password};
 use super::settings::Settings;
 use crate::{Certificates, Listeners};
 
@@ -90,9 +90,9 @@ pub(super) fn open(
             if joined_cluster.is_none() {
                 return Ok(None);
             }
-            listeners.clients = listen_on(&settings.client)?;
+            listeners.clients = listen_with_permissions(settings, &settings.client)?;
             listeners.http = listen_on(&settings.http)?;
-            listeners.etcd = listen_on(&settings.etcd)?;
+            listeners.etcd = listen_with_permissions(settings, &settings.etcd)?;
         }
         ownership::create_private_directory(data).map_err(cannot_open)?;
     }

@@ -35,6 +35,8 @@ use sources::Given;
 pub use sources::flags;
 use value::{Unit, Value};
 
+use crate::start::SocketOptions;
+
 /// The values of all settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Settings {
@@ -62,6 +64,8 @@ pub struct Settings {
     pub(super) maxmemory_policy: EvictionPolicy,
     pub(super) subscriber_bytes_max: usize,
     pub(super) clients_max: usize,
+    pub(super) tcp_keepalive: u64,
+    pub(super) unixsocketperm: u32,
     pub(super) io_threads: usize,
     pub(super) placement: Placement,
     pub(super) leases: bool,
@@ -238,6 +242,18 @@ static SETTINGS: &[Setting] = &[
         help: "disconnect subscribers with more than this size of unread messages",
     },
     Setting {
+        name: "tcp-keepalive",
+        value: Value::Number(Unit::One, 0..=i32::MAX as u64, |settings| &mut settings.tcp_keepalive),
+        default: DefaultValue::Text("300"),
+        help: "idle seconds before a client is probed; it is given up after twice as many; 0: never",
+    },
+    Setting {
+        name: "unixsocketperm",
+        value: Value::Number(Unit::Octal, 0..=0o777, |settings| &mut settings.unixsocketperm),
+        default: DefaultValue::Derived("0", "770"),
+        help: "permissions of the Unix sockets in --client and --etcd; 0: the umask decides",
+    },
+    Setting {
         name: "io-threads",
         value: Value::Number(Unit::One, 0..=IO_THREADS_MAX as u64, |settings| &mut settings.io_threads),
         default: DefaultValue::Derived("half of the cores, at most 6; 0 with fewer than 4", "4"),
@@ -403,7 +419,15 @@ impl Settings {
                 Failure::io(format!("cannot look up {address}, an address of this node: {error}"))
             })?;
         }
+        if self.peer_secret_file.as_os_str().is_empty() {
+            self.peer.iter_mut().for_each(keep_local);
+        }
         Ok(())
+    }
+
+    pub(super) fn socket_options(&self) -> SocketOptions {
+        let Settings { io_threads, tcp_keepalive, unixsocketperm, .. } = *self;
+        SocketOptions { io_threads, tcp_keepalive, socket_mode: unixsocketperm }
     }
 
     /// The addresses at which this node listens, with the names of their settings.
@@ -555,6 +579,16 @@ impl Settings {
             format!("{line:30}  # {}\n", given.source(setting.name))
         };
         SETTINGS.iter().map(line).collect()
+    }
+}
+
+/// A name whose first IP address is a loopback address needs no secret. So without a secret, the node must
+/// not listen at those of its addresses that other machines can reach.
+fn keep_local(address: &mut Address) {
+    let mut sockets = address.sockets();
+    if matches!(address, Address::Tcp(_)) && sockets.first().is_some_and(|first| first.ip().is_loopback()) {
+        sockets.retain(|socket| socket.ip().is_loopback());
+        *address = address.clone().at_all(&sockets);
     }
 }
 

@@ -79,6 +79,8 @@ fn only_the_data_directory_is_required() {
         maxmemory_policy: EvictionPolicy::NoEviction,
         subscriber_bytes_max: 8 << 20,
         clients_max: 10_000,
+        tcp_keepalive: 300,
+        unixsocketperm: 0,
         io_threads: crate::io_threads::default_threads(),
         placement: Placement::Split,
         leases: false,
@@ -100,7 +102,7 @@ fn every_flag_sets_its_field() {
                 --peer-secret-file /s --cluster red --client-announce db:7 --subscriber-bytes-max 1m \
                 --bootstrap --election-timeout 300 --heartbeat 100 --snapshot-bytes 2m \
                 --value-bytes-max 300k --maxmemory 3g --maxmemory-policy allkeys-lru --clients-max 7 \
-                --memory-budget 4g \
+                --memory-budget 4g --tcp-keepalive 60 --unixsocketperm 0660 \
                 --placement fused --leases --tls-cert /c.pem --tls-key k.pem --tls-ca ca.pem \
                 --tls-client-certificates optional --password-file /p --reset-password \
                 --protected-mode=false --io-threads 9";
@@ -128,6 +130,8 @@ fn every_flag_sets_its_field() {
         maxmemory_policy: EvictionPolicy::AllKeysLru,
         subscriber_bytes_max: 1 << 20,
         clients_max: 7,
+        tcp_keepalive: 60,
+        unixsocketperm: 0o660,
         io_threads: 9,
         placement: Placement::Fused,
         leases: true,
@@ -141,6 +145,18 @@ fn every_flag_sets_its_field() {
     };
     assert_eq!(settings(line), expected);
     assert!(settings("--data d --join").join);
+}
+
+#[test]
+fn without_a_secret_a_local_name_keeps_only_its_loopback_addresses() {
+    let sockets = ["127.0.1.1:7", "10.0.0.1:7", "[::1]:7"].map(|text| text.parse().expect("an address"));
+    let name = Address::parse_only("db:7", Url::Peer).expect("an address").at_all(&sockets);
+    for (secret, expected) in [("", &[sockets[0], sockets[2]][..]), ("/s", &sockets)] {
+        let mut settings =
+            Settings { peer: vec![name.clone()], peer_secret_file: secret.into(), ..Settings::default() };
+        settings.resolve_own_addresses().expect("it needs no lookup");
+        assert_eq!(settings.peer[0].sockets(), expected);
+    }
 }
 
 #[test]

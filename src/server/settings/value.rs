@@ -46,6 +46,8 @@ pub(super) enum Unit {
     One,
     Milliseconds,
     Bytes,
+    /// Permissions of a file.
+    Octal,
 }
 
 impl Value {
@@ -97,6 +99,7 @@ impl Value {
     pub(super) fn to_toml(&self, settings: &mut Settings) -> String {
         let value = match self {
             Value::Switch(field) => json!(field(settings)),
+            Value::Number(Unit::Octal, _, field) => json!(format!("{:o}", field(settings).get())),
             Value::Number(_, _, field) => json!(field(settings).get()),
             Value::Text(_, _, field) => json!(field(settings)),
             Value::File(field) => json!(field(settings)),
@@ -119,6 +122,7 @@ impl Value {
                 Unit::One => format!("{} to {}", range.start(), range.end()),
                 Unit::Milliseconds => format!("{} to {} ms", range.start(), range.end()),
                 Unit::Bytes => format!("{} to {} bytes", short(*range.start()), short(*range.end())),
+                Unit::Octal => format!("{:o} to {:o}, octal", range.start(), range.end()),
             },
             Value::Text(_, bytes_max, _) => format!("a text of 1 to {bytes_max} bytes"),
             Value::File(_) => "the path of a file".to_owned(),
@@ -141,6 +145,7 @@ impl Value {
             Value::Number(Unit::One, ..) => "N",
             Value::Number(Unit::Milliseconds, ..) => "MS",
             Value::Number(Unit::Bytes, ..) => "BYTES",
+            Value::Number(Unit::Octal, ..) => "MODE",
             Value::Text(placeholder, ..) => placeholder,
             Value::File(_) => "FILE",
             Value::Placement(_) | Value::EvictionPolicy(_) | Value::ClientCertificates(_) => "NAME",
@@ -161,6 +166,11 @@ impl Unit {
             Unit::One => text.parse().ok().filter(|_| !text.starts_with('+')),
             Unit::Milliseconds => parse_milliseconds(text),
             Unit::Bytes => parse_size(text, ShortSuffix::Binary),
+            // TOML writes octal numbers with `0o`.
+            Unit::Octal => {
+                let digits = text.strip_prefix("0o").unwrap_or(text);
+                u64::from_str_radix(digits, 8).ok().filter(|_| !digits.starts_with('+'))
+            }
         }
     }
 }
@@ -204,6 +214,7 @@ pub(super) trait Number {
 trait Integer: Copy + TryFrom<u64> + TryInto<u64> {}
 
 impl Integer for u16 {}
+impl Integer for u32 {}
 impl Integer for u64 {}
 impl Integer for usize {}
 

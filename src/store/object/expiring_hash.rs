@@ -77,6 +77,12 @@ impl ExpiringHash {
         self.expirations.view().positions_by_score(Bound::Unbounded, Bound::Included(to_score(clock))).len()
     }
 
+    /// Their names, by expiry time.
+    pub(crate) fn expired(&self, clock: ClusterTime) -> impl Iterator<Item = &[u8]> {
+        let all = self.expirations.view().range(0..self.expirations.view().len());
+        all.take_while(move |(_, score)| to_time(*score) <= clock).map(|(field, _)| field)
+    }
+
     /// Sets the expiry time of an existing field.
     pub fn expire(&mut self, field: &[u8], time: ClusterTime) {
         assert!(self.fields.view().contains(field) && time < ExpiringHash::TIME_MAX);

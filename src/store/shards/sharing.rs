@@ -8,7 +8,7 @@ use super::items::{Item, ItemName, Version, Versions};
 use super::state::Shard;
 use crate::bytes::Bytes;
 use crate::scripts::{Library, ScriptHash};
-use crate::settings::{Setting, Settings};
+use crate::settings::Settings;
 use crate::state_machine::Store;
 use crate::users::{DEFAULT_USER, DatabaseSet, Permissions, User};
 use crate::value::Value;
@@ -241,15 +241,9 @@ impl Store {
     /// Stores users, or libraries, or one other item. After an error, nothing has changed.
     fn put_together(&mut self, items: &[&Item]) -> Result<(), String> {
         match &items[0].name {
-            // Release 0.4.0 returns this error for the same log entry.
-            ItemName::Setting(name)
-                if **name == *Setting::ONCE_BYTES_MAX && !self.version().has(crate::Rule::TimedTokens) =>
-            {
-                return Err("unknown setting of the cluster".to_owned());
-            }
             ItemName::Setting(name) => {
                 let mut settings = *self.databases().settings();
-                settings.set(name, &String::from_utf8_lossy(&items[0].content))?;
+                settings.set_in(self.version(), name, &String::from_utf8_lossy(&items[0].content))?;
                 self.change_settings(settings);
             }
             ItemName::User(_) => {

@@ -12,6 +12,7 @@ use crate::entry::{Entry, EntryRef, Revision};
 use crate::extension::ExtensionSnapshot;
 use crate::key::{Key, KeyRef};
 use crate::object::{ObjectType, Removed, Score};
+use crate::recent_deletions::RecentDeletions;
 use crate::scripts::Scripts;
 use crate::session::Placement;
 use crate::settings::Settings;
@@ -40,6 +41,7 @@ const KIND_PIECE: u8 = 14;
 const KIND_SHARING: u8 = 15;
 const KIND_UNIQUE_ID: u8 = 16;
 const KIND_TOKENS: u8 = 20;
+const KIND_RECENT_DELETIONS: u8 = 21;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -192,6 +194,11 @@ impl Block {
     /// Encodes the record of deleted keys. `None` if there were none.
     pub(crate) fn of_deleted(database: Database, deleted: &DeletedKeys) -> Option<Vec<u8>> {
         (!deleted.is_empty()).then(|| [&[KIND_DELETED, database.number()], &deleted.encode()[..]].concat())
+    }
+
+    /// Encodes the recent deletions of all databases.
+    pub(crate) fn of_recent_deletions(deletions: &RecentDeletions) -> Vec<Vec<u8>> {
+        deletions.encode(KIND_RECENT_DELETIONS)
     }
 
     /// An empty block that starts with `head`: its type, and the database if necessary.
@@ -374,6 +381,7 @@ pub(super) enum Content<'a> {
     Settings(Settings),
     Extension(&'a [u8]),
     Deleted(Database, DeletedKeys),
+    RecentDeletions(&'a [u8]),
     Scripts(Scripts),
     Shard(Box<Shard>),
     Piece(&'a [u8]),
@@ -429,6 +437,7 @@ impl<'a> Content<'a> {
             KIND_PIECE => Ok(Content::Piece(rest)),
             KIND_SETTINGS => Settings::decode(rest).map(Content::Settings),
             KIND_EXTENSION => Ok(Content::Extension(rest)),
+            KIND_RECENT_DELETIONS => Ok(Content::RecentDeletions(rest)),
             KIND_DELETED => {
                 let [number] = reader.array()?;
                 let database = Database::new(number).ok_or(DecodeError)?;

@@ -49,6 +49,9 @@
 //! * 15, after type 13: the versions of the users, functions and settings, and the positions of the messages
 //!   between shards. The encoding is that of `util::codec`.
 //! * 20, after type 3: tokens of `ONCE`. The time of the last one (u64), and records as in `store::tokens`.
+//! * 21, before type 3: recent deletions; omitted before cluster version 7. The revision at which their table
+//!   began (u64), and rows. For each: its number (u16), the number of its keys (u8), the highest forgotten
+//!   revision (u64), and the fingerprint (u32) and revision (u64) of each key; see `store::recent_deletions`.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.

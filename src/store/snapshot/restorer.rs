@@ -95,12 +95,15 @@ impl Restorer {
                 self.tokens.add_encoded(time, records).ok_or(DecodeError)
             }
             (Content::Settings(settings), Some(_)) if *self.databases.settings() == Settings::default() => {
-                *self.databases.settings_mut() = settings;
+                self.databases.set_settings(settings);
                 Ok(())
             }
             (Content::Extension(part), Some(_)) => self.databases.restore_extension(part).ok_or(DecodeError),
             (Content::Deleted(database, deleted), Some(_)) => {
                 self.databases.restore_deleted(database, deleted).ok_or(DecodeError)
+            }
+            (Content::RecentDeletions(rows), Some(header)) => {
+                self.databases.recent_deletions.restore(rows, header.revision)
             }
             (Content::Users(users), Some(_)) if self.users.is_none() => {
                 self.users = Some(users);
@@ -247,6 +250,7 @@ impl KeyReader {
     ) -> Result<(), DecodeError> {
         if let Content::Extension(_)
         | Content::Deleted(..)
+        | Content::RecentDeletions(_)
         | Content::Replies(_)
         | Content::Tokens(..)
         | Content::Piece(_) = Content::of(block)?

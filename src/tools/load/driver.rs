@@ -96,9 +96,14 @@ pub(crate) fn run_with_wait(
     Ok(driver.finish())
 }
 
+/// How long each address of a host name has to accept a connection.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl<'p> Driver<'p> {
     fn new(plan: &'p Plan, wait: &Wait) -> Result<Driver<'p>, BenchError> {
-        let address = |index: usize| plan.addresses[index % plan.addresses.len()].clone();
+        let addresses: Vec<_> =
+            plan.addresses.iter().map(|it| it.clone().at_reachable(PROBE_TIMEOUT)).collect();
+        let address = |index: usize| addresses[index % addresses.len()].clone();
         let connection = |index: usize| Connection::new(address(index), Token(index), plan, wait.clone());
         let poll = Poll::new().map_err(BenchError::EventLoop)?;
         Ok(Driver {

@@ -83,12 +83,13 @@ fn rules_of(version: ClusterVersion) -> lua::Rules {
         steps_follow_work: version.has(Rule::StepsFollowWork),
         redis_8_scripts: version.has(Rule::Redis8Scripts),
         counted_buffers: version.has(Rule::CountedScriptBuffers),
+        marked_json_arrays: version.has(Rule::MarkedJsonArrays),
     }
 }
 
 /// A new interpreter with the functions for scripts.
 fn new_machine(version: ClusterVersion) -> Machine {
-    let mut machine = Machine::with_libraries();
+    let mut machine = Machine::with_libraries_for(rules_of(version));
     let globals = machine.globals();
     super::host::add_redis(&mut machine, version);
     set_arguments(&mut machine, [lua::Value::Nil; 2]);

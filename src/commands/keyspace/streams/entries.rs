@@ -2,7 +2,7 @@
 
 use quorate_base::portable::to_usize;
 use quorate_store::stream::{Excess, References, Stream, StreamEntry, StreamId};
-use quorate_store::{ClusterVersion, Key, Keyspace, Rule, Value};
+use quorate_store::{Key, Keyspace, Rule, Value};
 
 use super::ids::{invalid, reply_id, to_end, to_id, to_number, to_start};
 use super::producers::Producer;
@@ -14,8 +14,14 @@ use crate::keyspace::collections::reply;
 use crate::keyspace::{events, searches};
 use crate::spec::Outcome;
 
-/// `MAXLEN ~` and `MINID ~` remove at most this number of entries, unless `LIMIT` says otherwise.
-const TRIMMED_MAX: usize = 10_000;
+/// How many entries `MAXLEN ~` and `MINID ~` remove at most, unless `LIMIT` says otherwise: those of 100
+/// blocks, within the bounds of Redis.
+fn trimmed_max(store: &Keyspace) -> usize {
+    match store.settings().stream_node_max_entries() {
+        0 => 10_000,
+        entries => 100 * usize::try_from(entries.min(10_000)).expect("it is small"),
+    }
+}
 
 /// The id of a new entry.
 #[derive(Clone, Copy)]
@@ -48,9 +54,9 @@ struct TrimOptions<'a> {
 
 impl<'a> TrimOptions<'a> {
     /// Parses the options after the key, in the order of Redis. `is_add`: for XADD, not XTRIM.
-    fn parse(args: &Arguments<'a>, version: ClusterVersion, is_add: bool) -> Result<Self, CommandError> {
-        let (mut references, mut producer, has_new_options) = (None, None, version.has(Rule::Redis8Options));
-        let mut creates_no_stream = false;
+    fn parse(args: &Arguments<'a>, store: &Keyspace, is_add: bool) -> Result<Self, CommandError> {
+        let has_new_options = store.version().has(Rule::Redis8Options);
+        let (mut references, mut producer, mut creates_no_stream) = (None, None, false);
         let (mut excess, mut is_approximate, mut limit) = (None, false, None);
         let mut at = 1;
         while at < args.len() {
@@ -112,7 +118,7 @@ impl<'a> TrimOptions<'a> {
         if has_new_options && !is_add && excess.is_none() {
             return Err(CommandError::new("syntax error, XTRIM must be called with a trimming strategy"));
         }
-        let count_max = to_count_max(limit, is_approximate)?;
+        let count_max = to_count_max(store, limit, is_approximate)?;
         let references = references.unwrap_or_default();
         let trim = excess.map(|excess| Trim { excess, is_exact: !is_approximate, count_max, references });
         Ok(TrimOptions { trim, producer, creates_no_stream, end: at })
@@ -120,13 +126,13 @@ impl<'a> TrimOptions<'a> {
 }
 
 /// How many entries may be removed with this number after `LIMIT`.
-fn to_count_max(limit: Option<usize>, is_approximate: bool) -> Result<usize, CommandError> {
+fn to_count_max(store: &Keyspace, limit: Option<usize>, is_approximate: bool) -> Result<usize, CommandError> {
     match (limit, is_approximate) {
         (Some(_), false) => {
             Err(CommandError::new("syntax error, LIMIT cannot be used without the special ~ option"))
         }
         (None, false) | (Some(0), true) => Ok(usize::MAX),
-        (limit, true) => Ok(limit.unwrap_or(TRIMMED_MAX)),
+        (limit, true) => Ok(limit.unwrap_or_else(|| trimmed_max(store))),
     }
 }
 
@@ -190,8 +196,7 @@ impl NewId {
 
 /// `XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value ...`
 pub(super) fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let TrimOptions { trim, producer, creates_no_stream, end } =
-        TrimOptions::parse(args, store.version(), true)?;
+    let TrimOptions { trim, producer, creates_no_stream, end } = TrimOptions::parse(args, store, true)?;
     let (id, fields) = match args.from(end) {
         [id, fields @ ..] if !fields.is_empty() && fields.len().is_multiple_of(2) => {
             (NewId::parse(id)?, fields)
@@ -215,9 +220,10 @@ pub(super) fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         store.change(&key, Stream::count_duplicate)?;
         return Ok(reply_id(id));
     }
+    let block_entries_max = store.settings().stream_node_max_entries();
     let add = |stream: &mut Stream| {
         let id = id.after(stream.totals().last_id, now.0)?;
-        stream.add(id, fields);
+        stream.add_with_limit(id, fields, block_entries_max);
         if let Some((producer, message)) = &message {
             stream.remember_message(producer, message, id, now);
         }
@@ -235,7 +241,7 @@ pub(super) fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`
 pub(super) fn trim(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let trim = TrimOptions::parse(args, store.version(), false)?.trim.ok_or_else(CommandError::syntax)?;
+    let trim = TrimOptions::parse(args, store, false)?.trim.ok_or_else(CommandError::syntax)?;
     let key = args.key(0)?;
     if store.collection::<Stream>(&key)?.is_none() {
         return Ok(Value::Integer(0));

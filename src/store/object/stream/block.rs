@@ -14,8 +14,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::{ID_BYTES, StreamId};
 use crate::object::packed::Element;
 
-/// Maximum number of entries in a block. Deleted ones count, too, as in Redis.
-const ENTRIES_MAX: usize = 100;
+/// Maximum number of entries in a block, unless the setting `stream-node-max-entries` says otherwise. Deleted
+/// ones count, too, as in Redis.
+pub const BLOCK_ENTRIES: u64 = 100;
+
+/// The most entries that a block can count.
+const ENTRIES_MAX: u64 = u8::MAX as u64;
 
 /// Maximum size of a block with several entries, in bytes.
 const BYTES_MAX: usize = 4096;
@@ -130,11 +134,13 @@ impl<'a> Block<'a> {
         last.filter(|_| is_valid && digest(self.first, self.bytes) == self.digest())
     }
 
-    /// The encoded block with another entry at its end. `None` if it is full.
-    pub(super) fn with_entry(&self, id: StreamId, fields: &[&[u8]]) -> Option<Vec<u8>> {
-        let count = usize::from(self.bytes[LEN_AT]) + usize::from(self.bytes[DELETED_AT]);
+    /// The encoded block with another entry at its end. `None` if it is full. `entries_max` is the value of
+    /// the setting.
+    pub(super) fn with_entry(&self, id: StreamId, fields: &[&[u8]], entries_max: u64) -> Option<Vec<u8>> {
+        let count = u64::from(self.bytes[LEN_AT]) + u64::from(self.bytes[DELETED_AT]);
         let added: usize = fields.iter().map(|word| word.len()).sum();
-        if count >= ENTRIES_MAX || self.bytes.len() + added >= BYTES_MAX {
+        if count >= ENTRIES_MAX || (1..=count).contains(&entries_max) || self.bytes.len() + added >= BYTES_MAX
+        {
             return None;
         }
         let mut bytes = Vec::with_capacity(self.bytes.len() + added + 2 * fields.len() + 32);
@@ -258,4 +264,4 @@ fn word_bytes(length: usize) -> usize {
     length + bits.div_ceil(7) as usize
 }
 
-const _: () = assert!(ENTRIES_MAX <= u8::MAX as usize && ID_BYTES == 16);
+const _: () = assert!(ID_BYTES == 16);

@@ -30,7 +30,7 @@ mod references;
 #[cfg(test)]
 mod tests;
 
-pub use block::StreamEntry;
+pub use block::{BLOCK_ENTRIES, StreamEntry};
 use block::{Block, new_block};
 pub use groups::{Consumer, Group, GroupEditor, Groups, Pending};
 pub use lag::EntryCounter;
@@ -189,9 +189,18 @@ impl Stream {
     ///
     /// If the id is not higher than the last one.
     pub fn add(&mut self, id: StreamId, fields: &[&[u8]]) {
+        self.add_with_limit(id, fields, BLOCK_ENTRIES);
+    }
+
+    /// Like [`Stream::add`], with this value of the setting `stream-node-max-entries`.
+    ///
+    /// # Panics
+    ///
+    /// If the id is not higher than the last one.
+    pub fn add_with_limit(&mut self, id: StreamId, fields: &[&[u8]], block_entries_max: u64) {
         assert!(id > self.totals.last_id && !fields.is_empty());
         let last = self.blocks.len().checked_sub(1).map(|at| (at, self.block(at)));
-        match last.and_then(|(at, block)| Some((at, block.with_entry(id, fields)?))) {
+        match last.and_then(|(at, block)| Some((at, block.with_entry(id, fields, block_entries_max)?))) {
             Some((at, extended)) => self.replace_block(at, Some(&extended)),
             None => {
                 let (key, value) = (id.to_bytes(), new_block(id, fields));

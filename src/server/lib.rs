@@ -18,6 +18,7 @@
 
 pub mod allocator;
 mod announced;
+mod binding;
 mod certificates;
 mod cluster;
 mod control_group;
@@ -46,9 +47,10 @@ mod spin;
 mod start;
 mod test_steps;
 
+pub use binding::listen;
 pub use certificates::Certificates;
 pub use cluster::{Cluster, ClusterBuilder};
 pub use joining::wait_for_cluster;
-pub use listeners::{Listeners, listen};
+pub use listeners::Listeners;
 pub use serve::{check_files, serve};
 pub use start::{Setup, catch_signals, run};

@@ -87,6 +87,34 @@ pub struct Setup {
     pub on_ready: Box<dyn Fn()>,
 }
 
+/// The settings that [`Setup`] lacks.
+pub(super) struct Options {
+    pub(super) io_threads: usize,
+    /// In seconds.
+    pub(super) tcp_keepalive: u64,
+    /// The setting `unixsocketperm`, for CONFIG GET.
+    pub(super) socket_mode: u32,
+    /// The roles of the listeners for clients.
+    pub(super) roles: Vec<ListenerRole>,
+    /// See `Node::announce_for_sentinel`.
+    pub(super) for_sentinel: Option<[ClientAddresses; 2]>,
+    /// The version of Redis that clients are told; empty for the default.
+    pub(super) redis_version: String,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            io_threads: default_threads(),
+            tcp_keepalive: 300,
+            socket_mode: 0,
+            roles: Vec::new(),
+            for_sentinel: None,
+            redis_version: String::new(),
+        }
+    }
+}
+
 /// Delays the effect of signals until the node runs, so that they do not interrupt the recovery of the log.
 ///
 /// # Errors
@@ -111,7 +139,7 @@ const REQUEST_TIMEOUT_MAX: Span = Span::milliseconds(8_000);
 ///
 /// An error of the event loop, of a disk, or of a thread that cannot be started.
 pub fn run(setup: Setup) -> io::Result<()> {
-    run_in(Host::Process, setup, Options { io_threads: default_threads(), ..Options::default() })
+    run_in(Host::Process, setup, Options::default())
 }
 
 /// The schedule for the snapshots of a node that has just recovered.
@@ -121,18 +149,6 @@ fn snapshot_schedule(growth_min: u64, storage: &Storage<Directory>) -> SnapshotS
     schedule.count_recovery(storage.findings.duration, storage.writer.written_bytes());
     schedule.watch_disk(process_info::disk_space);
     schedule
-}
-
-/// The settings that [`Setup`] lacks.
-#[derive(Default)]
-pub(super) struct Options {
-    pub(super) io_threads: usize,
-    /// The roles of the listeners for clients.
-    pub(super) roles: Vec<ListenerRole>,
-    /// See `Node::announce_for_sentinel`.
-    pub(super) for_sentinel: Option<[ClientAddresses; 2]>,
-    /// The version of Redis that clients are told; empty for the default.
-    pub(super) redis_version: String,
 }
 
 /// Runs a node on this thread until it has shut down or halted.
@@ -224,6 +240,9 @@ fn create_node(setup: quorate_node::Setup, findings: Findings, clock: Clock, opt
     }
     findings.hand_to(&mut node.group.replica);
     node.group.replica.entry_time.clock = Some(|| CLOCK.now());
+    let modes = node.ports.redis.state().modes;
+    modes.tcp_keepalive.set(options.tcp_keepalive);
+    modes.socket_mode.set(options.socket_mode);
     node
 }
 

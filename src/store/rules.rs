@@ -196,5 +196,15 @@ rules! {
         LargerReserve,
         /// Nodes tell each other about their clients, and the addresses of listeners with roles.
         ListenerRoles,
+        /// The latest deletions are recorded one by one, so those of other keys abort no transaction.
+        RecentDeletions,
+        /// `notify-keyspace-events` has the classes for overwritten keys, changed types, arrays and fields.
+        Redis8EventClasses,
+        /// `stream-node-max-entries` is a setting of the cluster.
+        StreamBlockSetting,
+        /// `cjson` marks arrays with a metatable on request, and encodes marked tables as arrays.
+        MarkedJsonArrays,
+        /// Followers forward all reads under an LRU policy, so OBJECT IDLETIME knows the last access.
+        IdleTimes,
     }
 }

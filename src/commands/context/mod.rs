@@ -6,7 +6,7 @@
 //! | `call` | a request, with the state of its connection |
 //! | `listener_role` | whether a listener is a single server, a Sentinel, or a node of a Redis Cluster |
 //! | `node_info`, `health`, `shard_counts` | the state of the node, its store, its cluster and its shard |
-//! | `modes` | what CLIENT PAUSE, MONITOR and CONFIG SET change on a node |
+//! | `modes`, `output_limits` | what CLIENT PAUSE, MONITOR and CONFIG SET change on a node |
 //! | `subscriptions`, `tracking` | which clients get messages about channels and changed keys |
 //! | `other_subscriptions` | the subscribers of the other nodes |
 //! | `statistics`, `slow_log`, `denials` | counters; commands that took long, or were denied |
@@ -18,6 +18,7 @@ mod listener_role;
 mod modes;
 mod node_info;
 mod other_subscriptions;
+mod output_limits;
 mod shard_counts;
 pub(super) mod slow_log;
 pub(super) mod statistics;
@@ -35,6 +36,7 @@ pub use node_info::{
     ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, NodeProcess, PersistenceInfo, ProcessInfo,
     SentinelAddresses,
 };
+pub use output_limits::{OutputLimit, OutputLimits};
 pub use shard_counts::ShardCounts;
 pub use slow_log::SlowCommand;
 pub use statistics::{

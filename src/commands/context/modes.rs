@@ -9,6 +9,7 @@ use quorate_base::time::{Instant, Span};
 use serde::{Deserialize, Serialize};
 
 use super::node_info::ClientsInfo;
+use super::output_limits::OutputLimits;
 use crate::hot_keys::HotKeys;
 
 /// Whether a client gets replies, as chosen with CLIENT REPLY.
@@ -47,6 +48,12 @@ pub struct Modes {
     pub hot_keys: RefCell<Option<HotKeys>>,
     /// After this time, idle clients are disconnected; 0: never.
     pub timeout: Cell<Span>,
+    /// The setting `tcp-keepalive` for new connections, in seconds.
+    pub tcp_keepalive: Cell<u64>,
+    /// The setting `unixsocketperm`.
+    pub socket_mode: Cell<u32>,
+    /// The setting `client-output-buffer-limit`.
+    pub output_limits: Cell<OutputLimits>,
     /// Limit for the requests and replies of all clients that do not read at present, in bytes.
     pub unread_bytes_max: Cell<usize>,
     /// The setting `maxmemory-clients`: bytes, or if it is negative, percent of `maxmemory`.

@@ -66,6 +66,8 @@ pub struct Settings {
     pub(super) maxmemory_policy: EvictionPolicy,
     pub(super) subscriber_bytes_max: usize,
     pub(super) clients_max: usize,
+    pub(super) tcp_keepalive: u64,
+    pub(super) unixsocketperm: u32,
     pub(super) io_threads: usize,
     pub(super) placement: Placement,
     pub(super) leases: bool,
@@ -248,6 +250,18 @@ static SETTINGS: &[Setting] = &[
         help: "disconnect subscribers with more than this size of unread messages",
     },
     Setting {
+        name: "tcp-keepalive",
+        value: Value::Number(Unit::One, 0..=i32::MAX as u64, |settings| &mut settings.tcp_keepalive),
+        default: DefaultValue::Text("300"),
+        help: "idle seconds before a client is probed; it is given up after twice as many; 0: never",
+    },
+    Setting {
+        name: "unixsocketperm",
+        value: Value::Number(Unit::Octal, 0..=0o777, |settings| &mut settings.unixsocketperm),
+        default: DefaultValue::Derived("0", "770"),
+        help: "permissions of the Unix sockets in --client and --etcd; 0: the umask decides",
+    },
+    Setting {
         name: "io-threads",
         value: Value::Number(Unit::One, 0..=IO_THREADS_MAX as u64, |settings| &mut settings.io_threads),
         default: DefaultValue::Derived("half of the cores, at most 6; 0 with fewer than 4", "4"),
@@ -413,6 +427,9 @@ impl Settings {
                 Failure::io(format!("cannot look up {address}, an address of this node: {error}"))
             })?;
         }
+        if self.peer_secret_file.as_os_str().is_empty() {
+            self.peer.iter_mut().for_each(keep_local);
+        }
         Ok(())
     }
 
@@ -574,6 +591,16 @@ impl Settings {
             format!("{line:30}  # {}\n", given.source(setting.name))
         };
         SETTINGS.iter().map(line).collect()
+    }
+}
+
+/// A name whose first IP address is a loopback address needs no secret. So without a secret, the node must
+/// not listen at those of its addresses that other machines can reach.
+fn keep_local(address: &mut Address) {
+    let mut sockets = address.sockets();
+    if matches!(address, Address::Tcp(_)) && sockets.first().is_some_and(|first| first.ip().is_loopback()) {
+        sockets.retain(|socket| socket.ip().is_loopback());
+        *address = address.clone().at_all(&sockets);
     }
 }
 

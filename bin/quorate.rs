@@ -7,5 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    quorate_cli::main(std::env::args_os().skip(1))
+    let mut arguments = std::env::args_os();
+    quorate_cli::main_with_name(&arguments.next().unwrap_or_default(), arguments)
 }

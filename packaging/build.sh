@@ -4,6 +4,7 @@
 #   quorate-VERSION-ARCHITECTURE-linux.tar.gz   a static program for every Linux, with its documentation
 #   quorate_VERSION_ARCHITECTURE.deb            the Debian package
 #   image/                                      the build context for the container image
+#   redis-image/                                the same for the image that replaces Redis and Valkey
 #
 # The Debian package contains another program, which uses shared libraries: a static program can crash when
 # it looks up a host name, if /etc/nsswitch.conf names modules of another version of glibc.
@@ -90,8 +91,44 @@ prepare_image() {
     install -m 644 packaging/container/Containerfile "$out/image"
 }
 
+# Health checks and commands of Redis' containers use a shell and its tools.
+prepare_redis_image() {
+    root=$stage/redis
+    install -d "$root/bin" "$root/usr/local/bin" "$root/etc" "$root/run" "$root/var/log"
+    install -d -m 1777 "$root/data" "$root/tmp"
+    ln -s ../bin "$root/usr/bin"
+    ln -s ../run "$root/var/run"
+    install /bin/busybox "$root/bin"
+    install /bin/bash-static "$root/bin/bash"
+    for tool in $(/bin/busybox --list | grep -vx busybox); do
+        ln -s busybox "$root/bin/$tool"
+    done
+    for package in busybox-static bash-static; do
+        install -Dm 644 "/usr/share/doc/$package/copyright" "$root/usr/share/doc/$package/copyright"
+    done
+    install "$static" "$root/usr/local/bin/quorate"
+    install packaging/container/redis/docker-entrypoint.sh "$root/usr/local/bin"
+    ln -s usr/local/bin/quorate "$root/quorate"
+    for name in redis-server redis-cli valkey-server valkey-cli; do
+        ln -s quorate "$root/usr/local/bin/$name"
+    done
+    printf '%s\n' root:x:0:0::/:/bin/sh redis:x:999:999::/data:/bin/sh valkey:x:999:999::/data:/bin/sh \
+        > "$root/etc/passwd"
+    printf '%s\n' root:x:0: redis:x:999: valkey:x:999: > "$root/etc/group"
+    chmod 644 "$root/etc/passwd" "$root/etc/group"
+
+    install -Dm 644 packaging/container/redis/Containerfile "$out/redis-image/Containerfile"
+    tar -C "$root" --owner=0 --group=0 --numeric-owner --exclude ./data -cf "$out/redis-image/root.tar" .
+    tar -C "$root" --owner=999 --group=999 --numeric-owner -rf "$out/redis-image/root.tar" ./data
+}
+
 build_archive
 prepare_image
+if [ -e /usr/share/doc/busybox-static ] && [ -e /bin/bash-static ]; then
+    prepare_redis_image
+else
+    echo "no image that replaces Redis, because busybox-static or bash-static is not installed" >&2
+fi
 if command -v dpkg-shlibdeps > /dev/null; then
     build_debian_package
 else

@@ -84,6 +84,7 @@ mod faults {
     mod recovery;
     mod redis_cluster;
     mod redis_files;
+    mod redis_names;
     mod restored_revisions;
     mod returned_memory;
     mod scripts;

@@ -1,4 +1,5 @@
-//! The command line of `quorate`: finds the subcommand, and has those that work on the files of a node.
+//! The command line of `quorate`: finds the subcommand, and has those that work on the files of a node. Under
+//! the names `redis-server` and `redis-cli`, the program takes their command lines instead.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 
@@ -6,11 +7,14 @@ mod bootstrap;
 mod course;
 mod generate;
 mod recover;
+mod redis_server;
+mod redis_volume;
 mod restore;
 mod serve;
 mod simulator;
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
@@ -79,6 +83,27 @@ fn program() -> Command {
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     panic_hook::install();
     run(arguments.collect()).unwrap_or_else(|failure| failure.report("quorate"))
+}
+
+/// Runs the program that was started under this name or path: `quorate`, or a program of Redis or Valkey.
+pub fn main_with_name(path: &OsStr, arguments: impl Iterator<Item = OsString>) -> ExitCode {
+    let name = Path::new(path).file_name().and_then(OsStr::to_str).unwrap_or_default();
+    let run = match name {
+        "redis-server" | "valkey-server" => redis_server::run,
+        "redis-cli" | "valkey-cli" => redis_cli,
+        _ => return main(arguments),
+    };
+    panic_hook::install();
+    run(name, &arguments.collect::<Vec<_>>()).unwrap_or_else(|failure| failure.report(name))
+}
+
+fn redis_cli(name: &str, arguments: &[OsString]) -> Result<ExitCode, Failure> {
+    match arguments.first().and_then(|word| word.to_str()) {
+        Some("-v" | "--version") => {
+            show(&format!("{name} {} (quorate {})\n", redis_server::VERSION, env!("CARGO_PKG_VERSION")))
+        }
+        _ => Ok(repl::run_as_redis_cli(name, arguments)),
+    }
 }
 
 fn run(mut words: Vec<OsString>) -> Result<ExitCode, Failure> {

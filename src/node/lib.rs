@@ -24,14 +24,17 @@ mod shutdown;
 pub mod turn;
 
 use quorate_base::time::{Instant, Now, Span};
-use quorate_commands::{Member, NodeProcess, ProcessInfo};
+use quorate_commands::{Batch, Member, NodeInfo, NodeProcess, ProcessInfo};
 use quorate_group::peers::{PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
     Action, Buffers, ConnectionId, ConnectionKind, DiskSpace, Group, Job, JobResult, LeaderLoss, Notice,
     Read, Received, SnapshotSchedule, StorageRequests, peers, recovery, test_faults, workers,
 };
-use quorate_group::{ClientPort, ClockCheck, ClusterView, FirstPassword, Integrity, Port, Shared, Silence};
+use quorate_group::{
+    ClientBatch, ClientPort, ClockCheck, ClusterView, FirstPassword, Integrity, Port, Requester, Shared,
+    Silence,
+};
 use quorate_raft::{Config, NodeId, Recovered};
 use quorate_redis::Limits;
 use quorate_replica::Replica;
@@ -165,6 +168,16 @@ impl Node {
     fn for_each_port(&mut self, mut step: impl FnMut(&mut dyn ClientPort, &mut ClusterView<'_>)) {
         let (ports, mut cluster) = self.parts();
         ports.for_clients_mut().for_each(|port| step(port, &mut cluster));
+    }
+
+    /// The state of this node, as commands such as CONFIG SET see it.
+    pub fn info(&mut self, now: Now) -> NodeInfo {
+        self.parts().1.info(now)
+    }
+
+    /// Submits commands that no client has sent. Their replies are dropped.
+    pub fn submit(&mut self, now: Now, batch: Batch) {
+        self.group.request(now, Requester::Nobody, ClientBatch::new(batch), &mut self.peers);
     }
 
     /// Handles the result of a job.

@@ -28,6 +28,7 @@ use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{MemberIdentity, NodeFiles};
 
 use super::allocator::Pages;
+use super::declared::{self, Declaration};
 use super::handshakes::Handshakes;
 use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
@@ -116,6 +117,8 @@ pub(super) struct LoopState {
     /// Whether this thread has written or read the log at the end of the last turn. Then the next turn
     /// follows at once, because replies and messages may depend on the result.
     has_log_reports: bool,
+    /// What the node must still set because its configuration declares it.
+    declaration: Option<Declaration>,
     /// Whether `on_ready` was called.
     is_ready: bool,
     /// Whether the loop ends after this turn, without a shutdown.
@@ -155,9 +158,15 @@ impl Connection {
     }
 }
 
-impl Default for LoopState {
-    fn default() -> LoopState {
+impl LoopState {
+    /// Whether only connections of other nodes are accepted.
+    fn holds_clients(&self) -> bool {
+        self.declaration.as_ref().is_some_and(Declaration::holds_clients)
+    }
+
+    pub(super) fn new(declaration: Option<Declaration>) -> LoopState {
         LoopState {
+            declaration,
             connections: IdMap::default(),
             handshakes: Handshakes::default(),
             reads: Vec::new(),
@@ -199,6 +208,7 @@ impl EventLoop {
             for event in &events {
                 self.handle(now, event);
             }
+            self.advance_declaration(now);
             self.accept(now);
             self.take_reports(now);
             self.take_departures()?;
@@ -267,6 +277,7 @@ impl EventLoop {
         [
             self.node.deadline(now),
             self.state.accept_pause_end,
+            self.state.declaration.as_ref().map(|_| now + declared::CHECK_INTERVAL),
             self.state.handshakes.deadline(now),
             self.pages.deadline(),
             self.io.deadline(now),
@@ -306,6 +317,17 @@ impl EventLoop {
         }
     }
 
+    /// Continues to set what the configuration declares, and accepts the clients that have waited for it.
+    fn advance_declaration(&mut self, now: Now) {
+        let Some(declaration) = &mut self.state.declaration else { return };
+        if declaration.advance(now, &mut self.node) {
+            self.state.declaration = None;
+        }
+        if !self.state.holds_clients() {
+            self.state.ready_listeners = (0..self.listeners.count()).collect();
+        }
+    }
+
     /// Accepts up to [`ACCEPTS_PER_TURN`] connections, alternating between the ready listeners, so that other
     /// nodes can connect while clients flood their port.
     fn accept(&mut self, now: Now) {
@@ -317,6 +339,9 @@ impl EventLoop {
                 break;
             }
             let Some(listener) = self.state.ready_listeners.pop_front() else { break };
+            if self.state.holds_clients() && !self.listeners.is_for_peers(listener) {
+                continue;
+            }
             self.state.ready_listeners.push_back(listener);
             let accepted =
                 self.listeners.accept(listener).and_then(|(caller, stream)| self.add(now, caller, stream));
@@ -431,7 +456,8 @@ impl EventLoop {
     /// then on.
     fn note_readiness(&mut self) {
         let status = self.node.group.replica.status();
-        if !self.state.is_ready && status.leader.is_some() && !self.node.awaits_password() {
+        let awaits_users = self.node.awaits_password() || self.state.holds_clients();
+        if !self.state.is_ready && status.leader.is_some() && !awaits_users {
             self.state.is_ready = true;
             self.host.notify(ServiceState::Ready);
             (self.on_ready)();

@@ -21,6 +21,7 @@ mod certificates;
 mod cluster;
 mod control_group;
 pub mod data_directory;
+mod declared;
 mod defragmenter;
 mod event_loop;
 mod group_commit;
@@ -47,7 +48,8 @@ mod test_steps;
 
 pub use certificates::Certificates;
 pub use cluster::{Cluster, ClusterBuilder};
+pub use declared::Declared;
 pub use joining::wait_for_cluster;
 pub use listeners::{Listeners, listen};
-pub use serve::{check_files, serve};
+pub use serve::{check_files, check_start, serve, serve_declared};
 pub use start::{Setup, catch_signals, run};

@@ -118,6 +118,11 @@ impl Listeners {
         self.clients.len() + self.peers.len() + self.http.len() + self.etcd.len()
     }
 
+    /// Whether the listener with this number is one of `peers`.
+    pub(super) fn is_for_peers(&self, listener: usize) -> bool {
+        (self.clients.len()..self.clients.len() + self.peers.len()).contains(&listener)
+    }
+
     /// Accepts a connection at the listener with this number. The listeners of `clients` have the first
     /// numbers, then those of `peers`, `http` and `etcd`.
     pub(super) fn accept(&self, listener: usize) -> io::Result<(Caller, Stream)> {

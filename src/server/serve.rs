@@ -20,9 +20,10 @@ use signal_hook::iterator::Signals;
 
 use super::host::{EmbeddedNode, Host};
 use super::settings::Settings;
-use super::start::run_in;
+use super::start::{Options, run_in};
 use crate::allocator::Pages;
 use crate::data_directory::{Opened, open_storage, reserve_space, snapshot_bytes};
+use crate::declared::{Declaration, Declared};
 use crate::{Certificates, Listeners, Setup, data_directory};
 
 /// Reads the files that the settings name, in the same way as the start of the node.
@@ -51,26 +52,43 @@ pub fn check_files(settings: &Settings) -> Result<(), Failure> {
 /// Opens the data directory and the listeners, and runs the node. The first start also formats the data
 /// directory; with `--join`, it first waits until the node is added to a cluster.
 pub fn serve(settings: &Settings) -> Result<(), Failure> {
+    start_log(&settings.id.to_string(), LevelFilter::Info)?;
+    serve_in(Host::Process, settings, None, start_pages(settings)?, crate::catch_signals())
+}
+
+/// Like [`serve`], for a node with a configuration of Redis. The caller has started the log.
+pub fn serve_declared(settings: &Settings, declared: Declared) -> Result<(), Failure> {
+    serve_in(Host::Process, settings, Some(declared), start_pages(settings)?, crate::catch_signals())
+}
+
+/// Checks that a node could read the files in its settings, and listen at its addresses.
+pub fn check_start(settings: &Settings) -> Result<(), Failure> {
+    read_first_password(settings)?;
+    load_certificates(settings)?;
+    listen(settings, None).map(drop)
+}
+
+fn start_pages(settings: &Settings) -> Result<Pages, Failure> {
     let pages = Pages::start(snapshot_bytes(Path::new(&settings.data)));
     let mut pages = pages.map_err(|error| Failure::io(format!("cannot start a thread: {error}")))?;
     crate::process_info::set_memory_budget(settings.memory_budget);
     if crate::process_info::has_little_memory() {
         pages.save_memory();
     }
-    start_log(&settings.id.to_string(), LevelFilter::Info)?;
-    serve_in(Host::Process, settings, pages, crate::catch_signals())
+    Ok(pages)
 }
 
 /// Like [`serve`], but leaves the allocator, the logger and the signals to the program that contains the
 /// node.
 pub(super) fn serve_embedded(settings: &Settings, node: Arc<EmbeddedNode>) -> Result<(), Failure> {
     crate::process_info::set_memory_budget(settings.memory_budget);
-    serve_in(Host::Embedded(node), settings, Pages::unmanaged(), Signals::new([0; 0]))
+    serve_in(Host::Embedded(node), settings, None, Pages::unmanaged(), Signals::new([0; 0]))
 }
 
 fn serve_in(
     host: Host,
     settings: &Settings,
+    declared: Option<Declared>,
     pages: Pages,
     signals: io::Result<Signals>,
 ) -> Result<(), Failure> {
@@ -79,9 +97,7 @@ fn serve_in(
     let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     settings.warn_of_missing_secret();
     let secret = read_peer_secret(settings)?;
-    // Without a file, the password is that of an environment variable, which an embedded node ignores.
-    let may_have_password = owns_process || !settings.password_file.as_os_str().is_empty();
-    let first_password = if may_have_password { read_first_password(settings)? } else { None };
+    let (first_password, declaration) = read_users(settings, declared, owns_process)?;
     let mut certificates = load_certificates(settings)?;
     let tls = certificates.as_ref().map(|certificates| certificates.loaded.clone());
     let mut listeners = Listeners { tls, ..Listeners::default() };
@@ -97,7 +113,8 @@ fn serve_in(
         listeners = listen(settings, listeners.tls)?;
     }
     warn_of_loopback(settings);
-    if settings.protected_mode && first_password.is_none() && storage.store.users().needs_no_password() {
+    let is_locked = first_password.is_some() || declaration.as_ref().is_some_and(Declaration::has_password);
+    if settings.protected_mode && !is_locked && storage.store.users().needs_no_password() {
         warn_of_protected_mode(&listeners.clients);
     }
     let peers = PeerSettings {
@@ -133,11 +150,24 @@ fn serve_in(
         signals,
         on_ready: Box::new(move || announce_ready(owns_process, id)),
     };
-    run_in(host, setup, settings.io_threads)
+    run_in(host, setup, Options { io_threads: settings.io_threads, declaration })
         .map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
     // The next start replaces a file that could not be removed.
     socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));
     Ok(())
+}
+
+/// Reads the password in the settings. It is the first password, or a part of what the node declares.
+fn read_users(
+    settings: &Settings,
+    declared: Option<Declared>,
+    owns_process: bool,
+) -> Result<(Option<PasswordHash>, Option<Declaration>), Failure> {
+    // Without a file, the password is that of an environment variable, which an embedded node ignores.
+    let may_have_password = owns_process || !settings.password_file.as_os_str().is_empty();
+    let mut password = if may_have_password { read_first_password(settings)? } else { None };
+    let declaration = declared.map(|declared| Declaration::new(declared, password.take(), settings));
+    Ok((password, declaration))
 }
 
 /// Prints that the node serves clients, unless the output belongs to another program.

@@ -27,6 +27,7 @@ use signal_hook::iterator::Signals;
 
 use super::allocator::Pages;
 use super::certificates::Certificates;
+use super::declared::Declaration;
 use super::event_loop::{EventLoop, LoopState, WAKE};
 use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
@@ -110,7 +111,7 @@ const REQUEST_TIMEOUT_MAX: Span = Span::milliseconds(8_000);
 ///
 /// An error of the event loop, of a disk, or of a thread that cannot be started.
 pub fn run(setup: Setup) -> io::Result<()> {
-    run_in(Host::Process, setup, default_threads())
+    run_in(Host::Process, setup, Options { io_threads: default_threads(), ..Options::default() })
 }
 
 /// The schedule for the snapshots of a node that has just recovered.
@@ -122,15 +123,23 @@ fn snapshot_schedule(growth_min: u64, storage: &Storage<Directory>) -> SnapshotS
     schedule
 }
 
+/// The settings that [`Setup`] lacks.
+#[derive(Default)]
+pub(super) struct Options {
+    pub(super) io_threads: usize,
+    /// What the node sets when it starts, because a configuration of Redis declares it.
+    pub(super) declaration: Option<Declaration>,
+}
+
 /// Runs a node on this thread until it has shut down or halted.
-pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<()> {
+pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<()> {
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
     let schedule = snapshot_schedule(setup.snapshot_bytes, &storage);
     let Storage { recovered, store, writer, snapshots, findings, .. } = storage;
     let log_bytes = writer.stored_bytes();
-    let (clients_max, sockets_max) = limit_clients(&listeners, &peers, io_threads, setup.clients_max);
+    let (clients_max, sockets_max) = limit_clients(&listeners, &peers, options.io_threads, setup.clients_max);
     let poll = Poll::new()?;
     let waker = Waker::new(poll.registry(), WAKE)?;
     let (to_node, reports) = mailbox(MAILBOX_BATCHES_MAX, Some(waker));
@@ -145,7 +154,7 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
     // The thread for the certificates ends when this sender is dropped.
     let to_certificates = start_certificates(&host, setup.certificates, to_node.clone(), clock)?;
     let jobs = JobThreads::start_first(&host, to_node.clone())?;
-    let io = IoThreads::start(&host, io_threads, sockets_max, &to_node, clock)?;
+    let io = IoThreads::start(&host, options.io_threads, sockets_max, &to_node, clock)?;
     match &host {
         Host::Process => listen_to_signals(signals, to_node, to_certificates.clone())?,
         Host::Embedded(embedded) => embedded.attach(to_node),
@@ -172,7 +181,7 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
         seed,
     };
     let node = create_node(node, findings, clock);
-    let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
+    let (snapshots, host_names) = (to_snapshots, HostNames::new(to_lookups));
     EventLoop {
         host,
         poll,
@@ -189,7 +198,7 @@ pub(super) fn run_in(host: Host, setup: Setup, io_threads: usize) -> io::Result<
         pages,
         host_names,
         on_ready,
-        state,
+        state: LoopState::new(options.declaration),
     }
     .run()
 }
@@ -227,7 +236,9 @@ fn log_addresses(listeners: &Listeners, clients_max: usize) {
         texts.join(", ")
     };
     info!("listening for clients at {}; client limit: {clients_max}", addresses(&listeners.clients));
-    info!("listening for other nodes at {}", addresses(&listeners.peers));
+    if !listeners.peers.is_empty() {
+        info!("listening for other nodes at {}", addresses(&listeners.peers));
+    }
     if !listeners.http.is_empty() {
         info!("listening for HTTP at {}", addresses(&listeners.http));
     }

@@ -9,7 +9,7 @@ from developer.command_options import EXIT_FAILED, EXIT_PASSED, Parser
 
 PACKAGES = os.path.join(build.REPOSITORY, "target", "package")
 DESCRIPTION = """\
-Builds a static program, the Debian package and the content of the container image in
+Builds a static program, the Debian package and the content of the container images in
 target/package, with packaging/build.sh.
 """
 

@@ -18,6 +18,7 @@ from .program import DOCUMENTATION
 NODES = 3
 # Its commands are for one of the machines; the others have other ids.
 COMMANDS = re.compile(r"^```sh\n(sudo apt install .*?)^```$", re.MULTILINE | re.DOTALL)
+CLIENT_SETTINGS = re.compile(r"^```toml\n(client = .*?)^```$", re.MULTILINE | re.DOTALL)
 # Changes when packages are installed, whatever they contain.
 IGNORED = ("/var/log", "/var/cache", "/var/lib/dpkg", "/var/lib/apt", "/var/lib/systemd", "/run",
            "/tmp", "/root", "/proc", "/sys", "/dev")
@@ -40,9 +41,13 @@ def check_unit() -> None:
     run("systemd-analyze", "security", "--offline=true", "--threshold=15", unit)
 
 
+def manual() -> str:
+    with open(os.path.join(build.REPOSITORY, "docs/installation.md"), encoding="utf-8") as page:
+        return page.read()
+
+
 def readme_commands(node: int) -> str:
-    with open(os.path.join(build.REPOSITORY, "docs/installation.md"), encoding="utf-8") as readme:
-        commands = COMMANDS.search(readme.read()).group(1)
+    commands = COMMANDS.search(manual()).group(1)
     expect_true("installation.md sets the id", "\nid = 1\n" in commands)
     return commands.replace("\nid = 1\n", "\nid = %d\n" % node)
 
@@ -94,6 +99,29 @@ def check_maintenance(machine: Machine) -> None:
     machine.wait_for("quorate status")
 
 
+def check_other_clients(machines: List[Machine]) -> None:
+    """Clients on other machines, and members of the group at a Unix socket."""
+    settings = CLIENT_SETTINGS.search(manual()).group(1)
+    settings = settings.replace('"]', '", "unix:/run/quorate/client.sock"]')
+    for machine in machines:
+        machine.run("echo a-password > password\n"
+                    "sudo install --mode 640 --group quorate password /etc/quorate/password\n"
+                    "sudo tee --append /etc/quorate/quorate.toml <<END\n%sEND\n"
+                    "sudo systemctl restart quorate" % settings)
+    login = 'export QUORATE_PASSWORD="$(cat password)"; '
+    first, second = machines[:2]
+    first.wait_for(login + "test $(quorate status | grep -c ' ok ') = %d" % NODES)
+    read = "quorate cli --connect tcp:%s:6379 get first" % second.address
+    expect("with the password", first.wait_for(login + read), "value")
+    expect_true("without it", "NOAUTH" in first.run(read + " || true"))
+    read = ("setpriv --reuid nobody --regid %s --clear-groups "
+            "quorate cli --connect unix:/run/quorate/client.sock get first")
+    expect("in the group", first.run(login + read % "quorate"), "value")
+    expect_true("outside of it", "denied" in first.run(login + read % "nogroup" + " || true"))
+    expect_true("the log", "listening for clients" in first.run(
+        "systemctl status quorate > /dev/null; journalctl -u quorate"))
+
+
 def check_removal(machine: Machine, before: List[str]) -> None:
     """Removal keeps settings and data; a purge leaves nothing."""
     machine.run("sudo apt-get remove --yes quorate")
@@ -122,4 +150,5 @@ def check_three_machines(folder: str) -> None:
             machine.reboot()
         check_cluster(machines, "second")
         expect("after the reboot", machines[2].run("quorate cli get first"), "value")
+        check_other_clients(machines)
         check_removal(machines[0], before)

@@ -25,6 +25,7 @@ runtime = "runc"
 cgroup_manager = "cgroupfs"
 events_logger = "file"
 [network]
+network_backend = "netavark"
 network_config_dir = "%s/networks"
 """
 STORAGE = """\
@@ -49,6 +50,8 @@ class Podman:
         system_package("podman", "podman")
         system_package("runc", "runc")
         system_package("iptables", "iptables")
+        # Containers find each other by their names.
+        system_package("netavark aardvark-dns", "/usr/lib/podman/aardvark-dns")
         control_groups.make_own_groups_the_roots()
         self.folder = os.path.join(folder, "podman")
         os.makedirs(self.folder)

@@ -1,20 +1,22 @@
 """`run.py packages`: installs and runs all packages as a user would."""
 
 import argparse
+import contextlib
 import tempfile
 import time
 from typing import Callable, Dict, List
 
-from clients.install import NotAvailable
+from clients.install import NotAvailable, system_package
 from clients.results import Results
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
-from . import build_command, debian, image, program
+from . import build_command, debian, image, program, redis_image
 
 DESCRIPTION = """\
 Builds all packages and checks them: the static program, the Debian package on three bare systems
-that boot in containers, the container image with three nodes, and the Kubernetes manifests. Needs
-root. Missing tools are installed with apt-get and pip.
+that boot in containers, the container image with three nodes, the image that replaces Redis in ten
+services, and the Kubernetes manifests. Needs root. Missing tools are installed with apt-get, pip
+and micromamba.
 """
 CHECKS: Dict[str, Callable[[str], None]] = {
     "program": program.check_archive,
@@ -22,6 +24,7 @@ CHECKS: Dict[str, Callable[[str], None]] = {
     "unit": lambda folder: debian.check_unit(),
     "debian": debian.check_three_machines,
     "image": image.check_image,
+    "redis-image": redis_image.check_services,
     "kubernetes": lambda folder: image.check_manifests(),
 }
 
@@ -52,8 +55,13 @@ def main(arguments: List[str]) -> int:
     for name in options.checks:
         if name not in CHECKS:
             raise UsageError("unknown check %s: must be one of %s" % (name, ", ".join(CHECKS)))
-    if not options.no_build and build_command.main([]) != EXIT_PASSED:
-        raise BuildFailed()
+    if not options.no_build:
+        # Without these, there is no image that replaces Redis, and its check is skipped.
+        with contextlib.suppress(NotAvailable):
+            system_package("busybox-static bash-static", "/usr/share/doc/busybox-static",
+                           "bash-static")
+        if build_command.main([]) != EXIT_PASSED:
+            raise BuildFailed()
     results = Results()
     for name in options.checks or CHECKS:
         check(name, results)

@@ -93,9 +93,24 @@ pub fn load(path: &Path, now: ClusterTime) -> Result<Option<(Store, Report)>, Fa
     if file::is_backup(path) {
         return Ok(None);
     }
-    let mut dataset = Files::find(path).and_then(|files| file::load(&files, now.0)).map_err(as_one_line)?;
+    load_files(Files::find(path), now).map(Some)
+}
+
+/// Like [`load`], for the RDB file, append-only file or manifest that Redis would load at its start.
+pub fn load_at_start(
+    path: &Path,
+    is_append_only: bool,
+    now: ClusterTime,
+) -> Result<(Store, Report), Failure> {
+    // Redis creates its append-only file before the first write.
+    let is_new = is_append_only && path.metadata().is_ok_and(|metadata| metadata.len() == 0);
+    load_files(if is_new { Ok(Files::AppendOnly(Vec::new())) } else { Files::find(path) }, now)
+}
+
+fn load_files(files: Result<Files, Failure>, now: ClusterTime) -> Result<(Store, Report), Failure> {
+    let mut dataset = files.and_then(|files| file::load(&files, now.0)).map_err(as_one_line)?;
     dataset.report().copied = dataset.keys();
-    Ok(Some(dataset.into_store()))
+    Ok(dataset.into_store())
 }
 
 /// Copies a file.

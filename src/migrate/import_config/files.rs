@@ -37,6 +37,22 @@ pub(super) fn read(path: &Path, users: Option<&Path>, output: &mut Output) -> Re
     Ok(reader.source)
 }
 
+/// Reads the files that the configuration of a server names, which is started in `directory`.
+pub(super) fn read_at_start(
+    lines: &[Line],
+    directory: &Path,
+    output: &mut Output,
+) -> Result<Source, Failure> {
+    let source = Source { directory: directory.to_owned(), ..Source::default() };
+    let mut reader = FileReader { beside: directory, source, output };
+    reader.add(lines, Syntax::Configuration, 0)?;
+    if let Some(directive) = reader.source.take_used("aclfile")? {
+        let users = reader.find(&directive)?;
+        reader.read(&[users], Syntax::Users, 0)?;
+    }
+    Ok(reader.source)
+}
+
 fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
     Failure::io(printable(&format!("cannot read {}: {error}", path.display())))
 }
@@ -54,10 +70,20 @@ impl FileReader<'_> {
             }
             all.extend(lines);
         }
-        for line in all {
+        self.add(&all, syntax, depth)
+    }
+
+    /// Adds the directives in these lines, and in the files that they include.
+    fn add(&mut self, lines: &[Line], syntax: Syntax, depth: usize) -> Result<(), Failure> {
+        for line in lines {
             match line.parse(syntax)? {
                 None => {}
-                Some(directive) if directive.name != "include" => self.source.add(directive)?,
+                Some(directive) if directive.name != "include" => {
+                    self.source.add(directive)?;
+                    if syntax == Syntax::Configuration {
+                        self.source.text.extend(line.bytes.iter().chain(b"\n"));
+                    }
+                }
                 Some(directive) if depth == INCLUDE_DEPTH_MAX => {
                     return Err(
                         directive.invalid("a file includes itself, or the files are nested too deeply")

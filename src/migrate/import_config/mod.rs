@@ -14,12 +14,16 @@
 //! | `network`, `limits`, `users` | convert the settings |
 //! | `missing` | the settings without a counterpart |
 //! | `output` | the text of the result |
+//! | `server` | the same conversion for a node that runs under the name `redis-server` |
+//! | `command_line` | the arguments of `redis-server`, as lines of a configuration |
 
+mod command_line;
 mod files;
 mod limits;
 mod missing;
 mod network;
 mod output;
+mod server;
 mod source;
 mod users;
 
@@ -29,7 +33,9 @@ use clap::{ArgMatches, Command};
 use output::Output;
 use quorate_console::arguments::{self, operand, required, value};
 use quorate_console::{EXIT_FAILED, Failure, path, show};
+pub use server::{DataFiles, Process, RedisServer};
 use source::Source;
+use users::Disabled;
 
 const DESCRIPTION: &str = "\
 Prints a configuration file for 'quorate serve'. Comments contain the commands that create the users and \
@@ -77,7 +83,7 @@ fn convert(mut source: Source, output: &mut Output) -> Result<(), Failure> {
     network::convert(&mut source, output)?;
     limits::convert(&mut source, output)?;
     let protected_mode = source.take_choice("protected-mode", &["yes", "no"])?;
-    let needs_no_password = users::convert(&mut source, output)?;
+    let needs_no_password = users::convert(&mut source, Disabled::Reported, output)?;
     missing::note_missing(source.settings, output);
     match protected_mode {
         None => {}

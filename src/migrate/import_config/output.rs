@@ -5,6 +5,7 @@ use std::path::Path;
 
 use quorate_base::escape::printable;
 use quorate_console::shell_word;
+use serde_json::Value;
 
 use super::source::Directive;
 
@@ -13,12 +14,12 @@ use super::source::Directive;
 pub(super) struct Output {
     /// The files that were read.
     files: Vec<String>,
-    /// Lines of the new file, each with an optional comment at its end.
-    settings: String,
-    /// Commands for the new cluster.
-    commands: Vec<String>,
-    /// Comment lines about settings without a counterpart.
-    notes: String,
+    /// The name, value and comment of each setting. A comment can be empty.
+    pub(super) settings: Vec<(&'static str, Value, &'static str)>,
+    /// The words of the commands for the new cluster.
+    pub(super) commands: Vec<Vec<Vec<u8>>>,
+    /// Notes about settings without a counterpart.
+    pub(super) notes: Vec<String>,
     /// Why the result is incomplete.
     problems: Vec<String>,
 }
@@ -29,32 +30,18 @@ impl Output {
     }
 
     /// Appends a setting to the new file. `comment` follows on the same line, unless it is empty.
-    pub(super) fn set(&mut self, name: &str, value: impl Into<serde_json::Value>, comment: &str) {
-        let comment = if comment.is_empty() { String::new() } else { format!("  # {}", printable(comment)) };
-        // JSON texts, numbers and lists are valid TOML, except for the character DEL.
-        let value = value.into().to_string().replace('\x7f', "\\u007f");
-        self.settings += &format!("{name} = {value}{comment}\n");
+    pub(super) fn set(&mut self, name: &'static str, value: impl Into<Value>, comment: &'static str) {
+        self.settings.push((name, value.into(), comment));
     }
 
     /// Appends a command for the new cluster. No word may end with a line end.
     pub(super) fn command<W: AsRef<[u8]>>(&mut self, words: &[W]) {
-        let words: Vec<String> = words.iter().map(|word| shell_word(word.as_ref())).collect();
-        self.commands.push(format!("quorate cli {}", words.join(" ")));
+        self.commands.push(words.iter().map(|word| word.as_ref().to_vec()).collect());
     }
 
-    /// Appends a note about settings without a counterpart, as comment lines of at most 100 columns.
+    /// Appends a note about settings without a counterpart.
     pub(super) fn note(&mut self, note: &str) {
-        self.notes += "# *";
-        let mut columns = 3;
-        for word in printable(note).split(' ') {
-            if columns + 1 + word.chars().count() > 100 {
-                self.notes += "\n#  ";
-                columns = 4;
-            }
-            self.notes += &format!(" {word}");
-            columns += 1 + word.chars().count();
-        }
-        self.notes += "\n";
+        self.notes.push(printable(note).into_owned());
     }
 
     /// Records why the result is incomplete.
@@ -80,15 +67,36 @@ impl Output {
         );
         text +=
             "#\n# docs/configuration.md describes the settings for several nodes, such as id and peers.\n\n";
-        text += &self.settings;
+        for (name, value, comment) in &self.settings {
+            let comment = if comment.is_empty() { String::new() } else { format!("  # {comment}") };
+            // JSON texts, numbers and lists are valid TOML, except for the character DEL.
+            text += &format!("{name} = {}{comment}\n", value.to_string().replace('\x7f', "\\u007f"));
+        }
         if !self.commands.is_empty() {
             text += "\n# The cluster stores these settings. When it runs, execute once:\n#\n";
-            self.commands.iter().for_each(|command| text += &format!("#   {command}\n"));
+            for command in &self.commands {
+                let words: Vec<String> = command.iter().map(|word| shell_word(word)).collect();
+                text += &format!("#   quorate cli {}\n", words.join(" "));
+            }
         }
         if !self.notes.is_empty() {
             text += "\n# Settings of Redis without a counterpart:\n#\n";
-            text += &self.notes;
+            self.notes.iter().for_each(|note| text += &list_item(note));
         }
         text
     }
+}
+
+/// An item of a list, as comment lines of at most 100 columns.
+fn list_item(note: &str) -> String {
+    let (mut text, mut columns) = ("# *".to_owned(), 3);
+    for word in note.split(' ') {
+        if columns + 1 + word.chars().count() > 100 {
+            text += "\n#  ";
+            columns = 4;
+        }
+        text += &format!(" {word}");
+        columns += 1 + word.chars().count();
+    }
+    text + "\n"
 }

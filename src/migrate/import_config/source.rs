@@ -15,7 +15,7 @@ use quorate_wire::resp::words_of;
 #[derive(Debug)]
 pub(super) struct Line {
     /// The file and the number of the line, for messages.
-    place: String,
+    pub(super) place: String,
     pub(super) bytes: Vec<u8>,
 }
 
@@ -49,6 +49,8 @@ pub(super) struct Source {
     /// The working directory after the settings `dir` so far. It is empty or relative if it depends on where
     /// the server was started.
     pub(super) directory: PathBuf,
+    /// The lines of the configuration that have a directive. Those of included files replace `include`.
+    pub(super) text: Vec<u8>,
 }
 
 fn invalid(place: &str, reason: impl Display) -> Failure {
@@ -83,8 +85,8 @@ fn trim(mut bytes: &[u8]) -> &[u8] {
 
 impl Line {
     /// `None` for an empty line or a comment.
-    pub(super) fn parse(self, syntax: Syntax) -> Result<Option<Directive>, Failure> {
-        let (place, line) = (self.place, trim(&self.bytes));
+    pub(super) fn parse(&self, syntax: Syntax) -> Result<Option<Directive>, Failure> {
+        let (place, line) = (self.place.clone(), trim(&self.bytes));
         if line.starts_with(b"#") {
             return Ok(None);
         }

@@ -1,7 +1,7 @@
 //! Converts the users, the password of the default user, and renamed commands.
 
 use quorate_base::hexadecimal;
-use quorate_commands::{Batch, Update, hash_password};
+use quorate_commands::{Batch, Flags, Update, hash_password};
 use quorate_console::Failure;
 use quorate_store::{ClusterTime, DEFAULT_USER, Database, Store, Value};
 use quorate_wire::resp::words_of;
@@ -26,6 +26,15 @@ fn counterpart_denials(command: &[u8]) -> Vec<Rule> {
     denied.map(|row| format!("-{}", row.name).into_bytes()).collect()
 }
 
+/// How a command is treated that `rename-command` disables. It is always forbidden for all users.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Disabled {
+    /// It is a problem, because ACL SETUSER can allow the command again.
+    Reported,
+    /// ACL SETUSER is forbidden, too. This is for users that a node sets at each start.
+    Enforced,
+}
+
 /// Converts the rules of users.
 struct UserConverter<'a> {
     /// Whether new users and selectors may use all channels (setting `acl-pubsub-default`).
@@ -38,9 +47,10 @@ struct UserConverter<'a> {
 }
 
 /// Returns whether clients need no password after the commands were executed.
-pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<bool, Failure> {
+pub(super) fn convert(source: &mut Source, disabled: Disabled, output: &mut Output) -> Result<bool, Failure> {
     let channels = source.take_choice("acl-pubsub-default", &["resetchannels", "allchannels"])?;
-    let (has_all_channels, renamed) = (channels == Some("allchannels"), forbid_renamed(source, output)?);
+    let (has_all_channels, renamed) =
+        (channels == Some("allchannels"), forbid_renamed(source, disabled, output)?);
     let mut converter = UserConverter { has_all_channels, renamed, store: Store::latest(), output };
     let is_default = |user: &&Directive| user.arguments[0] == DEFAULT_USER.as_bytes();
     for user in source.users.iter().filter(|user| !is_default(user)) {
@@ -69,7 +79,7 @@ pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<bool, 
 }
 
 /// Commands cannot be renamed. Returns rules that forbid them instead.
-fn forbid_renamed(source: &Source, output: &mut Output) -> Result<Vec<Rule>, Failure> {
+fn forbid_renamed(source: &Source, disabled: Disabled, output: &mut Output) -> Result<Vec<Rule>, Failure> {
     let mut rules = Vec::new();
     for directive in &source.renamed_commands {
         let [name, new_name] = &directive.arguments[..] else {
@@ -79,18 +89,29 @@ fn forbid_renamed(source: &Source, output: &mut Output) -> Result<Vec<Rule>, Fai
         // The new name is not shown, because it is often a secret.
         let shown = name.escape_ascii();
         let mut denials = counterpart_denials(name);
-        denials.extend(quorate_commands::find_name(&rule[1..]).map(|_| rule.clone()));
+        let command = quorate_commands::find_name(&rule[1..]);
+        denials.extend(command.map(|_| rule.clone()));
         if check_rule(&rule).is_err() && !is_newer_command(name) {
             output.problem(directive, &format!("rename-command: the command {shown} is unknown"));
         } else if denials.is_empty() {
             output.note(&format!("not needed, because the command does not exist: rename-command {shown}"));
-        } else if !name.eq_ignore_ascii_case(new_name) {
+        } else if name.eq_ignore_ascii_case(new_name) {
+            // Nothing is renamed.
+        } else if disabled == Disabled::Reported {
             let text = format!(
                 "rename-command is not supported. The commands below forbid {shown} or its counterpart for \
                  all users, but ACL SETUSER can allow it again"
             );
             output.problem(directive, &text);
             rules.extend(denials);
+        } else if !new_name.is_empty() {
+            let text = format!("rename-command can only disable {shown}, with the new name \"\"");
+            output.problem(directive, &text);
+        } else if command.is_some_and(|command| command.flags.has(Flags::NO_AUTH)) {
+            output.problem(directive, &format!("rename-command cannot disable {shown}"));
+        } else {
+            output.note(&format!("no user may use {shown} and ACL SETUSER, because of rename-command"));
+            rules.extend(denials.into_iter().chain([b"-acl|setuser".to_vec()]));
         }
     }
     Ok(rules)

@@ -9,6 +9,7 @@
 //! not start again with its old id and an empty disk (R18). The first start formats the directory last, after
 //! all steps that may fail, such as listening. So after an error, the same command can be repeated.
 
+pub mod import;
 mod journal;
 mod layout;
 pub mod new_cluster;
@@ -67,6 +68,7 @@ pub(super) fn open(
             format!("a recovery of {directory} was interrupted; run 'quorate recover' again to complete it");
         return Err(Failure::usage_of("recover", message));
     }
+    import::check(data)?;
     // With `--join`: the id of the cluster that has added this node.
     let mut joined_cluster = None;
     if !is_formatted {
@@ -165,6 +167,12 @@ pub(super) fn check_peers(
     // A node that has just joined may not know the members yet. Then there is nothing to compare with.
     if members.is_empty() {
         return Ok(());
+    }
+    if settings.is_alone() && members.len() > 1 {
+        return Err(Failure::usage(format!(
+            "{data} belongs to a cluster of {}, but this node has no address for the others; set QUORATE_PEERS",
+            node_list(&members)
+        )));
     }
     let is_unknown = |id: &&NodeId| !founders.contains(id) && !members.contains(id);
     let unknown: BTreeSet<NodeId> = in_peers.iter().filter(is_unknown).copied().collect();

@@ -6,6 +6,7 @@
 //! refers to it, and a test.
 
 mod example;
+mod for_redis;
 mod sources;
 mod value;
 
@@ -18,6 +19,7 @@ use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
 pub use example::example_file;
+pub use for_redis::read_for_redis;
 use log::warn;
 use quorate_base::budget::Budget;
 use quorate_base::limits::{

@@ -1,16 +1,18 @@
 //! `quorate cli`: sends commands from the arguments, from stdin or from a prompt, and prints the replies. It
-//! behaves like redis-cli.
+//! behaves like redis-cli. Under that name, it also has the exit codes and the messages of redis-cli.
 
 mod bulk;
 mod input;
 mod line_editor;
 mod options;
+mod rdb;
 mod redirection;
 mod reply_mode;
 mod reply_text;
 mod syntax;
 mod url;
 
+use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 use std::thread;
@@ -26,6 +28,16 @@ use quorate_net::Address;
 use quorate_wire::resp::words_of;
 use reply_mode::ReplyMode;
 
+/// Which program the messages and the exit codes are those of.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Manner {
+    Quorate,
+    /// An error reply is no failure, unless `-e` is set. Then it goes to stderr, and ends the program.
+    RedisCli {
+        stops_at_error: bool,
+    },
+}
+
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     if options::asks_for_help(matches) {
@@ -37,8 +49,40 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             "Warning: other users can see a password in -a or -u; prefer QUORATE_PASSWORD or --password-file"
         );
     }
+    run_in_manner(options, Manner::Quorate)
+}
+
+/// Runs the command under the name `redis-cli` or `valkey-cli`. Every failure has the exit code 1, which is
+/// also the only one that a health check of Docker may have.
+pub fn run_as_redis_cli(name: &str, words: &[OsString]) -> ExitCode {
+    let run = || {
+        let usage = |message| Failure::usage_of("cli", message);
+        let matches = arguments::parse(options::redis_cli_command(), words).map_err(usage)?;
+        if options::asks_for_help(&matches) {
+            return show(&arguments::help(options::redis_cli_command(), name));
+        }
+        let options = ReplOptions::of(&matches).map_err(usage)?;
+        if options.warns_of_password {
+            eprintln!(
+                "Warning: Using a password with '-a' or '-u' option on the command line interface may not be \
+                 safe."
+            );
+        }
+        run_in_manner(options, Manner::RedisCli { stops_at_error: matches.get_flag("errors") })
+    };
+    run().unwrap_or_else(|failure| {
+        eprintln!("{}", failure.message);
+        ExitCode::from(EXIT_FAILED)
+    })
+}
+
+fn run_in_manner(options: ReplOptions, manner: Manner) -> Result<ExitCode, Failure> {
     let is_formatted = options.is_formatted.unwrap_or_else(stdout_is_terminal);
-    let access = options.access.read(&options.addresses)?;
+    let mut access = options.access.read(&options.addresses)?;
+    if manner != Manner::Quorate {
+        // Health checks often have the certificate of the server itself in --cacert.
+        access.tls = options.access.read_for_source(&options.addresses[0])?.tls;
+    }
     let ReplOptions { addresses, database, is_resp3, follows_moved, interval, mode, .. } = options;
     let (client, transaction, reply_mode, has_failed) = (None, None, ReplyMode::On, false);
     let mut repl = Repl {
@@ -53,6 +97,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         reply_mode,
         is_formatted,
         has_failed,
+        manner,
     };
     match mode {
         Mode::Command { mut words, reads_stdin, count } => {
@@ -61,6 +106,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         }
         Mode::Scan(options) => repl.has_failed = !bulk::scan(&mut repl, &options, interval)?,
         Mode::Pipe => repl.has_failed = !bulk::pipe(repl.client()?)?,
+        Mode::Rdb(file) => rdb::download(repl.take_client()?, &file)?,
         Mode::Lines => {
             repl.connect()?;
             if io::stdin().is_terminal() {
@@ -93,6 +139,7 @@ struct Repl {
     is_formatted: bool,
     /// Whether there was an error reply.
     has_failed: bool,
+    manner: Manner,
 }
 
 impl Repl {
@@ -102,6 +149,12 @@ impl Repl {
             self.connect()?;
         }
         Ok(self.client.as_mut().expect("it is connected"))
+    }
+
+    /// Like [`Repl::client`], for a caller that uses another protocol afterwards.
+    fn take_client(&mut self) -> Result<Client, Failure> {
+        self.client()?;
+        Ok(self.client.take().expect("it is connected"))
     }
 
     /// Connects to the first node that can be reached, and selects the same database as on the previous
@@ -124,7 +177,17 @@ impl Repl {
         (self.transaction, self.is_watching, self.reply_mode) = (None, false, ReplyMode::On);
         let address = &self.addresses[0];
         let failure = |error| Failure::io(format!("cannot connect to {address}: {error}"));
-        let mut client = Client::connect(address, &self.access, None).map_err(failure)?;
+        let mut client = match self.manner {
+            Manner::Quorate => Client::connect(address, &self.access, None).map_err(failure)?,
+            Manner::RedisCli { .. } => {
+                let (client, is_accepted) = connect_as_redis_cli(address, &self.access)?;
+                if !is_accepted {
+                    self.client = Some(client);
+                    return Ok(());
+                }
+                client
+            }
+        };
         if let Some(database) = &self.database
             && let Reply::Error(error) = client.request(&["SELECT", database]).map_err(failure)?
         {
@@ -165,13 +228,24 @@ impl Repl {
         if !self.reply_mode.advance(command, self.transaction.is_some()) {
             return self.send(command).map(|()| true);
         }
-        let reply = self.request_from_owner(command)?;
+        let is_shutdown = self.manner != Manner::Quorate && command[0].eq_ignore_ascii_case(b"shutdown");
+        let reply = match self.request_from_owner(command) {
+            // The server closes the connection instead of a reply.
+            Err(_) if is_shutdown => return Ok(true),
+            reply => reply?,
+        };
         if command[0].eq_ignore_ascii_case(b"quit") {
             self.client = None;
         }
         self.note_reply(command, &reply);
         let is_error = reply.error().is_some();
-        self.has_failed |= is_error;
+        match (self.manner, reply.error()) {
+            (Manner::Quorate, _) => self.has_failed |= is_error,
+            (Manner::RedisCli { stops_at_error: true }, Some(error)) => {
+                return Err(Failure::io(String::from_utf8_lossy(error)));
+            }
+            (Manner::RedisCli { .. }, _) => {}
+        }
         if is_error && was_off {
             self.reply_mode = ReplyMode::Off;
         }
@@ -265,7 +339,7 @@ impl Repl {
         while let Some(line) = input::read_line(&mut io::stdin().lock())? {
             match words_of(&line) {
                 None => {
-                    self.has_failed = true;
+                    self.has_failed |= self.manner == Manner::Quorate;
                     show("Invalid argument(s)\n")?;
                 }
                 Some(command) if command.is_empty() => {}
@@ -310,6 +384,22 @@ impl Repl {
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// Connects and authenticates. Also returns whether the password was accepted: redis-cli reports a wrong one,
+/// and sends its command nevertheless.
+fn connect_as_redis_cli(address: &Address, access: &Access) -> Result<(Client, bool), Failure> {
+    let failure = |error: io::Error| {
+        let (address, error) = (address.to_string(), error.to_string());
+        let place = address.split_once(':').unwrap_or_default().1;
+        let reason = error.split(" (os error").next().unwrap_or_default();
+        Failure::io(format!("Could not connect to Redis at {place}: {reason}"))
+    };
+    let mut client = Client::open(address, &access.tls, None).map_err(failure)?;
+    let reply = access.login.as_ref().map(|login| client.authenticate(login)).transpose().map_err(failure)?;
+    let error = reply.as_ref().and_then(Reply::error);
+    error.inspect(|error| eprintln!("AUTH failed: {}", String::from_utf8_lossy(error)));
+    Ok((client, error.is_none()))
 }
 
 /// How many replies to a command follow the first one. UNSUBSCRIBE has a reply for each channel. After
@@ -362,6 +452,7 @@ mod tests {
             reply_mode: ReplyMode::On,
             is_formatted: false,
             has_failed: false,
+            manner: Manner::Quorate,
         };
         let [ok, queued] = ["OK", "QUEUED"].map(|text| Value::Plain(Reply::Status(text.into())));
         let array = |elements| Value::Aggregate(Aggregate::Array, elements);

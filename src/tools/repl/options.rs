@@ -1,9 +1,9 @@
 //! The command line of `quorate cli`. It has the options of the other tools, and those of redis-cli.
 
-use std::env;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
+use std::{env, fs};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
@@ -25,7 +25,7 @@ Examples:
 const NOTES: &str = "\
 After SUBSCRIBE and MONITOR, messages are printed until you press Ctrl-C.
 
-Without another password, that in REDISCLI_AUTH is used.
+Without another password, that in REDISCLI_AUTH or VALKEYCLI_AUTH is used.
 
 The prompt shows the syntax of commands, completes them with the tab key, and stores them in \
 ~/.quorate_history, except for those with passwords.
@@ -62,10 +62,13 @@ pub fn command() -> Command {
                 .value_parser(value_parser!(OsString)),
             option("count", "N", "with --scan: keys per request (default: 1000)"),
             switch("pipe", pipe),
+            option("rdb", "FILE", "write all keys and functions to an RDB file; -: to stdout"),
+            option("eval", "FILE", "run a Lua script; COMMAND is its keys, a comma, and its arguments")
+                .conflicts_with_all(["scan", "pipe", "rdb"]),
             letter('c', switch("cluster", "follow MOVED to other shards, except after MULTI or WATCH")),
             letter('e', switch("errors", "has no effect: an error reply always causes exit code 1")),
         ])
-        .group(ArgGroup::new("mode").args(["command", "scan", "pipe"]))
+        .group(ArgGroup::new("mode").args(["command", "scan", "pipe", "rdb"]))
         .args(connection_arguments().map(|argument| argument.help_heading("Connection")))
         .args(AccessOptions::arguments())
         .mut_arg("tls-ca", |ca| ca.visible_alias("cacert"))
@@ -79,6 +82,16 @@ pub fn command() -> Command {
             switch("no-auth-warning", "do not warn of a password on the command line"),
         ])
         .after_help(NOTES)
+}
+
+/// The command line under the name `redis-cli`.
+pub(super) fn redis_cli_command() -> Command {
+    let timeout = "has no effect: an attempt to connect ends after 2 seconds";
+    command()
+        .before_help(None::<&str>)
+        .after_help("Exit codes: 0 success, or an error reply without -e, 1 any other failure")
+        .mut_arg("errors", |errors| errors.help("exit with 1 after an error reply"))
+        .arg(letter('t', option("timeout", "SECONDS", timeout)).help_heading("Connection"))
 }
 
 fn connection_arguments() -> [Arg; 7] {
@@ -125,6 +138,8 @@ pub(super) enum Mode {
     /// Lists keys. The words are the options of SCAN.
     Scan(Vec<Vec<u8>>),
     Pipe,
+    /// Writes an RDB file with this name.
+    Rdb(String),
 }
 
 #[derive(Debug)]
@@ -182,7 +197,8 @@ fn bytes(matches: &ArgMatches, name: &str) -> Option<Vec<u8>> {
 /// The password in the variable of redis-cli, unless there is one in a file or in our own variable.
 fn redis_cli_password(matches: &ArgMatches) -> Option<Vec<u8>> {
     let has_other = matches.contains_id("password-file") || env::var_os(PASSWORD_VARIABLE).is_some();
-    env::var_os("REDISCLI_AUTH").filter(|password| !has_other && !password.is_empty()).map(OsString::into_vec)
+    let mut passwords = ["REDISCLI_AUTH", "VALKEYCLI_AUTH"].into_iter().filter_map(env::var_os);
+    passwords.find(|password| !has_other && !password.is_empty()).map(OsString::into_vec)
 }
 
 /// The address that the options of redis-cli describe. `None` if there are no such options.
@@ -207,7 +223,11 @@ fn redis_cli_address(matches: &ArgMatches, url: Option<&RedisUrl>) -> Option<Str
 }
 
 fn mode(matches: &ArgMatches) -> Result<Mode, String> {
-    let words: Vec<Vec<u8>> = values(matches, "command").into_iter().map(OsString::into_vec).collect();
+    let mut words: Vec<Vec<u8>> = values(matches, "command").into_iter().map(OsString::into_vec).collect();
+    if let Some(file) = value::<String>(matches, "eval") {
+        let script = fs::read(&file).map_err(|error| format!("cannot read {file}: {error}"))?;
+        words = evaluation(script, words);
+    }
     let is_set = |name| matches.contains_id(name);
     if !matches.get_flag("scan") && (is_set("pattern") || is_set("count")) {
         return Err("--pattern and --count need --scan".to_owned());
@@ -221,12 +241,24 @@ fn mode(matches: &ArgMatches) -> Result<Mode, String> {
         Mode::Scan([b"COUNT".to_vec(), count].into_iter().chain(pattern.into_iter().flatten()).collect())
     } else if matches.get_flag("pipe") {
         Mode::Pipe
+    } else if let Some(file) = value(matches, "rdb") {
+        Mode::Rdb(file)
     } else if words.is_empty() {
         Mode::Lines
     } else {
         let count = value(matches, "repeat").map_or(1, |count: i64| count.try_into().unwrap_or(u64::MAX));
         Mode::Command { words, reads_stdin: matches.get_flag("stdin"), count }
     })
+}
+
+/// The command EVAL. In `words`, a comma separates the keys from the arguments.
+fn evaluation(script: Vec<u8>, mut words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    let comma = words.iter().position(|word| word == b",");
+    let keys = comma.unwrap_or(words.len()).to_string();
+    if let Some(at) = comma {
+        words.remove(at);
+    }
+    [vec![b"EVAL".to_vec(), script, keys.into_bytes()], words].concat()
 }
 
 #[cfg(test)]

@@ -1,0 +1,329 @@
+//! The configuration of a node that runs under the name `redis-server`.
+//!
+//! The conversion is that of `quorate import-config`, but nobody checks the result. So each problem is an
+//! error, and so is a directive that would make Redis another kind of server, such as a replica.
+
+use std::ffi::{OsStr, OsString};
+use std::io::Read;
+use std::net::UdpSocket;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use log::LevelFilter;
+use quorate_console::{EXIT_USAGE, Failure};
+use quorate_store::Database;
+use serde_json::Value;
+
+use super::output::Output;
+use super::source::{Directive, Line, Source, lines};
+use super::users::Disabled;
+use super::{command_line, files, limits, missing, network, users};
+
+/// Directives that are settings of a node, with the same names and values.
+const SAME_SETTINGS: &[&str] = &[];
+
+/// Directives that a node executes like CONFIG SET when it starts.
+const SET_AT_START: &[&str] = &[
+    "acllog-max-len",
+    "client-query-buffer-limit",
+    "latency-monitor-threshold",
+    "maxmemory-clients",
+    "slowlog-log-slower-than",
+    "slowlog-max-len",
+    "timeout",
+    "tracking-table-max-keys",
+];
+
+/// Directives that a node cannot honour, with the value that has no effect, and what to do instead.
+const REFUSED: &[(&str, &str, &str)] = &[
+    ("replicaof", "no one", "add a member to the cluster, or use 'quorate import --follow'"),
+    ("slaveof", "no one", "add a member to the cluster, or use 'quorate import --follow'"),
+    ("cluster-enabled", "no", "import a Redis Cluster with 'quorate import --from'"),
+    ("sentinel", "", "the nodes elect their leader, and answer the requests for a Sentinel"),
+    ("loadmodule", "", "there are no modules"),
+    ("loadmodule-ex", "", "there are no modules"),
+];
+
+/// The beginnings of the directives for TLS that do not decide which clients can connect.
+const TLS_TUNING: &[&str] =
+    &["tls-session-", "tls-client-", "tls-replication", "tls-cluster", "tls-dh-", "tls-prefer-", "tls-auto-"];
+
+/// A name and a value.
+type Pair = (String, String);
+
+/// What a configuration of Redis means for a node.
+#[derive(Debug)]
+pub struct RedisServer {
+    /// All directives, from which [`RedisServer::of_text`] gets the same result.
+    pub text: Vec<u8>,
+    /// Settings of the node.
+    pub settings: Vec<Pair>,
+    /// Whether a directive has chosen the addresses in the setting `client`.
+    pub has_addresses: bool,
+    /// The name and the rules of each user, as for ACL SETUSER in a new cluster.
+    pub users: Vec<Vec<Vec<u8>>>,
+    /// Whether clients can use the user `default` without a password.
+    pub needs_no_password: bool,
+    /// The arguments of CONFIG SET.
+    pub config: Vec<Pair>,
+    /// Where Redis has its data.
+    pub files: DataFiles,
+    /// How the process runs.
+    pub process: Process,
+    /// The directives that have no effect, with the reasons.
+    pub notes: Vec<String>,
+    /// Differences that clients can notice.
+    pub warnings: Vec<String>,
+}
+
+/// The files in which Redis stores its data. They need not exist.
+#[derive(Debug)]
+pub struct DataFiles {
+    /// The directory that contains the others.
+    pub directory: PathBuf,
+    /// The RDB file.
+    pub dump: PathBuf,
+    /// The single append-only file of Redis before version 7.
+    pub append_only_file: PathBuf,
+    /// The manifest in the directory of the append-only files.
+    pub manifest: PathBuf,
+    /// Whether Redis loads the append-only files instead of the RDB file.
+    pub is_append_only: bool,
+}
+
+/// The directives about the process and its log.
+#[derive(Debug)]
+pub struct Process {
+    /// `loglevel`
+    pub log_level: LevelFilter,
+    /// `logfile`
+    pub log_file: Option<PathBuf>,
+    /// `pidfile`
+    pub pid_file: Option<PathBuf>,
+    /// `daemonize`
+    pub is_daemon: bool,
+}
+
+impl RedisServer {
+    /// Reads the command line of a server that is started in `directory`, and the files that it names.
+    pub fn of_arguments(arguments: &[OsString], stdin: impl Read, directory: &Path) -> Result<Self, Failure> {
+        convert(&command_line::lines_of(arguments, stdin)?, directory)
+    }
+
+    /// Reads [`RedisServer::text`].
+    pub fn of_text(text: &[u8], directory: &Path) -> Result<Self, Failure> {
+        convert(&lines(Path::new("the configuration"), text)?, directory)
+    }
+}
+
+fn convert(lines: &[Line], directory: &Path) -> Result<RedisServer, Failure> {
+    let mut output = Output::default();
+    let mut source = files::read_at_start(lines, directory, &mut output)?;
+    let has = |name: &&str| source.settings.contains_key(*name);
+    let has_addresses = ["bind", "port", "tls-port", "unixsocket"].iter().any(has);
+    let (files, process) = (take_files(&mut source)?, take_process(&mut source)?);
+    let warnings = take_databases(&mut source)?.into_iter().collect();
+    keep_existing_addresses(&mut source)?;
+    drop_unused_socket_permissions(&mut source);
+    let mut settings = take_pairs(&mut source, SAME_SETTINGS);
+    let mut config = take_pairs(&mut source, SET_AT_START);
+    network::convert(&mut source, &mut output)?;
+    limits::convert(&mut source, &mut output)?;
+    if let Some(choice) = source.take_choice("protected-mode", &["yes", "no"])? {
+        output.set("protected-mode", choice == "yes", "");
+    }
+    let needs_no_password = users::convert(&mut source, Disabled::Enforced, &mut output)?;
+    refuse_unsupported(&mut source, &mut output)?;
+    missing::note_missing(source.settings, &mut output);
+    if !output.problems().is_empty() {
+        let message =
+            format!("a node cannot honour this configuration:\n  {}", output.problems().join("\n  "));
+        return Err(Failure { code: EXIT_USAGE, message });
+    }
+    settings.extend(output.settings.iter().map(|(name, value, _)| ((*name).to_owned(), text_of(value))));
+    let (users, others): (Vec<_>, _) = output.commands.into_iter().partition(|words| words[0] == b"ACL");
+    let word = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
+    config.extend(others.iter().map(|words| (word(&words[2]), word(&words[3]))));
+    Ok(RedisServer {
+        text: source.text,
+        settings,
+        has_addresses,
+        users: users.into_iter().map(|words| words[2..].to_vec()).collect(),
+        needs_no_password,
+        config,
+        files,
+        process,
+        notes: output.notes,
+        warnings,
+    })
+}
+
+/// The value of a setting, as in a flag.
+fn text_of(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(values) => values.iter().map(text_of).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
+    }
+}
+
+/// Removes the directives with these names, and returns them with their values.
+fn take_pairs(source: &mut Source, names: &[&str]) -> Vec<Pair> {
+    let mut take = |name: &str| {
+        let directives = match name {
+            "client-output-buffer-limit" => std::mem::take(&mut source.output_buffer_limits),
+            _ => source.settings.remove(name).into_iter().collect(),
+        };
+        let words: Vec<Vec<u8>> = directives.into_iter().flat_map(|directive| directive.arguments).collect();
+        (!words.is_empty())
+            .then(|| (name.to_owned(), String::from_utf8_lossy(&words.join(&b' ')).into_owned()))
+    };
+    names.iter().filter_map(|name| take(name)).collect()
+}
+
+fn take_files(source: &mut Source) -> Result<DataFiles, Failure> {
+    source.settings.remove("dir");
+    let mut take = |name: &str, default: &str| -> Result<OsString, Failure> {
+        let Some(directive) = source.settings.remove(name) else { return Ok(default.into()) };
+        let value = directive.value()?;
+        if value.contains(&b'/') || name == "appenddirname" && matches!(value, b"" | b"." | b"..") {
+            return Err(directive.invalid(format_args!("{name} must be a name, not a path")));
+        }
+        Ok(OsStr::from_bytes(value).to_owned())
+    };
+    let (dump, file) = (take("dbfilename", "dump.rdb")?, take("appendfilename", "appendonly.aof")?);
+    let folder = take("appenddirname", "appendonlydir")?;
+    let directory: PathBuf = source.directory.components().collect();
+    Ok(DataFiles {
+        dump: directory.join(dump),
+        append_only_file: directory.join(&file),
+        manifest: directory.join(folder).join(file).with_added_extension("manifest"),
+        is_append_only: source.take_choice("appendonly", &["yes", "no"])? == Some("yes"),
+        directory,
+    })
+}
+
+fn take_process(source: &mut Source) -> Result<Process, Failure> {
+    let mut take_path = |name| -> Result<Option<PathBuf>, Failure> {
+        let Some(directive) = source.take_used(name)? else { return Ok(None) };
+        Ok(Some(source.directory.join(directive.path()?)))
+    };
+    let (log_file, pid_file) = (take_path("logfile")?, take_path("pidfile")?);
+    let levels = ["debug", "verbose", "notice", "warning", "nothing"];
+    let log_level = match source.take_choice("loglevel", &levels)? {
+        Some("debug") => LevelFilter::Debug,
+        Some("warning") => LevelFilter::Warn,
+        Some("nothing") => LevelFilter::Off,
+        _ => LevelFilter::Info,
+    };
+    let is_daemon = source.take_choice("daemonize", &["yes", "no"])? == Some("yes");
+    Ok(Process { log_level, log_file, pid_file, is_daemon })
+}
+
+/// Returns a warning if Redis would have another number of databases.
+fn take_databases(source: &mut Source) -> Result<Option<String>, Failure> {
+    let wanted = source.take("databases", "a number", |text| text.parse::<usize>().ok())?;
+    let warning = |wanted| format!("databases is {wanted}, but a node always has {}", Database::COUNT);
+    Ok(wanted.filter(|wanted| *wanted != Database::COUNT).map(warning))
+}
+
+/// Removes the optional addresses in `bind` that this machine does not have, and makes the others required.
+fn keep_existing_addresses(source: &mut Source) -> Result<(), Failure> {
+    let all = || Directive { place: "bind".into(), name: "bind".into(), arguments: vec![b"* -::*".to_vec()] };
+    let bind = source.settings.entry("bind".to_owned()).or_insert_with(all);
+    let exists = |host: &str| match host {
+        "*" => true,
+        "::*" => UdpSocket::bind(("::", 0)).is_ok(),
+        _ => UdpSocket::bind((host, 0)).is_ok(),
+    };
+    let existing = |word: String| match word.strip_prefix('-') {
+        Some(host) => exists(host).then(|| host.into()),
+        None => Some(word.into_bytes()),
+    };
+    bind.arguments = bind.values()?.into_iter().filter_map(existing).collect();
+    Ok(())
+}
+
+/// Removes the directives about a Unix socket that have no effect in Redis.
+fn drop_unused_socket_permissions(source: &mut Source) {
+    let is_default = |directive: &Directive| directive.arguments.iter().flatten().all(|byte| *byte == b'0');
+    let has_socket = source.settings.get("unixsocket").is_some_and(|it| it.arguments != [b""]);
+    let is_permission = |name: &str| ["unixsocketperm", "unixsocketgroup"].contains(&name);
+    source.settings.retain(|name, directive| !is_permission(name) || has_socket && !is_default(directive));
+}
+
+/// Reports the remaining directives that restrict access, or that make Redis another kind of server.
+fn refuse_unsupported(source: &mut Source, output: &mut Output) -> Result<(), Failure> {
+    for (name, harmless, remedy) in REFUSED {
+        if let Some(directive) = source.settings.remove(*name)
+            && (harmless.is_empty() || directive.values()?.join(" ") != *harmless)
+        {
+            output.problem(&directive, &format!("{name} is not supported: {remedy}"));
+        }
+    }
+    let has_tls = output.settings.iter().any(|(name, ..)| *name == "tls-client-certificates");
+    let restricts = |name: &String, _: &mut Directive| {
+        let is_tuning = TLS_TUNING.iter().any(|start| name.starts_with(start));
+        name.starts_with("unixsocket") || has_tls && name.starts_with("tls-") && !is_tuning
+    };
+    for (_, directive) in source.settings.extract_if(.., restricts) {
+        let text = format!("{} is not supported, and may restrict access", directive.shown_name());
+        output.problem(&directive, &text);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn convert(text: &str) -> Result<RedisServer, Failure> {
+        RedisServer::of_text(text.as_bytes(), Path::new("/start"))
+    }
+
+    fn client(text: &str) -> String {
+        convert(text).unwrap().settings.into_iter().find(|(name, _)| name == "client").unwrap().1
+    }
+
+    #[test]
+    fn a_node_listens_only_where_redis_would() {
+        assert!(client("").starts_with("tcp:0.0.0.0:6379"));
+        assert_eq!(client("bind -127.0.0.1\nport 7000"), "tcp:127.0.0.1:7000");
+        assert_eq!(client("port 0\ndir run\nunixsocket s\nunixsocketperm 0"), "unix:/start/run/s");
+        assert_eq!(client("port 0\ntls-port 1\nbind 127.0.0.1\ntls-session-caching no"), "tls:127.0.0.1:1");
+    }
+
+    #[test]
+    fn a_directive_that_cannot_be_honoured_is_named() {
+        for (text, name) in [
+            ("port 0", "no address"),
+            ("replicaof 127.0.0.1 6379", "replicaof"),
+            ("cluster-enabled yes", "cluster-enabled"),
+            ("loadmodule json.so", "loadmodule"),
+            ("sentinel monitor a 127.0.0.1 6379 2", "sentinel"),
+            ("rename-command CONFIG secret", "rename-command"),
+            ("rename-command AUTH \"\"", "rename-command"),
+            ("unixsocket /s\nunixsocketgroup staff", "unixsocketgroup"),
+            ("tls-port 1\ntls-protocols TLSv1.3", "tls-protocols"),
+            ("tls-port 1\ntls-future-check yes", "tls-future-check"),
+            ("aclfile missing.acl", "missing.acl"),
+            ("user a on >secret +nonsense", "+nonsense"),
+            ("requirepas secret", "requirepas"),
+            ("requirepass", "requirepass"),
+        ] {
+            let message = convert(text).unwrap_err().message;
+            assert!(message.contains(name) && !message.contains("secret"), "{text}: {message}");
+        }
+    }
+
+    #[test]
+    fn tuning_is_named_and_the_text_has_the_same_meaning() {
+        let text = "# a\ndir a\ndir b\nreplicaof NO ONE\nhz 20\ntimeout 5\ndatabases 32\nappendfilename x";
+        let server = convert(text).unwrap();
+        assert!(server.notes.concat().ends_with(": hz") && server.warnings[0].contains("databases is 32"));
+        assert_eq!(server.config, [("timeout".to_owned(), "5".to_owned())]);
+        assert_eq!(server.files.manifest, Path::new("/start/a/b/appendonlydir/x.manifest"));
+        let again = RedisServer::of_text(&server.text, Path::new("/start")).unwrap();
+        assert_eq!(format!("{again:?}"), format!("{server:?}"));
+    }
+}

@@ -1,8 +1,8 @@
 //! `redis-server` and `valkey-server`: runs a node with the command line and the configuration of Redis.
 //!
 //! The program reads the configuration, and executes itself again with the directives in a variable instead
-//! of arguments. So other users cannot see a password in the list of processes, as with Redis, and a node that
-//! restarts itself still has the directives that came from stdin.
+//! of arguments. So other users cannot see a password in the list of processes, as with Redis, and a node
+//! that restarts itself still has the directives that came from stdin.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, OpenOptions};

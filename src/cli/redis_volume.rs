@@ -58,8 +58,8 @@ pub(crate) fn prepare(files: &DataFiles, settings: &Settings) -> Result<(), Fail
     }
     let Some(set) = find(files)?.pop() else { return Ok(()) };
     Err(refusal(&format!(
-        "{} would not be loaded, because a node with peers gets its data from the others. To create a cluster \
-         with this data, start the node once without peers. To join one, move the data away",
+        "{} would not be loaded, because a node with peers gets its data from the others. To create a \
+         cluster with this data, start the node once without peers. To join one, move the data away",
         set.whole.display()
     )))
 }

@@ -170,7 +170,7 @@ pub(super) fn check_peers(
     }
     if settings.is_alone() && members.len() > 1 {
         return Err(Failure::usage(format!(
-            "{data} belongs to a cluster of {}, but this node has no address for the others; set QUORATE_PEERS",
+            "{data} belongs to a cluster of {}, but the others cannot reach this node; set QUORATE_PEERS",
             node_list(&members)
         )));
     }

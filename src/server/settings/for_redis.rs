@@ -44,8 +44,8 @@ pub fn read_for_redis(
     let mut settings = Settings::parse(&given)?;
     if settings.bootstrap {
         return Err(usage(format!(
-            "bootstrap is set by {}, so a member that has lost its disk would create a new cluster. Start one \
-             node without it and without peers, and add the others as in docs/migration.md",
+            "bootstrap is set by {}, so a member that has lost its disk would create a new cluster. Start \
+             one node without it and without peers, and add the others as in docs/migration.md",
             given.source("bootstrap")
         )));
     }

@@ -148,7 +148,8 @@ impl Declaration {
         let is_present = |(name, user): (&str, &User)| {
             present.get(name).is_some_and(|found| User { created: user.created, ..found.clone() } == *user)
         };
-        !self.commands.is_empty() && !(self.users.iter().all(is_present) && self.removed(present).is_empty())
+        let are_equal = self.users.iter().all(is_present) && self.removed(present).is_empty();
+        !self.commands.is_empty() && !are_equal
     }
 
     /// The names of the users that must be removed.

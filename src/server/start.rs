@@ -28,6 +28,7 @@ use signal_hook::iterator::Signals;
 
 use super::allocator::Pages;
 use super::certificates::Certificates;
+use super::declared::Declaration;
 use super::event_loop::{EventLoop, LoopState, WAKE};
 use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
@@ -100,6 +101,8 @@ pub(super) struct Options {
     pub(super) for_sentinel: Option<[ClientAddresses; 2]>,
     /// The version of Redis that clients are told; empty for the default.
     pub(super) redis_version: String,
+    /// What the node sets when it starts, because a configuration of Redis declares it.
+    pub(super) declaration: Option<Declaration>,
 }
 
 impl Default for Options {
@@ -111,6 +114,7 @@ impl Default for Options {
             roles: Vec::new(),
             for_sentinel: None,
             redis_version: String::new(),
+            declaration: None,
         }
     }
 }
@@ -153,14 +157,13 @@ fn snapshot_schedule(growth_min: u64, storage: &Storage<Directory>) -> SnapshotS
 
 /// Runs a node on this thread until it has shut down or halted.
 pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<()> {
-    let io_threads = options.io_threads;
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
     let schedule = snapshot_schedule(setup.snapshot_bytes, &storage);
     let Storage { recovered, store, writer, snapshots, findings, .. } = storage;
     let log_bytes = writer.stored_bytes();
-    let (clients_max, sockets_max) = limit_clients(&listeners, &peers, io_threads, setup.clients_max);
+    let (clients_max, sockets_max) = limit_clients(&listeners, &peers, options.io_threads, setup.clients_max);
     let poll = Poll::new()?;
     let waker = Waker::new(poll.registry(), WAKE)?;
     let (to_node, reports) = mailbox(MAILBOX_BATCHES_MAX, Some(waker));
@@ -175,7 +178,7 @@ pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<(
     // The thread for the certificates ends when this sender is dropped.
     let to_certificates = start_certificates(&host, setup.certificates, to_node.clone(), clock)?;
     let jobs = JobThreads::start_first(&host, to_node.clone())?;
-    let io = IoThreads::start(&host, io_threads, sockets_max, &to_node, clock)?;
+    let io = IoThreads::start(&host, options.io_threads, sockets_max, &to_node, clock)?;
     match &host {
         Host::Process => listen_to_signals(signals, to_node, to_certificates.clone())?,
         Host::Embedded(embedded) => embedded.attach(to_node),
@@ -202,7 +205,7 @@ pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<(
         seed,
     };
     let node = create_node(node, findings, clock, &options);
-    let (snapshots, state, host_names) = (to_snapshots, LoopState::default(), HostNames::new(to_lookups));
+    let (snapshots, host_names) = (to_snapshots, HostNames::new(to_lookups));
     EventLoop {
         host,
         poll,
@@ -220,7 +223,7 @@ pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<(
         pages,
         host_names,
         on_ready,
-        state,
+        state: LoopState::new(options.declaration),
     }
     .run()
 }
@@ -270,7 +273,9 @@ fn log_addresses(listeners: &Listeners, clients_max: usize) {
         texts.join(", ")
     };
     info!("listening for clients at {}; client limit: {clients_max}", addresses(&listeners.clients));
-    info!("listening for other nodes at {}", addresses(&listeners.peers));
+    if !listeners.peers.is_empty() {
+        info!("listening for other nodes at {}", addresses(&listeners.peers));
+    }
     if !listeners.http.is_empty() {
         info!("listening for HTTP at {}", addresses(&listeners.http));
     }

@@ -22,8 +22,8 @@ use quorate_server::settings::{self, Settings};
 
 use crate::redis_volume;
 
-/// The text before each address in the setting `client`, which gives its listener a role.
-const LISTENER_ROLE: &str = "";
+/// The text before each address in the setting `client`, which makes its listener a single server.
+const LISTENER_ROLE: &str = "single=";
 
 /// The version of Redis that `--version` reports.
 pub(crate) const VERSION: &str = "8.8.0";

@@ -148,14 +148,14 @@ impl Comparison {
         let number = self.connections[other].number;
         let [found, expected] = [0, 1].map(|side| {
             let reply = self.connections[at].ends[side].run(&line.replace('#', &self.ids[number][side]));
-            self.comparable(line, reply, side)
+            self.comparable(line, &reply, side)
         });
         assert_eq!(found, expected, "{line} of connection {at}");
         found
     }
 
     /// A reply without the ids, and without an order that Redis does not promise.
-    fn comparable(&self, line: &str, reply: Reply, side: usize) -> String {
+    fn comparable(&self, line: &str, reply: &Reply, side: usize) -> String {
         let label = |id: &str| {
             self.ids.iter().rposition(|ids| ids[side] == id).map_or(id.into(), |it| format!("#{it}"))
         };
@@ -165,7 +165,7 @@ impl Comparison {
             ("flags", flags) => Some(format!("flags={}", flags.replace(|it| !"Pxbt".contains(it), ""))),
             (name, _) => FIELDS.contains(&name).then(|| field.to_owned()),
         };
-        let mut parts: Vec<String> = match &reply {
+        let mut parts: Vec<String> = match reply {
             Reply::Bulk(_) if line.starts_with("CLIENT LIST") || line == "CLIENT INFO" => {
                 let text = reply.text();
                 let describe = |line: &str| line.split(' ').filter_map(field).collect::<Vec<_>>().join(" ");

@@ -137,7 +137,8 @@ fn convert(lines: &[Line], directory: &Path) -> Result<RedisServer, Failure> {
             format!("a node cannot honour this configuration:\n  {}", output.problems().join("\n  "));
         return Err(Failure { code: EXIT_USAGE, message });
     }
-    let settings = output.settings.iter().map(|(name, value, _)| ((*name).to_owned(), text_of(value))).collect();
+    let settings =
+        output.settings.iter().map(|(name, value, _)| ((*name).to_owned(), text_of(value))).collect();
     let (users, others): (Vec<_>, _) = output.commands.into_iter().partition(|words| words[0] == b"ACL");
     let word = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     config.extend(others.iter().map(|words| (word(&words[2]), word(&words[3]))));

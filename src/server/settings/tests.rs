@@ -61,6 +61,8 @@ fn only_the_data_directory_is_required() {
         id: 1,
         data: "d".to_owned(),
         client: vec![address("tcp:localhost:6379")],
+        client_roles: vec![ListenerRole::Mixed],
+        redis_version: String::new(),
         peer: vec![address("tcp:127.0.0.1:16379")],
         http: Vec::new(),
         etcd: Vec::new(),
@@ -97,7 +99,8 @@ fn only_the_data_directory_is_required() {
 
 #[test]
 fn every_flag_sets_its_field() {
-    let line = "--id 2 --data d --client unix:/c --client tcp:127.0.0.1:7 --peer unix:/p --peer=unix:/q \
+    let line = "--id 2 --data d --client unix:/c --client single=tcp:127.0.0.1:7 --peer unix:/p \
+                --peer=unix:/q --redis-version 8.2.1 \
                 --http 127.0.0.1:8 --etcd tls:127.0.0.1:9 --peers 3=unix:/z,2=unix:/y,1=unix:/x \
                 --peer-secret-file /s --cluster red --client-announce db:7 --subscriber-bytes-max 1m \
                 --bootstrap --election-timeout 300 --heartbeat 100 --snapshot-bytes 2m \
@@ -110,6 +113,8 @@ fn every_flag_sets_its_field() {
         id: 2,
         data: "d".to_owned(),
         client: vec![address("unix:/c"), address("tcp:127.0.0.1:7")],
+        client_roles: vec![ListenerRole::Mixed, ListenerRole::Single],
+        redis_version: "8.2.1".to_owned(),
         peer: vec![address("unix:/p"), address("unix:/q")],
         http: vec![address("tcp:127.0.0.1:8")],
         etcd: vec![address("tls:127.0.0.1:9")],

@@ -149,7 +149,7 @@ impl Clients {
             ClientsRequest::KillAddress(_) if result.count == 0 => reply.error("ERR No such client"),
             ClientsRequest::KillAddress(_) => reply.ok(),
             ClientsRequest::Info | ClientsRequest::List(_) => {
-                reply.verbatim(*b"txt", result.lines.as_bytes())
+                reply.verbatim(*b"txt", result.lines.as_bytes());
             }
             _ => reply.integer(i64::try_from(result.count).unwrap_or(i64::MAX)),
         });

@@ -130,7 +130,7 @@ impl RedisPort {
                 self.sum_totals();
             }
             ClientsMessage::Question(number, question) => {
-                self.answer_node(now, (from, number), question, cluster)
+                self.answer_node(now, (from, number), question, cluster);
             }
             ClientsMessage::Answer(number, answer) => self.add_answer(from, number, &answer),
             ClientsMessage::Invalidation { reader, target, keys } => {

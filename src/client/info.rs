@@ -14,8 +14,8 @@ pub fn parse_database<'a>(name: &'a str, text: &str) -> Option<(&'a str, u64)> {
     Some((name.strip_prefix("db")?, keys.parse().ok()?))
 }
 
-/// The ids and client addresses of all nodes. `None` unless the listener is a single server or a Sentinel, which lack
-/// CLUSTER NODES.
+/// The ids and client addresses of all nodes. `None` unless the listener is a single server or a Sentinel,
+/// which lack CLUSTER NODES.
 pub fn parse_client_addresses(fields: &BTreeMap<String, String>) -> Option<Vec<(u16, &str)>> {
     let entries = fields.get("client_addresses")?.split(',').filter_map(|entry| entry.split_once('='));
     Some(entries.filter_map(|(id, address)| Some((id.parse().ok()?, address))).collect())

@@ -112,7 +112,8 @@ pub(super) fn info(node: &NodeInfo) -> String {
         let status = if flags == "master" { "ok" } else { "odown" };
         let replicas = count - 1;
         format!(
-            "master0:name={name},status={status},address={host}:{port},slaves={replicas},sentinels={count}\r\n"
+            "master0:name={name},status={status},address={host}:{port},slaves={replicas},\
+             sentinels={count}\r\n"
         )
     };
     let master = find_master(node).filter(|_| has_all_slots(node)).map(line);

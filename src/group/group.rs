@@ -279,13 +279,8 @@ impl Group {
             }
             PeerMessage::Response(attempt, response) => {
                 self.activity += 1;
-                let executed = self.executed_by_leader.filter(|(node, _)| *node == from);
-                self.pending.receive_response(
-                    now.monotonic,
-                    (from, attempt),
-                    response,
-                    executed.map(|(_, index)| index),
-                );
+                let executed = self.executed_by_leader.filter(|(node, _)| *node == from).map(|it| it.1);
+                self.pending.receive_response(now.monotonic, (from, attempt), response, executed);
             }
             PeerMessage::NoSpace(attempt) => {
                 if let Some(number) = self.pending.request_of(attempt, from) {

@@ -122,9 +122,9 @@ fn reachable_address(settings: &Settings, listener: &Listener) -> Option<String>
     {
         if peer_socket.ip().is_loopback() {
             warn!(
-                "clients on other machines can connect to port {port}, but Sentinel, cluster and etcd clients \
-                 are then told to use {peer_host}: set client-announce to the HOST:PORT at which they reach \
-                 this node"
+                "clients on other machines can connect to port {port}, but Sentinel, cluster and etcd \
+                 clients are then told to use {peer_host}: set client-announce to the HOST:PORT at which \
+                 they reach this node"
             );
         }
         host = peer_host;
@@ -132,8 +132,8 @@ fn reachable_address(settings: &Settings, listener: &Listener) -> Option<String>
     Some(with_port(&host, port))
 }
 
-/// The host of an address. With TLS it is the name, for which the certificate is valid. Otherwise it is the IP
-/// address, because clients may not be able to look up a name that only the nodes use.
+/// The host of an address. With TLS it is the name, for which the certificate is valid. Otherwise it is the
+/// IP address, because clients may not be able to look up a name that only the nodes use.
 fn host_and_socket(address: &Address, is_for_tls: bool) -> Option<(String, SocketAddr)> {
     match address {
         Address::Unix(_) => None,

@@ -104,9 +104,8 @@ fn serve_in(
     let mut listeners = Listeners { tls, ..Listeners::default() };
     let opened = data_directory::open(settings, &secret, (&mut listeners, &mut certificates), &mut signals)?;
     let Some(Opened { mut files, node, is_new }) = opened else { return Ok(()) };
-    let NodeIdentity { identity, founders } = node;
+    let (NodeIdentity { identity, founders }, versions) = (node, supported_versions());
     let recorded_peers = files.read_peers().map_err(|error| data_directory::file_failure(data, &error))?;
-    let versions = supported_versions();
     let storage = open_storage(data, identity, versions, Executor::Node, None).and_then(reserve_space)?;
     if !is_new {
         data_directory::check_peers(settings, &founders, &members(&storage.recovered, &founders))?;
@@ -119,6 +118,7 @@ fn serve_in(
         warn_of_protected_mode(&listeners.clients);
     }
     let Announced { roles, clients, for_sentinel, etcd_url } = Announced::new(settings, &listeners);
+    let options = Options { roles, for_sentinel, declaration, ..Options::of(settings) };
     let peers = PeerSettings {
         key: ClusterKey::new(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),
@@ -152,10 +152,6 @@ fn serve_in(
         signals,
         on_ready: Box::new(move || announce_ready(owns_process, id)),
     };
-    let Settings { io_threads, tcp_keepalive, unixsocketperm: socket_mode, .. } = *settings;
-    let redis_version = settings.redis_version.clone();
-    let options =
-        Options { io_threads, tcp_keepalive, socket_mode, roles, for_sentinel, redis_version, declaration };
     run_in(host, setup, options).map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
     // The next start replaces a file that could not be removed.
     socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));

@@ -42,6 +42,7 @@ use super::log_handle::LogHandle;
 use super::log_thread::LogThread;
 use super::process_info;
 use super::report::Report;
+use super::settings::Settings;
 use super::snapshot_thread::SnapshotThread;
 
 /// The settings and open files of a node.
@@ -103,6 +104,15 @@ pub(super) struct Options {
     pub(super) redis_version: String,
     /// What the node sets when it starts, because a configuration of Redis declares it.
     pub(super) declaration: Option<Declaration>,
+}
+
+impl Options {
+    /// Those that the settings contain.
+    pub(super) fn of(settings: &Settings) -> Options {
+        let Settings { io_threads, tcp_keepalive, unixsocketperm: socket_mode, .. } = *settings;
+        let redis_version = settings.redis_version.clone();
+        Options { io_threads, tcp_keepalive, socket_mode, redis_version, ..Options::default() }
+    }
 }
 
 impl Default for Options {

@@ -1,4 +1,5 @@
-//! What listeners with a role say about themselves, in reply to the requests with which programs find that out.
+//! What listeners with a role say about themselves, in reply to the requests with which programs find that
+//! out.
 
 use std::io::{BufReader, Write};
 use std::net::TcpStream;

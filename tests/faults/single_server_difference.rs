@@ -1,5 +1,5 @@
-//! Compares three nodes as a single server with one Redis 8.8: random commands of several connections, each at
-//! another node, with subscriptions, tracking, blocking, and the commands about clients.
+//! Compares three nodes as a single server with one Redis 8.8: random commands of several connections, each
+//! at another node, with subscriptions, tracking, blocking, and the commands about clients.
 //!
 //! `SINGLE_SERVER_STEPS` sets the number of commands, and `SINGLE_SERVER_SEED` chooses others.
 
@@ -143,7 +143,8 @@ impl Comparison {
         pattern.split(' ').map(word).collect::<Vec<_>>().join(" ")
     }
 
-    /// Sends a command to both servers, and compares the replies. `#` becomes the id of the connection `other`.
+    /// Sends a command to both servers, and compares the replies. `#` becomes the id of the connection
+    /// `other`.
     fn both(&mut self, at: usize, line: &str, other: usize) -> String {
         let number = self.connections[other].number;
         let [found, expected] = [0, 1].map(|side| {

@@ -43,8 +43,8 @@ impl ListenerRole {
         ListenerRole::NAMED.into_iter().find(|(_, role)| *role == self).map(|(name, _)| name)
     }
 
-    /// The role in which the listener acts at present. A shard cannot be a single server, because it redirects
-    /// clients to other shards.
+    /// The role in which the listener acts at present. A shard cannot be a single server, because it
+    /// redirects clients to other shards.
     #[must_use]
     pub fn on(self, node: &NodeInfo) -> ListenerRole {
         if self == ListenerRole::Single && node.shard.is_some() { ListenerRole::Cluster } else { self }

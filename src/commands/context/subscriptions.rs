@@ -214,7 +214,8 @@ impl Subscriptions {
         self.changes.as_ref().is_some_and(|changes| !changes.is_empty())
     }
 
-    /// The channels and patterns for which the number of this node's subscribers has changed since the last call.
+    /// The channels and patterns for which the number of this node's subscribers has changed since the last
+    /// call.
     pub fn take_changes(&mut self) -> BTreeSet<(Kind, Rc<[u8]>)> {
         self.changes.as_mut().map(std::mem::take).unwrap_or_default()
     }
@@ -245,7 +246,8 @@ impl Subscriptions {
         }
     }
 
-    /// Whether the other nodes have to send all their names again, because there is room for the ignored ones.
+    /// Whether the other nodes have to send all their names again, because there is room for the ignored
+    /// ones.
     pub fn take_need_of_copies(&mut self) -> bool {
         self.others.bytes < self.bytes_max() / 2 && std::mem::take(&mut self.lacks_others)
     }

@@ -90,8 +90,8 @@ pub(super) struct Clients {
     exchanging: Vec<ConnectionId>,
     /// The clients that wait for other nodes, which were not asked yet.
     pub(super) needs: Vec<Need>,
-    /// The blocked requests that the latest CLIENT KILL or CLIENT UNBLOCK has ended. Until the leader has removed
-    /// them, they could get an element that a client of another node adds.
+    /// The blocked requests that the latest CLIENT KILL or CLIENT UNBLOCK has ended. Until the leader has
+    /// removed them, they could get an element that a client of another node adds.
     pub(super) ending: Vec<RequestNumber>,
     /// The invalidations of this turn for connections at other nodes.
     pub(super) redirected: Redirected,

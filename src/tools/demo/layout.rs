@@ -78,6 +78,37 @@ pub(super) struct NodeLayout {
     pub(super) arguments: Vec<String>,
 }
 
+/// The ports of node 1. Each further node has the next ones.
+struct FirstPorts {
+    client: u16,
+    has_http: bool,
+    etcd: Option<u16>,
+    single: Option<u16>,
+}
+
+impl FirstPorts {
+    fn find(
+        options: &DemoOptions,
+        count: u16,
+        has_tcp_peers: bool,
+        has_shards: bool,
+    ) -> Result<Self, Failure> {
+        // With `--program`, the nodes may be of an older release without HTTP and roles.
+        let has_http = options.program.is_none();
+        let mut offsets = vec![0];
+        offsets.extend(has_tcp_peers.then_some(PEER_PORT_OFFSET));
+        offsets.extend(has_http.then_some(HTTP_PORT_OFFSET));
+        let client = find_ports(options.port, count, &offsets)?;
+        let mut chosen: Vec<u32> = ports(client, count, &offsets).collect();
+        let mut further =
+            |is_wanted: bool, from| is_wanted.then(|| find_further_ports(from, count, &mut chosen));
+        let etcd = further(options.has_etcd, ETCD_PORT_DEFAULT).transpose()?;
+        let preferred = client.checked_add(SINGLE_PORT_OFFSET + count).map_or(PORT_DEFAULT, |it| it - count);
+        let single = further(has_http && !has_shards, preferred).transpose()?;
+        Ok(FirstPorts { client, has_http, etcd, single })
+    }
+}
+
 impl Layout {
     /// Creates and locks the directory, and finds free ports.
     pub(super) fn open(options: &DemoOptions) -> Result<Layout, Failure> {
@@ -95,19 +126,7 @@ impl Layout {
         for id in 1..=count {
             create_private_directory(&directory.join(format!("node{id}"))).map_err(unusable)?;
         }
-        // With `--program`, the nodes may be of an older release without HTTP and roles.
-        let has_http = options.program.is_none();
-        let mut offsets = vec![0];
-        offsets.extend(has_tcp_peers.then_some(PEER_PORT_OFFSET));
-        offsets.extend(has_http.then_some(HTTP_PORT_OFFSET));
-        let first_port = find_ports(options.port, count, &offsets)?;
-        let mut chosen: Vec<u32> = ports(first_port, count, &offsets).collect();
-        let mut further =
-            |is_wanted: bool, from| is_wanted.then(|| find_further_ports(from, count, &mut chosen));
-        let first_etcd_port = further(options.has_etcd, ETCD_PORT_DEFAULT).transpose()?;
-        let preferred =
-            first_port.checked_add(SINGLE_PORT_OFFSET + count).map_or(PORT_DEFAULT, |it| it - count);
-        let first_single_port = further(has_http && shards == 1, preferred).transpose()?;
+        let first = FirstPorts::find(options, count, has_tcp_peers, shards > 1)?;
         let program = options.program.clone().map_or_else(std::env::current_exe, fs::canonicalize);
         let program = program.map_err(|error| Failure::io(format!("cannot find the program: {error}")))?;
         if options.has_tls {
@@ -115,33 +134,28 @@ impl Layout {
         }
         let scheme = if options.has_tls { "tls" } else { "tcp" };
         let peer = |id: u16| match has_tcp_peers {
-            true => format!("{scheme}:127.0.0.1:{}", client_port(first_port, id) + PEER_PORT_OFFSET),
+            true => format!("{scheme}:127.0.0.1:{}", client_port(first.client, id) + PEER_PORT_OFFSET),
             false => format!("unix:node{id}.peer.sock"),
         };
         let node = |id: u16| {
             let members = (1..=count).filter(|other| (other - 1) / size == (id - 1) / size);
             let peers: Vec<String> = members.map(|id| format!("{id}={}", peer(id))).collect();
-            let [etcd_port, single_port] =
-                [first_etcd_port, first_single_port].map(|it| Some(client_port(it?, id)));
-            let client_port = client_port(first_port, id);
+            let [etcd_port, single_port] = [first.etcd, first.single].map(|it| Some(client_port(it?, id)));
+            let client_port = client_port(first.client, id);
             let mut arguments = vec!["serve".to_owned(), "--bootstrap".to_owned()];
+            let http_port = first.has_http.then_some(client_port + HTTP_PORT_OFFSET);
             for (name, value) in [
-                ("--id", id.to_string()),
-                ("--data", format!("node{id}")),
-                ("--client", format!("{scheme}:localhost:{client_port}")),
-                ("--client", format!("unix:node{id}.sock")),
-                ("--peer", peer(id)),
-                ("--peers", peers.join(",")),
-            ] {
-                arguments.extend([name.to_owned(), value]);
-            }
-            let http_port = has_http.then_some(client_port + HTTP_PORT_OFFSET);
-            for (name, address) in [
+                ("--id", Some(id.to_string())),
+                ("--data", Some(format!("node{id}"))),
+                ("--client", Some(format!("{scheme}:localhost:{client_port}"))),
+                ("--client", Some(format!("unix:node{id}.sock"))),
                 ("--client", single_port.map(|port| format!("single={scheme}:localhost:{port}"))),
+                ("--peer", Some(peer(id))),
+                ("--peers", Some(peers.join(","))),
                 ("--http", http_port.map(|port| format!("tcp:localhost:{port}"))),
                 ("--etcd", etcd_port.map(|port| format!("{scheme}:localhost:{port}"))),
             ] {
-                arguments.extend(address.into_iter().flat_map(|address| [name.to_owned(), address]));
+                arguments.extend(value.into_iter().flat_map(|value| [name.to_owned(), value]));
             }
             if options.has_tls {
                 arguments.extend(TLS_OPTIONS.as_flattened().iter().map(|word| (*word).to_owned()));
@@ -260,8 +274,8 @@ fn ports(first: u16, count: u16, offsets: &[u16]) -> impl Iterator<Item = u32> {
     })
 }
 
-/// Returns the first of `count` consecutive free ports, at or after `from`. They differ from the ports that are
-/// `chosen`, which are still free, and are added to these.
+/// Returns the first of `count` consecutive free ports, at or after `from`. They differ from the ports that
+/// are `chosen`, which are still free, and are added to these.
 fn find_further_ports(from: u16, count: u16, chosen: &mut Vec<u32>) -> Result<u16, Failure> {
     let is_usable = |port| !chosen.contains(&port) && is_free(port);
     let found = (from..=u16::MAX).find(|first| ports(*first, count, &[0]).all(is_usable));

@@ -16,8 +16,8 @@ use crate::other_nodes::{Need, Purpose};
 
 const INCOMPLETE: &str = "ERR the command has not reached all nodes, or its reply is too long";
 
-/// Finds the client with an id: its node unless that is this one, and the number of its connection. `ids_of` is
-/// this node if the id is that of a single server.
+/// Finds the client with an id: its node unless that is this one, and the number of its connection. `ids_of`
+/// is this node if the id is that of a single server.
 fn locate(id: u64, ids_of: Option<NodeId>) -> Option<(Option<NodeId>, u64)> {
     let Some(own) = ids_of else { return Some((None, id)) };
     node_and_connection(id).map(|(node, connection)| (Some(node).filter(|node| *node != own), connection))

@@ -67,8 +67,8 @@ impl RedisPort {
         }
     }
 
-    /// Executes a command for the clients of this node. `None` if this is no such command, or if it is not valid
-    /// here.
+    /// Executes a command for the clients of this node. `None` if this is no such command, or if it is not
+    /// valid here.
     fn execute(&mut self, now: Now, words: &[Bytes], cluster: &ClusterView<'_>) -> Option<ClientsAnswer> {
         let request = OwnedRequest::new(words)?;
         let words: Vec<&[u8]> = request.view().iter().collect();

@@ -48,8 +48,8 @@ impl Need {
 }
 
 impl RedisPort {
-    /// Sends the new questions, and releases the clients for which no answer is expected any more. Lists can be
-    /// long, so only one is requested at a time.
+    /// Sends the new questions, and releases the clients for which no answer is expected any more. Lists can
+    /// be long, so only one is requested at a time.
     pub(super) fn ask(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         self.end_rounds(now, cluster);
         let mut has_list = self.others.rounds.values().any(|round| round.need.is_list());

@@ -1,8 +1,8 @@
 //! CLIENT TRACKING with REDIRECT to a connection at another node.
 //!
-//! Invalidations must not get lost unnoticed. If the node of the target stops responding, or the connection to
-//! it has changed, the reader's connection is closed. If the node of the reader stops responding, the target
-//! is told to empty its cache.
+//! Invalidations must not get lost unnoticed. If the node of the target stops responding, or the connection
+//! to it has changed, the reader's connection is closed. If the node of the reader stops responding, the
+//! target is told to empty its cache.
 
 use quorate_group::peers::ClientsMessage;
 use quorate_group::{ClusterView, ConnectionId, SubscriberLoss};

@@ -94,7 +94,9 @@ fn create_node(files: &DataFiles, data: &Path, id: NodeId) -> Result<(), Failure
     let import = Import::begin(data)?;
     let found = find(files)?;
     match found.last() {
-        Some(set) if set.is_append_only == files.is_append_only => import.create_node(id, load(set)?)?,
+        Some(set) if set.is_append_only == files.is_append_only => {
+            import.create_node(id, load(set, files)?)?
+        }
         _ if import.has_created_node()? => {}
         // Redis creates append-only files at its start, so it has never run with this configuration.
         Some(set) if files.is_append_only => {
@@ -110,9 +112,12 @@ fn create_node(files: &DataFiles, data: &Path, id: NodeId) -> Result<(), Failure
     import.finish()
 }
 
-fn load(set: &DataSet) -> Result<Store, Failure> {
+fn load(set: &DataSet, files: &DataFiles) -> Result<Store, Failure> {
     let now = ClusterTime(Clock::start().present().wall.0);
     let (store, report) = import::load_at_start(&set.start, set.is_append_only, now)?;
+    if report.is_truncated && !files.loads_truncated {
+        return Err(refusal(&format!("{} is incomplete, and aof-load-truncated is no", set.whole.display())));
+    }
     if !report.is_complete() {
         let text =
             "cannot be imported completely, so the node does not start. The files of Redis are unchanged";

@@ -13,6 +13,7 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Batch, Call, ClientState, Run, Update};
 use quorate_console::announce;
 use quorate_node::Node;
+use quorate_store::stream::BLOCK_ENTRIES;
 use quorate_store::{ClusterTime, DEFAULT_USER, PasswordHash, Setting, Store, User, UserId, Users};
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
@@ -89,6 +90,7 @@ impl Declaration {
             ("maxmemory", settings.maxmemory.to_string()),
             ("maxmemory-policy", settings.maxmemory_policy.name().to_owned()),
             ("notify-keyspace-events", String::new()),
+            (Setting::STREAM_NODE_MAX_ENTRIES, BLOCK_ENTRIES.to_string()),
         ];
         let is_reset = |(name, _): &Pair| is_alone && replicated.iter().all(|(other, _)| other != name);
         let defaults = defaults.map(|(name, value)| (name.to_owned(), value)).into_iter().filter(is_reset);
@@ -139,6 +141,12 @@ impl Declaration {
         if is_different && !self.commands.is_empty() {
             return false;
         }
+        for (name, value) in &self.replicated {
+            let store = node.group.replica.store();
+            if let Err(error) = { *store.databases().settings() }.set_in(store.version(), name, value) {
+                warn!("{name} has no effect before all nodes are upgraded: {error}");
+            }
+        }
         // Scripts and test libraries wait for this line of Redis.
         announce("Ready to accept connections");
         true
@@ -164,7 +172,7 @@ impl Declaration {
         let defaults = self.defaults.iter().filter(|(name, _)| present.names().any(|set| set == name));
         let differs = |(name, value): &&Pair| {
             let mut changed = present;
-            changed.set(name, value).is_ok() && changed != present
+            changed.set_in(store.version(), name, value).is_ok() && changed != present
         };
         self.replicated.iter().chain(defaults).filter(differs).cloned().collect()
     }

@@ -200,6 +200,16 @@ fn a_start_that_would_lose_data_is_refused_and_can_be_repeated() {
 
 /// Each case has the files that a crash leaves at one step.
 #[test]
+fn a_cut_append_only_file_is_loaded_only_if_redis_would_load_it() {
+    let volume = Volume::new("redis-cut");
+    let commands = [command(&["SET", "a", "1"]), command(&["SET", "a", "2"])].concat();
+    volume.write("appendonly.aof", &commands[..commands.len() - 5]);
+    volume.check_refusal("--appendonly yes --aof-load-truncated no", 1, "aof-load-truncated is no");
+    let (_server, mut client) = volume.start("--appendonly yes");
+    assert_eq!(run(&mut client, "GET a"), Reply::bulk("1"));
+}
+
+#[test]
 fn an_interrupted_import_is_completed() {
     let volume = Volume::new("redis-crash");
     volume.write("dump.rdb", rdb(0, "first"));

@@ -392,6 +392,7 @@ fn load_file(path: &Path, is_last: bool, dataset: &mut Dataset) -> Result<(), Fa
                     "{name}: the last command is incomplete, and is ignored (at byte {})",
                     start + offset
                 );
+                dataset.report().is_truncated = true;
                 break;
             }
             Err(error) => return Err(damaged(&name, &error)),
@@ -400,6 +401,7 @@ fn load_file(path: &Path, is_last: bool, dataset: &mut Dataset) -> Result<(), Fa
     }
     if dataset.is_in_transaction() {
         eprintln!("{name}: the last transaction is incomplete, and is ignored");
+        dataset.report().is_truncated = true;
     }
     Ok(())
 }

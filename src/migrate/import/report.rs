@@ -28,6 +28,9 @@ const NOT_COMPARED: &str = "not compared: ";
 /// What was copied, and what was not.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Report {
+    /// Whether the append-only files end within a command or a transaction, which was left out.
+    #[serde(skip)]
+    pub is_truncated: bool,
     /// The number of keys that the source had at the start.
     pub(super) total: u64,
     /// The number of keys that were read, or left out.

@@ -30,10 +30,29 @@ pub(super) fn lines_of(arguments: &[OsString], stdin: impl Read) -> Result<Vec<L
         all.extend(lines(Path::new("stdin"), &read(stdin)?)?);
     }
     for (number, option) in options(&words) {
+        if has_taken_option(&option) {
+            let text = "one of its values looks like an option; is a value missing, or a dash?";
+            return Err(Failure::damaged(format!("argument {number}: {text}")));
+        }
         let line = |bytes: &[u8]| Line { place: format!("argument {number}"), bytes: bytes.to_vec() };
         all.extend(option.split(|byte| *byte == b'\n').map(line));
     }
     Ok(all)
+}
+
+/// Whether an option has taken the next one as its values, as in `--hz --requirepass secret`, where a
+/// variable was empty. Most directives are ignored, so the node would otherwise start without the password.
+fn has_taken_option(option: &[u8]) -> bool {
+    let words = words_of(option).unwrap_or_default();
+    let [name, values @ ..] = &words[..] else { return false };
+    // Rules of users and optional addresses begin with one dash.
+    let has_dashes = [&b"user"[..], b"bind"].iter().any(|it| name.eq_ignore_ascii_case(it));
+    let is_option = |value: &Vec<u8>| match value[..] {
+        [b'-', b'-', ..] => true,
+        [b'-', letter, ..] => !has_dashes && letter.is_ascii_alphabetic(),
+        _ => false,
+    };
+    values.len() > 1 && values.iter().any(is_option)
 }
 
 fn read(stdin: impl Read) -> Result<Vec<u8>, Failure> {
@@ -76,6 +95,23 @@ mod tests {
         let arguments: Vec<OsString> = arguments.iter().map(OsString::from).collect();
         let lines = lines_of(&arguments, &b"from stdin"[..]).unwrap();
         lines.iter().map(|line| String::from_utf8_lossy(&line.bytes)).collect::<Vec<_>>().join("|")
+    }
+
+    #[test]
+    fn an_option_without_its_value_does_not_hide_the_next_one() {
+        for line in ["--hz --requirepass secret --hz 5", "--save 60 1 -requirepass secret", "--bind --port 1"]
+        {
+            let arguments: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+            let message = lines_of(&arguments, &b""[..]).unwrap_err().message;
+            assert!(
+                message.starts_with("argument 1: one of its values") && !message.contains("secret"),
+                "{line}"
+            );
+        }
+        assert_eq!(
+            text(&["--user", "a", "-get", "--bind", "*", "-::*"]),
+            r#"user "a" "-get"|bind "*" "-::*""#
+        );
     }
 
     #[test]

@@ -61,7 +61,7 @@ fn convert_output_buffers(source: &Source, output: &mut Output) -> Result<(), Fa
         output.set("subscriber-bytes-max", bytes.clamp(64 << 10, 1 << 30), comment);
     }
     if has_others {
-        output.note("not needed, except for subscribers: client-output-buffer-limit");
+        output.note("except for subscribers, only CONFIG SET changes it: client-output-buffer-limit");
     }
     Ok(())
 }

@@ -5,12 +5,13 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io::Read;
-use std::net::UdpSocket;
+use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use log::LevelFilter;
 use quorate_console::{EXIT_USAGE, Failure};
+use quorate_net::is_host_name;
 use quorate_store::Database;
 use serde_json::Value;
 
@@ -87,6 +88,8 @@ pub struct DataFiles {
     pub manifest: PathBuf,
     /// Whether Redis loads the append-only files instead of the RDB file.
     pub is_append_only: bool,
+    /// Whether Redis starts although the last command in these files is incomplete.
+    pub loads_truncated: bool,
 }
 
 /// The directives about the process and its log.
@@ -197,6 +200,7 @@ fn take_files(source: &mut Source) -> Result<DataFiles, Failure> {
         append_only_file: directory.join(&file),
         manifest: directory.join(folder).join(file).with_added_extension("manifest"),
         is_append_only: source.take_choice("appendonly", &["yes", "no"])? == Some("yes"),
+        loads_truncated: source.take_choice("aof-load-truncated", &["yes", "no"])? != Some("no"),
         directory,
     })
 }
@@ -234,9 +238,15 @@ fn keep_existing_addresses(source: &mut Source) -> Result<(), Failure> {
         "::*" => UdpSocket::bind(("::", 0)).is_ok(),
         _ => UdpSocket::bind((host, 0)).is_ok(),
     };
+    // A node would listen at all addresses of a name, but Redis only does at the first one with IPv4.
+    let resolved = |host: &str| {
+        let found = (host, 0).to_socket_addrs().ok().and_then(|mut all| all.find(SocketAddr::is_ipv4));
+        found.map_or_else(|| host.to_owned(), |address| address.ip().to_string()).into_bytes()
+    };
+    let resolved = |host: &str| if is_host_name(host) { resolved(host) } else { host.into() };
     let existing = |word: String| match word.strip_prefix('-') {
-        Some(host) => exists(host).then(|| host.into()),
-        None => Some(word.into_bytes()),
+        Some(host) => exists(host).then(|| resolved(host)),
+        None => Some(resolved(&word)),
     };
     bind.arguments = bind.values()?.into_iter().filter_map(existing).collect();
     Ok(())
@@ -287,6 +297,7 @@ mod tests {
     fn a_node_listens_only_where_redis_would() {
         assert!(client("").starts_with("tcp:0.0.0.0:6379"));
         assert_eq!(client("bind -127.0.0.1\nport 7000"), "tcp:127.0.0.1:7000");
+        assert_eq!(client("bind localhost"), "tcp:127.0.0.1:6379");
         assert_eq!(client("port 0\ndir run\nunixsocket s\nunixsocketperm 0"), "unix:/start/run/s");
         assert_eq!(client("port 0\ntls-port 1\nbind 127.0.0.1\ntls-session-caching no"), "tls:127.0.0.1:1");
     }

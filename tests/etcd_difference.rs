@@ -22,6 +22,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
@@ -48,11 +49,14 @@ impl Server {
         let folder = parent.join(format!("{name}-difference-{}-{port}", std::process::id()));
         fs::create_dir_all(&folder).expect("a folder for the data");
         let mut command = command(&folder, port);
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()?;
-        let server = Server { child, folder, port };
-        let give_up = Instant::now() + Duration::from_secs(20);
+        let path = folder.join("log");
+        let log = fs::File::create(&path).expect("a file for the log");
+        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().ok()?;
+        let mut server = Server { child, folder, port };
+        let give_up = Instant::now() + Duration::from_secs(60);
         while !is_healthy(port) {
-            assert!(Instant::now() < give_up, "{name} does not respond");
+            let is_starting = server.child.try_wait().expect("a child").is_none() && Instant::now() < give_up;
+            assert!(is_starting, "{name} does not respond: {:?}", fs::read_to_string(&path));
             std::thread::sleep(Duration::from_millis(20));
         }
         Some(server)
@@ -237,9 +241,12 @@ fn negative_and_extreme_numbers_get_the_responses_of_etcd() {
     }
 }
 
+/// A port below those that the system gives to connections, which could take it before the server listens.
 fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
-    listener.local_addr().expect("it has an address").port()
+    static COUNT: AtomicU32 = AtomicU32::new(0);
+    let next = || (16 * std::process::id() + COUNT.fetch_add(1, Ordering::Relaxed)) % 2_000;
+    let ports = std::iter::repeat_with(|| 30_700 + u16::try_from(next()).expect("it is small"));
+    ports.take(2_000).find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a free port")
 }
 
 /// Generates random requests.

@@ -95,7 +95,7 @@ fn create_node(files: &DataFiles, data: &Path, id: NodeId) -> Result<(), Failure
     let found = find(files)?;
     match found.last() {
         Some(set) if set.is_append_only == files.is_append_only => {
-            import.create_node(id, load(set, files)?)?
+            import.create_node(id, load(set, files)?)?;
         }
         _ if import.has_created_node()? => {}
         // Redis creates append-only files at its start, so it has never run with this configuration.

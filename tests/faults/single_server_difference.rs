@@ -98,7 +98,10 @@ struct Connection {
     ends: [End; 2],
     /// Its place in [`Comparison::ids`].
     number: usize,
-    has_tracked: bool,
+    /// If it uses tracking: the number of the connection that gets its invalidations.
+    target: Option<usize>,
+    /// The keys that quorate has reported after their last read, and for which Redis may still do that.
+    reported_early: BTreeSet<String>,
 }
 
 struct Comparison {
@@ -128,7 +131,7 @@ impl Comparison {
             end.run("HELLO 3");
             format!("{:?}", end.run("CLIENT ID"))
         }));
-        Connection { ends, number: self.ids.len() - 1, has_tracked: false }
+        Connection { ends, number: self.ids.len() - 1, target: None, reported_early: BTreeSet::new() }
     }
 
     fn fill(&mut self, pattern: &str) -> String {
@@ -147,12 +150,22 @@ impl Comparison {
     /// `other`.
     fn both(&mut self, at: usize, line: &str, other: usize) -> String {
         let number = self.connections[other].number;
+        if let Some(target) =
+            self.target_of(at).filter(|_| line.contains("GET ") || line.starts_with("EXISTS"))
+        {
+            self.connections[target].reported_early.retain(|key| !line.contains(key));
+        }
         let [found, expected] = [0, 1].map(|side| {
             let reply = self.connections[at].ends[side].run(&line.replace('#', &self.ids[number][side]));
             self.comparable(line, &reply, side)
         });
         assert_eq!(found, expected, "{line} of connection {at}");
         found
+    }
+
+    /// The open connection that gets the invalidations for a connection.
+    fn target_of(&self, at: usize) -> Option<usize> {
+        self.connections.iter().position(|it| Some(it.number) == self.connections[at].target)
     }
 
     /// A reply without the ids, and without an order that Redis does not promise.
@@ -180,15 +193,21 @@ impl Comparison {
         parts.join("\n")
     }
 
-    /// Compares the messages that have arrived, after all nodes have passed on everything.
-    fn compare_messages(&mut self) {
+    /// Waits until all nodes have passed on their messages.
+    fn await_messages(&mut self) {
         for at in 0..OBSERVERS {
             self.connections[at].ends.iter_mut().for_each(|end| drop(end.run("INFO keyspace")));
         }
         (0..OBSERVERS).for_each(|at| drop(self.both(at, "CLIENT LIST", 0)));
+    }
+
+    /// Compares the messages since the last call.
+    fn compare_messages(&mut self) {
+        self.await_messages();
         for at in (OBSERVERS..CONNECTIONS).filter(|at| !self.blocked.contains(at)).collect::<Vec<_>>() {
             self.both(at, "PING", 0);
-            let [ours, theirs] = &mut self.connections[at].ends;
+            let Connection { ends: [ours, theirs], reported_early, .. } = &mut self.connections[at];
+            theirs.outdated.retain(|key| ours.outdated.contains(key) || !reported_early.contains(key));
             self.messages += ours.messages.len();
             assert_eq!(
                 std::mem::take(&mut ours.messages),
@@ -227,6 +246,31 @@ impl Comparison {
         self.blocked.push_back(at);
     }
 
+    /// If a transaction reads a key that it has written, quorate tells the client after the reply that the
+    /// key is outdated, and Redis only when it changes again. That costs the application one more read.
+    fn transaction(&mut self, at: usize) {
+        let (written, read) = (self.fill("K"), self.fill("K"));
+        let target = self.target_of(at).filter(|_| written == read);
+        if target.is_some_and(|target| self.blocked.contains(&target)) {
+            return;
+        }
+        if target.is_some() {
+            self.compare_messages();
+        }
+        let (write, get) = (format!("INCR {written}"), format!("GET {read}"));
+        for pattern in ["MULTI", &write, "PUBLISH C N", "PUBSUB NUMSUB C", &get, "EXEC"] {
+            let line = self.fill(pattern);
+            self.both(at, &line, 0);
+        }
+        let Some(target) = target else { return };
+        let is_reported_before = self.connections[target].ends[0].outdated.remove(&read);
+        self.await_messages();
+        self.both(target, "PING", 0);
+        let Connection { ends: [ours, _], reported_early, .. } = &mut self.connections[target];
+        reported_early.extend(ours.outdated.get(&read).cloned());
+        ours.outdated.extend(is_reported_before.then_some(read));
+    }
+
     fn step(&mut self) {
         let (at, other) = (OBSERVERS + self.below(6), OBSERVERS + self.below(6));
         let at = (OBSERVERS..CONNECTIONS)
@@ -243,11 +287,13 @@ impl Comparison {
                 self.compare_messages();
             }
             // After tracking was turned off, Redis would still report the keys that were read before.
-            2..=5 if !std::mem::replace(&mut self.connections[at].has_tracked, true) => {
+            2..=5 if self.connections[at].target.is_none() => {
                 self.compare_messages();
                 let options =
                     ["", " REDIRECT #", " BCAST PREFIX key", " REDIRECT # BCAST PREFIX key1"][self.below(4)];
                 self.both(at, &format!("CLIENT TRACKING ON{options}"), other);
+                let target = if options.contains('#') { other } else { at };
+                self.connections[at].target = Some(self.connections[target].number);
             }
             6..=8 => self.compare_messages(),
             9..=14 => self.block(at),
@@ -267,12 +313,7 @@ impl Comparison {
                 let line = format!("CLIENT {}", lines[self.below(lines.len())]);
                 self.both(at, &line, other);
             }
-            34..=39 => {
-                for pattern in ["MULTI", "INCR K", "PUBLISH C N", "PUBSUB NUMSUB C", "GET K", "EXEC"] {
-                    let line = self.fill(pattern);
-                    self.both(at, &line, 0);
-                }
-            }
+            34..=39 => self.transaction(at),
             _ => {
                 let pattern = PLAIN[self.below(PLAIN.len())];
                 let line = self.fill(pattern);

@@ -56,6 +56,10 @@ const PLAIN: [&str; 30] = [
     "SELECT 0",
 ];
 
+fn is_read(line: &str) -> bool {
+    line.contains("GET ") || line.starts_with("EXISTS")
+}
+
 /// One side of a connection.
 struct End {
     client: Client,
@@ -100,7 +104,7 @@ struct Connection {
     number: usize,
     /// If it uses tracking: the number of the connection that gets its invalidations.
     target: Option<usize>,
-    /// The keys that quorate has reported after their last read, and for which Redis may still do that.
+    /// The keys that quorate has reported after its last read, and for which Redis may still do that.
     reported_early: BTreeSet<String>,
 }
 
@@ -116,6 +120,8 @@ struct Comparison {
     /// The invalidations that both have sent, and those that only quorate has sent.
     invalidations: (usize, usize),
     messages: usize,
+    /// The commands so far, for the report of a failure.
+    history: Vec<String>,
 }
 
 impl Comparison {
@@ -150,16 +156,17 @@ impl Comparison {
     /// `other`.
     fn both(&mut self, at: usize, line: &str, other: usize) -> String {
         let number = self.connections[other].number;
-        if let Some(target) =
-            self.target_of(at).filter(|_| line.contains("GET ") || line.starts_with("EXISTS"))
-        {
-            self.connections[target].reported_early.retain(|key| !line.contains(key));
-        }
         let [found, expected] = [0, 1].map(|side| {
             let reply = self.connections[at].ends[side].run(&line.replace('#', &self.ids[number][side]));
             self.comparable(line, &reply, side)
         });
         assert_eq!(found, expected, "{line} of connection {at}");
+        if is_read(line) && !found.contains("QUEUED") {
+            self.connections[at].reported_early.retain(|key| !line.contains(key));
+        }
+        if at >= OBSERVERS {
+            self.history.push(format!("{at}: {}", line.replace('#', &format!("#{other}"))));
+        }
         found
     }
 
@@ -206,8 +213,15 @@ impl Comparison {
         self.await_messages();
         for at in (OBSERVERS..CONNECTIONS).filter(|at| !self.blocked.contains(at)).collect::<Vec<_>>() {
             self.both(at, "PING", 0);
-            let Connection { ends: [ours, theirs], reported_early, .. } = &mut self.connections[at];
-            theirs.outdated.retain(|key| ours.outdated.contains(key) || !reported_early.contains(key));
+            let readers = (0..CONNECTIONS).filter(|reader| self.target_of(*reader) == Some(at));
+            let early: BTreeSet<String> =
+                readers.flat_map(|reader| self.connections[reader].reported_early.clone()).collect();
+            let [ours, theirs] = &mut self.connections[at].ends;
+            theirs.outdated.retain(|key| ours.outdated.contains(key) || !early.contains(key));
+            if !ours.outdated.is_empty() || !theirs.outdated.is_empty() {
+                self.history
+                    .push(format!("{at} was told of {:?}; by Redis: {:?}", ours.outdated, theirs.outdated));
+            }
             self.messages += ours.messages.len();
             assert_eq!(
                 std::mem::take(&mut ours.messages),
@@ -218,7 +232,8 @@ impl Comparison {
                 (std::mem::take(&mut ours.outdated), std::mem::take(&mut theirs.outdated));
             assert!(
                 found.is_superset(&expected),
-                "connection {at} was told of {found:?}, and not {expected:?}"
+                "connection {at} was told of {found:?}, and not {expected:?}, after\n{}",
+                self.history[self.history.len().saturating_sub(500)..].join("\n")
             );
             self.invalidations.0 += expected.len();
             self.invalidations.1 += found.len() - expected.len();
@@ -246,29 +261,44 @@ impl Comparison {
         self.blocked.push_back(at);
     }
 
+    /// A read, or the end of the connection, ends the exception for a key that was reported early, so the
+    /// messages so far are compared first. Returns false if that must wait, because their receiver is
+    /// blocked.
+    fn settle_early_reports(&mut self, at: usize, may_be_reported_early: bool) -> bool {
+        if !may_be_reported_early && self.connections[at].reported_early.is_empty() {
+            return true;
+        }
+        self.compare_messages();
+        !self.target_of(at).is_some_and(|target| self.blocked.contains(&target))
+    }
+
     /// If a transaction reads a key that it has written, quorate tells the client after the reply that the
     /// key is outdated, and Redis only when it changes again. That costs the application one more read.
     fn transaction(&mut self, at: usize) {
         let (written, read) = (self.fill("K"), self.fill("K"));
         let target = self.target_of(at).filter(|_| written == read);
-        if target.is_some_and(|target| self.blocked.contains(&target)) {
+        if !self.settle_early_reports(at, target.is_some()) {
             return;
         }
-        if target.is_some() {
-            self.compare_messages();
-        }
         let (write, get) = (format!("INCR {written}"), format!("GET {read}"));
-        for pattern in ["MULTI", &write, "PUBLISH C N", "PUBSUB NUMSUB C", &get, "EXEC"] {
+        for pattern in ["MULTI", &write, "PUBLISH C N", "PUBSUB NUMSUB C", &get] {
             let line = self.fill(pattern);
             self.both(at, &line, 0);
         }
+        if !self.both(at, "EXEC", 0).starts_with('[') {
+            return;
+        }
+        self.connections[at].reported_early.remove(&read);
         let Some(target) = target else { return };
+        // An invalidation before the reply is about the earlier value.
         let is_reported_before = self.connections[target].ends[0].outdated.remove(&read);
         self.await_messages();
         self.both(target, "PING", 0);
-        let Connection { ends: [ours, _], reported_early, .. } = &mut self.connections[target];
-        reported_early.extend(ours.outdated.get(&read).cloned());
-        ours.outdated.extend(is_reported_before.then_some(read));
+        if self.connections[target].ends[0].outdated.contains(&read) {
+            self.connections[at].reported_early.insert(read);
+        } else if is_reported_before {
+            self.connections[target].ends[0].outdated.insert(read);
+        }
     }
 
     fn step(&mut self) {
@@ -279,7 +309,7 @@ impl Comparison {
             .find(|at| !self.blocked.contains(at))
             .expect("three are free");
         match self.below(200) {
-            0..=1 if other != at => {
+            0..=1 if other != at && self.settle_early_reports(other, false) => {
                 self.compare_messages();
                 assert_eq!(self.both(at, "CLIENT KILL ID #", other), "1");
                 self.blocked.retain(|blocked| *blocked != other);
@@ -317,7 +347,9 @@ impl Comparison {
             _ => {
                 let pattern = PLAIN[self.below(PLAIN.len())];
                 let line = self.fill(pattern);
-                self.both(at, &line, 0);
+                if !is_read(&line) || self.settle_early_reports(at, false) {
+                    self.both(at, &line, 0);
+                }
             }
         }
     }
@@ -338,6 +370,7 @@ fn three_nodes_give_the_replies_and_messages_of_one_redis() {
         prng: Prng::new(number("SINGLE_SERVER_SEED", 0)),
         invalidations: (0, 0),
         messages: 0,
+        history: Vec::new(),
     };
     comparison.connections = (0..CONNECTIONS).map(|at| comparison.connect(at)).collect();
     // The connections that have waited for the start must be gone.

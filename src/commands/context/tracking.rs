@@ -448,7 +448,11 @@ impl Tracking {
                     self.retain_readers(&key, |_, reader| reader.client != client);
                 } else if let Some(readers) = self.readers.get_mut(&key) {
                     let reader = readers.iter_mut().find(|reader| reader.client == client);
-                    reader.into_iter().for_each(|reader| reader.read_at = read_at);
+                    // A client can keep the replies to several commands for a key, so the oldest one counts.
+                    if let Some(reader) = reader {
+                        reader.read_at =
+                            if reading.is_cached { reader.read_at.min(read_at) } else { read_at };
+                    }
                 }
             }
         }
@@ -854,6 +858,19 @@ mod tests {
         change_at(&mut tracking, 8, &["a"]);
         assert_eq!(sent_messages(&mut tracking), [""; 0], "the client was told already");
         assert_eq!((tracking.reader_bytes, tracking.counts()), (0, (1, 0)));
+    }
+
+    #[test]
+    fn a_second_read_does_not_hide_a_change_from_the_first() {
+        let mut tracking = tracking(&["ON"]);
+        // The leader executes entry 6 between the reads, and this node only after both.
+        for index in [5, 6] {
+            read(&mut tracking, 1, "a");
+            tracking.set_read_at(1, Index(index));
+            tracking.reply_written(1, true);
+        }
+        change_at(&mut tracking, 6, &["a"]);
+        assert_eq!(sent_messages(&mut tracking), ["1:a"]);
     }
 
     #[test]

@@ -118,7 +118,7 @@ impl World {
             format!("{}{}", char::from(kind), client.prng.below(keys))
         };
         let mut keys: Vec<String> = (0..3).map(|_| key()).collect();
-        // Reading a key again would replace the outdated value that this bug leaves in the cache.
+        // After another read, the next change would remove the outdated value that this bug leaves.
         let reads_again = client.prng.chance(50) && !has_late_replies;
         keys.retain(|key| reads_again || !client.values.contains_key(key));
         let opts_in = client.opts_in;
@@ -190,8 +190,9 @@ impl World {
                 (Some(None), _) => {}
                 // The read has failed, so the value is unknown.
                 (Some(Some(key)), Value::Error(_)) => drop(client.values.remove(&key)),
+                // Real clients keep a reply for each command, so a second read does not replace the first.
                 (Some(Some(key)), value) => {
-                    client.values.insert(key, CachedValue { value, outdated_since: None });
+                    client.values.entry(key).or_insert(CachedValue { value, outdated_since: None });
                 }
             }
         }

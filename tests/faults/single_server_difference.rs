@@ -56,10 +56,6 @@ const PLAIN: [&str; 30] = [
     "SELECT 0",
 ];
 
-fn is_read(line: &str) -> bool {
-    line.contains("GET ") || line.starts_with("EXISTS")
-}
-
 /// One side of a connection.
 struct End {
     client: Client,
@@ -104,7 +100,10 @@ struct Connection {
     number: usize,
     /// If it uses tracking: the number of the connection that gets its invalidations.
     target: Option<usize>,
-    /// The keys that quorate has reported after its last read, and for which Redis may still do that.
+    /// The keys that were read since the last comparison, by connections whose invalidations it gets.
+    read: BTreeSet<String>,
+    /// The keys that quorate may have reported after their last read, and Redis has not reported since then.
+    /// A node that executes a change late does that. It costs the application one more read.
     reported_early: BTreeSet<String>,
 }
 
@@ -137,7 +136,8 @@ impl Comparison {
             end.run("HELLO 3");
             format!("{:?}", end.run("CLIENT ID"))
         }));
-        Connection { ends, number: self.ids.len() - 1, target: None, reported_early: BTreeSet::new() }
+        let (read, reported_early) = Default::default();
+        Connection { ends, number: self.ids.len() - 1, target: None, read, reported_early }
     }
 
     fn fill(&mut self, pattern: &str) -> String {
@@ -161,8 +161,9 @@ impl Comparison {
             self.comparable(line, &reply, side)
         });
         assert_eq!(found, expected, "{line} of connection {at}");
-        if is_read(line) && !found.contains("QUEUED") {
-            self.connections[at].reported_early.retain(|key| !line.contains(key));
+        if let Some(target) = self.target_of(at).filter(|_| line.contains("GET ") || line.contains("EXISTS"))
+        {
+            self.connections[target].read.extend(line.split(' ').skip(1).map(str::to_owned));
         }
         if at >= OBSERVERS {
             self.history.push(format!("{at}: {}", line.replace('#', &format!("#{other}"))));
@@ -213,15 +214,9 @@ impl Comparison {
         self.await_messages();
         for at in (OBSERVERS..CONNECTIONS).filter(|at| !self.blocked.contains(at)).collect::<Vec<_>>() {
             self.both(at, "PING", 0);
-            let readers = (0..CONNECTIONS).filter(|reader| self.target_of(*reader) == Some(at));
-            let early: BTreeSet<String> =
-                readers.flat_map(|reader| self.connections[reader].reported_early.clone()).collect();
-            let [ours, theirs] = &mut self.connections[at].ends;
-            theirs.outdated.retain(|key| ours.outdated.contains(key) || !early.contains(key));
-            if !ours.outdated.is_empty() || !theirs.outdated.is_empty() {
-                self.history
-                    .push(format!("{at} was told of {:?}; by Redis: {:?}", ours.outdated, theirs.outdated));
-            }
+            let Connection { ends: [ours, theirs], read, reported_early, .. } = &mut self.connections[at];
+            theirs.outdated.retain(|key| !reported_early.remove(key) || ours.outdated.contains(key));
+            reported_early.extend(std::mem::take(read).intersection(&ours.outdated).cloned());
             self.messages += ours.messages.len();
             assert_eq!(
                 std::mem::take(&mut ours.messages),
@@ -261,46 +256,6 @@ impl Comparison {
         self.blocked.push_back(at);
     }
 
-    /// A read, or the end of the connection, ends the exception for a key that was reported early, so the
-    /// messages so far are compared first. Returns false if that must wait, because their receiver is
-    /// blocked.
-    fn settle_early_reports(&mut self, at: usize, may_be_reported_early: bool) -> bool {
-        if !may_be_reported_early && self.connections[at].reported_early.is_empty() {
-            return true;
-        }
-        self.compare_messages();
-        !self.target_of(at).is_some_and(|target| self.blocked.contains(&target))
-    }
-
-    /// If a transaction reads a key that it has written, quorate tells the client after the reply that the
-    /// key is outdated, and Redis only when it changes again. That costs the application one more read.
-    fn transaction(&mut self, at: usize) {
-        let (written, read) = (self.fill("K"), self.fill("K"));
-        let target = self.target_of(at).filter(|_| written == read);
-        if !self.settle_early_reports(at, target.is_some()) {
-            return;
-        }
-        let (write, get) = (format!("INCR {written}"), format!("GET {read}"));
-        for pattern in ["MULTI", &write, "PUBLISH C N", "PUBSUB NUMSUB C", &get] {
-            let line = self.fill(pattern);
-            self.both(at, &line, 0);
-        }
-        if !self.both(at, "EXEC", 0).starts_with('[') {
-            return;
-        }
-        self.connections[at].reported_early.remove(&read);
-        let Some(target) = target else { return };
-        // An invalidation before the reply is about the earlier value.
-        let is_reported_before = self.connections[target].ends[0].outdated.remove(&read);
-        self.await_messages();
-        self.both(target, "PING", 0);
-        if self.connections[target].ends[0].outdated.contains(&read) {
-            self.connections[at].reported_early.insert(read);
-        } else if is_reported_before {
-            self.connections[target].ends[0].outdated.insert(read);
-        }
-    }
-
     fn step(&mut self) {
         let (at, other) = (OBSERVERS + self.below(6), OBSERVERS + self.below(6));
         let at = (OBSERVERS..CONNECTIONS)
@@ -309,7 +264,7 @@ impl Comparison {
             .find(|at| !self.blocked.contains(at))
             .expect("three are free");
         match self.below(200) {
-            0..=1 if other != at && self.settle_early_reports(other, false) => {
+            0..=1 if other != at => {
                 self.compare_messages();
                 assert_eq!(self.both(at, "CLIENT KILL ID #", other), "1");
                 self.blocked.retain(|blocked| *blocked != other);
@@ -343,13 +298,16 @@ impl Comparison {
                 let line = format!("CLIENT {}", lines[self.below(lines.len())]);
                 self.both(at, &line, other);
             }
-            34..=39 => self.transaction(at),
+            34..=39 => {
+                for pattern in ["MULTI", "INCR K", "PUBLISH C N", "PUBSUB NUMSUB C", "GET K", "EXEC"] {
+                    let line = self.fill(pattern);
+                    self.both(at, &line, 0);
+                }
+            }
             _ => {
                 let pattern = PLAIN[self.below(PLAIN.len())];
                 let line = self.fill(pattern);
-                if !is_read(&line) || self.settle_early_reports(at, false) {
-                    self.both(at, &line, 0);
-                }
+                self.both(at, &line, 0);
             }
         }
     }

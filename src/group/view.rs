@@ -382,7 +382,7 @@ impl ClusterView<'_> {
         self.peers.supported(node).is_some()
     }
 
-    /// Whether so much output waits for a node that only short messages should be added.
+    /// Whether the send queue for a node is so long that only short messages should be added.
     pub fn is_congested(&self, node: NodeId) -> bool {
         self.peers.is_congested(node)
     }

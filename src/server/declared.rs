@@ -32,7 +32,7 @@ const LOG_WAIT_MAX: Span = Span::milliseconds(10_000);
 /// The rules that give the user `default` its state in a new cluster.
 const UNRESTRICTED: [&str; 6] = ["reset", "on", "nopass", "~*", "&*", "+@all"];
 
-/// A hash for which nobody knows a password.
+/// A hash that matches no known password.
 const UNKNOWN_PASSWORD: PasswordHash = PasswordHash([0; 32]);
 
 /// A name and a value.
@@ -195,8 +195,8 @@ impl Declaration {
         }
     }
 
-    /// The log entry. It runs as the user `default`, who first gets all permissions and a password that
-    /// nobody knows, and gets its own rules last.
+    /// The log entry. It runs as the user `default`, who first gets all permissions and an unusable
+    /// password, and gets its own rules last.
     fn batch(&self, present: &Users, settings: &[Pair]) -> Batch {
         let mut batch = Batch::default();
         batch.set_user(Some(UserId { name: DEFAULT_USER, created: present.default_user().created }));

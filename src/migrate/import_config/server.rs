@@ -1,6 +1,6 @@
 //! The configuration of a node that runs under the name `redis-server`.
 //!
-//! The conversion is that of `quorate import-config`, but nobody checks the result. So each problem is an
+//! It is converted as by `quorate import-config`, but without a review by the user. So each problem is an
 //! error, and so is a directive that would make Redis another kind of server, such as a replica.
 
 use std::ffi::{OsStr, OsString};

@@ -32,6 +32,11 @@ Try it:
 
 Environment:
   QUORATE_CONNECT    client addresses of the nodes, instead of --connect
+  QUORATE_TLS_CA     instead of --tls-ca; likewise QUORATE_TLS_CERT, QUORATE_TLS_KEY, QUORATE_USER
+                     and QUORATE_PASSWORD_FILE
+  QUORATE_CLIENT_CONFIG
+                     a TOML file with these options and 'connect' as keys (default:
+                     ~/.config/quorate/client.toml, else /etc/quorate/client.toml)
   QUORATE_LOG        log level: error, warn, info, debug, off (default: warn for course, else info)
   QUORATE_PLACEMENT  for course: fused (one thread) or split (one thread for the socket, one for the
                      replica); default: split if there are two cores for each replica

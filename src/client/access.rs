@@ -1,14 +1,20 @@
 //! Options of all commands that connect to a node: certificates for TLS, a user and a password.
+//!
+//! An option that is not on the command line comes from its environment variable, or else from `client.toml`.
 
+use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, value_parser};
 use quorate_console::arguments::{option, value};
-use quorate_console::{Failure, password};
+use quorate_console::password::{self, PASSWORD_VARIABLE};
+use quorate_console::{Failure, USER_VARIABLE, path, to_utf8};
 use quorate_net::{Address, TlsConnector, TlsFiles};
 
+use crate::config_file::ConfigFile;
 use crate::login::{Login, Password};
+use crate::{ADDRESS_DEFAULT, is_same_address};
 
 /// The options from the command line. [`AccessOptions::read`] reads the files that they name.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +23,8 @@ pub struct AccessOptions {
     user: Option<String>,
     password_file: Option<PathBuf>,
     password: Option<Password>,
+    /// Whether the variables and `client.toml` apply.
+    has_defaults: bool,
 }
 
 /// What a client needs to connect to a node.
@@ -66,7 +74,7 @@ impl AccessOptions {
 
     /// The values of [`AccessOptions::arguments`].
     pub fn of(matches: &ArgMatches) -> AccessOptions {
-        AccessOptions::named(matches, NAMES)
+        AccessOptions { has_defaults: true, ..AccessOptions::named(matches, NAMES) }
     }
 
     /// The values of [`AccessOptions::source_arguments`].
@@ -81,6 +89,7 @@ impl AccessOptions {
             user: value(matches, user),
             password_file: value::<OsString>(matches, password_file).map(PathBuf::from),
             password: None,
+            has_defaults: false,
         }
     }
 
@@ -108,17 +117,100 @@ impl AccessOptions {
 
     /// Reads the certificates and the password for connections to these addresses.
     pub fn read<'a>(&self, addresses: impl IntoIterator<Item = &'a Address>) -> Result<Access, Failure> {
-        let tls_address = addresses.into_iter().find(|address| matches!(address, Address::Tls(..)));
-        if let Some(address) = tls_address
+        let addresses: Vec<&Address> = addresses.into_iter().collect();
+        let options = self.with_defaults(&addresses)?;
+        let tls = options.connector(&addresses)?;
+        let password = match options.password {
+            Some(password) => Some(password),
+            None => password::read(options.password_file.as_deref())?.map(Password),
+        };
+        Ok(Access { tls, login: Login::new(options.user.as_deref(), password)? })
+    }
+
+    /// Reads only the certificates, for a request that needs no password.
+    pub fn read_certificates(&self, address: &Address) -> Result<TlsConnector, Failure> {
+        self.with_defaults(&[address])?.connector(&[address])
+    }
+
+    fn connector(&self, addresses: &[&Address]) -> Result<TlsConnector, Failure> {
+        if let Some(address) = addresses.iter().find(|address| is_tls(address))
             && self.tls.ca.as_os_str().is_empty()
         {
-            return Err(Failure::usage(format!("--tls-ca is not set, but required for {address}")));
+            return Err(Failure::usage(format!(
+                "--tls-ca is not set, but required for {address}; or set QUORATE_TLS_CA"
+            )));
         }
-        let tls = self.tls.connector().map_err(Failure::io)?;
-        let password = match &self.password {
-            Some(password) => Some(password.clone()),
-            None => password::read(self.password_file.as_deref())?.map(Password),
-        };
-        Ok(Access { tls, login: Login::new(self.user.as_deref(), password)? })
+        self.tls.connector().map_err(Failure::io)
     }
+
+    /// These options, completed from the variables and from `client.toml`.
+    fn with_defaults(&self, addresses: &[&Address]) -> Result<AccessOptions, Failure> {
+        if !self.has_defaults {
+            return Ok(self.clone());
+        }
+        let uses_tls = addresses.iter().any(|address| is_tls(address));
+        let file = |name| Ok::<_, Failure>(variable(name)?.as_deref().map(path));
+        let tls = TlsFiles {
+            ca: file("QUORATE_TLS_CA")?.unwrap_or_default(),
+            certificate: file("QUORATE_TLS_CERT")?.unwrap_or_default(),
+            key: file("QUORATE_TLS_KEY")?.unwrap_or_default(),
+        };
+        let (user, password_file) = (variable(USER_VARIABLE)?, file("QUORATE_PASSWORD_FILE")?);
+        let mut options = self.clone();
+        options.fill(ConfigFile { connect: Vec::new(), user, password_file, tls }, uses_tls);
+        let config = ConfigFile::read().map_err(Failure::usage)?;
+        if options.is_cluster_of(&config, addresses) {
+            options.fill(config, uses_tls);
+        }
+        Ok(options)
+    }
+
+    /// Whether the addresses belong to the cluster that the file describes: the file lists them, or its CA
+    /// will check their certificates. Other servers must not get the password of the file.
+    fn is_cluster_of(&self, config: &ConfigFile, addresses: &[&Address]) -> bool {
+        let is_same_file = |ca: PathBuf| config.tls.ca.canonicalize().is_ok_and(|other| other == ca);
+        let has_its_ca = match self.tls.ca.as_os_str().is_empty() {
+            true => !config.tls.ca.as_os_str().is_empty(),
+            false => self.tls.ca.canonicalize().is_ok_and(is_same_file),
+        };
+        let is_listed = |address: &Address| match config.connect.is_empty() {
+            true => address.to_string() == ADDRESS_DEFAULT,
+            false => config.connect.iter().any(|listed| is_same_address(listed, address)),
+        };
+        addresses.iter().all(|address| is_listed(address) || (is_tls(address) && has_its_ca))
+    }
+
+    /// Takes the options that are not set yet from `defaults`.
+    fn fill(&mut self, defaults: ConfigFile, uses_tls: bool) {
+        let has_password = self.password.is_some()
+            || self.password_file.is_some()
+            || env::var_os(PASSWORD_VARIABLE).is_some();
+        // The password of one user is useless for another one.
+        let is_other_user = self.user.is_some() && defaults.user.is_some() && self.user != defaults.user;
+        if !has_password && !is_other_user {
+            self.password_file = defaults.password_file;
+        }
+        self.user = self.user.take().or(defaults.user);
+        // In the container of a node, the variables may name files that only other addresses need.
+        if uses_tls {
+            let TlsFiles { ca, certificate, key } = defaults.tls;
+            let own = &mut self.tls;
+            for (file, default) in
+                [(&mut own.ca, ca), (&mut own.certificate, certificate), (&mut own.key, key)]
+            {
+                if file.as_os_str().is_empty() {
+                    *file = default;
+                }
+            }
+        }
+    }
+}
+
+fn is_tls(address: &Address) -> bool {
+    matches!(address, Address::Tls(_))
+}
+
+/// The value of an environment variable. An empty one counts as not set.
+fn variable(name: &str) -> Result<Option<String>, Failure> {
+    Ok(env::var_os(name).map(to_utf8).transpose()?.filter(|text| !text.trim().is_empty()))
 }

@@ -18,6 +18,7 @@ use quorate_net::{Address, Endpoint, TlsConnector};
 use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
+use crate::config_file::ConfigFile;
 use crate::login::DEFAULT_USER;
 use crate::value::{Value, read_value};
 use crate::{Access, Login};
@@ -30,13 +31,32 @@ pub fn parse_addresses(text: &str) -> Result<Vec<Address>, String> {
     text.split(',').map(|address| address.trim().parse()).collect()
 }
 
-/// The addresses of the nodes for a command without `--connect`.
+/// Whether two addresses name the same port in the same way, or lead to the same socket.
+pub fn is_same_address(one: &Address, other: &Address) -> bool {
+    match (one, other) {
+        (Address::Tcp(one), Address::Tcp(other)) | (Address::Tls(one), Address::Tls(other)) => {
+            (one.host(), one.port()) == (other.host(), other.port())
+                || one.sockets().any(|socket| other.sockets().any(|it| it == socket))
+        }
+        _ => one == other,
+    }
+}
+
+/// The addresses of the nodes for a command without `--connect`: those in the variable, else those in
+/// `client.toml`.
 pub fn default_addresses() -> Result<Vec<Address>, String> {
     match std::env::var(CONNECT_VARIABLE) {
         Ok(text) if !text.trim().is_empty() => {
             parse_addresses(&text).map_err(|error| format!("{CONNECT_VARIABLE}: {error}"))
         }
-        Ok(_) | Err(VarError::NotPresent) => parse_addresses(ADDRESS_DEFAULT),
+        Ok(_) | Err(VarError::NotPresent) => match ConfigFile::read()?.connect {
+            addresses if addresses.is_empty() => parse_addresses(ADDRESS_DEFAULT),
+            mut addresses => {
+                // `Client::open` reports a host that cannot be looked up.
+                addresses.iter_mut().for_each(|address| drop(address.resolve()));
+                Ok(addresses)
+            }
+        },
         Err(VarError::NotUnicode(_)) => Err(format!("{CONNECT_VARIABLE} is not UTF-8")),
     }
 }
@@ -124,7 +144,9 @@ impl Client {
 
     /// Connects without authentication.
     pub fn open(address: &Address, tls: &TlsConnector, timeout: Option<Duration>) -> io::Result<Client> {
-        let socket: Box<dyn Socket> = match address {
+        let mut address = address.clone();
+        address.resolve().map_err(io::Error::other)?;
+        let socket: Box<dyn Socket> = match &address {
             Address::Unix(path) => {
                 let stream = UnixStream::connect(path)?;
                 stream.set_write_timeout(timeout)?;

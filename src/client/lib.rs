@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 
 mod access;
+mod config_file;
 mod connection;
 mod info;
 mod login;
@@ -10,9 +11,10 @@ mod shards;
 mod value;
 
 pub use access::{Access, AccessOptions};
+pub use config_file::config_file_path;
 pub use connection::{
-    ADDRESS_DEFAULT, Client, InvalidReply, Reply, Socket, default_addresses, encode, parse_addresses,
-    read_reply,
+    ADDRESS_DEFAULT, Client, InvalidReply, Reply, Socket, default_addresses, encode, is_same_address,
+    parse_addresses, read_reply,
 };
 pub use info::{is_same_cluster, parse_client_addresses, parse_database, parse_info};
 pub use login::Login;

@@ -31,6 +31,15 @@ pub fn path(text: &str) -> PathBuf {
 /// The environment variable for the client addresses of the nodes.
 pub const CONNECT_VARIABLE: &str = "QUORATE_CONNECT";
 
+/// The environment variable for the user as which the tools log in.
+pub const USER_VARIABLE: &str = "QUORATE_USER";
+
+/// The environment variable for the file with the addresses and credentials that the tools use.
+pub const CLIENT_CONFIG_VARIABLE: &str = "QUORATE_CLIENT_CONFIG";
+
+/// The environment variables that only the tools read. A node ignores them.
+pub const TOOL_VARIABLES: [&str; 3] = [CONNECT_VARIABLE, USER_VARIABLE, CLIENT_CONFIG_VARIABLE];
+
 /// Checks that a path which is about to be created means a place on this machine.
 ///
 /// # Errors

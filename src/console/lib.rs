@@ -15,7 +15,10 @@ pub mod password;
 mod shell;
 
 pub use failure::{EXIT_DAMAGED, EXIT_FAILED, EXIT_INTERNAL, EXIT_IO, EXIT_USAGE, Failure, lock_failure};
-pub use input::{CONNECT_VARIABLE, check_is_local, did_you_mean, path, to_utf8};
+pub use input::{
+    CLIENT_CONFIG_VARIABLE, CONNECT_VARIABLE, TOOL_VARIABLES, USER_VARIABLE, check_is_local, did_you_mean,
+    path, to_utf8,
+};
 pub use output::{
     announce, show, show_bytes, show_progress, start_log, stdout_has_colors, stdout_is_terminal,
 };

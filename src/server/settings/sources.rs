@@ -13,7 +13,7 @@ use quorate_base::text::{
 };
 use quorate_console::arguments::{option, switch, values};
 use quorate_console::password::PASSWORD_VARIABLE;
-use quorate_console::{CONNECT_VARIABLE, Failure, did_you_mean, path};
+use quorate_console::{Failure, TOOL_VARIABLES, did_you_mean, path};
 use toml::de::{DeTable, DeValue};
 
 use super::{SETTINGS, Setting, Value, usage};
@@ -98,7 +98,8 @@ pub(super) fn read_variables(
             Some(setting) if value.trim().is_empty() && !setting.value.can_be_empty() => {}
             Some(setting) => drop(given.0.insert(setting.name, (value, format!("variable {variable}")))),
             None if variable == "QUORATE_CONFIG" => config = Some(value).filter(|path| !path.is_empty()),
-            None if ["QUORATE_LOG", PASSWORD_VARIABLE, CONNECT_VARIABLE].contains(&variable) => {}
+            None if ["QUORATE_LOG", PASSWORD_VARIABLE].contains(&variable) => {}
+            None if TOOL_VARIABLES.contains(&variable) => {}
             // The message omits the value, which may be a password.
             None => {
                 let name = variable[VARIABLE_PREFIX.len()..].to_lowercase();

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use quorate_client::{Access, encode};
+use quorate_client::{Access, config_file_path, encode};
 use quorate_console::{CONNECT_VARIABLE, EXIT_FAILED, Failure, show, show_progress};
 use signal_hook::consts::SIGINT;
 
@@ -30,6 +30,12 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     if is_default && std::env::var_os(CONNECT_VARIABLE).is_some() {
         // The variable often names a cluster in production.
         eprintln!("bench ignores {CONNECT_VARIABLE}, and writes to {}", options.plan.addresses[0]);
+    } else if is_default && let Some(file) = config_file_path() {
+        eprintln!(
+            "bench ignores the addresses in {}, and writes to {}",
+            file.display(),
+            options.plan.addresses[0]
+        );
     }
     let Access { tls, login } = options.access.read(&options.plan.addresses)?;
     options.plan.tls = tls;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::str::FromStr;
 use std::time::Duration;
-use std::{iter, slice, thread};
+use std::{iter, thread};
 
 use clap::{ArgAction, ArgMatches, Command};
 use discovery::Discovery;
@@ -83,12 +83,11 @@ struct Report {
 
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let addresses = addresses(matches).map_err(|message| Failure::usage_of("status", message))?;
-    let ready = value::<Address>(matches, "ready");
-    let access = AccessOptions::of(matches).read(ready.as_ref().map_or(&addresses[..], slice::from_ref))?;
-    if let Some(address) = &ready {
-        return ready::run(address, &access.tls);
+    if let Some(address) = value::<Address>(matches, "ready") {
+        return ready::run(&address, &AccessOptions::of(matches).read_certificates(&address)?);
     }
+    let addresses = addresses(matches).map_err(|message| Failure::usage_of("status", message))?;
+    let access = AccessOptions::of(matches).read(&addresses)?;
     let (is_watch, has_colors) = (matches.get_flag("watch"), stdout_has_colors());
     let clear = if is_watch && stdout_is_terminal() { CLEAR } else { "" };
     let mut discovery = (addresses.len() == 1 && !matches.get_flag("no-discovery")).then(Discovery::default);

@@ -22,6 +22,7 @@ mod faults {
     mod access;
     mod archive;
     mod archive_origin;
+    mod auto_membership;
     mod backup;
     mod backup_places;
     mod blocking;

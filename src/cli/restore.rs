@@ -99,9 +99,9 @@ fn load(file: &str, matches: &ArgMatches) -> Result<Loaded, Failure> {
     Ok(Loaded { last: backup.last(), store: backup.load()?, summary: None, is_complete: true })
 }
 
-/// Names that an empty directory may contain: the lock of a node that was never formatted, and the directory
+/// Names that an empty directory may contain: the files of a node that was never formatted, and the directory
 /// that some file systems create.
-const IGNORED: [&str; 2] = ["lock", "lost+found"];
+const IGNORED: [&str; 3] = ["lock", "incarnation", "lost+found"];
 
 /// Checks that the data directory is empty. Returns `false` if it does not exist.
 ///

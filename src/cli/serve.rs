@@ -12,8 +12,8 @@ const DESCRIPTION: &str = "\
 A single node:
   quorate serve --data /var/lib/quorate --bootstrap
 
-One of three nodes (--peers is the same on all of them, --bootstrap is for the first start only):
-  quorate serve --id 1 --data /var/lib/quorate --client tcp:127.0.0.1:6379 --bootstrap \\
+One of three nodes (--peers is the same on all of them):
+  quorate serve --id 1 --data /var/lib/quorate --client tcp:127.0.0.1:6379 --auto-membership \\
     --peer-secret-file /etc/quorate/secret \\
     --peers 1=tcp:10.0.0.1:16379,2=tcp:10.0.0.2:16379,3=tcp:10.0.0.3:16379";
 

@@ -5,6 +5,7 @@
 //! group only through [`ClusterView`].
 
 mod archive;
+pub mod auto_membership;
 mod backup;
 mod buffers;
 mod capacity;

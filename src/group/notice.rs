@@ -23,6 +23,10 @@ pub enum Notice {
     Removed,
     AddedAgain,
     DiskLost,
+    Adding { node: NodeId },
+    Replacing { node: NodeId },
+    RemovingUnlisted { node: NodeId },
+    NotAdded(String),
     SlotsMoved { slots: usize, to: ShardId },
     ShardProblem(String),
     Connected { to: NodeId, address: Address, attempts: u64 },
@@ -110,6 +114,8 @@ impl Notice {
                 | Notice::Disconnected { .. }
                 | Notice::RejectedBy { .. }
                 | Notice::DiskLost
+                | Notice::Replacing { .. }
+                | Notice::NotAdded(_)
                 | Notice::TransferBecauseDiskSlow { .. }
                 | Notice::Rejected { .. }
                 | Notice::SlowClient { .. }
@@ -148,13 +154,34 @@ const DISK_LOST: &str = "another node knows an earlier data directory of this no
 impl fmt::Display for Notice {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(
-            &self.about_cluster().or_else(|| self.about_data()).unwrap_or_else(|| self.about_connections()),
+            &self
+                .about_cluster()
+                .or_else(|| self.about_members())
+                .or_else(|| self.about_data())
+                .unwrap_or_else(|| self.about_connections()),
         )
     }
 }
 
 impl Notice {
-    /// The text of an event about the leader, the members, the clock, the process or the password; `None`
+    /// The text of an event about the members; `None` for other events.
+    fn about_members(&self) -> Option<String> {
+        Some(match self {
+            Notice::Removed => "this node was removed from its cluster and can be stopped".to_owned(),
+            Notice::AddedAgain => "this node is a member of its cluster again".to_owned(),
+            Notice::Adding { node } => format!("adding node {}, which votes when it has caught up", node.0),
+            Notice::Replacing { node } => {
+                format!("node {} has another data directory than before; removing it to add it again", node.0)
+            }
+            Notice::RemovingUnlisted { node } => {
+                format!("removing node {}, which is down and not in the setting peers", node.0)
+            }
+            Notice::NotAdded(text) => text.clone(),
+            _ => return None,
+        })
+    }
+
+    /// The text of an event about the leader, the clock, the process or the password; `None`
     /// for other events.
     fn about_cluster(&self) -> Option<String> {
         Some(match self {
@@ -190,8 +217,6 @@ impl Notice {
                 format!("shutting down; transferring the leadership to node {}", to.0)
             }
             Notice::ShuttingDown { successor: None } => "shutting down".to_owned(),
-            Notice::Removed => "this node was removed from its cluster and can be stopped".to_owned(),
-            Notice::AddedAgain => "this node is a member of its cluster again".to_owned(),
             Notice::SlotsMoved { slots, to } => format!("{slots} slots have moved to the shard {to}"),
             Notice::ShardProblem(text) => text.clone(),
             Notice::ClockWrong { seconds, is_ahead } => {

@@ -26,11 +26,14 @@ pub mod turn;
 use quorate_base::time::{Instant, Now, Span};
 pub use quorate_commands::ListenerRole;
 use quorate_commands::{Batch, Member, NodeInfo, NodeProcess, ProcessInfo};
+use quorate_group::auto_membership::message::INQUIRIES;
+use quorate_group::auto_membership::{AutoMembership, InquirySettings};
 use quorate_group::peers::{ClientAddresses, PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
     Action, Buffers, ConnectionId, ConnectionKind, DiskSpace, Group, Job, JobResult, LeaderLoss, Notice,
-    Read, Received, SnapshotSchedule, StorageRequests, peers, recovery, test_faults, workers,
+    Read, Received, SnapshotSchedule, StorageRequests, auto_membership, peers, recovery, test_faults,
+    workers,
 };
 use quorate_group::{
     ClientBatch, ClientPort, ClockCheck, ClusterView, FirstPassword, Integrity, Port, Requester, Shared,
@@ -95,6 +98,8 @@ pub struct Node {
     pub group: Group,
     /// The connections with the other nodes.
     pub peers: Peers,
+    /// Adds, replaces and removes members, if it is enabled.
+    pub auto_membership: AutoMembership,
     /// The connections with clients.
     pub ports: Ports,
     /// Work for the disks and for other threads.
@@ -109,6 +114,19 @@ pub struct Node {
     shutdown: Option<Shutdown>,
 }
 
+fn inquiry_settings(peers: &PeerSettings) -> InquirySettings {
+    let mut key = peers.key.clone();
+    key.cluster = INQUIRIES;
+    InquirySettings {
+        id: peers.id,
+        incarnation: peers.identities.incarnation(),
+        name: peers.cluster_name.clone(),
+        peers: peers.addresses.clone(),
+        key,
+        election_timeout: peers.election_timeout,
+    }
+}
+
 impl Node {
     /// A node that has read its disks and has no connections yet.
     pub fn new(setup: Setup, now: Now) -> Node {
@@ -118,6 +136,7 @@ impl Node {
         let (pause, silence) =
             (PauseDetector::new(now.monotonic, config.election_timeout), Silence::new(&config));
         let (isolation, integrity) = (Isolation::new(config.election_timeout), Integrity::new(&config));
+        let auto_membership = AutoMembership::new(inquiry_settings(&peers), config.voters.clone(), !seed);
         let mut replica = Replica::new(config, recovered, store, now.monotonic, seed);
         replica.enable_fast_failover();
         replica.enable_low_latency();
@@ -136,6 +155,7 @@ impl Node {
             id,
             group: Group::new(id, replica, snapshots, setup.request_timeout, seed),
             peers: Peers::new(peers, seed),
+            auto_membership,
             ports,
             storage: StorageRequests::default(),
             pause,
@@ -287,7 +307,7 @@ impl Node {
         let shards = self.ports.shards.deadline(now);
         let pause = Some(self.pause.deadline(now));
         let all = [group, self.peers.deadline(), clients, shutdown, password, http, caches, pause, shards];
-        all.iter().flatten().min().copied()
+        all.into_iter().chain([self.auto_membership.deadline()]).flatten().min()
     }
 
     /// A measure of how busy the node is: the requests in progress, and the replies and log entries since the

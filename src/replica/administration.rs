@@ -31,6 +31,11 @@ impl Replica {
         }
     }
 
+    /// Starts a membership change for whose end nobody waits, if that is possible now.
+    pub fn try_change(&mut self, now: Now, change: &Change) -> ChangeOutcome {
+        self.raft.change(now.monotonic, change)
+    }
+
     /// Starts a leadership transfer for an administrator. `finish_transfer` replies when it has ended.
     pub(super) fn request_transfer(&mut self, now: Now, reply_to: ReplyTo, to: Option<NodeId>) {
         if !self.raft.is_leader() {

@@ -8,10 +8,13 @@ use std::time::Duration;
 use log::warn;
 use mio::{Events, Poll, Token};
 use quorate_base::identity::ClusterId;
+use quorate_base::time::Instant;
 use quorate_net::Socket;
+use quorate_node::auto_membership::message::INQUIRIES;
 use quorate_node::peers::handshake::{NotForUs, cluster_of_caller};
 use quorate_raft::NodeId;
 use quorate_runtime::{Clock, await_events};
+use quorate_wire::frame::cluster_of;
 use signal_hook::consts::SIGHUP;
 use signal_hook::iterator::Signals;
 
@@ -36,6 +39,44 @@ struct Caller {
     input: Vec<u8>,
 }
 
+/// What an empty node does with the connections of other nodes until it knows its cluster.
+pub(super) trait Waiter {
+    /// What ends the wait.
+    type Result;
+
+    /// Looks at all bytes of a connection. Returns the reply with which to close it, or `None` to wait for
+    /// more.
+    fn read(&mut self, input: &[u8]) -> Result<Option<Vec<u8>>, NotForUs>;
+
+    /// Called after the connections were read, and at least once in [`PAUSE`].
+    fn turn(&mut self, now: Instant, listeners: &Listeners) -> io::Result<Option<Self::Result>>;
+}
+
+/// A node with the setting `join`.
+struct Joining<'a> {
+    id: NodeId,
+    secret: &'a [u8],
+    cluster: Option<ClusterId>,
+}
+
+impl Waiter for Joining<'_> {
+    type Result = ClusterId;
+
+    fn read(&mut self, input: &[u8]) -> Result<Option<Vec<u8>>, NotForUs> {
+        if cluster_of(input) == Some(INQUIRIES) {
+            let reason = "the other node has the setting auto-membership, and this one has join".to_owned();
+            return Err(NotForUs { reason, reply: Vec::new() });
+        }
+        let cluster = cluster_of_caller(input, self.id, self.secret)?;
+        self.cluster = self.cluster.or(cluster);
+        Ok(cluster.map(|_| Vec::new()))
+    }
+
+    fn turn(&mut self, _: Instant, _: &Listeners) -> io::Result<Option<ClusterId>> {
+        Ok(self.cluster)
+    }
+}
+
 /// Waits until a node with the same secret connects and sends a hello to node `id`. Returns the cluster of
 /// that node, or `None` if the process has received a signal to terminate. If the files of the certificates
 /// change meanwhile, the new certificates are used.
@@ -50,25 +91,34 @@ pub fn wait_for_cluster(
     secret: &[u8],
     signals: &mut Signals,
 ) -> io::Result<Option<ClusterId>> {
+    notify(ServiceState::Joining);
+    wait_as(Joining { id, secret, cluster: None }, listeners, certificates, signals)
+}
+
+/// Like [`wait_for_cluster`], until `waiter` has a result.
+pub(super) fn wait_as<W: Waiter>(
+    waiter: W,
+    listeners: &mut Listeners,
+    certificates: &mut Option<Certificates>,
+    signals: &mut Signals,
+) -> io::Result<Option<W::Result>> {
     let mut poll = Poll::new()?;
     for (place, listener) in listeners.peers.iter_mut().enumerate() {
         listener.register(poll.registry(), Token(place))?;
     }
-    notify(ServiceState::Joining);
-    let found = wait(&mut poll, listeners, certificates, id, secret, signals)?;
+    let found = wait(&mut poll, listeners, certificates, waiter, signals)?;
     listeners.peers.iter_mut().try_for_each(|listener| listener.deregister(poll.registry()))?;
     Ok(found)
 }
 
-/// Does the work of [`wait_for_cluster`] after the listeners were registered.
-fn wait(
+/// Does the work of [`wait_as`] after the listeners were registered.
+fn wait<W: Waiter>(
     poll: &mut Poll,
     listeners: &mut Listeners,
     certificates: &mut Option<Certificates>,
-    id: NodeId,
-    secret: &[u8],
+    mut waiter: W,
     signals: &mut Signals,
-) -> io::Result<Option<ClusterId>> {
+) -> io::Result<Option<W::Result>> {
     let mut events = Events::with_capacity(CALLERS_MAX);
     let (mut callers, mut last_token): (Vec<Caller>, usize) = (Vec::new(), listeners.peers.len());
     // The other nodes try again after a rejection, so the same warning would be logged many times.
@@ -107,13 +157,10 @@ fn wait(
                 callers.drain(..callers.len().saturating_sub(CALLERS_MAX));
             }
         }
-        let (now, mut found) = (clock.now(), None);
+        let now = clock.now();
         let mut warnings = rejections.take_due(now);
-        callers.retain_mut(|caller| match caller.read(id, secret) {
-            Ok((cluster, is_open)) => {
-                found = found.or(cluster);
-                is_open
-            }
+        callers.retain_mut(|caller| match caller.read(&mut waiter) {
+            Ok(is_open) => is_open,
             Err(reason) => {
                 warnings.extend(rejections.add(now, &reason, &caller.socket.remote_host()));
                 false
@@ -122,33 +169,33 @@ fn wait(
         for warning in warnings {
             warn!("rejected a connection to the peer port: {warning}");
         }
-        if found.is_some() {
-            return Ok(found);
+        if let Some(found) = waiter.turn(now, listeners)? {
+            return Ok(Some(found));
         }
     }
 }
 
 impl Caller {
-    /// Reads what has arrived. Returns the cluster of the caller if its hello is complete, and whether more
-    /// may follow.
+    /// Reads what has arrived. Returns whether more may follow.
     ///
     /// # Errors
     ///
     /// Why the connection is rejected.
-    fn read(&mut self, id: NodeId, secret: &[u8]) -> Result<(Option<ClusterId>, bool), String> {
+    fn read(&mut self, waiter: &mut impl Waiter) -> Result<bool, String> {
         if self.socket.is_handshaking() && !self.socket.handshake().map_err(|error| error.to_string())? {
-            return Ok((None, true));
+            return Ok(true);
         }
         let is_open = self.read_input();
-        match cluster_of_caller(&self.input, id, secret) {
-            Ok(cluster) => Ok((cluster, is_open)),
-            Err(NotForUs { reason, reply }) => {
-                // The other node then logs the reason, too. If the write fails, it only notices that the
-                // connection is closed.
-                let _ = self.socket.write(&reply);
-                Err(reason)
-            }
+        let (reply, result) = match waiter.read(&self.input) {
+            Ok(None) => return Ok(is_open),
+            Ok(Some(reply)) => (reply, Ok(false)),
+            Err(NotForUs { reason, reply }) => (reply, Err(reason)),
+        };
+        if !reply.is_empty() {
+            // If the write fails, the other node only notices that the connection is closed.
+            let _ = self.socket.write(&reply);
         }
+        result
     }
 
     /// Appends what has arrived to `input`. Returns whether more may follow.
@@ -202,7 +249,14 @@ mod tests {
             end
         });
         let mut listeners = Listeners { peers: vec![listener], ..Listeners::default() };
-        let found = wait(&mut poll, &mut listeners, &mut None, NodeId(1), b"", &mut signals).unwrap();
+        let found = wait(
+            &mut poll,
+            &mut listeners,
+            &mut None,
+            Joining { id: NodeId(1), secret: b"", cluster: None },
+            &mut signals,
+        )
+        .unwrap();
         assert!(found.is_none(), "the signal has ended the wait");
         assert_eq!(thread.join().unwrap().unwrap(), 0, "the node has accepted and closed the connection");
     }
@@ -229,7 +283,14 @@ mod tests {
         });
         let mut listeners = Listeners { peers: vec![listener], ..Listeners::default() };
         let mut signals = Signals::new([SIGUSR2]).unwrap();
-        let found = wait(&mut poll, &mut listeners, &mut None, NodeId(2), b"ours", &mut signals).unwrap();
+        let found = wait(
+            &mut poll,
+            &mut listeners,
+            &mut None,
+            Joining { id: NodeId(2), secret: b"ours", cluster: None },
+            &mut signals,
+        )
+        .unwrap();
         assert_eq!(found, Some(ClusterId(7)));
         let [rejected, accepted] = thread.join().unwrap();
         assert!(rejected.ends_with("the two nodes have different secrets (setting peer-secret-file)"));

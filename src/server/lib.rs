@@ -26,6 +26,7 @@ pub mod data_directory;
 mod declared;
 mod defragmenter;
 mod event_loop;
+mod first_start;
 mod group_commit;
 mod handshakes;
 mod heartbeat_thread;

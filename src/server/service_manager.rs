@@ -18,6 +18,8 @@ const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 pub(super) enum ServiceState {
     /// The node has an empty data directory and waits for `RAFT.ADD`.
     Joining,
+    /// The node has an empty data directory, and asks the others whether there is a cluster.
+    Inquiring,
     /// The node connects to the other nodes and waits for a leader.
     Started,
     /// The node knows a leader, and serves clients.
@@ -32,6 +34,7 @@ impl ServiceState {
     fn message(self) -> &'static str {
         match self {
             ServiceState::Joining => "READY=1\nSTATUS=waiting to be added to a cluster with RAFT.ADD",
+            ServiceState::Inquiring => "READY=1\nSTATUS=empty; waiting for the other nodes",
             ServiceState::Started => "READY=1\nSTATUS=waiting for a leader",
             // The leader may be lost later, so this only says where to look.
             ServiceState::Ready => "STATUS=started; 'quorate status' shows the cluster",

@@ -102,6 +102,7 @@ pub(super) struct Options {
     pub(super) for_sentinel: Option<[ClientAddresses; 2]>,
     /// The version of Redis that clients are told; empty for the default.
     pub(super) redis_version: String,
+    pub(super) auto_membership: bool,
     /// What the node sets when it starts, because a configuration of Redis declares it.
     pub(super) declaration: Option<Declaration>,
 }
@@ -110,8 +111,15 @@ impl Options {
     /// Those that the settings contain.
     pub(super) fn of(settings: &Settings) -> Options {
         let Settings { io_threads, tcp_keepalive, unixsocketperm: socket_mode, .. } = *settings;
-        let redis_version = settings.redis_version.clone();
-        Options { io_threads, tcp_keepalive, socket_mode, redis_version, ..Options::default() }
+        let (redis_version, auto_membership) = (settings.redis_version.clone(), settings.auto_membership);
+        Options {
+            io_threads,
+            tcp_keepalive,
+            socket_mode,
+            redis_version,
+            auto_membership,
+            ..Options::default()
+        }
     }
 }
 
@@ -124,6 +132,7 @@ impl Default for Options {
             roles: Vec::new(),
             for_sentinel: None,
             redis_version: String::new(),
+            auto_membership: false,
             declaration: None,
         }
     }
@@ -251,6 +260,7 @@ fn create_node(setup: quorate_node::Setup, findings: Findings, clock: Clock, opt
     if !options.redis_version.is_empty() {
         node.ports.redis.report_version(&options.redis_version);
     }
+    node.auto_membership.is_enabled = options.auto_membership;
     findings.hand_to(&mut node.group.replica);
     node.group.replica.entry_time.clock = Some(|| CLOCK.now());
     let modes = node.ports.redis.state().modes;

@@ -12,6 +12,9 @@ use crate::world::World;
 impl World {
     /// Injects a fault exactly where the bug of the run needs it. Returns `false` if random faults suffice.
     pub(crate) fn inject_aimed_fault(&mut self) -> Result<bool, Violation> {
+        if let Some(TakeDownForEmpty | TakeNoLeaderForEmpty) = self.settings.tested_bug {
+            return self.lose_first_disk_without_leader().map(|()| true);
+        }
         let Some((bug, (leader, _))) = self.settings.tested_bug.zip(self.latest_leader()) else {
             return Ok(false);
         };

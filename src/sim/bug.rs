@@ -404,6 +404,18 @@ named! {
     StoreRedirection = "store-redirection",
     /// A snapshot lacks the move that is in progress.
     OmitMoveFromSnapshots = "omit-move-from-snapshots",
+    /// An empty node takes a node that refuses connections for an empty one.
+    TakeDownForEmpty = "take-down-for-empty",
+    /// An empty node takes a node without a leader for an empty one.
+    TakeNoLeaderForEmpty = "take-no-leader-for-empty",
+    /// A new disk gets the incarnation of the lost one.
+    KeepIncarnation = "keep-incarnation",
+    /// A node that joins does not store the first log entry that may add it.
+    ForgetFirstEntry = "forget-first-entry",
+    /// The leader ignores the inquiries of empty nodes.
+    KeepLostMember = "keep-lost-member",
+    /// The leader does not remove a member that is down and not in its settings.
+    KeepUnlistedMember = "keep-unlisted-member",
 }
 
 // The ranges in these functions depend on the order of the variants.

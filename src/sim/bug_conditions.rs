@@ -55,6 +55,8 @@ impl Bug {
             IgnorePause | LoseReportsInPause => &[Pause],
             OmitClusterTime => &[JumpClock, TransferLeadership],
             TrustOldConnections => &[ChangeMembers, ChangeMembers, ChangeMembers, Isolate],
+            TakeDownForEmpty | TakeNoLeaderForEmpty | KeepIncarnation | ForgetFirstEntry | KeepLostMember
+            | KeepUnlistedMember => &[LoseDisk],
             CountStaleVotes => &[Delay, Duplicate],
             RetryFailedSync => &[FailDisk],
             IgnoreFullDisk | StayFull => &[FillDisk],

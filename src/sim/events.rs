@@ -5,6 +5,7 @@ use quorate_group::JobResult;
 use quorate_group::workers::{LogReport, SnapshotReport};
 
 use super::fault::Fault;
+use super::newcomers::NewcomerEvent;
 use super::wires::{Path, Side, WireId};
 
 // The numbers in events.
@@ -68,6 +69,8 @@ pub(super) enum Event {
     FreeDiskSpace(MachineNumber),
     /// A node starts, unless it is running already.
     Start(MachineNumber),
+    /// Something happens to a node with an empty disk.
+    Newcomer(NewcomerEvent),
     /// An administrator upgrades a node, unless that has happened already.
     Upgrade(MachineNumber),
 }

@@ -59,6 +59,8 @@ named! {
     DieAtEntry = "die-at-entry",
     /// All nodes restart with too little memory for an entry that was executed before.
     DieAtRestart = "die-at-restart",
+    /// A node with `auto-membership` loses its disk. All nodes of the run have this setting.
+    LoseDisk = "lose-disk",
     /// Messages are lost.
     Lose = "lose",
     /// Messages are duplicated.
@@ -85,6 +87,6 @@ impl Fault {
 
     /// Whether runs with shards have this fault. Older releases cannot be shards.
     pub(crate) fn can_affect_shards(self) -> bool {
-        !matches!(self, Fault::ChangeRelease | Fault::DieAtEntry | Fault::DieAtRestart)
+        !matches!(self, Fault::ChangeRelease | Fault::DieAtEntry | Fault::DieAtRestart | Fault::LoseDisk)
     }
 }

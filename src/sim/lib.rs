@@ -37,6 +37,7 @@
 
 mod abandoned;
 mod aimed_faults;
+mod auto_membership;
 mod bit_flips;
 mod bounds;
 mod broken_commands;
@@ -72,6 +73,7 @@ mod machine;
 mod members;
 mod named;
 mod network;
+mod newcomers;
 mod options;
 mod oracle;
 mod picture;

@@ -97,6 +97,9 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
     }
     let majority = world.stop_faults()?;
     let stopped_at = world.now;
+    if world.settings.has_auto_membership() && !world.await_voters()? {
+        return world.history.is_linearizable().map(drop);
+    }
     run_for(world, LEADER_TIMEOUT)?;
     // Repairs cause further elections.
     if world.leader_of(&majority).is_none() && !world.has_broken_commands() {
@@ -145,7 +148,7 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
     let is_decided = world.history.is_linearizable()?;
     world.sometimes.histories_checked += u64::from(is_decided);
     world.sometimes.histories_undecided += u64::from(!is_decided);
-    Ok(())
+    if world.settings.has_auto_membership() { world.retire_last_node() } else { Ok(()) }
 }
 
 fn run_for(world: &mut World, span: Span) -> Checked {

@@ -21,6 +21,9 @@ pub(super) const ELECTION_TIMEOUT: Span = Span::milliseconds(300);
 /// The id of the simulated cluster.
 const CLUSTER: ClusterId = ClusterId(0x51ed);
 
+/// The setting `cluster`.
+pub(super) const CLUSTER_NAME: &str = "simulated";
+
 /// The cluster secret, by which nodes recognize each other.
 pub(super) const SECRET: &[u8] = b"secret";
 
@@ -300,6 +303,7 @@ impl Settings {
         settings.choose_long_commands(options);
         settings.choose_broken_commands(options);
         settings.choose_deaths(options);
+        settings.choose_auto_membership(options);
         settings.prefer_snapshots();
         if settings.clients.has_large_values {
             // With small chunks, a snapshot would have thousands of them.
@@ -409,7 +413,7 @@ impl Settings {
     }
 
     pub(super) fn changes_members(&self) -> bool {
-        self.injected_faults.contains(&Fault::ChangeMembers)
+        self.injected_faults.contains(&Fault::ChangeMembers) || self.has_auto_membership()
     }
 
     /// Selects the initial members if the membership changes; the other nodes join later. In this case no

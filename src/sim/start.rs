@@ -16,7 +16,7 @@ use crate::data_directory::{Workers, with_whole_log};
 use crate::events::Event;
 use crate::machine::Process;
 use crate::oracle::{Checked, fail};
-use crate::settings::{ELECTION_TIMEOUT, SECRET, up_to};
+use crate::settings::{CLUSTER_NAME, ELECTION_TIMEOUT, SECRET, up_to};
 use crate::wires::{address_for_clients, address_of};
 use crate::world::World;
 
@@ -28,6 +28,9 @@ impl World {
             return Ok(());
         }
         self.machines[at].is_powered_off = false;
+        if self.lifecycle.empty.contains_key(&at) {
+            return self.start_newcomer(at);
+        }
         if std::mem::take(&mut self.machines[at].loses_last_record) {
             self.damage_tail(at)?;
         }
@@ -125,6 +128,9 @@ impl World {
         machine.data.snapshot_disk.restart();
         (machine.started, machine.clock_stopped) = (self.now, Span(0));
         machine.snapshots_found = storage.snapshots.ids().count();
+        if self.settings.has_auto_membership() {
+            self.choose_peers(at);
+        }
         let process = self.start_process(at, storage, identities, seed);
         self.machines[at].process = Some(process);
         self.trace_line(|| {
@@ -152,14 +158,15 @@ impl World {
             SnapshotSchedule::new(settings.snapshot_bytes, last_snapshot_bytes, written_at_snapshot);
         schedule.steps_min = settings.snapshot_bytes;
         // A node that joins later only knows its own address, and learns the others.
-        let is_known = |other: &usize| {
-            *other == at || settings.config.voters.contains(&NodeId(self.machines[*other].id()))
+        let is_known = |other: &usize| match self.listed_peers(at) {
+            Some(count) => *other < count,
+            None => *other == at || settings.config.voters.contains(&NodeId(self.machines[*other].id())),
         };
         let addresses = (0..self.machines.len()).filter(is_known);
         let tcp = self.settings.shard.map(|shard| address_for_clients(shard, at)).unwrap_or_default();
         let peers = PeerSettings {
             key: ClusterKey::new(self.cluster(), SECRET),
-            cluster_name: "simulated".into(),
+            cluster_name: CLUSTER_NAME.into(),
             client_addresses: ClientAddresses { tcp: tcp.into(), ..ClientAddresses::default() },
             etcd_url: Box::default(),
             id: settings.config.id,
@@ -193,6 +200,7 @@ impl World {
             seed: if self.bug == Some(Bug::ReuseRequestNumbers) { 0 } else { seed },
         };
         let mut node = Node::new(setup, self.local_time(at));
+        node.auto_membership.is_enabled = self.settings.has_auto_membership();
         findings.hand_to(&mut node.group.replica);
         Process { node, workers }
     }

@@ -13,6 +13,7 @@ use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_raft::{NodeId, Status};
 
+use crate::auto_membership::Lifecycle;
 use crate::broken_commands::BrokenCommands;
 use crate::bug::Bug;
 use crate::caching_client::CachingClient;
@@ -97,6 +98,7 @@ pub(super) struct World {
     pub(super) traced_status: BTreeMap<usize, Status>,
     /// The nodes that were told that they have lost their disks.
     pub(super) told_of_loss: BTreeSet<usize>,
+    pub(super) lifecycle: Lifecycle,
     /// In a run with shards: what the set has not handled yet.
     pub(super) outside: Vec<OutsideEvent>,
 }
@@ -183,22 +185,29 @@ impl World {
             history: History::default(),
             traced_status: BTreeMap::new(),
             told_of_loss: BTreeSet::new(),
+            lifecycle: Lifecycle::default(),
             outside: Vec::new(),
         };
         world.sometimes.clocks_drifting = world.settings.drifting_clocks();
         world.trace_line(|| format!("{:#?}", world.settings).replace("\n", "\n               "));
-        for at in 0..world.machines.len() {
-            if world.bug == Some(Bug::SlowClocks) {
-                world.machines[at].rate /= 2;
-            }
-            let data = &world.machines[at].data;
-            data.log_disk.inject_bug(world.bug.and_then(Bug::in_log_disk));
-            data.snapshot_disk.inject_bug(world.bug.and_then(Bug::in_snapshot_disk));
-            data.format().expect("an empty disk has space for a log");
-            world.machines[at].write_identity();
-            world.enqueue(Span(0), Event::Start(at));
-        }
+        (0..world.machines.len()).for_each(|at| world.set_up_machine(at));
         world
+    }
+
+    fn set_up_machine(&mut self, at: usize) {
+        if self.bug == Some(Bug::SlowClocks) {
+            self.machines[at].rate /= 2;
+        }
+        let data = &self.machines[at].data;
+        data.log_disk.inject_bug(self.bug.and_then(Bug::in_log_disk));
+        data.snapshot_disk.inject_bug(self.bug.and_then(Bug::in_snapshot_disk));
+        data.format().expect("an empty disk has space for a log");
+        self.machines[at].write_identity();
+        if self.settings.has_auto_membership() {
+            self.begin_empty(at);
+        } else {
+            self.enqueue(Span(0), Event::Start(at));
+        }
     }
 
     pub(super) fn next_event_at(&self) -> Option<Instant> {
@@ -221,6 +230,7 @@ impl World {
         let outcome = self.handle_event(event);
         self.draw_states();
         outcome?;
+        self.check_claims()?;
         if self.events.is_multiple_of(PERIODIC_CHECK_INTERVAL) {
             self.run_periodic_checks()?;
         }
@@ -258,6 +268,7 @@ impl World {
             Event::EndSlowdown(at) => self.machines[at].is_slow = false,
             Event::FreeDiskSpace(at) => self.free_disk_space(at),
             Event::Start(at) => return self.start(at),
+            Event::Newcomer(event) => return self.handle_newcomer_event(event),
             Event::Upgrade(at) if self.has_older_release(at) => {
                 return self.upgrade(at);
             }
@@ -393,6 +404,7 @@ impl World {
     /// power.
     pub(super) fn end_process(&mut self, at: usize, has_power: bool) -> Checked {
         self.close_journal(at, has_power);
+        self.lifecycle.processes.remove(&at);
         let machine = &mut self.machines[at];
         (machine.process, machine.busy) = (None, None);
         machine.reports.clear();

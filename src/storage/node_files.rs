@@ -31,6 +31,9 @@ pub const IDENTITY: &str = "identity";
 /// The name of the file with the identities of the other members.
 pub const PEERS: &str = "peers";
 
+/// The name of the file with the incarnation of a directory that is not formatted yet.
+pub const INCARNATION: &str = "incarnation";
+
 /// The temporary name of a file until it replaces the old one.
 const UNFINISHED: &str = "unfinished";
 
@@ -128,6 +131,31 @@ impl<D: Disk> NodeFiles<D> {
     /// [`FileError::Failed`]. Either the old or the new file exists then.
     pub fn write_peers(&mut self, peers: &BTreeMap<NodeId, MemberIdentity>) -> Result<(), FileError> {
         self.write(PEERS, &peers_text(peers))
+    }
+
+    /// The incarnation of a directory that is not formatted yet. If it has none, stores `new`.
+    pub fn keep_incarnation(&mut self, new: Incarnation) -> Result<Incarnation, FileError> {
+        let stored = match self.read(INCARNATION) {
+            Ok(text) => text.filter(|text| text.has_checksum).and_then(|text| text.body.trim().parse().ok()),
+            // With another incarnation, the node counts as one that has lost its disk.
+            Err(FileError::Damaged { .. }) => None,
+            Err(error) => return Err(error),
+        };
+        match stored {
+            Some(number) => Ok(Incarnation(number)),
+            None => self.write(INCARNATION, &format!("{}\n", new.0)).map(|()| new),
+        }
+    }
+
+    /// Removes the file of [`NodeFiles::keep_incarnation`] from a formatted directory. Otherwise the
+    /// directory could lose its other files, and keep its incarnation.
+    pub fn remove_incarnation(&mut self) -> Result<(), FileError> {
+        match self.disk.remove(INCARNATION) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed
+                .and_then(|()| self.disk.sync_directory())
+                .map_err(|error| FileError::Failed { file: INCARNATION, error }),
+        }
     }
 
     /// Reads a file and verifies its checksum; `None` if there is no such file.

@@ -16,7 +16,8 @@ use crate::options::{addresses, connect, seconds};
 use crate::table::aligned;
 
 const NOTES: &str = "\
-Start a new node with 'quorate serve --join' and an empty directory. docs/operations.md has the steps.
+Start a new node with 'quorate serve --join' and an empty directory. docs/operations.md has the steps. \
+A node with --auto-membership adds and replaces itself.
 
 Exit codes: 0 success, 1 the change was rejected or is not complete, 64 invalid arguments, 74 connection \
 failed or lost";
@@ -26,6 +27,9 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a change is repeated if it is rejected temporarily. An election usually takes less time.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// How long a node may need to learn of a removal.
+const REMOVAL_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The interval between two attempts, and between two checks whether a change is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -58,6 +62,11 @@ pub fn command() -> Command {
                 "the id of the learner",
             )),
             subcommand("remove", "remove a member").arg(id_operand("id", "ID", "the id of the member")),
+            subcommand("keep", "remove all voters except these, one after the other").arg(
+                operand("ids", "ID,...", "the nodes that remain; they need not be members yet")
+                    .required(true)
+                    .value_parser(id_list),
+            ),
             subcommand("replace", replace).arg(id_operand("old", "OLD-ID", old)).args(new_node),
         ])
         .after_help(NOTES)
@@ -68,6 +77,10 @@ fn id_operand(name: &'static str, placeholder: &'static str, help: &'static str)
     operand(name, placeholder, help).required(true).value_parser(parse)
 }
 
+fn id_list(text: &str) -> Result<Vec<u16>, String> {
+    text.split(',').map(|id| parse_number("ID", id.trim(), &(0..=u16::MAX))).collect()
+}
+
 /// Checks the address before anything is changed. The nodes look up its host themselves.
 fn peer_address(text: &str) -> Result<String, String> {
     let invalid = |reason| format!("invalid address {} ({reason})", quote_address(text));
@@ -76,11 +89,14 @@ fn peer_address(text: &str) -> Result<String, String> {
 
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let missing = || Failure::usage_of("member", "expected list, add, promote, remove or replace");
+    let missing = || Failure::usage_of("member", "expected list, add, promote, remove, keep or replace");
     let (name, matches) = matches.subcommand().ok_or_else(missing)?;
     let mut node = Connection::open(matches)?;
     if name == "list" {
         return show(&list(&node.members()?, matches.get_flag("json")));
+    }
+    if name == "keep" {
+        return keep(node, matches);
     }
     let id = required::<u16>(matches, "id").to_string();
     let result = match name {
@@ -95,6 +111,27 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     };
     show_progress("");
     show(&format!("node {id} {}\n", result?))
+}
+
+/// Removes the members that are not listed, except for learners.
+fn keep(mut node: Connection, matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let ids: Vec<i64> = required::<Vec<u16>>(matches, "ids").into_iter().map(i64::from).collect();
+    let mut members = node.members()?;
+    if !members.iter().any(|member| ids.contains(&member.id) && member.role == "voter") {
+        return Err(failed("nothing was done: none of these nodes is a voter".to_owned()));
+    }
+    members.retain(|member| !ids.contains(&member.id) && member.role != "learner");
+    if members.is_empty() {
+        return show("there are no other voters\n");
+    }
+    // A removed node rejects requests, and a removed leader causes a change of the leader.
+    let own_id = node.own_id()?;
+    members.sort_by_key(|member| (member.id.to_string() == own_id, member.is_leader));
+    for id in members.iter().map(|member| member.id.to_string()) {
+        node.remove(&id)?;
+        show(&format!("node {id} was removed, and can be stopped\n"))?;
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Adds a voter, which can replace the member `old`. Returns the state of the new node.
@@ -228,6 +265,15 @@ impl Connection {
                 }
                 result => return result.map(drop),
             }
+        }
+    }
+
+    /// Removes a member. It may have been removed meanwhile, or by an attempt whose result is unknown.
+    fn remove(&mut self, id: &str) -> Result<(), Failure> {
+        let Err(failure) = self.change(&["RAFT.REMOVE", id]) else { return Ok(()) };
+        match self.wait(REMOVAL_TIME_MAX, |members| role_of(members, id).is_none()) {
+            Ok(true) => Ok(()),
+            _ => Err(failure),
         }
     }
 

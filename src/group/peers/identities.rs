@@ -31,7 +31,14 @@
 //! forget it. From then on it no longer claims to be a member, and rejects the nodes that take it for one.
 //! That ends when a log entry adds it again.
 //!
+//! # Earlier members with the same id
+//!
+//! A node with `auto-membership` learns from the leader which is the first log entry that may add it, and
+//! records that under its own id. It ignores earlier ones, and does not vote until a later one has added it.
+//!
 //! # Known limitations
+//!
+//! Nodes with `auto-membership` have neither.
 //!
 //! * If an id was added, removed and added again, twice with new disks, then two entries have added it. While
 //!   the newest node receives the log, it may take the first of them for its own.
@@ -128,6 +135,10 @@ pub struct PeerIdentities {
     is_founder: bool,
     /// The entry that added this node, once this node has received it.
     added_by: Option<Index>,
+    /// Earlier entries with the id of this node are about other data directories, or an ended membership.
+    first_entry: Index,
+    /// Whether `first_entry` is on the disk, or will be before anything is sent.
+    is_first_entry_stored: bool,
     /// Every node to which the consensus core may have to send messages, with the entry that added it; `None`
     /// if the node is not a member in the latest configuration.
     peers: BTreeMap<NodeId, Option<Index>>,
@@ -158,9 +169,11 @@ impl PeerIdentities {
             incarnation,
             is_founder,
             added_by: None,
+            first_entry: recorded.get(&node).map_or(Index(0), |own| own.added_by),
+            is_first_entry_stored: true,
             peers,
             voters,
-            has_lost_disk: recorded.contains_key(&node),
+            has_lost_disk: recorded.get(&node) == Some(&LOST),
             is_loss_new: false,
             recorded,
             versions,
@@ -176,6 +189,7 @@ impl PeerIdentities {
         // A node that was removed and added again first receives old log entries. In them, its id belongs to
         // the founder that it replaces, which was added at index 0.
         let own = added_by(self.node).filter(|added_by| self.is_founder || *added_by > Index(0));
+        let own = own.filter(|added_by| *added_by >= self.first_entry);
         // Keep the value when the node is removed: the removal may be uncommitted, and can be truncated.
         self.added_by = own.or(self.added_by);
         self.has_lost_disk &= self.added_by <= Some(Index(0));
@@ -183,8 +197,8 @@ impl PeerIdentities {
         self.voters = voters.map(|member| member.id).collect();
         self.peers = peers.iter().map(|id| (*id, added_by(*id))).collect();
         // `peers` contains a removed member until its removal is committed.
-        let is_kept =
-            |id: &NodeId| if *id == self.node { self.has_lost_disk } else { self.peers.contains_key(id) };
+        let keeps_own = self.has_lost_disk || self.first_entry > Index(0);
+        let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { self.peers.contains_key(id) };
         let removed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
         self.recorded.retain(|id, _| !removed.contains(id));
         removed
@@ -193,6 +207,29 @@ impl PeerIdentities {
     /// Whether this node is a founder that knows that it has lost its disk.
     pub fn has_lost_disk(&self) -> bool {
         self.has_lost_disk
+    }
+
+    /// Whether this node must not vote or lead, whatever its log says.
+    pub fn must_abstain(&self) -> bool {
+        self.has_lost_disk || self.first_entry > Index(0) && self.added_by.is_none()
+    }
+
+    /// Records that no log entry before this one adds this node. [`PeerIdentities::recorded`] must be stored.
+    pub(super) fn set_first_entry(&mut self, first_entry: Index) {
+        (self.first_entry, self.is_first_entry_stored) = (self.first_entry.max(first_entry), true);
+        self.added_by.take_if(|added_by| *added_by < first_entry);
+        let own = MemberIdentity { added_by: self.first_entry, incarnation: self.incarnation };
+        self.recorded.insert(self.node, own);
+    }
+
+    /// The first log entry that may add this node, also after a restart.
+    pub(crate) fn stored_first_entry(&self) -> Index {
+        if self.is_first_entry_stored { self.first_entry } else { Index(0) }
+    }
+
+    /// The data directory of this node.
+    pub fn incarnation(&self) -> Incarnation {
+        self.incarnation
     }
 
     /// Records the loss of this node's disk if a hello shows it. A data directory that this cluster has
@@ -318,7 +355,11 @@ impl PeerIdentities {
     /// Removes the identity that the last [`PeerIdentities::accept`] has recorded, because it could not be
     /// stored.
     pub fn forget(&mut self, id: NodeId) {
-        self.recorded.remove(&id);
+        if id == self.node && self.first_entry > Index(0) {
+            self.is_first_entry_stored = false;
+        } else {
+            self.recorded.remove(&id);
+        }
     }
 
     /// Whether the sender was added again by an entry that this node does not have yet. The sender may even

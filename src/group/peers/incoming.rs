@@ -22,6 +22,7 @@ use super::encode;
 use super::handshake::{PeerStream, Step};
 use super::identities::{Hello, PeerIdentities, Process};
 use super::message::PeerMessage;
+use crate::auto_membership::message::{INQUIRIES, is_complete};
 use crate::{Action, Buffers, ConnectionId, Notice, Read, Received};
 
 /// Shortest time between two heartbeats on an incoming connection: well below any useful election timeout,
@@ -201,6 +202,14 @@ impl Incoming {
         let caller = self.callers.get_mut(connection).filter(|caller| caller.stream.hello().is_none())?;
         cluster_of(caller.buffers.input()).filter(|cluster| *cluster == BETWEEN_SHARDS)?;
         self.callers.remove(connection).map(|caller| caller.buffers)
+    }
+
+    /// If this connection has brought a whole inquiry, removes it, and returns the inquiry.
+    pub(super) fn take_inquiry(&mut self, connection: ConnectionId) -> Option<(ConnectionId, Vec<u8>)> {
+        let caller = self.callers.get_mut(connection).filter(|caller| caller.stream.hello().is_none())?;
+        let input = caller.buffers.input();
+        cluster_of(input).filter(|cluster| *cluster == INQUIRIES && is_complete(input))?;
+        self.callers.remove(connection).map(|caller| (connection, caller.buffers.input().to_vec()))
     }
 
     /// The connection has failed. Returns whether another node had opened it.

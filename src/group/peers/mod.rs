@@ -29,6 +29,7 @@ mod cluster_key;
 pub mod handshake;
 pub mod identities;
 mod incoming;
+mod inquiries;
 mod message;
 mod outbox;
 mod outgoing;
@@ -47,6 +48,7 @@ pub use identities::{Hello, PeerIdentities, Process, Rejection};
 pub use incoming::Caller;
 use incoming::Changes;
 pub(crate) use incoming::Incoming;
+use inquiries::Inquiries;
 pub use message::PeerMessage;
 pub use outbox::Outbox;
 use outgoing::{Outgoing, OutgoingState, Response, Timeouts};
@@ -131,6 +133,7 @@ pub struct Peers {
     without_address: BTreeSet<NodeId>,
     /// The connections that other nodes have opened, and on which this node receives.
     pub incoming: Incoming,
+    pub(crate) inquiries: Inquiries,
     /// Whether another node has rejected this node since the last turn because its data is missing.
     pub has_lost_data: bool,
     /// Nodes to which a connection was opened since the last turn.
@@ -179,6 +182,7 @@ impl Peers {
             outgoing: SmallMap::default(),
             output_bytes_max: usize::MAX,
             without_address: BTreeSet::new(),
+            inquiries: Inquiries::default(),
             has_lost_data: false,
             connected: Vec::new(),
             lost: Vec::new(),
@@ -297,6 +301,14 @@ impl Peers {
         self.close_unneeded();
     }
 
+    /// Stores that no log entry before this one adds this node to the cluster.
+    pub(super) fn expect_addition(&mut self, first_entry: Index) {
+        if first_entry > self.identities.stored_first_entry() {
+            self.identities.set_first_entry(first_entry);
+            self.storing.insert(self.id);
+        }
+    }
+
     /// Sends the hello again, after this node has learned which log entry added it to the cluster.
     fn repeat_hellos(&mut self) {
         for (to, outgoing) in self.outgoing.iter_mut().filter(|(_, outgoing)| outgoing.has_sent_hello()) {
@@ -358,6 +370,7 @@ impl Peers {
 
     /// A connection that this node requested is open.
     pub fn opened(&mut self, now: Instant, connection: ConnectionId) {
+        self.inquiries.opened(connection);
         let found = self.outgoing.iter_mut().find(|(_, outgoing)| outgoing.connection() == Some(connection));
         if let Some((to, outgoing)) = found {
             let hello = self.identities.hello(to, self.process, &self.own_address);
@@ -368,6 +381,7 @@ impl Peers {
 
     /// A connection has failed, or could not be opened.
     pub fn disconnected(&mut self, now: Instant, connection: ConnectionId, cause: &str) {
+        self.inquiries.disconnected(connection, cause);
         if self.incoming.remove(connection) {
             return;
         }
@@ -386,6 +400,7 @@ impl Peers {
 
     /// There may be something to read from a connection with another node.
     pub fn mark_readable(&mut self, connection: ConnectionId) {
+        self.inquiries.mark_readable(connection);
         if !self.incoming.mark_readable(connection)
             && let Some((_, outgoing)) = self.outgoing_at(connection)
         {
@@ -396,6 +411,7 @@ impl Peers {
     /// Appends the connections from which to read.
     pub fn reads(&self, reads: &mut Vec<Read>) {
         self.incoming.reads(reads);
+        self.inquiries.reads(reads);
         let readable = self.outgoing.values().filter(|outgoing| outgoing.wants_input());
         let readable = readable.filter_map(Outgoing::connection);
         reads.extend(readable.map(|connection| Read { connection, budget: READ_BYTES_PER_TURN }));
@@ -403,16 +419,19 @@ impl Peers {
 
     /// Appends received bytes to the input of a connection. [`Peers::turn`] processes them.
     pub fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
-        if !self.incoming.receive(connection, bytes, received)
-            && let Some((_, outgoing)) = self.outgoing_at(connection)
-        {
+        if self.incoming.receive(connection, bytes, received) {
+            self.inquiries.received.extend(self.incoming.take_inquiry(connection));
+        } else if let Some((_, outgoing)) = self.outgoing_at(connection) {
             outgoing.receive(bytes, received);
+        } else {
+            self.actions.extend(self.inquiries.receive(connection, bytes, received));
         }
     }
 
     /// Opens the connections whose pause is over, and gives up attempts that take too long. Reports the nodes
     /// that accept this node again after a rejection.
     pub fn open_connections(&mut self, now: Instant, next_id: &mut impl FnMut() -> ConnectionId) {
+        self.inquiries.open_connections(now, next_id, &mut self.actions);
         for (id, outgoing) in self.outgoing.iter_mut() {
             if let OutgoingState::Opening(connection, until) | OutgoingState::Greeting(connection, until) =
                 outgoing.state
@@ -749,7 +768,7 @@ impl Peers {
                 unsent.extend(outgoing.connection());
             }
         }
-        unsent.extend(self.incoming.unsent());
+        unsent.extend(self.incoming.unsent().chain(self.inquiries.unsent()));
     }
 
     /// The buffers of a connection with another node, whichever of the two has opened it. When their
@@ -758,7 +777,8 @@ impl Peers {
         if self.incoming.callers.contains_key(connection) {
             return self.incoming.buffers(connection);
         }
-        self.outgoing_at(connection).map(|(_, outgoing)| outgoing.outbox.buffers())
+        let outgoing = self.outgoing.values_mut().find(|outgoing| outgoing.connection() == Some(connection));
+        outgoing.map(|outgoing| outgoing.outbox.buffers()).or_else(|| self.inquiries.buffers(connection))
     }
 
     /// Called after the attempt to store the identities. If it has failed, the new identities are forgotten
@@ -788,6 +808,7 @@ impl Peers {
         !self.connected.is_empty()
             || !self.lost.is_empty()
             || self.incoming.has_work(&self.storing)
+            || self.inquiries.has_work()
             || self.outgoing.values().any(Outgoing::wants_input)
     }
 

@@ -99,7 +99,8 @@ impl Node {
         if std::mem::take(&mut self.peers.has_lost_data) {
             self.group.replica.data_lost();
         }
-        self.group.replica.abstain(now, self.peers.identities.has_lost_disk());
+        self.auto_membership.turn(now, &mut self.group.replica, &mut self.peers);
+        self.group.replica.abstain(now, self.peers.identities.must_abstain());
         for peer in self.peers.accepted.drain(..) {
             self.group.pending.replies_lost(now.monotonic, peer);
         }

@@ -5,10 +5,12 @@
 //! cluster. Later starts do not change the file. They only use the addresses in `--peers`, and
 //! `check_peers` rejects node ids in `--peers` that contradict the stored members.
 //!
-//! A directory is formatted only with `--bootstrap` or `--join`, because a node that has lost its disk must
-//! not start again with its old id and an empty disk (R18). The first start formats the directory last, after
-//! all steps that may fail, such as listening. So after an error, the same command can be repeated.
+//! A directory is formatted only with `--bootstrap`, `--join` or `--auto-membership`, because a node that has
+//! lost its disk must not start again with its old id and an empty disk (R18). The first start formats the
+//! directory last, after all steps that may fail, such as listening. So after an error, the same command can
+//! be repeated.
 
+mod automatic;
 pub mod import;
 mod journal;
 mod layout;
@@ -69,6 +71,9 @@ pub(super) fn open(
         return Err(Failure::usage_of("recover", message));
     }
     import::check(data)?;
+    if !is_formatted && settings.auto_membership {
+        return automatic::format_directory(settings, secret, (listeners, certificates), signals);
+    }
     // With `--join`: the id of the cluster that has added this node.
     let mut joined_cluster = None;
     if !is_formatted {
@@ -83,24 +88,19 @@ pub(super) fn open(
                  where they reach the --peer port of this node",
                 id.0
             );
-            // While the node waits, clients get a connection error instead of no reply.
-            listeners.clients.clear();
-            listeners.http.clear();
-            listeners.etcd.clear();
-            joined_cluster = crate::wait_for_cluster(listeners, certificates, id, secret, signals)
-                .map_err(|error| Failure::io(format!("cannot wait for the cluster: {error}")))?;
+            joined_cluster = without_clients(settings, listeners, |listeners| {
+                crate::wait_for_cluster(listeners, certificates, id, secret, signals)
+            })?;
             if joined_cluster.is_none() {
                 return Ok(None);
             }
-            listeners.clients = listen_with_permissions(settings, &settings.client)?;
-            listeners.http = listen_on(&settings.http)?;
-            listeners.etcd = listen_with_permissions(settings, &settings.etcd)?;
         }
         ownership::create_private_directory(data).map_err(cannot_open)?;
     }
     let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
     if let Some(node) = files.read_identity(id).map_err(|error| file_failure(data, &error))? {
         check_cluster(settings, &node)?;
+        files.remove_incarnation().map_err(|error| file_failure(data, &error))?;
         return Ok(Some(Opened { files, node, is_new: false }));
     }
     let (cluster, founders) = match joined_cluster {
@@ -114,6 +114,25 @@ pub(super) fn open(
     let node = NodeIdentity { identity, founders };
     format(data, &mut files, &node)?;
     Ok(Some(Opened { files, node, is_new: true }))
+}
+
+/// Waits for the cluster. Meanwhile, clients get a connection error instead of no reply.
+fn without_clients<T>(
+    settings: &Settings,
+    listeners: &mut Listeners,
+    wait: impl FnOnce(&mut Listeners) -> std::io::Result<Option<T>>,
+) -> Result<Option<T>, Failure> {
+    listeners.clients.clear();
+    listeners.http.clear();
+    listeners.etcd.clear();
+    let found =
+        wait(listeners).map_err(|error| Failure::io(format!("cannot wait for the cluster: {error}")))?;
+    if found.is_some() {
+        listeners.clients = listen_with_permissions(settings, &settings.client)?;
+        listeners.http = listen_on(&settings.http)?;
+        listeners.etcd = listen_with_permissions(settings, &settings.etcd)?;
+    }
+    Ok(found)
 }
 
 /// The error message for a start with an unformatted directory, but without `--bootstrap` or `--join`.
@@ -145,7 +164,8 @@ fn check_cluster(settings: &Settings, node: &NodeIdentity) -> Result<(), Failure
     let NodeIdentity { identity, founders } = node;
     let Settings { data, cluster, .. } = settings;
     // A node that has joined a cluster does not store the founders, so it cannot compute the cluster id.
-    if founders.is_empty() || cluster_id(cluster, founders) == identity.cluster {
+    // With `auto-membership`, only the upper half of the id follows from the settings.
+    if founders.is_empty() || cluster_id(cluster, founders).0 >> 32 == identity.cluster.0 >> 32 {
         return Ok(());
     }
     Err(Failure::usage(format!(
@@ -192,7 +212,7 @@ pub(super) fn check_peers(
         warn!("{message}. This node continues as a member of its cluster");
         return Ok(());
     }
-    if unknown.is_empty() {
+    if unknown.is_empty() || settings.auto_membership {
         return Ok(());
     }
     if founders.len() == 1 && members == founders {
@@ -238,7 +258,10 @@ pub(super) fn format(
     let disk = Directory::open(&data.join(LOG_DIRECTORY)).map_err(|error| lock_failure(&error))?;
     drop(wal::create(disk, node.identity, space::log_sizes(data)).map_err(|error| wal_failure(&error))?);
     // The identity marks the directory as formatted, so it is written last.
-    files.write_identity(node).map_err(|error| file_failure(data, &error))
+    files
+        .write_identity(node)
+        .and_then(|()| files.remove_incarnation())
+        .map_err(|error| file_failure(data, &error))
 }
 
 /// The size of the largest snapshot in a data directory, in bytes; 0 if none can be found. It estimates the
@@ -342,6 +365,12 @@ pub(super) fn wal_failure(error: &wal::OpenError) -> Failure {
 
 /// Formats the data directory of a node of a new cluster. Returns a description of its initial voters.
 pub fn bootstrap(mut settings: Settings) -> Result<String, Failure> {
+    if settings.auto_membership {
+        return Err(Failure::usage_of(
+            "bootstrap",
+            "with auto-membership, start the node: it creates the cluster",
+        ));
+    }
     (settings.bootstrap, settings.join) = (true, false);
     // Do not listen on Unix sockets: their directories may exist only while the service runs.
     for addresses in [&mut settings.client, &mut settings.peer, &mut settings.http, &mut settings.etcd] {

@@ -52,8 +52,8 @@ pub fn read_for_redis(
     if let Some(message) = settings.missing_secret() {
         return Err(usage(message));
     }
-    settings.join = has_address || joins;
-    if !settings.join {
+    settings.join = (has_address || joins) && !settings.auto_membership;
+    if !has_address && !joins {
         settings.peer.clear();
     }
     Ok(settings)

@@ -30,7 +30,7 @@ use quorate_console::arguments::{self, value};
 use quorate_console::{Failure, path, to_utf8};
 use quorate_net::{Address, ClientCertificates, Endpoint, Url};
 use quorate_node::ListenerRole;
-use quorate_raft::NodeId;
+use quorate_raft::{NodeId, VOTERS_MAX};
 use quorate_runtime::Placement;
 use quorate_storage::node_files::IDENTITY;
 use quorate_store::EvictionPolicy;
@@ -59,6 +59,7 @@ pub struct Settings {
     pub(super) client_announce: String,
     pub(super) bootstrap: bool,
     pub(super) join: bool,
+    pub(super) auto_membership: bool,
     pub(super) election_timeout: Span,
     pub(super) heartbeat: Span,
     pub(super) snapshot_bytes: u64,
@@ -180,6 +181,12 @@ static SETTINGS: &[Setting] = &[
         value: Value::Text("NAME", 64, |settings| &mut settings.cluster),
         default: DefaultValue::Text("quorate"),
         help: "name of the cluster; must be equal on all nodes",
+    },
+    Setting {
+        name: "auto-membership",
+        value: Value::Switch(|settings| &mut settings.auto_membership),
+        default: DefaultValue::Text("false"),
+        help: "create or join the cluster of --peers, and replace lost disks, without commands",
     },
     Setting {
         name: "bootstrap",
@@ -473,11 +480,20 @@ impl Settings {
         if given.has("redis-version") && self.redis_version.split('.').map(is_number).ne([true; 3]) {
             return Err(given.error_of("redis-version", "three numbers, as in 8.8.0"));
         }
-        if self.join && self.bootstrap {
-            let (join, bootstrap) = (given.source("join"), given.source("bootstrap"));
-            return Err(usage(format!(
-                "join and bootstrap exclude each other; set by {join} and {bootstrap}"
-            )));
+        let modes =
+            [("join", self.join), ("bootstrap", self.bootstrap), ("auto-membership", self.auto_membership)];
+        let mut modes = modes.into_iter().filter_map(|(name, is_set)| is_set.then_some(name));
+        if let (Some(one), Some(other)) = (modes.next(), modes.next()) {
+            let sources = format!("{} and {}", given.source(one), given.source(other));
+            return Err(usage(format!("{one} and {other} exclude each other; set by {sources}")));
+        }
+        if self.auto_membership && !given.has("peers") {
+            return Err(usage(
+                "auto-membership needs peers, with all nodes of the cluster, including this one",
+            ));
+        }
+        if self.auto_membership && self.peers.len() > VOTERS_MAX {
+            return Err(given.error_of("peers", &format!("at most {VOTERS_MAX} nodes with auto-membership")));
         }
         if self.reset_password && self.password_file.as_os_str().is_empty() {
             return Err(usage(

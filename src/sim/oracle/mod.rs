@@ -740,6 +740,17 @@ impl Oracle {
             })
     }
 
+    /// The committed configuration, and the later ones in any log.
+    pub(super) fn possible_memberships(&self) -> impl Iterator<Item = &Membership> {
+        let index = Index(self.committed());
+        let last =
+            self.committed.last().map(|last| (Position { index, term: last.link.term }, last.link.hash));
+        let (position, hash) = last.unwrap_or_default();
+        let committed = self.membership_of(&LogView::new(HardState::default(), position, hash), index);
+        let logs = self.nodes.iter().flat_map(|node| [&node.log, &node.disk]);
+        logs.flat_map(move |log| self.members.after(log, index)).chain([committed])
+    }
+
     /// Forgets a node that is replaced by a new one with the same id and an empty disk.
     pub(super) fn replace_node(&mut self, at: usize) {
         self.nodes[at] = NodeRecord::default();

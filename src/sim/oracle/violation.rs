@@ -49,6 +49,8 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("D5", "After a disk error a node sends nothing."),
     ("D6", "A node never uses damaged data from its disk."),
     ("D7", "A node whose data was lost or damaged does not vote or lead."),
+    ("D10", "With auto-membership, a cluster is created only while no node has data."),
+    ("D11", "With auto-membership, no two data directories are the same member."),
     ("B1", "Every queue is limited."),
     ("B2", "Messages and uncommitted entries are limited in size."),
     ("B3", "A node keeps two snapshots, and those that it is sending."),
@@ -118,6 +120,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("L8", "A client that stops waiting is removed from the queue of blocked clients."),
     ("L10", "Neither one broken link nor a long script causes an election."),
     ("L11", "After a bug in a command, all connected nodes have the right state and answer requests again."),
+    ("L15", "While a majority has its disks, the voters become the running nodes in the setting peers."),
     ("L12", "The memory of a node that is down or cut off does not limit writes."),
 ];
 

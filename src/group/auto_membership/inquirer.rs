@@ -1,0 +1,117 @@
+//! Sends inquiries to all nodes in the setting `peers`, in rounds, and collects the answers.
+
+use std::collections::BTreeMap;
+
+use quorate_base::prng::Prng;
+use quorate_base::time::{Instant, Span};
+use quorate_net::{Address, Url};
+use quorate_raft::NodeId;
+
+use super::InquirySettings;
+use super::message::{Answer, Formatted, Inquiry};
+
+/// The shortest time that a node has to answer. It includes the lookup of its name, and a TLS handshake.
+const ANSWER_TIMEOUT_MIN: Span = Span::milliseconds(2_000);
+
+/// The longest pause between two rounds.
+const PAUSE_MAX: Span = Span::milliseconds(500);
+
+/// An inquiry that has to be sent on a new connection.
+#[derive(Clone, Debug)]
+pub struct Question {
+    /// Identifies its [`Reply`].
+    pub nonce: u64,
+    /// The node.
+    pub address: Address,
+    /// What to send.
+    pub bytes: Vec<u8>,
+    /// When to give up.
+    pub until: Instant,
+}
+
+/// The nonce of a [`Question`], and the bytes that have come back, or why the connection has failed.
+pub type Reply = (u64, Result<Vec<u8>, String>);
+
+/// For each node of a round: its answer, or why there is none.
+pub(super) type Answers = BTreeMap<NodeId, Result<Answer, String>>;
+
+#[derive(Debug)]
+pub(super) struct Inquirer {
+    pub(super) settings: InquirySettings,
+    prng: Prng,
+    /// The inquiries of this round without an answer, by their nonces.
+    open: BTreeMap<u64, NodeId>,
+    /// `None` between two rounds.
+    answers: Option<Answers>,
+    /// When this round ends, or the next one begins.
+    next_step: Instant,
+    /// The leader that another node has named. It need not be in `peers`.
+    leader: Option<(NodeId, Address)>,
+}
+
+impl Inquirer {
+    pub(super) fn new(settings: InquirySettings, seed: u64) -> Inquirer {
+        let (prng, open) = (Prng::new(seed), BTreeMap::new());
+        Inquirer { settings, prng, open, answers: None, next_step: Instant(0), leader: None }
+    }
+
+    /// Begins a round if one is due.
+    pub(super) fn begin_round(&mut self, now: Instant, directory: Option<Formatted>) -> Vec<Question> {
+        if self.answers.is_some() || now < self.next_step {
+            return Vec::new();
+        }
+        let InquirySettings { id: from, incarnation, name, peers, key, election_timeout } = &self.settings;
+        let until = now + election_timeout.times(2).max(ANSWER_TIMEOUT_MIN);
+        (self.answers, self.next_step) = (Some(Answers::new()), until);
+        let own = peers.iter().find(|(id, _)| id == from).map(|(_, address)| address.to_string());
+        let leader = self.leader.take().filter(|(leader, _)| peers.iter().all(|(id, _)| id != leader));
+        let others = peers.iter().cloned().chain(leader).filter(|(id, _)| id != from);
+        let ask = |(to, address)| {
+            let inquiry = Inquiry {
+                nonce: self.prng.next_u64(),
+                from: *from,
+                to,
+                name: name.clone(),
+                address: own.as_deref().unwrap_or_default().into(),
+                incarnation: *incarnation,
+                directory,
+            };
+            self.open.insert(inquiry.nonce, to);
+            Question { nonce: inquiry.nonce, address, bytes: inquiry.encode(key), until }
+        };
+        others.map(ask).collect()
+    }
+
+    /// Returns the answer in a reply, if it is valid and belongs to this round.
+    pub(super) fn receive(&mut self, (nonce, bytes): Reply) -> Option<Answer> {
+        let node = self.open.remove(&nonce)?;
+        let answer = bytes.and_then(|bytes| Answer::decode(&bytes, nonce, &self.settings.key));
+        if let Ok(Answer::AskLeader(leader, address)) = &answer {
+            self.leader = Address::parse_only(address, Url::Peer).ok().map(|address| (*leader, address));
+        }
+        self.answers.as_mut()?.insert(node, answer.clone());
+        answer.ok()
+    }
+
+    /// Ends the round if all nodes have answered, or its time is over.
+    pub(super) fn end_round(&mut self, now: Instant) -> Option<Answers> {
+        let mut answers = self.answers.take_if(|_| self.open.is_empty() || self.next_step <= now)?;
+        let silent = std::mem::take(&mut self.open).into_values();
+        answers.extend(silent.map(|node| (node, Err("no answer".to_owned()))));
+        self.next_step = now + self.settings.election_timeout.divided(5).min(PAUSE_MAX);
+        Some(answers)
+    }
+
+    /// Gives up the round: its answers are ignored.
+    pub(super) fn cancel(&mut self) {
+        self.open.clear();
+        if self.answers.take().is_some() {
+            self.next_step = Instant(0);
+        }
+    }
+
+    /// When the round ends, or the next one begins.
+    pub(super) fn deadline(&self) -> Instant {
+        if self.answers.is_some() && self.open.is_empty() { Instant(0) } else { self.next_step }
+    }
+}

@@ -1,0 +1,106 @@
+//! The first start with `auto-membership`: connects a [`Newcomer`] with sockets and threads until it knows
+//! its cluster.
+
+use std::io::{self, ErrorKind};
+use std::time::{Duration, Instant};
+
+use log::warn;
+use mio::{Events, Poll, Token};
+use quorate_base::identity::ClusterId;
+use quorate_base::limits::REPLICAS_MAX;
+use quorate_net::{Address, Socket, TlsConnector};
+use quorate_node::auto_membership::message::{INQUIRIES, MESSAGE_BYTES_MAX, is_complete};
+use quorate_node::auto_membership::{FirstStart, InquirySettings, Newcomer, Question, Reply};
+use quorate_node::peers::handshake::{NotForUs, cluster_of_caller};
+use quorate_raft::NodeId;
+use quorate_runtime::{Mailbox, MailboxSender, arbitrary_seed, await_events, mailbox};
+use quorate_wire::frame::cluster_of;
+
+use crate::joining::Waiter;
+use crate::listeners::Listeners;
+
+/// An empty node that asks the others, and answers them.
+pub(super) struct Inquiring<'a> {
+    newcomer: Newcomer,
+    id: NodeId,
+    secret: &'a [u8],
+    /// Each inquiry has a thread, which sends one reply and ends.
+    replies: (MailboxSender<Reply>, Mailbox<Reply>),
+}
+
+impl Inquiring<'_> {
+    pub(super) fn new(settings: InquirySettings, new_cluster: ClusterId, secret: &[u8]) -> Inquiring<'_> {
+        let id = settings.id;
+        let newcomer = Newcomer::new(settings, new_cluster, arbitrary_seed());
+        Inquiring { newcomer, id, secret, replies: mailbox(REPLICAS_MAX, None) }
+    }
+}
+
+impl Waiter for Inquiring<'_> {
+    type Result = FirstStart;
+
+    fn read(&mut self, input: &[u8]) -> Result<Option<Vec<u8>>, NotForUs> {
+        if cluster_of(input) == Some(INQUIRIES) {
+            return Ok(is_complete(input).then(|| self.newcomer.answer(input)));
+        }
+        // A member connects again, and is accepted when this node has started.
+        Ok(cluster_of_caller(input, self.id, self.secret)?.map(|_| Vec::new()))
+    }
+
+    fn turn(
+        &mut self,
+        now: quorate_base::time::Instant,
+        listeners: &Listeners,
+    ) -> io::Result<Option<FirstStart>> {
+        self.replies.1.drain().for_each(|reply| self.newcomer.receive(reply));
+        for Question { nonce, address, bytes, until } in self.newcomer.turn(now) {
+            let tls = listeners.tls.as_ref().map(|tls| tls.connector.clone()).unwrap_or_default();
+            let (replies, timeout) = (self.replies.0.clone(), Duration::from_micros((until - now).0));
+            quorate_runtime::spawn("inquiry", move || {
+                let answer = ask(address, &tls, &bytes, timeout).map_err(|error| error.to_string());
+                // This fails if the node has stopped waiting.
+                let _ = replies.send((nonce, answer));
+                Ok(())
+            })?;
+        }
+        if let Some(report) = self.newcomer.report.take() {
+            warn!("{report}");
+        }
+        Ok(self.newcomer.first_start.clone())
+    }
+}
+
+/// Sends an inquiry on a new connection, and returns what comes back.
+fn ask(
+    mut address: Address,
+    tls: &TlsConnector,
+    mut inquiry: &[u8],
+    timeout: Duration,
+) -> io::Result<Vec<u8>> {
+    let deadline = Instant::now() + timeout;
+    address.resolve().map_err(io::Error::other)?;
+    let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(1));
+    let mut socket = Socket::new(address.at_reachable(timeout / 4).connect(tls)?, poll.registry(), Token(0))?;
+    let (mut answer, mut buffer) = (Vec::new(), [0; MESSAGE_BYTES_MAX]);
+    loop {
+        let left = deadline.checked_duration_since(Instant::now());
+        await_events(&mut poll, &mut events, left.ok_or(io::Error::new(ErrorKind::TimedOut, "no answer"))?)?;
+        for event in &events {
+            socket.record_event(event);
+        }
+        if socket.is_handshaking() && !socket.handshake()? {
+            continue;
+        }
+        while !inquiry.is_empty() && socket.is_writable() {
+            socket.check()?;
+            inquiry = &inquiry[socket.write(inquiry)?..];
+        }
+        while socket.is_readable() {
+            let Some(count) = socket.read(&mut buffer)? else { return Ok(answer) };
+            answer.extend_from_slice(&buffer[..count]);
+            if is_complete(&answer) {
+                return Ok(answer);
+            }
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! The setting `auto-membership`: the same command line for the whole life of a node.
+
+use std::fs;
+use std::process::{Command, Output};
+
+use quorate_test_support::client::Reply;
+use quorate_test_support::nodes::{Nodes, program, wait_until};
+
+fn cluster(name: &str) -> Nodes {
+    let mut nodes = Nodes::new(name, 3).with_election_timeout(400).with(&["--auto-membership"]);
+    [3, 1, 2].into_iter().for_each(|id| nodes.start(id, &[]));
+    (1..=3).for_each(|id| nodes.await_ready(id));
+    wait_until("a write succeeds", || nodes.client(1).run(&["SET", "k", "v"]) == Reply::ok());
+    nodes
+}
+
+fn tool(nodes: &Nodes, line: &str) -> Output {
+    Command::new(program()).args(line.split(' ')).current_dir(&nodes.folder).output().unwrap()
+}
+
+/// Waits until each of these nodes has the key, and knows that exactly they are the voters.
+fn await_voters(nodes: &mut Nodes, ids: &[u16]) {
+    let expected: Vec<String> = ids.iter().map(|id| format!("{id} voter")).collect();
+    for id in ids {
+        nodes.await_ready(*id);
+        wait_until("the nodes are the voters", || {
+            let list = tool(nodes, &format!("member list --connect unix:c{id}")).stdout;
+            let role = |line: &str| line.split_whitespace().take(2).collect::<Vec<_>>().join(" ");
+            String::from_utf8(list).unwrap().lines().skip(1).map(role).eq(expected.iter().cloned())
+        });
+        wait_until("the key can be read", || nodes.client(*id).run(&["GET", "k"]) == Reply::bulk("v"));
+    }
+}
+
+fn lose_disk(nodes: &mut Nodes, id: u16) {
+    nodes.kill(id);
+    fs::remove_dir_all(nodes.data(id)).unwrap();
+}
+
+fn await_log(nodes: &Nodes, id: u16, text: &str) {
+    wait_until(text, || nodes.log(id).contains(text));
+}
+
+#[test]
+fn a_cluster_is_created_when_all_nodes_are_empty_also_after_restarts() {
+    let mut nodes = Nodes::new("auto-create", 3).with_election_timeout(200).with(&["--auto-membership"]);
+    (1..=2).for_each(|id| nodes.start(id, &[]));
+    await_log(&nodes, 1, "only if all nodes in peers are empty: cannot ask node 3");
+    assert!(!nodes.data(1).join("identity").exists() && !nodes.data(2).join("identity").exists());
+    let incarnation = fs::read(nodes.data(2).join("incarnation")).unwrap();
+    nodes.kill(2);
+    nodes.start(2, &[]);
+    await_log(&nodes, 2, "asking the other nodes");
+    assert_eq!(fs::read(nodes.data(2).join("incarnation")).unwrap(), incarnation);
+    nodes.start(3, &[]);
+    (1..=3).for_each(|id| nodes.await_ready(id));
+    assert!((1..=3).all(|id| nodes.log(id).contains("creating a new cluster of nodes 1, 2, 3")));
+    assert!(!nodes.data(2).join("incarnation").exists());
+}
+
+#[test]
+fn each_lost_disk_is_replaced_without_a_command() {
+    let mut nodes = cluster("auto-replace");
+    for id in [1, 2, 1] {
+        lose_disk(&mut nodes, id);
+        nodes.start(id, &[]);
+        await_voters(&mut nodes, &[1, 2, 3]);
+    }
+}
+
+#[test]
+fn a_disk_that_was_not_mounted_can_return() {
+    let mut nodes = cluster("auto-unmounted");
+    nodes.kill(3);
+    fs::rename(nodes.data(3), nodes.folder.join("disk")).unwrap();
+    nodes.start(3, &[]);
+    await_voters(&mut nodes, &[1, 2, 3]);
+    lose_disk(&mut nodes, 3);
+    fs::rename(nodes.folder.join("disk"), nodes.data(3)).unwrap();
+    nodes.start(3, &[]);
+    await_voters(&mut nodes, &[1, 2, 3]);
+}
+
+#[test]
+fn without_a_majority_nodes_wait_until_the_survivor_is_recovered() {
+    let mut nodes = cluster("auto-majority");
+    await_voters(&mut nodes, &[1, 2, 3]);
+    wait_until("node 3 has the write", || nodes.info(3, "applied") == nodes.info(nodes.leader(), "applied"));
+    (1..=2).for_each(|id| lose_disk(&mut nodes, id));
+    (1..=2).for_each(|id| nodes.start(id, &[]));
+    await_log(&nodes, 1, "the cluster of node 3 has no leader");
+    await_log(&nodes, 3, "no data on nodes 1, 2");
+    assert!(nodes.log(1).contains("'The majority is lost'"));
+    assert!(!nodes.data(1).join("identity").exists() && !nodes.data(2).join("identity").exists());
+    nodes.kill(3);
+    let recovered = tool(&nodes, "recover --id 3 --data d3 --yes");
+    assert!(recovered.status.success(), "{recovered:?}");
+    nodes.start(3, &[]);
+    await_voters(&mut nodes, &[1, 2, 3]);
+}
+
+#[test]
+fn the_members_follow_the_setting_peers() {
+    let mut nodes = cluster("auto-resize");
+    nodes.size = 5;
+    (4..=5).for_each(|id| nodes.start(id, &[]));
+    await_voters(&mut nodes, &[1, 2, 3, 4, 5]);
+    // The others have never listed them.
+    (4..=5).for_each(|id| nodes.kill(id));
+    await_voters(&mut nodes, &[1, 2, 3]);
+    (4..=5).for_each(|id| nodes.start(id, &[]));
+    await_voters(&mut nodes, &[1, 2, 3, 4, 5]);
+    let refused = tool(&nodes, "member keep 7,8 --connect unix:c1");
+    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
+    for _ in 0..2 {
+        let kept = tool(&nodes, "member keep 1,2,3,9 --connect unix:c1");
+        assert!(kept.status.success(), "{kept:?}");
+    }
+    await_voters(&mut nodes, &[1, 2, 3]);
+}
+
+#[test]
+fn an_empty_node_does_not_replace_a_running_member_or_join_a_strange_cluster() {
+    let mut nodes = cluster("auto-refused");
+    fs::write(nodes.folder.join("secret"), "another secret of enough length").unwrap();
+    nodes.size = 4;
+    for (options, reason) in [
+        (["--cluster", "other"], "it belongs to the cluster \"quorate\", not to \"other\""),
+        (["--peer-secret-file", "secret"], "different secrets"),
+    ] {
+        nodes.start(4, &options);
+        await_log(&nodes, 4, reason);
+        nodes.kill(4);
+    }
+    let id = if nodes.leader() == 3 { 2 } else { 3 };
+    let folder = nodes.folder.display().to_string();
+    let address = move |it| if it == id { "unix:own".to_owned() } else { format!("unix:{folder}/p{it}") };
+    let mut double = Nodes::new("auto-double", 3).with_election_timeout(200).with_peer_addresses(address);
+    double.start(id, &["--auto-membership"]);
+    await_log(&double, id, "a member with its id is running");
+    await_voters(&mut nodes, &[1, 2, 3]);
+}
+
+#[test]
+fn the_data_of_an_earlier_cluster_is_neither_added_nor_deleted() {
+    let mut nodes = cluster("auto-earlier");
+    (1..=2).for_each(|id| lose_disk(&mut nodes, id));
+    nodes.kill(3);
+    fs::rename(nodes.data(3), nodes.folder.join("old")).unwrap();
+    (1..=3).for_each(|id| nodes.start(id, &[]));
+    (1..=3).for_each(|id| nodes.await_ready(id));
+    lose_disk(&mut nodes, 3);
+    fs::rename(nodes.folder.join("old"), nodes.data(3)).unwrap();
+    nodes.start(3, &[]);
+    await_log(&nodes, 3, "the data of different clusters");
+    wait_until("the new cluster works", || nodes.client(1).run(&["GET", "k"]) == Reply::Nil);
+    // A directory with a log is not empty.
+    nodes.kill(3);
+    fs::remove_file(nodes.data(3).join("identity")).unwrap();
+    assert_eq!(nodes.start_refused(3, &[]).0, Some(64));
+}
+
+#[test]
+fn a_cluster_that_was_bootstrapped_can_change_to_the_setting() {
+    let mut nodes = Nodes::new("auto-switch", 3).with_election_timeout(400).started();
+    wait_until("a write succeeds", || nodes.client(1).run(&["SET", "k", "v"]) == Reply::ok());
+    lose_disk(&mut nodes, 3);
+    nodes.start(3, &["--auto-membership"]);
+    await_log(&nodes, 3, "lacks the setting auto-membership");
+    for id in 1..=2 {
+        nodes.kill(id);
+        nodes.start(id, &["--auto-membership"]);
+    }
+    await_voters(&mut nodes, &[1, 2, 3]);
+}

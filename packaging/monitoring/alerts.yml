@@ -145,6 +145,21 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           action: "Replace the file. The node reads it again without a restart."
 
+      - alert: QuorateArchiveOld
+        expr: min by (job) (quorate_archive_age_seconds) > 300
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The archive of {{ $labels.job }} ends {{ $value | humanizeDuration }} ago."
+          action: "Check quorate backup --follow. If it was stopped for good, send RAFT.BACKUP ARCHIVE FORGET."
+
+      - alert: QuorateArchiveDamaged
+        expr: time() - max by (job) (quorate_archive_damage_timestamp_seconds > 0) < 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "A file in the archive of {{ $labels.job }} was found damaged or missing."
+          action: "quorate archive verify shows which times can still be restored; see docs/backups.md."
+
       - alert: QuorateClockWrong
         expr: quorate_clock_ignored == 1
         for: 5m

@@ -269,6 +269,38 @@ tests:
               summary: "The certificate of a expires in 1d 0h 0m 0s."
               action: "Replace the file. The node reads it again without a restart."
 
+  - name: QuorateArchiveOld
+    interval: 15s
+    input_series:
+      - { series: 'quorate_archive_age_seconds{job="quorate", instance="a"}', values: "0+15x300" }
+      # A node that is cut off gets no reports.
+      - { series: 'quorate_archive_age_seconds{job="quorate-2", instance="b"}', values: "0+15x300" }
+      - { series: 'quorate_archive_age_seconds{job="quorate-2", instance="c"}', values: "9x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateArchiveOld
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: critical }
+            exp_annotations:
+              summary: "The archive of quorate ends 1h 0m 0s ago."
+              action: "Check quorate backup --follow. If it was stopped for good, send RAFT.BACKUP ARCHIVE FORGET."
+
+  - name: QuorateArchiveDamaged
+    interval: 1m
+    input_series:
+      - { series: 'quorate_archive_damage_timestamp_seconds{job="quorate", instance="a"}', values: "60x1600" }
+      - { series: 'quorate_archive_damage_timestamp_seconds{job="quorate-2", instance="b"}', values: "0x1600" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateArchiveDamaged
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: warning }
+            exp_annotations:
+              summary: "A file in the archive of quorate was found damaged or missing."
+              action: "quorate archive verify shows which times can still be restored; see docs/backups.md."
+      - eval_time: 25h
+        alertname: QuorateArchiveDamaged
+
   - name: QuorateClockWrong
     interval: 15s
     input_series:

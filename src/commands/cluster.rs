@@ -94,7 +94,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "raft.backup" -1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(N) with N keys for a new snapshot, O(1) for a chunk of it"
         "Copies a snapshot or the log of this node, including the users; see quorate backup."
-        syntax "[index [term offset] | ENTRIES index | ID]"
+        syntax "[index [term offset] | ENTRIES index | ID | ARCHIVE report [age]]"
         => Run::Special(Special::RaftBackup),
         counterparts: &[&["sync", "psync"]];
     "raft.members" 1 [ADMIN LOADING STALE] [ADMIN] Keys::None,
@@ -130,11 +130,17 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Chooses the data of this node, if the nodes differ and no majority agrees."
         => Run::Special(Special::RaftTrust),
         counterparts: &[NODE_CHANGES, ROLE_CHANGES];
+    "_archive" -2 [WRITE INTERNAL ROUTINE VERSION_7] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Stores a report about the archive."
+        => Run::WriteStore(crate::archive::report),
+        permissions: &["raft.backup"],
+        sent_as: "raft.backup";
     "_identify" 2 [WRITE INTERNAL ROUTINE VERSION_7] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Gives the cluster its random id, unless it has one."
         => Run::WriteStore(identify);
-    "_maxmemory" 2 [WRITE INTERNAL VERSION_7] [] Keys::None,
+    "_maxmemory" 2 [WRITE INTERNAL ROUTINE VERSION_7] [] Keys::None,
         "cluster" "1.0.0" "O(1)"
         "Sets the memory limit for a cluster version that counts the memory differently."
         => Run::WriteStore(set_memory_limit);

@@ -58,7 +58,7 @@ const SECTIONS: [Section; 15] = [
     section("Server", server),
     section("Clients", |node, it| clients(node, it.role)),
     section("Memory", |node, it| memory(node, it.process)),
-    section("Persistence", |node, _| persistence(node)),
+    section("Persistence", |node, _| persistence(node) + &crate::archive::info(node)),
     section("Stats", |node, it| stats(node, it.role)),
     section("Replication", |node, it| replication(node, it.role)).in_sentinel(false),
     section("CPU", |_, it| cpu(it.process)),

@@ -37,6 +37,7 @@
 
 mod acl;
 mod allowance;
+mod archive;
 mod arguments;
 mod batch;
 mod clients;

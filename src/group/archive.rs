@@ -4,6 +4,7 @@
 //! the log no longer has that entry. Otherwise it contains the cluster id, the last applied index, the term,
 //! the wall-clock offset, and the entries: each is its length (four bytes) and its commands.
 //! `RAFT.BACKUP ID` returns the encoded [`UniqueId`](quorate_store::UniqueId), or nil.
+//! `RAFT.BACKUP ARCHIVE` is a write, which stores an [`ArchiveState`](quorate_store::ArchiveState).
 //!
 //! The entries come from the log files, in the same way as those for a follower that is behind. A node never
 //! reads entries for itself, so its own id marks these reads.

@@ -116,6 +116,7 @@ impl ClusterView<'_> {
     /// The state of this node, for commands such as INFO.
     pub fn info(&self, now: Now) -> NodeInfo {
         let clients = &self.shared.clients;
+        clients.statistics.borrow().set_archive(self.store().archive());
         let clocks = self.wall_clocks(now);
         let others = self.shared.members.iter().map(|member| member.id).filter(|id| *id != self.id());
         let links = others.map(|to| Link {

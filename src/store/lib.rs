@@ -25,6 +25,7 @@
 //! * `snapshot` saves a [`Store`] in blocks while it continues to change. A [`Restorer`] loads it.
 
 mod access_times;
+mod archive_state;
 mod blocked;
 mod bucket;
 mod buckets;
@@ -75,6 +76,7 @@ mod value;
 pub mod version;
 
 pub use access_times::Usage;
+pub use archive_state::ArchiveState;
 pub use blocked::{BlockedClient, BlockedClients, BlockedId, BlockingEvent, GroupName, TooManyBlocked};
 pub use bytes::Bytes;
 pub use changes::{Change, Effect, OutdatedKey};

@@ -156,6 +156,8 @@ rules! {
     V7 {
         /// The leader gives the cluster a random id, which snapshots contain.
         UniqueIds,
+        /// The cluster stores what `quorate backup --follow` reports about its archive.
+        ArchiveReports,
         /// KEYS works with any number of keys in the database.
         KeysInLargeDatabases,
         /// A deletion of the etcd API can return as many old values as a read.

@@ -25,7 +25,7 @@ use super::types::{ClusterTime, Database, Origin, RequestId, WallOffset};
 use super::users::Users;
 use super::value::Value;
 use super::version::ClusterVersion;
-use crate::{Rule, UniqueId};
+use crate::{ArchiveState, Rule, UniqueId};
 
 /// The state that results from all applied log entries.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +37,7 @@ pub struct Store {
     users: Arc<Users>,
     version: ClusterVersion,
     unique_id: Option<UniqueId>,
+    archive: Option<ArchiveState>,
     blocked: BlockedClients,
     scripts: Scripts,
     /// `None` unless this cluster is one of several shards. Shared like the users.
@@ -66,6 +67,7 @@ pub struct Store {
 struct SnapshotInProgress {
     next: NextPart,
     settings: Settings,
+    archive: Option<ArchiveState>,
     users: Arc<Users>,
     /// The blocked clients, encoded.
     blocked: Option<Vec<u8>>,
@@ -88,6 +90,7 @@ enum NextPart {
     UniqueId(Option<UniqueId>, Header),
     Header(Header),
     Settings,
+    Archive,
     Users,
     Blocked,
     Scripts,
@@ -131,6 +134,16 @@ impl Store {
     /// Sets that id. Without one, the next leader draws another.
     pub fn set_unique_id(&mut self, id: Option<UniqueId>) {
         self.unique_id = id;
+    }
+
+    /// What was reported about the archive of this cluster. `None` without one.
+    pub fn archive(&self) -> Option<ArchiveState> {
+        self.archive
+    }
+
+    /// Replaces the reports about the archive.
+    pub fn set_archive(&mut self, state: Option<ArchiveState>) {
+        self.archive = state;
     }
 
     /// The users.
@@ -461,7 +474,8 @@ impl Store {
         let others =
             self.users.digest().wrapping_add(self.blocked.digest()).wrapping_add(self.scripts.digest());
         let shard = self.shard_digest.wrapping_add(self.sharing_digest()).wrapping_add(self.relay.digest());
-        digest.wrapping_add(others).wrapping_add(version.into()).wrapping_add(shard)
+        let archive = self.archive.map_or(0, |it| it.complete_until.0 ^ it.damaged_at.0.rotate_left(32));
+        digest.wrapping_add(others).wrapping_add(version.into()).wrapping_add(shard).wrapping_add(archive)
     }
 
     /// The replies to a request that has taken effect, if they are still remembered.
@@ -488,6 +502,7 @@ impl Store {
         self.snapshot = Some(SnapshotInProgress {
             next,
             settings,
+            archive: self.archive,
             users,
             blocked,
             scripts,
@@ -510,6 +525,7 @@ impl Store {
                 NextPart::UniqueId(id, _) => id.map(Block::of_unique_id),
                 NextPart::Header(header) => Some(header.encode()),
                 NextPart::Settings => Block::of_settings(&snapshot.settings),
+                NextPart::Archive => snapshot.archive.map(Block::of_archive),
                 NextPart::Users => Block::of_users(&snapshot.users),
                 NextPart::Blocked => snapshot.blocked.take(),
                 NextPart::Scripts => snapshot.scripts.take(),
@@ -526,7 +542,8 @@ impl Store {
                 (NextPart::Version(_, id, header), _) => snapshot.next = NextPart::UniqueId(id, header),
                 (NextPart::UniqueId(_, header), _) => snapshot.next = NextPart::Header(header),
                 (NextPart::Header(_), _) => snapshot.next = NextPart::Settings,
-                (NextPart::Settings, _) => snapshot.next = NextPart::Users,
+                (NextPart::Settings, _) => snapshot.next = NextPart::Archive,
+                (NextPart::Archive, _) => snapshot.next = NextPart::Users,
                 (NextPart::Users, _) => snapshot.next = NextPart::Blocked,
                 (NextPart::Blocked, _) => snapshot.next = NextPart::Scripts,
                 (NextPart::Scripts, _) => snapshot.next = NextPart::Shard(0),
@@ -603,7 +620,7 @@ impl PartialEq for Store {
         let Store { databases, sessions, users, version, blocked, scripts, shard, .. } = self;
         (databases, sessions, users, version)
             == (&other.databases, &other.sessions, &other.users, &other.version)
-            && self.unique_id == other.unique_id
+            && (self.unique_id, self.archive) == (other.unique_id, other.archive)
             && (blocked, scripts, shard) == (&other.blocked, &other.scripts, &other.shard)
             && self.tokens == other.tokens
             && (&self.versions, &self.relay.positions) == (&other.versions, &other.relay.positions)

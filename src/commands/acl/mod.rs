@@ -124,7 +124,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "connection" "1.0.0" "O(N) with N passwords"
         "Returns the revision at which the user with this password was created."
         => Run::ReadUsers(authenticate);
-    "_password" 2 [INTERNAL BEFORE_JOIN] [] Keys::None,
+    "_password" 2 [INTERNAL BEFORE_JOIN ROUTINE] [] Keys::None,
         "server" "1.0.0" "O(1)"
         "Sets the password of the default user, unless the users were changed before."
         => Run::WriteUsers(set_first_password);

@@ -5,13 +5,14 @@
 //! This includes replication and writes to the disk; in Redis, the latency is only the execution time. All
 //! commands that a client has sent together have the same latency.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use quorate_base::histogram::{FineHistogram, Histogram};
 use quorate_base::time::{Instant, Span, WallClock};
 use quorate_raft::{NodeId, Term};
+use quorate_store::ArchiveState;
 use quorate_store::Databases;
 use quorate_wire::resp::errors::ErrorKind;
 use smallvec::SmallVec;
@@ -72,6 +73,7 @@ pub struct Statistics {
     pub cross_slot: BTreeMap<&'static str, Instant>,
     /// When a client of the etcd API last sent a request.
     pub last_etcd_request: Option<Instant>,
+    archive: Cell<Option<ArchiveState>>,
 }
 
 /// Like the fields of [`Statistics`] with the same names, but finer, and for a few seconds.
@@ -251,6 +253,16 @@ impl Rate {
 }
 
 impl Statistics {
+    /// What the cluster knows about its archive.
+    pub fn archive(&self) -> Option<ArchiveState> {
+        self.archive.get()
+    }
+
+    /// Copies that from the store, for the commands that are executed without it.
+    pub fn set_archive(&self, state: Option<ArchiveState>) {
+        self.archive.set(state);
+    }
+
     /// Records that a connection or a request was rejected.
     pub fn reject(&mut self, reason: Rejection) {
         self.rejections[reason as usize] += 1;
@@ -387,6 +399,7 @@ impl Statistics {
         let old = std::mem::take(self);
         (self.leader_changes, self.last_leader_changes) = (old.leader_changes, old.last_leader_changes);
         (self.slow_log, self.latency_events) = (old.slow_log, old.latency_events);
+        self.archive = old.archive;
         let before = old.key_counts_before;
         self.key_counts_before = KeyCounts {
             evicted: before.evicted + counts.evicted,

@@ -9,6 +9,7 @@ use std::fmt::{Display, Write};
 use quorate_base::budget::MemoryUse;
 use quorate_base::histogram::Histogram;
 use quorate_commands::{Condition, KeyCounts, NodeHealth, NodeInfo, ProcessInfo, ShardCounts, Statistics};
+use quorate_store::ArchiveState;
 use quorate_store::shards::Shard;
 use quorate_wire::http::{Response, Status};
 
@@ -20,6 +21,7 @@ pub(super) fn response(node: &NodeInfo) -> Response {
     metrics.requests(&statistics);
     metrics.clients(node, &statistics);
     metrics.storage(node, process);
+    statistics.archive().into_iter().for_each(|state| metrics.archive(state, node));
     node.shard.iter().for_each(|shard| metrics.shard(shard));
     metrics.process(process);
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
@@ -196,6 +198,13 @@ impl Metrics {
             ("quorate_fsync_duration_seconds", "Time to write a batch to the log and sync it.");
         self.begin(name, "histogram", help);
         self.histogram(name, "", &node.statistics.borrow().syncs);
+    }
+
+    fn archive(&mut self, state: ArchiveState, node: &NodeInfo) {
+        let help = "Time since the latest moment that can be restored from the archive.";
+        self.gauge("quorate_archive_age_seconds", state.age(node.clock.time), help);
+        let help = "When a file of the archive was last found damaged or missing, since 1970; 0 if never.";
+        self.gauge("quorate_archive_damage_timestamp_seconds", state.damaged_at.0 / 1_000, help);
     }
 
     fn budget(&mut self, memory: MemoryUse) {

@@ -552,6 +552,9 @@ impl Session {
             | Special::RaftTrust => {
                 return self.admin(membership_commands::parse(special, request), batch, output);
             }
+            Special::RaftBackup if request.get(1).is_some_and(|it| it.eq_ignore_ascii_case(b"archive")) => {
+                self.report_archive(request, node, batch, output);
+            }
             Special::RaftBackup => return self.back_up(request, batch, output),
         }
         Handled::Done
@@ -585,6 +588,25 @@ impl Session {
             Some(Err(error)) => self.reply(output, |writer| writer.error(&error)),
         }
         Handled::Done
+    }
+
+    /// `RAFT.BACKUP ARCHIVE`
+    fn report_archive(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) {
+        let arguments: Vec<&[u8]> = request.iter().skip(2).collect();
+        if !node.version.has(Rule::ArchiveReports) {
+            self.reject(&CommandError::new("reports about the archive need cluster version 7"), output);
+        } else if !(1..=2).contains(&arguments.len()) {
+            self.reject(&CommandError::syntax(), output);
+        } else {
+            let command = commands::find_name(b"_archive").expect("it is in the table");
+            self.add(command, &arguments, batch, output);
+        }
     }
 
     /// `SYNC`

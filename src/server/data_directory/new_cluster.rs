@@ -44,6 +44,7 @@ pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Resu
         );
     }
     store.set_unique_id(None);
+    store.set_archive(None);
     let identity = wal::Identity {
         cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&arbitrary_seed().to_le_bytes())),
         node: id,

@@ -6,6 +6,7 @@ use quorate_base::bounded;
 use quorate_base::codec::{self, DecodeError};
 use quorate_base::limits::LIST_DEPTH_MAX;
 
+use crate::archive_state::ArchiveState;
 use crate::blocked::BlockedClients;
 use crate::deleted::DeletedKeys;
 use crate::entry::{Entry, EntryRef, Revision};
@@ -42,6 +43,7 @@ const KIND_SHARING: u8 = 15;
 const KIND_UNIQUE_ID: u8 = 16;
 const KIND_TOKENS: u8 = 20;
 const KIND_RECENT_DELETIONS: u8 = 21;
+const KIND_ARCHIVE: u8 = 22;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -149,6 +151,11 @@ impl Block {
     /// Encodes the random id of the cluster as one block.
     pub(crate) fn of_unique_id(id: UniqueId) -> Vec<u8> {
         [vec![KIND_UNIQUE_ID], id.encode()].concat()
+    }
+
+    /// Encodes the reports about the archive as one block.
+    pub(crate) fn of_archive(state: ArchiveState) -> Vec<u8> {
+        [vec![KIND_ARCHIVE], state.encode()].concat()
     }
 
     /// Encodes the settings of the cluster as one block. `None` if none was changed.
@@ -378,6 +385,7 @@ pub(super) enum Content<'a> {
     Blocked(BlockedClients),
     Version(ClusterVersion),
     UniqueId(UniqueId),
+    Archive(ArchiveState),
     Settings(Settings),
     Extension(&'a [u8]),
     Deleted(Database, DeletedKeys),
@@ -434,6 +442,7 @@ impl<'a> Content<'a> {
             KIND_SHARD => codec::decode(rest).map(Content::Shard),
             KIND_SHARING => codec::decode(rest).map(Content::Sharing),
             KIND_UNIQUE_ID => UniqueId::decode(rest).map(Content::UniqueId).ok_or(DecodeError),
+            KIND_ARCHIVE => ArchiveState::decode(rest).map(Content::Archive).ok_or(DecodeError),
             KIND_PIECE => Ok(Content::Piece(rest)),
             KIND_SETTINGS => Settings::decode(rest).map(Content::Settings),
             KIND_EXTENSION => Ok(Content::Extension(rest)),

@@ -52,6 +52,7 @@
 //! * 21, before type 3: recent deletions; omitted before cluster version 7. The revision at which their table
 //!   began (u64), and rows. For each: its number (u16), the number of its keys (u8), the highest forgotten
 //!   revision (u64), and the fingerprint (u32) and revision (u64) of each key; see `store::recent_deletions`.
+//! * 22, after type 8: the [`ArchiveState`](crate::ArchiveState) (two u64); omitted without an archive.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.

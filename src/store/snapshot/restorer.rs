@@ -6,6 +6,7 @@ use quorate_base::codec::DecodeError;
 use quorate_base::time::WallClock;
 
 use super::block::{Content, DecodedPiece, Header, Reader};
+use crate::archive_state::ArchiveState;
 use crate::blocked::BlockedClients;
 use crate::databases::Databases;
 use crate::entry::{Entry, EntryRef};
@@ -33,6 +34,7 @@ pub struct Restorer {
     users: Option<Users>,
     version: ClusterVersion,
     unique_id: Option<UniqueId>,
+    archive: Option<ArchiveState>,
     blocked: BlockedClients,
     scripts: Option<Scripts>,
     shard: Option<Box<Shard>>,
@@ -93,6 +95,10 @@ impl Restorer {
             (Content::Replies(reader), Some(_)) => self.add_replies(reader),
             (Content::Tokens(time, records), Some(_)) => {
                 self.tokens.add_encoded(time, records).ok_or(DecodeError)
+            }
+            (Content::Archive(state), Some(_)) if self.archive.is_none() => {
+                self.archive = Some(state);
+                Ok(())
             }
             (Content::Settings(settings), Some(_)) if *self.databases.settings() == Settings::default() => {
                 self.databases.set_settings(settings);
@@ -191,6 +197,7 @@ impl Restorer {
             return Err(DecodeError);
         }
         store.set_unique_id(self.unique_id);
+        store.set_archive(self.archive);
         *store.tokens_mut() = self.tokens;
         store.set_shard(self.shard.map(|shard| *shard));
         let (versions, positions) = self.sharing.unwrap_or_default();

@@ -1,12 +1,20 @@
-//! Warnings about the data of a node: it differs from the others, or the memory is nearly full.
+//! Warnings about the data of a node: it differs from the others, the memory is nearly full, or the
+//! archive is old.
+
+use std::time::Duration;
 
 use quorate_client::parse_database;
 use quorate_net::Address;
 
-use super::{Report, megabytes};
+use super::{PLAIN, RED, Report, megabytes};
 
 /// The share of the capacity above which there is a warning, in percent.
 const MEMORY_WARNING_PERCENT: u64 = 80;
+
+/// The age of the archive above which there is a warning, and how long damage of it is shown. The alerts in
+/// packaging/monitoring have the same limits.
+const ARCHIVE_WARNING_SECONDS: u64 = 300;
+const DAMAGE_WARNING_SECONDS: u64 = 24 * 3_600;
 
 /// Whether a node does not use its data. Releases before 0.4.0 do not say.
 pub(super) fn is_unusable(report: &Report) -> bool {
@@ -56,4 +64,38 @@ pub(super) fn memory_warning(report: &Report) -> Option<String> {
         let (used, capacity) = (megabytes(used), megabytes(capacity));
         format!("WARNING: the data needs {used}. Writes are refused at {capacity}; see docs/operations.md.")
     })
+}
+
+/// The lines about the archive, with their colors. There are none without an archive.
+pub(super) fn archive_lines(report: &Report) -> Vec<(&'static str, String)> {
+    let ago = |seconds| humantime::format_duration(Duration::from_secs(seconds));
+    let age = report.number("archive_age_seconds").map(|age| match age > ARCHIVE_WARNING_SECONDS {
+        true => {
+            (RED, format!("WARNING: the archive ends {} ago. Check 'quorate backup --follow'.", ago(age)))
+        }
+        false => (PLAIN, format!("archive: has all writes until {} ago", ago(age))),
+    });
+    let damage = report.number("archive_damage_seconds_ago").filter(|age| *age < DAMAGE_WARNING_SECONDS);
+    let damage = damage.map(|age| {
+        let text = "a file of the archive was found damaged or missing";
+        (RED, format!("WARNING: {text} {} ago. 'quorate archive verify' shows what is left.", ago(age)))
+    });
+    age.into_iter().chain(damage).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_archive_and_recent_damage_are_warnings() {
+        let colors = |age: &str, damage: &str| {
+            let fields = [("archive_age_seconds", age), ("archive_damage_seconds_ago", damage)];
+            let report = Report::new(fields.map(|(name, value)| (name.into(), value.into())).into());
+            archive_lines(&report).into_iter().map(|(color, _)| color).collect::<Vec<_>>()
+        };
+        assert!(colors("", "").is_empty());
+        assert_eq!(colors("300", "86400"), [PLAIN]);
+        assert_eq!(colors("301", "86399"), [RED, RED]);
+    }
 }

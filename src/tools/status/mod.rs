@@ -357,9 +357,12 @@ fn to_json(rows: &[Row]) -> serde_json::Value {
     };
     let change =
         |(term, age, cause): (u64, u64, &str)| json!({ "term": term, "seconds_ago": age, "cause": cause });
+    let number = |name| best_report(rows)?.number(name);
     json!({
         "leader": leader(rows).filter(|_| !has_several_clusters(rows)).and_then(|id| id.parse::<u16>().ok()),
         "tolerated_failures": health.tolerated,
+        "archive_age_seconds": number("archive_age_seconds"),
+        "archive_damage_seconds_ago": number("archive_damage_seconds_ago"),
         "is_healthy": health.exit_code() == 0,
         "last_leader_change": last_leader_change(rows).map(change),
         "members": best_report(rows).map(|report| report.members().map(member).collect::<Vec<_>>()),
@@ -428,6 +431,7 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
             _ => RED,
         };
         add(color, &health.describe());
+        best_report(rows).into_iter().flat_map(data::archive_lines).for_each(|(color, it)| add(color, &it));
     }
     let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
     if let Some(version) = reports.filter_map(|report| report.number("cluster_version")).max() {

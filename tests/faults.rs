@@ -17,10 +17,12 @@ mod faults {
     mod random_commands;
     mod redis;
     mod relay;
+    mod s3_mock;
     mod soak_loads;
 
     mod access;
     mod archive;
+    mod archive_health;
     mod archive_origin;
     mod auto_membership;
     mod backup;
@@ -89,8 +91,11 @@ mod faults {
     mod redis_cluster;
     mod redis_files;
     mod redis_names;
+    mod restore_if_empty;
     mod restored_revisions;
     mod returned_memory;
+    mod s3;
+    mod s3_servers;
     mod scripts;
     mod shard_backups;
     mod shard_imports;

@@ -2,18 +2,21 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::{fs, io};
 
+use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use quorate_client::AccessOptions;
-use quorate_console::arguments::{self, number, operand, option, required, value};
+use quorate_console::arguments::{self, number, operand, option, required, switch, value, values};
 use quorate_console::{EXIT_FAILED, Failure, ownership, show_progress};
-use quorate_migrate::snapshot::Backup;
+use quorate_migrate::place::Place;
+use quorate_migrate::snapshot::{Backup, foreign_path};
 use quorate_migrate::{archive, etcd_file, import, shards};
 use quorate_net::Address;
 use quorate_raft::{Index, NodeId, Position, Term};
 use quorate_runtime::Clock;
 use quorate_server::data_directory::new_cluster;
+use quorate_server::data_directory::restoring::{self, Restoring};
+use quorate_server::settings::{self, Action, Settings};
 use quorate_store::{ClusterTime, Store};
 
 const DESCRIPTION: &str = "\
@@ -24,7 +27,14 @@ is read from stdin. The data must fit into memory.
 FILE can also be an archive (the directory of 'quorate backup --follow'), a file of 'etcdctl snapshot save', \
 or an RDB file (dump.rdb) or append-only files, as for 'quorate import'.
 
-Each shard is restored from its own file. It becomes a part of a new set of shards, unless --rejoin is set.";
+Each shard is restored from its own file. It becomes a part of a new set of shards, unless --rejoin is set.
+
+FILE can be s3://BUCKET/KEY, with the variables of 'quorate backup'.
+
+With --if-empty, this command can run before every start of every node. It reads the settings as 'quorate \
+serve' does, from the variables, the configuration file and SETTINGS. It restores only if DIR has no node, \
+this node has the lowest id in --peers, and all others answer that they are empty. If it fails then, no node \
+starts with DIR until it has succeeded.";
 
 const NOTES: &str = "\
 Exit codes: 0 success, 1 some data of Redis, etcd or a shard could not be restored, or the archive lacks the \
@@ -32,15 +42,18 @@ requested time, 64 invalid arguments, or DIR is not empty, 65 the file is damage
 
 pub(crate) fn command() -> Command {
     let rejoin = "put a lost shard back into its running set, of which this is a node";
+    let settings = operand("settings", "SETTINGS", "with --if-empty: flags of 'quorate serve'");
     arguments::command("restore", "create a new cluster from a backup, or from a file of Redis or etcd")
         .before_help(DESCRIPTION)
         .arg(operand("file", "FILE", "the backup").required(true))
-        .arg(option("data", "DIR", "the data directory").required(true))
+        .arg(option("data", "DIR", "the data directory").required_unless_present("if-empty"))
         .arg(number("id", 0..=u16::MAX, "the id of the node").default_value("1"))
+        .arg(switch("if-empty", "do nothing if this node or its cluster has data"))
         .args(archive::point_options())
         .arg(number("revision-above", 0..=1_u64 << 60, "make new revisions higher than this one, too"))
         .arg(option("rejoin", "ADDRESS", rejoin).value_parser(|text: &str| text.parse::<Address>()))
         .args(AccessOptions::arguments().map(|option| option.requires("rejoin")))
+        .arg(settings.num_args(1..).last(true).requires("if-empty"))
         .after_help(NOTES)
 }
 
@@ -54,88 +67,126 @@ struct Loaded {
 }
 
 pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let file: String = required(matches, "file");
+    if matches.get_flag("if-empty") {
+        return restore_if_empty(matches);
+    }
     let (data, id) = (PathBuf::from(required::<String>(matches, "data")), NodeId(required(matches, "id")));
     quorate_console::check_is_local(&data.to_string_lossy())?;
-    let existed = check_empty(&data)?;
-    shards::check_is_one_shard(Path::new(&file))?;
+    let restoring = Restoring::begin(&data)?;
+    match create_node(matches, &data, id, &restoring) {
+        Ok(created) => finish(restoring, &data, created, &new_cluster::next_steps(&data, id)),
+        Err(failure) => {
+            // If this fails, the next attempt removes the files.
+            let _ = restoring.undo();
+            Err(failure)
+        }
+    }
+}
+
+/// Nobody may be watching, so the directory stays unusable after a failure.
+fn restore_if_empty(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let settings = read_settings(matches)?;
+    let (data, id) = (Path::new(&settings.data), NodeId(settings.id));
+    quorate_console::check_is_local(&settings.data)?;
+    if let Some(reason) = quorate_server::reason_not_to_restore(&settings)? {
+        if restoring::is_incomplete(data)? {
+            Restoring::begin(data)?.undo()?;
+        }
+        eprintln!("nothing was restored: {reason}");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let restoring = Restoring::begin(data)?;
+    let created = create_node(matches, data, id, &restoring)?;
+    // The next attempt would find a node, and succeed.
+    if !created.is_complete {
+        let message =
+            format!("{}not all data can be restored. To accept that, omit --if-empty", created.before);
+        return Err(Failure { code: EXIT_FAILED, message: [message, created.after].join("\n") });
+    }
+    finish(restoring, data, created, "It is a new cluster with one node.\n")
+}
+
+/// The settings of the node, with `--data` and `--id` of this command.
+fn read_settings(matches: &ArgMatches) -> Result<Settings, Failure> {
+    let mut words: Vec<String> = values(matches, "settings");
+    words.extend(value::<String>(matches, "data").map(|data| format!("--data={data}")));
+    if matches.value_source("id") == Some(ValueSource::CommandLine) {
+        words.push(format!("--id={}", required::<u16>(matches, "id")));
+    }
+    match settings::parse(&words, std::env::vars_os())? {
+        Action::Serve(settings) => Ok(*settings),
+        Action::Check(..) => Err(Failure::usage_of("restore", "--check-config is only for 'quorate serve'")),
+    }
+}
+
+/// What the user is told about a node that was created.
+struct Created {
+    source: Place,
+    /// Lines about the content, and about its shard.
+    before: String,
+    after: String,
+    is_complete: bool,
+}
+
+fn create_node(
+    matches: &ArgMatches,
+    data: &Path,
+    id: NodeId,
+    restoring: &Restoring,
+) -> Result<Created, Failure> {
+    let source = Place::parse(&required::<String>(matches, "file"))?;
+    shards::check_is_one_shard(&source)?;
     let live: Option<Address> = value(matches, "rejoin");
     let access = live.as_ref().map(|address| AccessOptions::of(matches).read([address])).transpose()?;
-    let loaded = load(&file, matches);
+    let loaded = load(&source, &restoring.download_path(), matches);
     show_progress("");
     let Loaded { mut store, last, summary, is_complete } = loaded?;
     let shard = shards::restore(&mut store, live.as_ref().zip(access.as_ref()))?;
     let is_complete = is_complete && shard.as_ref().is_none_or(|shard| shard.is_complete);
     store.skip_revisions(value(matches, "revision-above").unwrap_or(0));
-    new_cluster::create(&data, id, last, store).inspect_err(|_| remove(&data, existed))?;
-    ownership::give_to_owner(&data)?;
-    summary.inspect(|summary| eprintln!("{summary}"));
-    eprint!("restored {file} to {}. {}", data.display(), new_cluster::next_steps(&data, id));
-    shard.inspect(|shard| eprintln!("{}", shard.text));
+    new_cluster::create(data, id, last, store)?;
+    let lines = |text: Option<String>| text.map_or(String::new(), |text| text + "\n");
+    Ok(Created { source, before: lines(summary), after: lines(shard.map(|it| it.text)), is_complete })
+}
+
+fn finish(restoring: Restoring, data: &Path, created: Created, advice: &str) -> Result<ExitCode, Failure> {
+    let Created { source, before, after, is_complete } = created;
+    ownership::give_to_owner(data)?;
+    restoring.finish()?;
+    eprint!("{before}restored {source} to {}. {advice}{after}", data.display());
     Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 
-/// Finds out what kind of file this is, and loads it into memory.
-fn load(file: &str, matches: &ArgMatches) -> Result<Loaded, Failure> {
-    let (path, now) = (Path::new(file), ClusterTime(Clock::start().present().wall.0));
-    if let Some(state) = archive::load(path, matches, "restore")? {
+/// Finds out what kind of file this is, and loads it into memory. `copy` is for a temporary file.
+fn load(source: &Place, copy: &Path, matches: &ArgMatches) -> Result<Loaded, Failure> {
+    if let Some(state) = archive::load(source, matches, "restore")? {
         let summary = Some(state.describe());
         return Ok(Loaded { store: state.store, last: state.last, summary, is_complete: true });
     }
+    if let Some(path) = foreign_path(source, copy)? {
+        let with_name = |Failure { code, message }| Failure {
+            code,
+            message: message.replace(&copy.display().to_string(), &source.to_string()),
+        };
+        if let Some(loaded) = load_foreign(path).map_err(with_name)? {
+            return Ok(loaded);
+        }
+    }
+    let backup = Backup::open_or_stdin(source)?;
+    Ok(Loaded { last: backup.last(), store: backup.load()?, summary: None, is_complete: true })
+}
+
+/// Loads the files of Redis or etcd. `None` for a backup.
+fn load_foreign(path: &Path) -> Result<Option<Loaded>, Failure> {
+    let now = ClusterTime(Clock::start().present().wall.0);
     let foreign = match etcd_file::load(path, now)? {
         None => import::load(path, now)?,
         found => found,
     };
-    if let Some((store, report)) = foreign {
-        let last = Position { index: Index(1), term: Term(1) };
-        return Ok(Loaded {
-            store,
-            last,
-            summary: Some(report.to_string()),
-            is_complete: report.is_complete(),
-        });
-    }
-    let backup = Backup::open_or_stdin(file)?;
-    Ok(Loaded { last: backup.last(), store: backup.load()?, summary: None, is_complete: true })
-}
-
-/// Names that an empty directory may contain: the files of a node that was never formatted, and the directory
-/// that some file systems create.
-const IGNORED: [&str; 3] = ["lock", "incarnation", "lost+found"];
-
-/// Checks that the data directory is empty. Returns `false` if it does not exist.
-///
-/// # Errors
-///
-/// If there are files in it, or it cannot be read.
-fn check_empty(data: &Path) -> Result<bool, Failure> {
-    let cannot_read = |error| Failure::io(format!("cannot read {}: {error}", data.display()));
-    let entries = match fs::read_dir(data) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound && !data.is_symlink() => return Ok(false),
-        entries => entries.map_err(cannot_read)?,
-    };
-    for entry in entries {
-        let name = entry.map_err(cannot_read)?.file_name();
-        if !IGNORED.iter().any(|ignored| name == *ignored) {
-            let (data, name) = (data.display(), name.display());
-            let message = format!("{data} is not empty: it contains {name}. Restore to an empty directory");
-            return Err(Failure::usage_of("restore", message));
-        }
-    }
-    Ok(true)
-}
-
-/// Removes the files of a failed restore, so that the command can be repeated. Keeps the data directory if it
-/// has `existed` before.
-fn remove(data: &Path, existed: bool) {
-    // If this fails, the next attempt says that the directory is not empty.
-    if !existed {
-        let _ = fs::remove_dir_all(data);
-        return;
-    }
-    for name in
-        [quorate_server::data_directory::LOG_DIRECTORY, quorate_server::data_directory::SNAPSHOT_DIRECTORY]
-    {
-        let _ = fs::remove_dir_all(data.join(name));
-    }
+    Ok(foreign.map(|(store, report)| Loaded {
+        store,
+        last: Position { index: Index(1), term: Term(1) },
+        summary: Some(report.to_string()),
+        is_complete: report.is_complete(),
+    }))
 }

@@ -23,6 +23,9 @@ pub fn start_log(replica: &str, default_level: LevelFilter) -> Result<(), Failur
     let replica = replica.to_owned();
     env_logger::Builder::new()
         .filter_level(level)
+        // Their messages repeat errors that we report, and can contain signed addresses.
+        .filter_module("rustls", LevelFilter::Off)
+        .filter_module("ureq", LevelFilter::Off)
         .format(move |out, record| {
             // A message can contain text of a client or of another node, which must not begin a new line.
             let message = record.args().to_string();

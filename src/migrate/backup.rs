@@ -3,6 +3,7 @@
 //! The node takes a snapshot, as it does anyway to shorten its log, and this command copies it chunk by
 //! chunk; see `src/group/backup.rs`. Every block is checked on its way into the file.
 
+use std::fmt::Display;
 use std::fs::{
     File, OpenOptions, {self},
 };
@@ -26,6 +27,8 @@ use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::shards::Shard;
 use quorate_wire::resp::errors::{ErrorKind, REMOVED};
 
+use crate::place::Place;
+use crate::s3::Upload;
 use crate::{archive, shards, snapshot};
 
 const DESCRIPTION: &str = "\
@@ -40,7 +43,10 @@ If the node belongs to a shard, all shards are backed up, and FILE is a director
 With --follow, FILE is a directory: an archive, from which the data of any time can be restored. The \
 command runs until it is ended, and continues the archive when it is started again. --connect can then have \
 several addresses, separated by commas; if a node fails, the next one is used. An archive has only one \
-shard.";
+shard.
+
+FILE can be s3://BUCKET/KEY. The variables for that are AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, \
+AWS_SESSION_TOKEN, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE.";
 
 const NOTES: &str = "\
 Exit codes: 0 success, 64 invalid arguments, 65 damaged data, 74 any other error";
@@ -100,9 +106,9 @@ const RETRY_TIME_MAX: Span = Span::milliseconds(10_000);
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
-    quorate_console::check_is_local(&file)?;
+    let place = Place::parse_target(&file)?;
     if matches.get_flag("follow") {
-        return follow(&file, matches);
+        return follow(&place, matches);
     }
     let address = node_address(matches).map_err(|message| Failure::usage_of("backup", message))?;
     if file == STDOUT && stdout_is_terminal() {
@@ -119,7 +125,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             return Err(Failure::usage_of("backup", text));
         }
         Some(shard) => {
-            let copied = shards::back_up(&file, || shards::begin_all((shard, download), &address, &access));
+            let copied = shards::back_up(&place, || shards::begin_all((shard, download), &address, &access));
             show_progress("");
             eprintln!("backed up {}", copied?);
             return Ok(ExitCode::SUCCESS);
@@ -127,7 +133,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         None => address.to_string(),
     };
     let (index, bytes) = (download.snapshot.index(), download.snapshot.bytes);
-    let mut output = Output::create(&file).map_err(|error| cannot_write(&file, &error))?;
+    let mut output = Output::create(&place).map_err(|error| cannot_write(&file, &error))?;
     let copied = download.copy_to(&mut output, &file);
     let stored = copied.and_then(|()| output.complete().map_err(|error| cannot_write(&file, &error)));
     show_progress("");
@@ -140,22 +146,22 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
 }
 
 /// `quorate backup --follow`, which only ends with an error.
-fn follow(directory: &str, matches: &ArgMatches) -> Result<ExitCode, Failure> {
+fn follow(directory: &Place, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let usage = |message| Failure::usage_of("backup", message);
-    if directory == STDOUT || Path::new(directory).is_file() {
+    if directory.local().is_some_and(|path| path == STDOUT || path.is_file()) {
         return Err(usage(format!("--follow needs a directory, but {directory} is none")));
     }
     let text = matches.get_one::<String>("connect");
     let addresses = text.map_or_else(default_addresses, |text| parse_addresses(text)).map_err(usage)?;
     let access = AccessOptions::of(matches).read(&addresses)?;
     let keep = value(matches, "keep").unwrap_or(KEEP_DEFAULT);
-    Err(archive::follow(Path::new(directory), keep, &addresses, access))
+    Err(archive::follow(directory, keep, &addresses, access))
 }
 
 /// The name that stands for stdout.
 pub(super) const STDOUT: &str = "-";
 
-pub(super) fn cannot_write(file: &str, error: &io::Error) -> Failure {
+pub(super) fn cannot_write(file: impl Display, error: &io::Error) -> Failure {
     Failure::io(format!("cannot write {file}: {error}"))
 }
 
@@ -267,6 +273,16 @@ impl Download {
         found.map_err(received_failure)
     }
 
+    /// Copies the snapshot to a file, which does not get its name yet.
+    pub(super) fn copy_unnamed(self, file: &Place) -> Result<Output, Failure> {
+        let mut output = Output::create(file).map_err(|error| cannot_write(file, &error))?;
+        let copied = self.copy_to(&mut output, &file.to_string());
+        show_progress("");
+        let synced = copied.and_then(|()| output.sync().map_err(|error| cannot_write(file, &error)));
+        synced.inspect_err(|_| output.discard())?;
+        Ok(output)
+    }
+
     /// Prevents for a minute that the node deletes the snapshot.
     pub(super) fn keep(&mut self) -> io::Result<()> {
         let (index, term) = self.snapshot.last;
@@ -370,15 +386,17 @@ pub(super) enum Output {
     Special(File),
     /// A file with a temporary name, and its final name.
     File(File, PathBuf, PathBuf),
+    S3(Upload),
 }
 
 impl Output {
     /// Opens the output. A new file has a temporary name until [`Output::complete`].
-    pub(super) fn create(name: &str) -> io::Result<Output> {
-        if name == STDOUT {
-            return Ok(Output::Stdout);
-        }
-        let path = follow_links(Path::new(name))?;
+    pub(super) fn create(place: &Place) -> io::Result<Output> {
+        let path = match place {
+            Place::S3(object) => return Upload::new(object.clone()).map(Output::S3),
+            Place::Local(path) if path.as_os_str() == STDOUT => return Ok(Output::Stdout),
+            Place::Local(path) => follow_links(path)?,
+        };
         if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
             return OpenOptions::new().write(true).append(path.is_file()).open(path).map(Output::Special);
         }
@@ -392,6 +410,7 @@ impl Output {
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Output::Special(file) | Output::File(file, ..) => file.write_all(bytes),
+            Output::S3(upload) => upload.write(bytes),
             Output::Stdout => match show_bytes(bytes) {
                 Ok(true) => Ok(()),
                 Ok(false) => Err(io::ErrorKind::BrokenPipe.into()),
@@ -401,13 +420,21 @@ impl Output {
     }
 
     /// Makes the content durable, so that [`Output::complete`] takes little time.
-    pub(super) fn sync(&self) -> io::Result<()> {
-        if let Output::File(file, ..) = self { file.sync_all() } else { Ok(()) }
+    pub(super) fn sync(&mut self) -> io::Result<()> {
+        match self {
+            Output::File(file, ..) => file.sync_all(),
+            Output::S3(upload) => upload.flush(),
+            Output::Stdout | Output::Special(_) => Ok(()),
+        }
     }
 
     /// Makes the backup durable and gives it its name.
-    pub(super) fn complete(&self) -> io::Result<()> {
-        let Output::File(file, unfinished, path) = self else { return Ok(()) };
+    pub(super) fn complete(&mut self) -> io::Result<()> {
+        let (file, unfinished, path) = match self {
+            Output::File(file, unfinished, path) => (file, &*unfinished, &*path),
+            Output::S3(upload) => return upload.complete(),
+            Output::Stdout | Output::Special(_) => return Ok(()),
+        };
         file.sync_all()?;
         fs::rename(unfinished, path)?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -416,9 +443,11 @@ impl Output {
 
     /// Deletes an incomplete backup.
     pub(super) fn discard(&self) {
-        if let Output::File(_, unfinished, _) = self {
+        match self {
             // The command already reports why the backup has failed.
-            let _ = fs::remove_file(unfinished);
+            Output::File(_, unfinished, _) => drop(fs::remove_file(unfinished)),
+            Output::S3(upload) => upload.abort(),
+            Output::Stdout | Output::Special(_) => {}
         }
     }
 }
@@ -453,7 +482,7 @@ mod tests {
         let directory = std::env::temp_dir().join(format!("quorate-backups-{}", std::process::id()));
         fs::create_dir(&directory).expect("a new directory");
         let path = directory.join("copy");
-        let create = || Output::create(path.to_str().expect("a path in UTF-8")).expect("a new file");
+        let create = || Output::create(&Place::Local(path.clone())).expect("a new file");
         let (mut first, mut second) = (create(), create());
         first.write(b"first").expect("the file is open");
         second.write(b"second").expect("the file is open");

@@ -4,7 +4,6 @@
 //! Each block of the snapshot is converted when it arrives. The snapshots of shards take turns.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
@@ -21,6 +20,7 @@ use quorate_store::{KeyReader, Store};
 use super::archive;
 use super::backup::{Download, Output, STDOUT, cannot_write, node_address, node_option, prefixed};
 use super::import::Report;
+use super::place::Place;
 use super::shards::{self, ShardFiles};
 use super::snapshot::Backup;
 
@@ -86,19 +86,19 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
-    quorate_console::check_is_local(&file)?;
+    let place = Place::parse_target(&file)?;
     let version: u16 = value(matches, "valkey").unwrap_or_else(|| required(matches, "redis"));
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("export", "an RDB file cannot be shown on a terminal"));
     }
     let is_one_shard = matches.get_flag("one-shard");
     let opened = match value::<String>(matches, "backup") {
-        Some(path) => open_backup(Path::new(&path), matches).map(|snapshots| (path, snapshots)),
+        Some(path) => open_backup(&Place::parse(&path)?, matches).map(|snapshots| (path, snapshots)),
         None => open_cluster(matches, is_one_shard),
     };
     show_progress("");
     let (name, snapshots) = opened?;
-    let mut output = Output::create(&file).map_err(|error| cannot_write(&file, &error))?;
+    let mut output = Output::create(&place).map_err(|error| cannot_write(&file, &error))?;
     let written =
         convert(snapshots, version, |bytes| output.write(bytes).map_err(|error| cannot_write(&file, &error)));
     let written = written.and_then(|converted| {
@@ -126,7 +126,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
 }
 
 /// The snapshots in a file, an archive, or a backup of all shards.
-fn open_backup(path: &Path, matches: &ArgMatches) -> Result<Vec<Blocks>, Failure> {
+fn open_backup(path: &Place, matches: &ArgMatches) -> Result<Vec<Blocks>, Failure> {
     if let Some(state) = archive::load(path, matches, "export")? {
         eprintln!("{}", state.describe());
         return Ok(vec![blocks_of_store(state.store)]);
@@ -136,7 +136,7 @@ fn open_backup(path: &Path, matches: &ArgMatches) -> Result<Vec<Blocks>, Failure
         return Err(Failure::usage_of("export", "with --one-shard, name the file of that shard"));
     }
     files.check_slots()?;
-    files.paths().map(|file| Backup::open(file).map(blocks_of_backup)).collect()
+    files.places().map(|file| Backup::open(file).map(blocks_of_backup)).collect()
 }
 
 /// The address of the node, and the snapshots of its cluster or of all shards.

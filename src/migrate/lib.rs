@@ -8,5 +8,7 @@ pub mod etcd_file;
 pub mod export;
 pub mod import;
 pub mod import_config;
+pub mod place;
+pub mod s3;
 pub mod shards;
 pub mod snapshot;

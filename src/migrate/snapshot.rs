@@ -1,8 +1,9 @@
 //! Reads the data in a backup, which is a snapshot file.
 
-use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::fs::OpenOptions;
+use std::io::{self, Read};
 use std::ops::ControlFlow;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use quorate_base::identity::ClusterId;
@@ -13,6 +14,11 @@ use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::shards::Shard;
 use quorate_store::{ClusterVersion, Restorer, Store, SupportedVersions, find_shard};
 
+use crate::place::Place;
+
+/// How a backup begins.
+pub(crate) const BACKUP: &[u8] = b"quorsnp";
+
 /// A backup that is being read.
 pub struct Backup {
     stream: SnapshotStream<Box<dyn Read>>,
@@ -21,14 +27,15 @@ pub struct Backup {
 
 impl Backup {
     /// Opens a file, or stdin for `-`.
-    pub fn open_or_stdin(name: &str) -> Result<Backup, Failure> {
-        if name == "-" { Backup::new(io::stdin(), "stdin".to_owned()) } else { Backup::open(Path::new(name)) }
+    pub fn open_or_stdin(place: &Place) -> Result<Backup, Failure> {
+        match place.local().is_some_and(|path| path.as_os_str() == "-") {
+            true => Backup::new(io::stdin(), "stdin".to_owned()),
+            false => Backup::open(place),
+        }
     }
 
-    pub(crate) fn open(path: &Path) -> Result<Backup, Failure> {
-        let name = path.display().to_string();
-        let file = File::open(path).map_err(|error| cannot_read(&name, &error))?;
-        Backup::new(BufReader::new(file), name)
+    pub(crate) fn open(place: &Place) -> Result<Backup, Failure> {
+        Backup::new(place.open().map_err(|error| cannot_read(place, &error))?, place.to_string())
     }
 
     /// Begins to read a source. Errors call it `name`.
@@ -97,6 +104,28 @@ impl Backup {
     fn invalid(&self) -> Failure {
         Failure::damaged(format!("{} is damaged: its data is not valid", self.name))
     }
+}
+
+/// The path at which a file of Redis or etcd can be read. An object is copied to `copy`, unless it is a
+/// backup.
+pub fn foreign_path<'a>(place: &'a Place, copy: &'a Path) -> Result<Option<&'a Path>, Failure> {
+    if let Some(path) = place.local() {
+        return Ok(Some(path));
+    }
+    let (mut source, mut start) = (place.open().map_err(|error| cannot_read(place, &error))?, Vec::new());
+    let read = source.by_ref().take(BACKUP.len() as u64).read_to_end(&mut start);
+    read.map_err(|error| cannot_read(place, &error))?;
+    if start == BACKUP {
+        return Ok(None);
+    }
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(copy)
+        .and_then(|mut file| io::copy(&mut start.chain(source), &mut file))
+        .map_err(|error| Failure::io(format!("cannot copy {place} to {}: {error}", copy.display())))?;
+    Ok(Some(copy))
 }
 
 /// See [`Backup::read_shard`]. The block with the members must have been read.

@@ -18,4 +18,4 @@ pub use address::{
 };
 pub use keepalive::Keepalive;
 pub use socket::Socket;
-pub use tls::{ClientCertificates, Tls, TlsAcceptor, TlsConnector, TlsFiles, TlsStream};
+pub use tls::{ClientCertificates, Tls, TlsAcceptor, TlsConnector, TlsFiles, TlsStream, read_certificates};

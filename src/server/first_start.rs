@@ -71,7 +71,7 @@ impl Waiter for Inquiring<'_> {
 }
 
 /// Sends an inquiry on a new connection, and returns what comes back.
-fn ask(
+pub(super) fn ask(
     mut address: Address,
     tls: &TlsConnector,
     mut inquiry: &[u8],

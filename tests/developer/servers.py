@@ -2,11 +2,14 @@
 
 Run it with `PYTHONPATH=tests python3 -m developer.servers`. Without the servers, their tests
 cannot run, and say so themselves. So a failure is only reported.
+
+With arguments such as `rclone=1.73`, it installs these packages instead, and prints their programs.
 """
 
 import os
 import shutil
 import subprocess
+import sys
 from typing import Dict
 
 from clients.install import NotAvailable, etcdctl
@@ -15,14 +18,16 @@ from . import build
 
 # tests/faults/redis.rs looks for the programs here.
 FOLDER = os.path.join(build.REPOSITORY, "target", "servers")
-# Each package contains a program with its name.
 VERSIONS: Dict[str, str] = {"redis-server": "8.8", "valkey-server": "9.1"}
+# Any other package contains a program with its name.
+PROGRAMS: Dict[str, str] = {"seaweedfs": "weed"}
 TIMEOUT = 300.0
 
 
 def program(package: str, version: str) -> str:
     """Where a server is installed."""
-    return os.path.join(FOLDER, "%s-%s" % (package, version), "bin", package)
+    name = PROGRAMS.get(package, package)
+    return os.path.join(FOLDER, "%s-%s" % (package, version), "bin", name)
 
 
 def install(package: str, version: str) -> str:
@@ -42,6 +47,13 @@ def install(package: str, version: str) -> str:
 
 
 def main() -> None:
+    for package, _, version in (argument.partition("=") for argument in sys.argv[1:]):
+        reason = install(package, version)
+        if reason:
+            sys.exit("cannot install %s %s: %s" % (package, version, reason))
+        print(program(package, version))
+    if sys.argv[1:]:
+        return
     for package, version in VERSIONS.items():
         reason = install(package, version)
         if reason:

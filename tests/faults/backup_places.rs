@@ -12,7 +12,7 @@ use super::nodes::{self, Nodes};
 #[test]
 fn a_remote_place_is_not_created_as_a_local_directory() {
     let nodes = Nodes::new("remote", 0);
-    for place in ["s3://bucket/a", "file:///a", "host:/a", "remote:bucket/a", "me@host:a", "~/a"] {
+    for place in ["gs://bucket/a", "file:///a", "host:/a", "remote:bucket/a", "me@host:a", "~/a"] {
         for words in [
             &["backup", "--connect", "unix:c1", "--follow"][..],
             &["backup", "--connect", "unix:c1"],

@@ -7,7 +7,7 @@ use quorate_replica::Replica;
 
 use super::InquirySettings;
 use super::inquirer::Inquirer;
-use super::message::{Answer, Formatted, Inquiry};
+use super::message::{Answer, Formatted, Inquiry, OTHER_CLUSTER};
 use super::waiting::Waiting;
 use crate::Notice;
 use crate::peers::Peers;
@@ -130,10 +130,7 @@ impl AutoMembership {
                 || directory.unique_id.zip(unique_id).is_some_and(|(a, b)| a != b)
         };
         if inquiry.directory.is_some_and(is_foreign) {
-            return refused(
-                "the two nodes have the data of different clusters. Empty the directory of the node whose \
-                 data is not needed; see 'Which nodes have the data?' in docs/operations.md",
-            );
+            return refused(OTHER_CLUSTER);
         }
         if let Some(answer) = self.answer_founder(inquiry, peers) {
             return answer;

@@ -1,13 +1,13 @@
 //! The files in the directory of an archive.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use quorate_base::identity::ClusterId;
 use quorate_base::time::WallClock;
 use quorate_console::Failure;
 
 use super::format::FileHeader;
+use crate::place::Place;
 use crate::shards;
 use crate::snapshot::{Backup, cannot_read};
 
@@ -20,45 +20,68 @@ const ENTRIES: &str = "entries";
 /// The files that an archive had when its directory was read.
 #[derive(Clone, Debug)]
 pub(super) struct Archive {
-    pub(super) path: PathBuf,
+    pub(super) place: Place,
     /// The indexes of the base backups, in ascending order.
     pub(super) bases: Vec<u64>,
     /// The first indexes of the files with entries, in ascending order.
     pub(super) logs: Vec<u64>,
     /// Files of which the writing was not completed.
-    pub(super) unfinished: Vec<PathBuf>,
+    pub(super) unfinished: Vec<Place>,
+    /// The size of the newest base backup, and of the files with entries after it.
+    pub(super) base_bytes: u64,
+    pub(super) growth_bytes: u64,
+}
+
+/// A text that sorts before the names with this index and all later ones.
+pub(super) fn name_before(index: u64) -> String {
+    format!("{index:020}")
+}
+
+pub(super) fn base_name(index: u64) -> String {
+    format!("{index:020}.{BASE}")
+}
+
+pub(super) fn log_name(first: u64) -> String {
+    format!("{first:020}.{ENTRIES}")
 }
 
 impl Archive {
     /// Reads a directory, which may have no files of an archive.
-    pub(super) fn read(path: &Path) -> Result<Archive, Failure> {
+    pub(super) fn read(place: &Place) -> Result<Archive, Failure> {
+        let (bases, logs, unfinished) = Default::default();
         let mut archive =
-            Archive { path: path.to_owned(), bases: Vec::new(), logs: Vec::new(), unfinished: Vec::new() };
-        let failure = |error| cannot_read(path.display(), &error);
-        for file in fs::read_dir(path).map_err(failure)? {
-            let name = file.map_err(failure)?.file_name();
-            let parts: Vec<&str> = name.to_str().unwrap_or_default().split('.').collect();
+            Archive { place: place.clone(), bases, logs, unfinished, base_bytes: 0, growth_bytes: 0 };
+        let mut files = place.list("").map_err(|error| cannot_read(place, &error))?;
+        files.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        files.dedup_by(|(one, _), (other, _)| one == other);
+        for (name, version) in files {
+            let parts: Vec<&str> = name.split('.').collect();
             let index = parts[0].parse::<i64>().ok().and_then(|index| u64::try_from(index).ok());
             let Some(index @ 1..) = index.filter(|index| format!("{index:020}") == parts[0]) else {
                 continue;
             };
             match parts[1..] {
-                [BASE] => archive.bases.push(index),
-                [ENTRIES] => archive.logs.push(index),
-                [BASE | ENTRIES, _, "unfinished"] => archive.unfinished.push(path.join(&name)),
+                [BASE] => {
+                    archive.bases.push(index);
+                    (archive.base_bytes, archive.growth_bytes) = (version.bytes, 0);
+                }
+                [ENTRIES] => {
+                    archive.logs.push(index);
+                    archive.growth_bytes += version.bytes;
+                }
+                [BASE | ENTRIES, _, "unfinished"] => archive.unfinished.push(place.join(&name)),
                 _ => {}
             }
         }
-        archive.bases.sort_unstable();
-        archive.logs.sort_unstable();
         Ok(archive)
     }
 
     /// Reads a directory that must be an archive. `command` is the subcommand of the program, for the error.
-    pub(super) fn open(path: &Path, command: &str) -> Result<Archive, Failure> {
-        let archive = if path.is_file() { None } else { Some(Archive::read(path)?) };
+    pub(super) fn open(place: &Place, command: &str) -> Result<Archive, Failure> {
+        let archive =
+            if place.local().is_some_and(Path::is_file) { None } else { Some(Archive::read(place)?) };
         archive.filter(|archive| !archive.is_empty()).ok_or_else(|| {
-            let message = format!("{} is not a directory of 'quorate backup --follow'", path.display());
+            let message = format!("{place} is not a directory of 'quorate backup --follow'");
             Failure::usage_of(command, message)
         })
     }
@@ -67,12 +90,17 @@ impl Archive {
         self.bases.is_empty() && self.logs.is_empty()
     }
 
-    pub(super) fn base_path(&self, index: u64) -> PathBuf {
-        self.path.join(format!("{index:020}.{BASE}"))
+    pub(super) fn base_path(&self, index: u64) -> Place {
+        self.place.join(&base_name(index))
     }
 
-    pub(super) fn log_path(&self, first: u64) -> PathBuf {
-        self.path.join(format!("{first:020}.{ENTRIES}"))
+    pub(super) fn log_path(&self, first: u64) -> Place {
+        self.place.join(&log_name(first))
+    }
+
+    /// The files with entries, from the one that contains this entry on.
+    pub(super) fn logs_from(&self, index: u64) -> &[u64] {
+        &self.logs[self.logs.partition_point(|first| *first <= index).saturating_sub(1)..]
     }
 
     /// Opens a base backup, unless it belongs to another cluster than the newest one.
@@ -80,10 +108,7 @@ impl Archive {
         let backup = self.open_base(index)?;
         let has_other_id = self.id_of_base(index).is_some_and(|id| Some(id) != self.unique_id());
         if has_other_id || Some(backup.cluster()) != self.cluster() {
-            return Err(Failure::damaged(format!(
-                "{} belongs to another cluster",
-                self.base_path(index).display()
-            )));
+            return Err(Failure::damaged(format!("{} belongs to another cluster", self.base_path(index))));
         }
         Ok(backup)
     }
@@ -102,7 +127,7 @@ impl Archive {
         let path = self.base_path(index);
         let backup = Backup::open(&path)?;
         if backup.last().index.0 != index {
-            return Err(Failure::damaged(format!("{} was renamed: it has another position", path.display())));
+            return Err(Failure::damaged(format!("{path} was renamed: it has another position")));
         }
         Ok(backup)
     }
@@ -121,7 +146,7 @@ impl Archive {
 
     /// The header of a file with entries, if it can be read.
     pub(super) fn log_header(&self, first: u64) -> Option<FileHeader> {
-        FileHeader::read(&mut File::open(self.log_path(first)).ok()?).ok()
+        FileHeader::read(&mut self.log_path(first).open().ok()?).ok()
     }
 
     /// The cluster that the newest readable base backup belongs to, or else the newest entries.

@@ -4,7 +4,6 @@
 //! second thread copies base backups, because the nodes would delete entries during a long copy.
 
 use std::io;
-use std::path::Path;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -17,14 +16,19 @@ use quorate_net::Address;
 use quorate_runtime::Clock;
 use quorate_wire::resp::errors::ErrorKind;
 
+use super::health::Health;
 use super::origin::{Origin, Relation};
 use super::records::Problem;
 use super::source::{self, Entries};
-use super::writer::Writer;
-use crate::backup::{Output, RETRY_INTERVAL, Snapshot, TIMEOUT, latest_index};
+use super::writer::{CopiedBase, Writer};
+use crate::backup::{Download, RETRY_INTERVAL, Snapshot, TIMEOUT, latest_index};
+use crate::place::Place;
 
 /// How often new entries are requested and synced.
 const POLL_INTERVAL: Span = Span::milliseconds(200);
+
+/// The same for a bucket, where each request costs money. Some servers allow one write of an object a second.
+const UPLOAD_INTERVAL: Span = Span::milliseconds(1_000);
 
 /// How often an archive without new entries records that it is still complete, in milliseconds.
 const IDLE_RECORD_INTERVAL: u64 = 5_000;
@@ -76,13 +80,14 @@ impl From<io::Error> for Stop {
 enum NextBase {
     /// None is started before this time.
     Idle(Instant),
-    Copying(JoinHandle<Result<(u64, Output), Failure>>),
+    Copying(JoinHandle<Result<CopiedBase, Failure>>),
     /// It waits for the entries up to its index, so that the archive never seems to have a gap.
-    Copied(u64, Output),
+    Copied(CopiedBase),
 }
 
 struct Follower {
     writer: Writer,
+    health: Health,
     access: Access,
     clock: Clock,
     base: NextBase,
@@ -96,14 +101,15 @@ struct Follower {
 }
 
 /// Runs until the archive cannot be continued. `keep` is the retention time in milliseconds.
-pub(crate) fn follow(path: &Path, keep: u64, addresses: &[Address], access: Access) -> Failure {
-    let writer = match start_log("backup", LevelFilter::Info).and_then(|()| Writer::open(path, keep)) {
+pub(crate) fn follow(place: &Place, keep: u64, addresses: &[Address], access: Access) -> Failure {
+    let writer = match start_log("backup", LevelFilter::Info).and_then(|()| Writer::open(place, keep)) {
         Ok(writer) => writer,
         Err(failure) => return failure,
     };
     let (clock, base, base_retry) = (Clock::start(), NextBase::Idle(Instant(0)), BASE_RETRY_MIN);
     let mut follower = Follower {
         writer,
+        health: Health::default(),
         access,
         clock,
         base,
@@ -154,6 +160,8 @@ impl Follower {
         let mut client = Client::connect(address, &self.access, Some(TIMEOUT))?;
         let mut goal = self.next_goal(&mut client)?;
         self.begin(&mut client, goal.0, accepts_gap)?;
+        let interval =
+            if self.writer.archive.place.local().is_some() { POLL_INTERVAL } else { UPLOAD_INTERVAL };
         let (mut progress_at, mut sync_at) = (self.clock.now(), self.clock.now());
         loop {
             let next = self.writer.next.expect("the archive has begun");
@@ -175,7 +183,7 @@ impl Follower {
             }
             let has_all = record.end() > applied;
             if has_all || now >= sync_at {
-                sync_at = now + POLL_INTERVAL;
+                sync_at = now + interval;
                 self.writer.sync()?;
                 self.maintain(address, next.cluster)?;
             }
@@ -208,6 +216,10 @@ impl Follower {
                 Relation::Same | Relation::Unknown => Some(next.first),
             },
         };
+        // Only now is it known that this process does not stop the one of another cluster.
+        if self.writer.take_over()? {
+            return self.begin(client, latest, accepts_gap);
+        }
         let snapshot = included.map(|included| source::await_snapshot(client, included)).transpose()?;
         if let Some(unique) = source::unique_id(client)? {
             self.writer.origin = Origin::Identified(unique.id);
@@ -248,7 +260,7 @@ impl Follower {
         Ok(relation)
     }
 
-    /// Starts or completes a base backup, and deletes old files.
+    /// Starts or completes a base backup, checks the archive, and deletes old files.
     fn maintain(&mut self, address: &Address, cluster: ClusterId) -> Result<(), Failure> {
         let now = self.clock.present();
         self.base = match std::mem::replace(&mut self.base, NextBase::Idle(now.monotonic)) {
@@ -260,7 +272,7 @@ impl Follower {
             }
             NextBase::Copying(thread) if thread.is_finished() => match thread.join().expect("a panic aborts")
             {
-                Ok((index, output)) => NextBase::Copied(index, output),
+                Ok(base) => NextBase::Copied(base),
                 Err(failure) => {
                     warn!("a base backup has failed, and will be repeated: {}", failure.message);
                     let pause = self.base_retry;
@@ -270,13 +282,18 @@ impl Follower {
             },
             other => other,
         };
-        if let NextBase::Copied(index, output) = &self.base
-            && self.writer.next.is_some_and(|next| next.first > *index)
+        if let NextBase::Copied(base) = &mut self.base
+            && self.writer.next.is_some_and(|next| next.first > base.index)
         {
-            self.writer.add_base(*index, output)?;
-            self.writer.archive.shard_note(*index).inspect(|note| warn!("{note}"));
+            self.writer.add_base(base).inspect_err(|_| base.output.discard())?;
+            self.writer.archive.shard_note(base.index).inspect(|note| warn!("{note}"));
             (self.base, self.base_retry) = (NextBase::Idle(now.monotonic), BASE_RETRY_MIN);
         }
+        self.health.advance(
+            &mut self.writer,
+            (self.clock.present(), self.complete_until),
+            (address, &self.access),
+        )?;
         self.writer.delete_old_files(now.wall)
     }
 
@@ -286,7 +303,7 @@ impl Follower {
         address: &Address,
         cluster: ClusterId,
         index: u64,
-    ) -> JoinHandle<Result<(u64, Output), Failure>> {
+    ) -> JoinHandle<Result<CopiedBase, Failure>> {
         let (address, access, archive) = (address.clone(), self.access.clone(), self.writer.archive.clone());
         let origin = self.writer.origin;
         thread::spawn(move || {
@@ -298,8 +315,9 @@ impl Follower {
                 return Err(Failure::io(format!("{address} belongs to another cluster")));
             }
             let snapshot = source::await_snapshot(&mut client, index).map_err(failure)?;
-            let index = snapshot.index();
-            Ok((index, source::download(client, snapshot, &archive.base_path(index))?))
+            let (index, download) = (snapshot.index(), Download::new(client, snapshot));
+            let bytes = download.bytes().unsigned_abs();
+            Ok(CopiedBase { index, bytes, output: download.copy_unnamed(&archive.base_path(index))? })
         })
     }
 }

@@ -70,6 +70,7 @@ pub(super) fn run(archive: &Archive, matches: &ArgMatches) -> Result<ExitCode, F
     let (mut problems, mut exit_code) = (Vec::new(), 0);
     let mut report = |problems: &mut Vec<Problem>, listing: &mut Listing| {
         listing.flush()?;
+        archive.place.check_reads()?;
         for problem in problems.drain(..) {
             eprintln!("{problem}");
             exit_code = exit_code.max(problem.exit_code());
@@ -216,5 +217,23 @@ fn of_etcd(request: EtcdRequest) -> Vec<Change> {
         EtcdRequest::Grant(..) => change("grant", None),
         EtcdRequest::Revoke(_) => change("revoke", None),
         _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_commands::{first_password, hash_password, password_reset};
+    use quorate_store::ClusterTime;
+
+    use super::*;
+
+    #[test]
+    fn only_a_password_that_an_administrator_has_reset_is_listed() {
+        let hash = hash_password(b"secret");
+        let counts = [first_password(&hash), password_reset(&hash)].map(|batch| {
+            let entry = Update::encode(ClusterTime(1), None, &batch);
+            Update::decode(&entry).unwrap().commands.flat_map(|it| changes(&it)).count()
+        });
+        assert_eq!(counts, [0, 1]);
     }
 }

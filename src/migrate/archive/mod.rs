@@ -5,15 +5,21 @@
 //! |---|---|
 //! | `format`, `directory`, `records` | the bytes of a file; all files; their entries in order |
 //! | `follow`, `source`, `writer` | `quorate backup --follow`; its requests; its changes of files |
+//! | `lock`, `open_file` | what differs for the writer between a directory and a bucket |
+//! | `check`, `health` | the writer's checks of its files; its reports to the cluster |
 //! | `origin` | whether a node belongs to the cluster of an archive |
 //! | `replay` | the data at a point, for `restore` and `export` |
 //! | `list`, `verify` | the subcommands of `quorate archive` |
 //! | `point` | times and positions in options |
 
+mod check;
 mod directory;
 mod follow;
 mod format;
+mod health;
 mod list;
+mod lock;
+mod open_file;
 mod origin;
 mod point;
 mod records;
@@ -25,7 +31,6 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -36,6 +41,7 @@ use quorate_console::arguments::{self, number, operand, required, value, values}
 use quorate_console::{Failure, show, show_progress};
 pub use replay::State;
 
+use crate::place::Place;
 use crate::shards::ShardFiles;
 
 const NOTES: &str = "\
@@ -47,7 +53,8 @@ Exit codes: 0 success, 1 the archive has a gap, 64 invalid arguments, 65 damaged
 /// The command line.
 pub fn command() -> Command {
     let subcommand = |name, summary| {
-        let directory = operand("directory", "DIR", "the directory of 'quorate backup --follow'");
+        let directory =
+            operand("directory", "DIR", "the directory or s3:// address of 'quorate backup --follow'");
         arguments::command(name, summary).arg(directory.required(true)).after_help(NOTES)
     };
     arguments::command("archive", "list or verify what 'quorate backup --follow' has stored")
@@ -62,7 +69,7 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (name, matches) =
         matches.subcommand().ok_or_else(|| Failure::usage_of("archive", "archive needs list or verify"))?;
-    let path = PathBuf::from(required::<String>(matches, "directory"));
+    let path = Place::parse(&required::<String>(matches, "directory"))?;
     if let Some(files) = ShardFiles::find(&path).filter(|_| name == "verify") {
         let verified = files.verify();
         show_progress("");
@@ -84,11 +91,15 @@ pub fn point_options() -> [Arg; 3] {
 
 /// The data in an archive at the point in [`point_options`]. `None` if `path` is no archive, and there is no
 /// such option. `command` is the subcommand of the program, for errors.
-pub fn load(path: &Path, matches: &ArgMatches, command: &str) -> Result<Option<State>, Failure> {
+pub fn load(path: &Place, matches: &ArgMatches, command: &str) -> Result<Option<State>, Failure> {
     let until = value(matches, "until").or_else(|| value(matches, "before").map(Point::previous));
     let left_out: Vec<u64> = values(matches, "skip");
     let is_archive = until.is_some()
         || !left_out.is_empty()
-        || Archive::read(path).is_ok_and(|archive| !archive.is_empty());
+        || match Archive::read(path) {
+            Ok(archive) => !archive.is_empty(),
+            Err(failure) if path.local().is_none() && path.open().is_err() => return Err(failure),
+            Err(_) => false,
+        };
     is_archive.then(|| replay::load(path, until, &left_out, command)).transpose()
 }

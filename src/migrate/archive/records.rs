@@ -1,8 +1,7 @@
 //! Reads the records of an archive in order, across its files, and finds gaps and damage.
 
 use std::fmt;
-use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufReader, Read};
 
 use quorate_base::identity::ClusterId;
 use quorate_console::{EXIT_DAMAGED, EXIT_FAILED, Failure};
@@ -54,7 +53,7 @@ pub(super) struct Records<'a> {
     /// The files that were not opened yet.
     later: &'a [u64],
     /// The file that is being read, and the index in its name.
-    file: Option<(BufReader<File>, u64)>,
+    file: Option<(BufReader<Box<dyn Read>>, u64)>,
     /// The index of the next entry.
     next: u64,
     /// Problems before this entry are not reported.
@@ -64,7 +63,7 @@ pub(super) struct Records<'a> {
 impl Records<'_> {
     /// The records from the file that contains the entry `from` on. So they can begin before that entry.
     pub(super) fn new(archive: &Archive, from: u64) -> Records<'_> {
-        let later = &archive.logs[archive.logs.partition_point(|first| *first <= from).saturating_sub(1)..];
+        let later = archive.logs_from(from);
         let next = later.first().map_or(from, |first| from.min(*first));
         let previous = archive.base(from.saturating_sub(1)).ok().map(|base| (from, base.last().term.0));
         Records {
@@ -79,8 +78,8 @@ impl Records<'_> {
         }
     }
 
-    fn open(&self, first: u64) -> Result<BufReader<File>, ReadError> {
-        let mut file = BufReader::new(File::open(self.archive.log_path(first)).map_err(ReadError::Failed)?);
+    fn open(&self, first: u64) -> Result<BufReader<Box<dyn Read>>, ReadError> {
+        let mut file = self.archive.log_path(first).open().map_err(ReadError::Failed)?;
         let header = FileHeader::read(&mut file)?;
         let has_other_id = header.unique_id.is_some_and(|id| Some(id) != self.unique_id);
         if has_other_id || Some(header.cluster) != self.cluster || header.first != first {
@@ -92,9 +91,9 @@ impl Records<'_> {
     /// Skips the entries that an error in the file `first` affects.
     fn skip(&mut self, first: u64, error: &ReadError) -> Problem {
         let (path, mut end) = (self.archive.log_path(first), self.later.first().copied());
-        let damaged = |what| Failure { code: EXIT_DAMAGED, message: format!("{}: {what}", path.display()) };
+        let damaged = |what| Failure { code: EXIT_DAMAGED, message: format!("{path}: {what}") };
         let cause = match error {
-            ReadError::Failed(error) => cannot_read(path.display(), error),
+            ReadError::Failed(error) => cannot_read(&path, error),
             ReadError::Damaged(what) => damaged(*what),
             ReadError::DamagedEntries(_) => damaged("a record does not match its checksum"),
             ReadError::ForeignEntries(_) => damaged("the entries of another cluster begin here"),

@@ -1,7 +1,6 @@
 //! Computes the data at a point in time: loads a base backup, and executes the log entries after it.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use quorate_base::contain::contain;
 use quorate_base::time::WallClock;
@@ -14,6 +13,7 @@ use super::directory::Archive;
 use super::format::Entry;
 use super::point::{Point, show_time};
 use super::records::Records;
+use crate::place::Place;
 use crate::snapshot::check_version;
 
 /// The data after a log entry.
@@ -72,16 +72,17 @@ fn skipped_entries(archive: &Archive, first: u64) -> BTreeSet<Index> {
 /// The data of an archive at a point, or at its end, without the writes at the positions `left_out`.
 /// `command` is the subcommand of the program, for errors.
 pub(super) fn load(
-    path: &Path,
+    place: &Place,
     until: Option<Point>,
     left_out: &[u64],
     command: &str,
 ) -> Result<State, Failure> {
-    let archive = Archive::open(path, command)?;
+    let archive = Archive::open(place, command)?;
     let first_left_out = left_out.iter().min().copied();
     let state =
         load_base(&archive, until, first_left_out).and_then(|state| replay(&archive, state, until, left_out));
     show_progress("");
+    place.check_reads()?;
     let state = state?;
     if let Some(position) = left_out.iter().find(|position| !state.left_out.contains(position)) {
         let message = format!("--skip {position}: no such write between the first base backup and the end");

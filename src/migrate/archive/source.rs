@@ -1,20 +1,16 @@
 //! Requests to the node from which an archive is copied; see `src/group/archive.rs`.
 
 use std::io;
-use std::path::Path;
 use std::thread;
 
 use quorate_base::identity::ClusterId;
 use quorate_client::{Client, Reply};
-use quorate_console::{Failure, show_progress};
 use quorate_raft::Position;
 use quorate_store::{ClusterTime, UniqueId};
 use quorate_wire::resp::errors::ErrorKind;
 
 use super::format::{Record, count_entries};
-use crate::backup::{
-    Download, Output, RETRY_INTERVAL, Snapshot, cannot_write, invalid_reply, latest_index, request,
-};
+use crate::backup::{RETRY_INTERVAL, Snapshot, invalid_reply, latest_index, request};
 use crate::snapshot::Backup;
 
 /// A reply with log entries.
@@ -91,15 +87,4 @@ pub(super) fn await_snapshot(client: &mut Client, index: u64) -> io::Result<Snap
         latest_index(client)?;
         thread::sleep(RETRY_INTERVAL);
     }
-}
-
-/// Copies a snapshot to a file, which does not get the name `path` yet.
-pub(super) fn download(client: Client, snapshot: Snapshot, path: &Path) -> Result<Output, Failure> {
-    let name = path.to_string_lossy();
-    let mut output = Output::create(&name).map_err(|error| cannot_write(&name, &error))?;
-    let copied = Download::new(client, snapshot).copy_to(&mut output, &name);
-    show_progress("");
-    let synced = copied.and_then(|()| output.sync().map_err(|error| cannot_write(&name, &error)));
-    synced.inspect_err(|_| output.discard())?;
-    Ok(output)
 }

@@ -1,9 +1,10 @@
 //! Archives that are written without a cluster. Entry N is `INCR count`, at second N.
 
 use std::fs;
+use std::path::PathBuf;
 
 use quorate_base::identity::ClusterId;
-use quorate_base::time::WallClock;
+use quorate_base::time::{Instant, WallClock};
 use quorate_commands::{Batch, Update};
 use quorate_console::{EXIT_DAMAGED, EXIT_FAILED, Failure};
 use quorate_raft::{Index, Position, Term};
@@ -12,16 +13,26 @@ use quorate_storage::snapshot::Snapshots;
 use quorate_store::{ClusterTime, Database, Key, Store};
 use tempfile::TempDir;
 
-use super::directory::Archive;
+use super::check::Checker;
+use super::directory::{Archive, base_name};
 use super::format::{HEADER_BYTES, Record};
 use super::point::Point;
 use super::replay;
 use super::verify::verify;
-use super::writer::Writer;
+use super::writer::{CopiedBase, Writer};
 use crate::backup::Output;
+use crate::place::Place;
 
 const CLUSTER: ClusterId = ClusterId(7);
 const KEEP: u64 = 100_000;
+
+fn place(folder: &TempDir) -> Place {
+    Place::Local(folder.path().into())
+}
+
+fn path(place: &Place) -> PathBuf {
+    place.local().unwrap().into()
+}
 
 fn entry(index: u64) -> Vec<u8> {
     Update::encode(ClusterTime(index * 1_000), None, &Batch::one(&["incr", "count"])).to_vec()
@@ -48,17 +59,17 @@ fn add_base(writer: &mut Writer, index: u64) {
     std::iter::from_fn(|| store.next_snapshot_block())
         .for_each(|block| snapshots.append_block(&block).unwrap());
     snapshots.finish(&[]).unwrap();
-    let mut output = Output::create(writer.archive.base_path(index).to_str().unwrap()).unwrap();
+    let mut output = Output::create(&writer.archive.base_path(index)).unwrap();
     output
         .write(&fs::read(folder.path().join(format!("{index:016x}-{:016x}.snapshot", 1))).unwrap())
         .unwrap();
-    writer.add_base(index, &output).unwrap();
+    writer.add_base(&mut CopiedBase { index, bytes: 0, output }).unwrap();
 }
 
 /// Base backups at 10 and 28, and files that begin at 11, 21 and 31. The last entry is 40.
 fn archive() -> (TempDir, Writer) {
     let folder = TempDir::new().unwrap();
-    let mut writer = Writer::open(folder.path(), KEEP).unwrap();
+    let mut writer = Writer::open(&place(&folder), KEEP).unwrap();
     writer.continue_after(CLUSTER, 10).unwrap();
     for (last, base) in [(20, 10), (30, 28)] {
         append(&mut writer, last);
@@ -70,7 +81,7 @@ fn archive() -> (TempDir, Writer) {
 
 /// The value of `count` after a restore.
 fn count(folder: &TempDir, until: Option<Point>) -> Result<u64, Failure> {
-    let state = replay::load(folder.path(), until, &[], "restore")?;
+    let state = replay::load(&place(folder), until, &[], "restore")?;
     let count =
         state.store.databases().get(Database::default()).string(&Key::from("count")).unwrap().unwrap();
     let count = std::str::from_utf8(count).unwrap().parse().unwrap();
@@ -97,7 +108,7 @@ fn restorable(folder: &TempDir) -> Vec<u64> {
 }
 
 fn findings(folder: &TempDir) -> (u8, String) {
-    let findings = verify(&Archive::read(folder.path()).unwrap());
+    let findings = verify(&Archive::read(&place(folder)).unwrap());
     (findings.exit_code, findings.text)
 }
 
@@ -121,7 +132,8 @@ fn an_entry_that_the_cluster_has_skipped_is_not_restored() {
     let bytes = [&u32::try_from(skip.len()).unwrap().to_le_bytes(), &*skip].concat();
     writer.append(&Record { first: 41, count: 1, term: 1, bytes, ..Record::default() }).unwrap();
     for (index, count) in [(34, "34"), (35, "34"), (41, "39")] {
-        let store = replay::load(folder.path(), Some(Point::Position(index)), &[], "restore").unwrap().store;
+        let store =
+            replay::load(&place(&folder), Some(Point::Position(index)), &[], "restore").unwrap().store;
         let found = store.databases().get(Database::default()).string(&Key::from("count")).unwrap();
         assert_eq!(found, Some(count.as_bytes()), "{index}");
     }
@@ -132,7 +144,7 @@ fn a_changed_byte_is_always_reported_and_never_restored() {
     let (folder, writer) = archive();
     let Archive { bases, logs, .. } = &writer.archive;
     let bases = bases.iter().map(|index| writer.archive.base_path(*index));
-    for path in bases.chain(logs.iter().map(|first| writer.archive.log_path(*first))) {
+    for path in bases.chain(logs.iter().map(|first| writer.archive.log_path(*first))).map(|it| path(&it)) {
         let original = fs::read(&path).unwrap();
         for place in (0..original.len()).step_by(7) {
             let mut changed = original.clone();
@@ -143,9 +155,7 @@ fn a_changed_byte_is_always_reported_and_never_restored() {
                 code == EXIT_DAMAGED && text.contains(path.to_str().unwrap()),
                 "{path:?} {place}: {text}"
             );
-            assert!(
-                place % 98 != 0 || restorable(&folder).len() < 31 || path == writer.archive.base_path(28)
-            );
+            assert!(place % 98 != 0 || restorable(&folder).len() < 31 || path.ends_with(base_name(28)));
         }
         fs::write(&path, original).unwrap();
     }
@@ -154,7 +164,7 @@ fn a_changed_byte_is_always_reported_and_never_restored() {
 #[test]
 fn damage_and_gaps_only_affect_the_points_up_to_the_next_base_backup() {
     let (folder, writer) = archive();
-    let path = writer.archive.log_path(21);
+    let path = path(&writer.archive.log_path(21));
     let mut bytes = fs::read(&path).unwrap();
     bytes[2 * HEADER_BYTES] ^= 1;
     fs::write(&path, bytes).unwrap();
@@ -164,7 +174,7 @@ fn damage_and_gaps_only_affect_the_points_up_to_the_next_base_backup() {
     assert!(restorable(&folder).into_iter().eq((10..=20).chain([28])));
     assert!(matches!(findings(&folder), (EXIT_FAILED, text) if text.contains("gap: positions 21 to 30 ")));
     assert!(count(&folder, None).unwrap_err().message.starts_with("gap: positions 21 to 30 "));
-    fs::remove_file(writer.archive.log_path(31)).unwrap();
+    writer.archive.log_path(31).remove().unwrap();
     assert!(restorable(&folder).into_iter().eq((10..=20).chain([28])));
     assert!(findings(&folder).1.contains("gap: positions 21 to 28 "));
 }
@@ -173,11 +183,11 @@ fn damage_and_gaps_only_affect_the_points_up_to_the_next_base_backup() {
 fn an_interrupted_write_is_repeated() {
     for (length, rest) in [(HEADER_BYTES + 9, 0), (300, 0), (300, 500), (10, 0)] {
         let (folder, writer) = archive();
-        let path = writer.archive.log_path(31);
+        let path = path(&writer.archive.log_path(31));
         drop(writer);
         // After a power failure, the end of a file can consist of zeros.
         fs::write(&path, [&fs::read(&path).unwrap()[..length], &vec![0; rest]].concat()).unwrap();
-        append(&mut Writer::open(folder.path(), KEEP).unwrap(), 50);
+        append(&mut Writer::open(&place(&folder), KEEP).unwrap(), 50);
         assert!(restorable(&folder).into_iter().eq(10..=50));
         assert_eq!(findings(&folder).0, 0);
     }
@@ -191,7 +201,7 @@ fn a_base_backup_is_due_after_a_gap_even_if_the_process_restarts() {
     writer.continue_after(CLUSTER, 50).unwrap();
     append(&mut writer, 60);
     drop(writer);
-    let mut writer = Writer::open(folder.path(), KEEP).unwrap();
+    let mut writer = Writer::open(&place(&folder), KEEP).unwrap();
     assert_eq!(due(&writer, 0), Some(50));
     add_base(&mut writer, 50);
     assert_eq!(due(&writer, 0), None);
@@ -206,7 +216,36 @@ fn files_are_deleted_when_no_time_within_the_retention_time_needs_them() {
     {
         writer.delete_old_files(WallClock(KEEP + now)).unwrap();
         assert!(restorable(&folder).into_iter().eq(first..=40));
-        assert_eq!(Archive::read(folder.path()).unwrap().logs, logs);
+        assert_eq!(Archive::read(&place(&folder)).unwrap().logs, logs);
+    }
+}
+
+#[test]
+fn the_writer_notices_damage_of_the_files_that_the_end_needs_and_takes_a_base_backup() {
+    let shorten = |path: PathBuf| fs::write(&path, &fs::read(&path).unwrap()[..HEADER_BYTES + 9]).unwrap();
+    let remove = |path: PathBuf| fs::remove_file(path).unwrap();
+    let cases: [(u64, &dyn Fn(PathBuf)); 5] =
+        [(28, &shorten), (28, &remove), (21, &shorten), (21, &remove), (31, &remove)];
+    for (index, change) in cases {
+        let ((folder, mut writer), mut checker) = (archive(), Checker::default());
+        let mut check = |writer: &Writer| {
+            checker.check(&writer.archive, writer.restorable().unwrap().1, Instant(0)).unwrap()
+        };
+        assert_eq!(check(&writer), None);
+        change(path(&if index == 28 {
+            writer.archive.base_path(28)
+        } else {
+            writer.archive.log_path(index)
+        }));
+        assert!(check(&writer).is_some(), "{index}");
+        writer.distrust_base().unwrap();
+        assert_eq!((writer.restorable(), writer.due_base(WallClock(0))), (None, Some(40)));
+        writer.delete_old_files(WallClock(1 << 40)).unwrap();
+        assert!(!writer.archive.base_path(10).is_missing());
+        add_base(&mut writer, 40);
+        assert_eq!(check(&writer), None);
+        append(&mut writer, 50);
+        assert_eq!((check(&writer), count(&folder, None).unwrap()), (None, 50));
     }
 }
 

@@ -27,6 +27,7 @@ pub(super) struct Findings {
 pub(super) fn run(archive: &Archive) -> Result<ExitCode, Failure> {
     let findings = verify(archive);
     show_progress("");
+    archive.place.check_reads()?;
     show(&findings.text)?;
     Ok(ExitCode::from(findings.exit_code))
 }
@@ -38,7 +39,7 @@ pub(super) fn verify(archive: &Archive) -> Findings {
         match verify_base(archive, index) {
             Ok(time) => findings.bases.push((index, time)),
             // `backup --follow` has just deleted it, and the files before it.
-            Err(_) if !archive.base_path(index).exists() => break,
+            Err(_) if archive.base_path(index).is_missing() => break,
             Err(Failure { code, message }) => {
                 findings.add(code, &format!("damage: the base backup at position {index}: {message}"));
             }
@@ -86,7 +87,7 @@ fn is_of_shard(entry: &[u8]) -> bool {
 }
 
 /// Reads a whole base backup, and returns its time.
-fn verify_base(archive: &Archive, index: u64) -> Result<WallClock, Failure> {
+pub(super) fn verify_base(archive: &Archive, index: u64) -> Result<WallClock, Failure> {
     let (mut backup, mut block) = (archive.base(index)?, Vec::new());
     let time = backup.read_time()?;
     while backup.next_block(&mut block)? {}

@@ -20,6 +20,7 @@ use super::dataset::Dataset;
 use super::loader::KeySink;
 use super::report::{printable, short_name};
 use super::syntax::number;
+use crate::snapshot::BACKUP;
 
 /// Size of the buffer for a file, in bytes.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -51,9 +52,6 @@ const COMPRESSED: [(&[u8], &str); 5] = [
     (b"BZh", "bunzip2"),
     (b"PK\x03\x04", "unzip"),
 ];
-
-/// Bytes with which a backup of quorate begins.
-const BACKUP: &[u8] = b"quorsnp";
 
 /// Bytes at offset 16 of a snapshot of etcd.
 const ETCD: &[u8] = &[0xED, 0xDA, 0x0C, 0xED];

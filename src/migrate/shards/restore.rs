@@ -1,7 +1,5 @@
 //! Prepares the data of a shard for `quorate restore`.
 
-use std::path::Path;
-
 use quorate_client::{Access, RequestError, ShardClient, Shards};
 use quorate_console::Failure;
 use quorate_net::Address;
@@ -10,6 +8,7 @@ use quorate_store::shards::{Shard, ShardError};
 
 use super::describe;
 use super::files::ShardFiles;
+use crate::place::Place;
 
 /// What the user must know about a restored shard.
 pub struct Restored {
@@ -24,10 +23,9 @@ fn usage(text: String) -> Failure {
 }
 
 /// Fails if this is a backup of all shards, each of which needs its own data directory.
-pub fn check_is_one_shard(path: &Path) -> Result<(), Failure> {
+pub fn check_is_one_shard(path: &Place) -> Result<(), Failure> {
     let Some(files) = ShardFiles::find(path) else { return Ok(()) };
-    let names: Vec<String> = files.paths().map(|file| file.display().to_string()).collect();
-    let (path, names) = (path.display(), names.join(", "));
+    let names = files.places().map(Place::to_string).collect::<Vec<_>>().join(", ");
     Err(usage(format!("{path} is a backup of shards. Restore each file to a cluster of its own: {names}")))
 }
 

@@ -25,6 +25,7 @@ use std::sync::Arc;
 
 use client_hello::PendingHello;
 pub use files::{ClientCertificates, Tls, TlsFiles};
+pub use pem_file::read_certificates;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 pub use stream::TlsStream;

@@ -13,7 +13,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads all certificates in a file; there must be at least one. `setting` is the name of the setting that
 /// contains the path, for error messages.
-pub(super) fn read_certificates(path: &Path, setting: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+pub fn read_certificates(path: &Path, setting: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let text = read(path, setting)?;
     let is_certificate = |line: &&str| line.starts_with("-----BEGIN ") && line.ends_with(" CERTIFICATE-----");
     let count = text.lines().filter(is_certificate).count();

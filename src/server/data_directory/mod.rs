@@ -16,6 +16,7 @@ mod journal;
 mod layout;
 pub mod new_cluster;
 pub mod recover;
+pub mod restoring;
 pub(crate) mod space;
 
 use std::collections::BTreeSet;
@@ -64,6 +65,7 @@ pub(super) fn open(
     let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
     let cannot_open = |error| Failure::io(format!("cannot open {}: {error}", data.display()));
     let is_formatted = data.join(IDENTITY).try_exists().map_err(cannot_open)?;
+    restoring::check(data)?;
     if recover::is_interrupted(data) {
         let directory = &settings.data;
         let message =

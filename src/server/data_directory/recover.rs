@@ -172,12 +172,13 @@ fn describe(data: &Path, node: &NodeIdentity, storage: &Storage<Directory>, unco
         "{data} belongs to node {id} of a cluster with the voters {voters}.\n\
          Its last log entry is {index} of term {term}. The node has received no client writes since {time}.\n\
          Writes that this node has not received will be lost. Its log is kept to the end, including \
-         {uncommitted} entries that may not have been confirmed to clients.\n\
+         {uncommitted} {entries} that may not have been confirmed to clients.\n\
          WARNING: the other nodes do not know about the new cluster. If a majority of them returns, they \
          serve clients with the old data. Make sure that they stay off.\n",
         data = data.display(),
         id = node.identity.node.0,
         voters = voters.join(", "),
+        entries = if uncommitted == 1 { "entry" } else { "entries" },
         index = last.index.0,
         term = last.term.0,
     )

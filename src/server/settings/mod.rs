@@ -366,7 +366,7 @@ pub fn read(
 }
 
 /// Like [`read`], for the words of a command line.
-pub(crate) fn parse(
+pub fn parse(
     words: &[String],
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Action, Failure> {

@@ -1,0 +1,20 @@
+//! Objects in S3 and compatible stores. `rusty-s3` signs the requests, and `ureq` sends them.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `settings` | the variables for credentials, endpoint and certificates |
+//! | `client` | one request, its errors and its repetition |
+//! | `object` | addresses, and the operations on an object or a prefix |
+//! | `reader`, `upload` | transfers of any size, with little memory |
+//! | `xml` | the replies of the server |
+
+mod client;
+mod object;
+mod reader;
+mod settings;
+mod upload;
+mod xml;
+
+pub use object::Object;
+pub(crate) use object::{SCHEME, Version};
+pub(crate) use upload::Upload;

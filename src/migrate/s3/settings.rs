@@ -1,0 +1,127 @@
+//! The variables of the AWS tools that select a server and the credentials for it.
+//!
+//! There are no other sources of credentials: no files, and no metadata service.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_console::Failure;
+use rusty_s3::{Bucket, Credentials, UrlStyle};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::{Agent, Proxy};
+
+/// Returns the value of a variable.
+pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a server may send or accept nothing. A node keeps its snapshot for twice as long.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// Where distributions have their trusted CAs.
+const SYSTEM_BUNDLES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"];
+
+/// The first of these variables that is set, with its name. Values from files often end with a newline.
+fn first<'a>(variables: Variables<'_>, names: &[&'a str]) -> Option<(&'a str, String)> {
+    names.iter().find_map(|name| {
+        let value = variables(name)?.trim_start_matches('\u{feff}').trim().to_owned();
+        (!value.is_empty()).then_some((*name, value))
+    })
+}
+
+fn usage(message: String) -> Failure {
+    Failure::usage_of("backup", message)
+}
+
+pub(super) fn credentials(variables: Variables<'_>) -> Result<Credentials, Failure> {
+    let required = |name| {
+        let missing = || usage(format!("{name} is not set. Credentials for S3 come only from variables"));
+        first(variables, &[name]).map(|(_, value)| value).ok_or_else(missing)
+    };
+    let (key, secret) = (required("AWS_ACCESS_KEY_ID")?, required("AWS_SECRET_ACCESS_KEY")?);
+    Ok(match first(variables, &["AWS_SESSION_TOKEN"]) {
+        Some((_, token)) => Credentials::new_with_token(key, secret, token),
+        None => Credentials::new(key, secret),
+    })
+}
+
+pub(super) fn bucket(name: &str, variables: Variables<'_>) -> Result<Bucket, Failure> {
+    let (variable, region) = first(variables, &["AWS_REGION", "AWS_DEFAULT_REGION"])
+        .unwrap_or_else(|| ("AWS_REGION", "us-east-1".to_owned()));
+    if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
+        return Err(usage(format!("{variable} is {region:?}, must be a name such as eu-central-1")));
+    }
+    let (variable, endpoint, style) = match first(variables, &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]) {
+        Some((variable, endpoint)) => (variable, endpoint, UrlStyle::Path),
+        None => {
+            // The certificates of AWS do not cover a name with a dot.
+            let is_label = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+            let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+            let style = if is_label { UrlStyle::VirtualHost } else { UrlStyle::Path };
+            (variable, format!("https://s3.{region}.{domain}"), style)
+        }
+    };
+    // The message omits the value, which may contain a password.
+    let invalid = || usage(format!("{variable} must be https://HOST[:PORT] or http://HOST[:PORT]"));
+    Bucket::new(endpoint.parse().map_err(|_| invalid())?, style, name.to_owned(), region)
+        .map_err(|_| invalid())
+}
+
+/// The HTTP client for a bucket.
+#[expect(deprecated, reason = "ring lacks post-quantum algorithms, but needs only a C compiler")]
+pub(super) fn agent(bucket: &Bucket, variables: Variables<'_>) -> Result<Agent, Failure> {
+    let has_tls = bucket.base_url().scheme() == "https";
+    let proxies = if has_tls { ["HTTPS_PROXY", "https_proxy"] } else { ["HTTP_PROXY", "http_proxy"] };
+    let has_proxy = first(variables, &proxies).or_else(|| first(variables, &["ALL_PROXY", "all_proxy"]));
+    let tls = TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .root_certs(if has_tls { trusted(variables)? } else { RootCerts::WebPki });
+    let config = Agent::config_builder()
+        .tls_config(tls.build())
+        .proxy(has_proxy.and_then(|_| Proxy::try_from_env()))
+        .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
+        .http_status_as_error(false)
+        // Data and signatures go only to the server that the user has named.
+        .max_redirects(0)
+        .timeout_resolve(Some(SILENCE_MAX))
+        .timeout_connect(Some(CONNECT_TIMEOUT))
+        .timeout_per_read(Some(SILENCE_MAX))
+        .timeout_per_write(Some(SILENCE_MAX));
+    Ok(config.build().new_agent())
+}
+
+/// The CAs in a variable, or else those of the system, or else the built-in ones of Mozilla.
+fn trusted(variables: Variables<'_>) -> Result<RootCerts, Failure> {
+    let of_system = || SYSTEM_BUNDLES.into_iter().find(|path| Path::new(path).exists());
+    let bundle = first(variables, &["AWS_CA_BUNDLE", "SSL_CERT_FILE"])
+        .or_else(|| Some(("the CAs of the system", of_system()?.to_owned())));
+    let Some((source, path)) = bundle else { return Ok(RootCerts::WebPki) };
+    let certificates = quorate_net::read_certificates(Path::new(&path), source).map_err(usage)?;
+    Ok(certificates.iter().map(|der| Certificate::from_der(der).to_owned()).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn url(name: &str, variables: &[(&str, &str)]) -> Result<String, String> {
+        let find = |wanted: &str| variables.iter().find(|(name, _)| *name == wanted).map(|it| it.1.into());
+        bucket(name, &find).map(|bucket| bucket.base_url().to_string()).map_err(|failure| failure.message)
+    }
+
+    #[test]
+    fn the_variables_select_the_server() {
+        assert_eq!(url("a-b", &[]).unwrap(), "https://a-b.s3.us-east-1.amazonaws.com/");
+        let regions = [("AWS_REGION", ""), ("AWS_DEFAULT_REGION", "eu-west-1\r\n")];
+        assert_eq!(url("a.b", &regions).unwrap(), "https://s3.eu-west-1.amazonaws.com/a.b/");
+        let endpoints = [("AWS_ENDPOINT_URL", "http://other"), ("AWS_ENDPOINT_URL_S3", "http://[::1]:9000/")];
+        assert_eq!(url("b", &endpoints).unwrap(), "http://[::1]:9000/b/");
+        for endpoint in ["store:9000", "store", "ftp://user:secret@store", "https://"] {
+            let error = url("b", &[("AWS_ENDPOINT_URL", endpoint)]).unwrap_err();
+            assert!(error.starts_with("AWS_ENDPOINT_URL must be") && !error.contains("secret"), "{error}");
+        }
+        assert!(url("b", &[("AWS_REGION", "x.example/")]).unwrap_err().starts_with("AWS_REGION is"));
+    }
+}

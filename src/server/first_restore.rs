@@ -1,0 +1,111 @@
+//! Decides whether `quorate restore --if-empty` restores. It runs before every start of every node.
+//!
+//! A restore creates a cluster with one voter and a random id. So only the node with the lowest id restores,
+//! and only if no other node has data. The others are added to its cluster.
+
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use quorate_base::identity::Incarnation;
+use quorate_console::Failure;
+use quorate_net::{Address, TlsConnector};
+use quorate_node::auto_membership::message::{Answer, Formatted, INQUIRIES, Inquiry, OTHER_CLUSTER};
+use quorate_node::peers::ClusterKey;
+use quorate_raft::{Index, NodeId};
+use quorate_runtime::arbitrary_seed;
+
+use crate::data_directory::{import, restoring};
+use crate::first_start::ask;
+use crate::serve::{load_certificates, read_peer_secret};
+use crate::settings::Settings;
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The pause between two rounds of inquiries.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Why the node with these settings needs no restore; `None` if it needs one. Waits until that is known.
+pub fn reason_not_to_restore(settings: &Settings) -> Result<Option<String>, Failure> {
+    let data = Path::new(&settings.data);
+    if import::has_node(data)? && !restoring::is_incomplete(data)? {
+        return Ok(Some(format!("{} contains a node", data.display())));
+    }
+    // With `bootstrap`, the other nodes would create an empty cluster.
+    if settings.peers.len() > 1 && !settings.auto_membership {
+        return Err(Failure::usage_of(
+            "restore",
+            "with several nodes in peers, --if-empty needs auto-membership",
+        ));
+    }
+    let lowest = settings.peers.iter().map(|(id, _)| id.0).min().unwrap_or(settings.id);
+    if lowest != settings.id {
+        return Ok(Some(format!("only node {lowest} restores, and this node joins its cluster")));
+    }
+    Ok(find_node_with_data(settings)?
+        .map(|id| format!("node {} has data, and this node joins its cluster", id.0)))
+}
+
+/// Asks the other nodes until one has data, or all are empty. They cannot create a cluster meanwhile, because
+/// that needs this node.
+fn find_node_with_data(settings: &Settings) -> Result<Option<NodeId>, Failure> {
+    let others: Vec<_> = settings.peers.iter().filter(|(id, _)| id.0 != settings.id).collect();
+    if others.is_empty() {
+        return Ok(None);
+    }
+    let key = &ClusterKey::new(INQUIRIES, &read_peer_secret(settings)?);
+    let tls = &load_certificates(settings)?.map(|it| it.loaded.connector.clone()).unwrap_or_default();
+    let (incarnation, mut reported) = (Incarnation(arbitrary_seed()), Vec::new());
+    loop {
+        let answers: Vec<_> = thread::scope(|scope| {
+            let start = |&&(id, ref address): &&(NodeId, Address)| {
+                let (address, inquiry) = (address.clone(), inquiry(settings, incarnation, id));
+                (id, scope.spawn(move || has_data(address, &inquiry, key, tls)))
+            };
+            let threads: Vec<_> = others.iter().map(start).collect();
+            threads.into_iter().map(|(id, thread)| (id, thread.join().expect("a panic aborts"))).collect()
+        });
+        if let Some((id, _)) = answers.iter().find(|(_, answer)| *answer == Ok(true)) {
+            return Ok(Some(*id));
+        }
+        let unknown: Vec<_> = answers.into_iter().filter_map(|(id, it)| Some((id.0, it.err()?))).collect();
+        if unknown.is_empty() {
+            return Ok(None);
+        }
+        for (id, cause) in unknown.iter().filter(|it| !reported.contains(*it)) {
+            eprintln!("waiting until node {id} says whether it has data: {cause}");
+        }
+        reported = unknown;
+        thread::sleep(PAUSE);
+    }
+}
+
+/// An inquiry for a directory that belongs to no cluster. That of an empty node would make a leader replace
+/// the member with this id.
+fn inquiry(settings: &Settings, incarnation: Incarnation, to: NodeId) -> Inquiry {
+    let directory = Formatted { cluster: INQUIRIES, unique_id: None, added_by: None, first_entry: Index(0) };
+    Inquiry {
+        nonce: arbitrary_seed(),
+        from: NodeId(settings.id),
+        to,
+        name: settings.cluster.as_str().into(),
+        address: "".into(),
+        incarnation,
+        directory: Some(directory),
+    }
+}
+
+/// Returns the cause if the node does not say it.
+fn has_data(
+    address: Address,
+    inquiry: &Inquiry,
+    key: &ClusterKey,
+    tls: &TlsConnector,
+) -> Result<bool, String> {
+    let bytes = ask(address, tls, &inquiry.encode(key), ANSWER_TIMEOUT).map_err(|error| error.to_string())?;
+    match Answer::decode(&bytes, inquiry.nonce, key)? {
+        Answer::Empty(..) => Ok(false),
+        Answer::Refused(reason) if *reason != *OTHER_CLUSTER => Err(reason.into()),
+        _ => Ok(true),
+    }
+}

@@ -89,7 +89,7 @@ fn invalid_arguments_cause_one_line_and_exit_code_64() {
         (&["status", "--connect", "http://127.0.0.1:1"], "for the Redis protocol, not for http://"),
         (&["import", "--from", "redis://:geheim@127.0.0.1:1"], "\"redis://...@127.0.0.1:1\""),
         (&["cli", "-u", "redis://me:geheim"], "the port and the database in -u must be numbers"),
-        (&["member"], "expected list, add, promote, remove or replace"),
+        (&["member"], "expected list, add, promote, remove, keep or replace"),
         (&["member", "lst"], "lst"),
         (&["member", "add", "4"], "ADDRESS is missing"),
         (&["member", "replace", "3", "3", "nowhere"], "invalid address \"nowhere\""),

@@ -22,7 +22,7 @@ use quorate_base::text::closest;
 use quorate_console::arguments::{self, asks_for_help, switch};
 use quorate_console::{Failure, did_you_mean, panic_hook, show, to_utf8};
 use quorate_migrate::{archive, backup, export, import, import_config};
-use quorate_tools::{bench, demo, member, repl, shard, status};
+use quorate_tools::{bench, demo, member, repl, setup, shard, status};
 
 const NOTES: &str = "\
 Try it:
@@ -52,8 +52,9 @@ share/doc/quorate of /usr or /usr/local.";
 type Subcommand = (fn() -> Command, fn(&ArgMatches) -> Result<ExitCode, Failure>);
 
 /// The subcommands, in the order of the help text.
-const SUBCOMMANDS: [Subcommand; 17] = [
+const SUBCOMMANDS: [Subcommand; 18] = [
     (demo::command, demo::run),
+    (setup::command, setup::run),
     (serve::command, serve::run),
     (bootstrap::command, bootstrap::run),
     (repl::command, repl::run),

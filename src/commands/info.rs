@@ -400,6 +400,7 @@ fn raft(node: &NodeInfo) -> String {
     for member in node.members.iter() {
         let _ = write!(text, "member{}:address={},{}\r\n", member.id.0, member.address, member.role());
     }
+    text.push_str(&statistics.link_failures.fields(&node.members));
     if node.is_leader() {
         let disconnected = node.links.iter().filter(|link| !link.is_connected);
         let ids: Vec<String> = disconnected.map(|link| link.to.0.to_string()).collect();

@@ -88,6 +88,9 @@ pub trait ClientPort: Port {
     /// The kind of its connections.
     fn kind(&self) -> ConnectionKind;
 
+    /// The client has proved with a certificate that it may be the user with this name.
+    fn set_certificate_name(&mut self, id: ConnectionId, name: Box<str>);
+
     /// Whether there is work now, even if no event occurs. `is_pending` says whether a request is in
     /// progress.
     fn has_work(&self, is_pending: &dyn Fn(RequestNumber) -> bool) -> bool;

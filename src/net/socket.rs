@@ -127,6 +127,11 @@ impl Socket {
         Ok(is_complete)
     }
 
+    /// The common name in the verified certificate of the other side, if it has one.
+    pub fn certificate_name(&self) -> Option<String> {
+        if let Stream::Tls(stream) = &self.stream { stream.certificate_name() } else { None }
+    }
+
     /// The machine of the other side, for log messages.
     pub fn remote_host(&self) -> String {
         self.stream.remote_machine()

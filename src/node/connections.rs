@@ -1,7 +1,7 @@
 //! The connections of a node: which part of it owns each, and their input and output.
 
 use quorate_base::time::{Instant, Now};
-use quorate_group::{Caller, ConnectionId, ConnectionKind, Port, Read, Received};
+use quorate_group::{Caller, ConnectionId, ConnectionKind, Notice, Port, Read, Received};
 
 use crate::{ListenerRole, Node};
 
@@ -17,6 +17,16 @@ impl Node {
     /// contain those for TLS.
     pub fn set_tls(&mut self, connection: ConnectionId) {
         self.ports.redis.set_tls(connection);
+    }
+
+    /// The TLS handshake of a connection is complete, and no input was received yet. `name` is the common
+    /// name in the verified certificate of the other side.
+    pub fn set_certificate_name(&mut self, connection: ConnectionId, name: Option<String>) {
+        if let Some(name) = name.filter(|_| self.ports.has_certificate_users)
+            && let Some(port) = self.ports.of_client(connection)
+        {
+            port.set_certificate_name(connection, name.into());
+        }
     }
 
     /// Records the role of the listener at which a client was just accepted.
@@ -78,6 +88,22 @@ impl Node {
         match ports.of(connection) {
             Some(port) => port.fail(connection, cause, &mut cluster),
             None => self.peers.disconnected(now.monotonic, connection, cause),
+        }
+    }
+
+    /// Keeps what the notices of this turn say about the connections to other nodes, for INFO.
+    pub(crate) fn record_link_failures(&self) {
+        for notice in &self.peers.notices {
+            let failures = &mut self.shared.clients.statistics.borrow_mut().link_failures;
+            match notice {
+                Notice::Connected { to, .. } => failures.clear(*to),
+                Notice::Disconnected { from: to, address, cause, .. }
+                | Notice::RejectedBy { by: to, address, reason: cause } => {
+                    let is_rejection = matches!(notice, Notice::RejectedBy { .. });
+                    failures.record(*to, is_rejection, (&address.to_string(), cause), &self.shared.members);
+                }
+                _ => {}
+            }
         }
     }
 

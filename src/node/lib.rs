@@ -169,6 +169,7 @@ impl Node {
         (node.group.silence, node.group.integrity) = (silence, integrity);
         let [high, low, ..] = node.parts().1.key_for_shards().sign(&"tag of the secret").to_bytes();
         node.shared.process.secret_tag = u16::from_be_bytes([high, low]);
+        node.ports.redis.first_password = setup.first_password;
         node.configure(now.monotonic);
         node
     }
@@ -283,6 +284,7 @@ impl Node {
 
     /// Events that the caller has to log for the operator.
     pub fn take_notices(&mut self) -> Vec<Notice> {
+        self.record_link_failures();
         self.shared.notices.append(&mut self.peers.notices);
         std::mem::take(&mut self.shared.notices)
     }

@@ -15,6 +15,8 @@ pub struct Ports {
     pub(crate) monitor: Monitor,
     /// The connections with other shards, and the moves of slots.
     pub shards: ShardPort,
+    /// Whether the name in the certificate of a client is its user.
+    pub has_certificate_users: bool,
 }
 
 impl Ports {
@@ -28,7 +30,13 @@ impl Ports {
             others,
             monitor: Monitor::default(),
             shards: ShardPort::default(),
+            has_certificate_users: false,
         }
+    }
+
+    /// Sets the URL of this node's dashboard, to which those of the other nodes link.
+    pub fn announce_dashboard(&mut self, url: Option<String>) {
+        self.monitor.set_url(url);
     }
 
     /// The ports whose clients read and write keys.

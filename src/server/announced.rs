@@ -20,6 +20,8 @@ pub(crate) struct Announced {
     pub(crate) for_sentinel: Option<[ClientAddresses; 2]>,
     /// For the member list of the etcd API. Clients that read the list use it instead of their own URL.
     pub(crate) etcd_url: String,
+    /// For the dashboards of the other nodes, which link to it when their own node has failed.
+    pub(crate) http_url: Option<String>,
 }
 
 /// A listener for clients that is not a Unix socket.
@@ -57,6 +59,7 @@ impl Announced {
             for_sentinel: has_roles
                 .then(|| [choose(&all, &[Mixed, Single, Cluster]), choose(&all, &[Sentinel, Mixed])]),
             etcd_url: etcd_url(settings, &listeners.etcd),
+            http_url: http_url(settings, &listeners.http),
             roles,
         }
     }
@@ -99,6 +102,24 @@ fn etcd_url(settings: &Settings, listeners: &[Listener]) -> String {
         Some(format!("{scheme}://{address}"))
     };
     listeners.iter().find_map(url).unwrap_or_default()
+}
+
+/// The URL of the first HTTP listener that other machines can reach, or else of one for this machine.
+fn http_url(settings: &Settings, listeners: &[Listener]) -> Option<String> {
+    let url = |listener: &Listener| {
+        let is_tls = matches!(listener, Listener::Tls(..));
+        let (mut host, socket) = host_and_socket(&listener.address().ok()?, is_tls)?;
+        let is_local = socket.ip().is_loopback();
+        if let Some((announced, _)) = settings.client_announce.rsplit_once(':').filter(|_| !is_local) {
+            announced.trim_matches(['[', ']']).clone_into(&mut host);
+        } else if socket.ip().is_unspecified() {
+            let own = own_peer_address(settings).and_then(|address| host_and_socket(address, is_tls));
+            host = own.filter(|(_, own)| !own.ip().is_unspecified())?.0;
+        }
+        let scheme = if is_tls { "https" } else { "http" };
+        Some((is_local, format!("{scheme}://{}/", with_port(&host, socket.port()))))
+    };
+    listeners.iter().filter_map(url).min_by_key(|(is_local, _)| *is_local).map(|(_, url)| url)
 }
 
 /// The address of this node in `--peers`.

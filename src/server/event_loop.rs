@@ -340,6 +340,7 @@ impl EventLoop {
             if self.io.lacks_descriptors() {
                 break;
             }
+            self.limit_rejected();
             let Some(listener) = self.state.ready_listeners.pop_front() else { break };
             if self.state.holds_clients() && !self.listeners.is_for_peers(listener) {
                 continue;
@@ -630,6 +631,9 @@ impl Surroundings for EventLoop {
                 }
             }
             Action::Close(id, final_reply) => {
+                if self.reject_after_handshake(id, &final_reply) {
+                    return;
+                }
                 let was_open = self.state.connections.get(&id).is_some_and(|it| !it.is_opening);
                 self.host_names.end(now.monotonic, id, was_open);
                 self.io.close(now.monotonic, id, &final_reply);

@@ -3,6 +3,9 @@
 //! A handshake takes up to a few milliseconds of CPU time, and many at once would delay heartbeats. So a turn
 //! of the event loop continues only a few handshakes, those with other nodes first. A connection that does
 //! not complete its handshake in time is closed; this also applies to the handshakes of I/O threads.
+//!
+//! The node may reject a connection as soon as it is accepted. With TLS, the reply that says why can only be
+//! sent after the handshake, so a few of these connections stay open until then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{
@@ -23,6 +26,9 @@ const HANDSHAKES_PER_TURN: usize = 4;
 /// has a timeout.
 const TIMEOUT: Span = Span::milliseconds(5_000);
 
+/// Maximum number of rejected connections that stay open for their reply.
+const REJECTED_MAX: usize = 64;
+
 /// Handshakes in progress.
 #[derive(Debug, Default)]
 pub(super) struct Handshakes {
@@ -31,6 +37,8 @@ pub(super) struct Handshakes {
     ready: BTreeSet<(bool, ConnectionId)>,
     /// The handshake deadlines of accepted connections. The oldest connection comes first.
     deadlines: BTreeMap<ConnectionId, Instant>,
+    /// The last replies of the connections that the node has closed during their handshake.
+    rejected: BTreeMap<ConnectionId, Vec<u8>>,
     /// Errors of accepted connections, so that the same error is not logged again and again.
     pub(super) warnings: RepeatedWarnings,
 }
@@ -43,12 +51,13 @@ impl Handshakes {
 
     /// Schedules the next step of a handshake, after an event for its connection.
     pub(super) fn schedule_step(&mut self, is_client: bool, id: ConnectionId) {
-        self.ready.insert((is_client, id));
+        self.ready.insert((is_client || self.rejected.contains_key(&id), id));
     }
 
     /// Ends the timeout, because the handshake is complete or the connection is closed.
     pub(super) fn end(&mut self, id: ConnectionId) {
         self.deadlines.remove(&id);
+        self.rejected.remove(&id);
     }
 
     /// Whether an accepted connection has not completed its handshake.
@@ -78,9 +87,19 @@ impl EventLoop {
         for _ in 0..HANDSHAKES_PER_TURN {
             let Some((_, id)) = self.state.handshakes.ready.pop_first() else { break };
             let Some(connection) = self.state.connections.get_mut(&id) else { continue };
-            let outcome = connection.socket.handshake().and_then(|is_complete| {
+            let outcome = connection.socket.handshake();
+            if let Ok(true) = outcome
+                && let Some(reply) = self.state.handshakes.rejected.remove(&id)
+            {
+                // The reply is lost if the client has left. The connection is closed anyway.
+                let _ = connection.socket.write(&reply);
+                self.close_rejected(id);
+                continue;
+            }
+            let outcome = outcome.and_then(|is_complete| {
                 if is_complete {
                     self.state.handshakes.end(id);
+                    self.node.set_certificate_name(id, connection.socket.certificate_name());
                     // Output may have waited for the handshake.
                     self.state.unsent.push(id);
                     connection.report(now, id, &mut self.node)?;
@@ -98,6 +117,34 @@ impl EventLoop {
         for repeated_error in self.state.handshakes.warnings.take_due(now.monotonic) {
             warn!("closed a connection: {repeated_error}");
         }
+    }
+
+    /// Keeps the last reply of a connection until its handshake is complete. Returns `false` if the
+    /// connection can be closed now.
+    pub(super) fn reject_after_handshake(&mut self, id: ConnectionId, reply: &[u8]) -> bool {
+        let is_kept = !reply.is_empty()
+            && self.state.handshakes.is_in_progress(id)
+            && self.state.connections.contains_key(&id);
+        if is_kept {
+            self.state.handshakes.rejected.insert(id, reply.to_vec());
+            self.limit_rejected();
+        }
+        is_kept
+    }
+
+    /// Closes the oldest rejected connections if there are too many, or if file descriptors are scarce.
+    pub(super) fn limit_rejected(&mut self) {
+        while let Some((&id, _)) = self.state.handshakes.rejected.first_key_value()
+            && (self.state.handshakes.rejected.len() > REJECTED_MAX
+                || self.state.connections.len() > self.io.spare_descriptors())
+        {
+            self.close_rejected(id);
+        }
+    }
+
+    fn close_rejected(&mut self, id: ConnectionId) {
+        self.state.handshakes.end(id);
+        self.state.connections.remove(&id);
     }
 
     /// Logs the error of a handshake, and closes the connection.

@@ -117,8 +117,8 @@ fn serve_in(
     if settings.protected_mode && !is_locked && storage.store.users().needs_no_password() {
         warn_of_protected_mode(&listeners.clients);
     }
-    let Announced { roles, clients, for_sentinel, etcd_url } = Announced::new(settings, &listeners);
-    let options = Options { roles, for_sentinel, declaration, ..Options::of(settings) };
+    let Announced { roles, clients, for_sentinel, etcd_url, http_url } = Announced::new(settings, &listeners);
+    let options = Options { roles, for_sentinel, http_url, declaration, ..Options::of(settings) };
     let peers = PeerSettings {
         key: ClusterKey::new(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),

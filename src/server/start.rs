@@ -103,6 +103,10 @@ pub(super) struct Options {
     /// The version of Redis that clients are told; empty for the default.
     pub(super) redis_version: String,
     pub(super) auto_membership: bool,
+    /// The setting `tls-certificate-users`.
+    pub(super) has_certificate_users: bool,
+    /// Where browsers find the dashboard of this node.
+    pub(super) http_url: Option<String>,
     /// What the node sets when it starts, because a configuration of Redis declares it.
     pub(super) declaration: Option<Declaration>,
 }
@@ -112,12 +116,14 @@ impl Options {
     pub(super) fn of(settings: &Settings) -> Options {
         let Settings { io_threads, tcp_keepalive, unixsocketperm: socket_mode, .. } = *settings;
         let (redis_version, auto_membership) = (settings.redis_version.clone(), settings.auto_membership);
+        let has_certificate_users = settings.tls_certificate_users;
         Options {
             io_threads,
             tcp_keepalive,
             socket_mode,
             redis_version,
             auto_membership,
+            has_certificate_users,
             ..Options::default()
         }
     }
@@ -133,6 +139,8 @@ impl Default for Options {
             for_sentinel: None,
             redis_version: String::new(),
             auto_membership: false,
+            has_certificate_users: false,
+            http_url: None,
             declaration: None,
         }
     }
@@ -261,6 +269,8 @@ fn create_node(setup: quorate_node::Setup, findings: Findings, clock: Clock, opt
         node.ports.redis.report_version(&options.redis_version);
     }
     node.auto_membership.is_enabled = options.auto_membership;
+    node.ports.has_certificate_users = options.has_certificate_users;
+    node.ports.announce_dashboard(options.http_url.clone());
     findings.hand_to(&mut node.group.replica);
     node.group.replica.entry_time.clock = Some(|| CLOCK.now());
     let modes = node.ports.redis.state().modes;

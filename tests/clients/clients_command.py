@@ -14,7 +14,7 @@ from developer.command_options import (EXIT_FAILED, EXIT_PASSED, BuildFailed, Pa
 
 from . import (control_plane, etcd_administration, etcd_failover, etcdctl, examples, failover,
                haproxy, install, kube_apiserver, kubernetes, raw_protocol,
-               redis_benchmark, redis_tools, scripts, sentinel, single_server)
+               redis_benchmark, redis_tools, scripts, secured_hosts, sentinel, single_server)
 from .certificates import make_certificates
 from .endpoint import PASSWORD, USER, Endpoint, endpoints, etcd_endpoints, tls_endpoints
 from .install import NotAvailable
@@ -45,6 +45,9 @@ ConfigMaps. It is installed with micromamba.
 
 `control-plane` stands for two kube-apiservers, kube-controller-manager and kube-scheduler, with 300
 pods and 30,000 ConfigMaps, while nodes fail and restart. They are installed with micromamba.
+
+`secured-hosts` stands for Python 3.13 with all certificates that quorate or its manual creates, and
+for redis-cli, etcdctl and kube-apiserver with certificates as users.
 """
 
 
@@ -119,7 +122,8 @@ APPLICATIONS = "applications"
 WITH_FAILURES = {"haproxy": haproxy.run, "single-server": single_server.run,
                  "etcd-administration": etcd_administration.run,
                  "etcd-failover": etcd_failover.run, "kubernetes": kubernetes.run,
-                 "kube-apiserver": kube_apiserver.run, "control-plane": control_plane.run}
+                 "kube-apiserver": kube_apiserver.run, "control-plane": control_plane.run,
+                 "secured-hosts": secured_hosts.run}
 
 
 def parser() -> Parser:

@@ -2,24 +2,19 @@
 
 use std::fs;
 
-use quorate_test_support::certificates::{Authority, Purpose};
 use quorate_test_support::nodes::Nodes;
 
+use crate::secured::{FILES, start, tls_address, write_files};
 use crate::tool::{command, finish, run};
 
 /// A node with a password, which requires certificates at the returned address.
 fn secured_node(name: &str) -> (Nodes, String) {
     let mut nodes = Nodes::new(name, 1);
-    let authority = Authority::new(&nodes.folder, "ca");
-    authority.issue("node", &["127.0.0.1"], Purpose::Node);
-    authority.issue("client", &[], Purpose::Client);
-    fs::write(nodes.folder.join("password"), "the password\n").unwrap();
-    let options = "--bootstrap --client tls:127.0.0.1:0 --client unix:other --tls-ca ca.crt \
-                   --tls-cert node.crt --tls-key node.key --password-file password";
-    nodes.start(1, &options.split(' ').collect::<Vec<_>>());
+    write_files(&nodes);
+    let listen = "--client tls:127.0.0.1:0 --client unix:other";
+    start(&mut nodes, 1, &format!("--bootstrap {listen} {FILES} --password-file password"));
     nodes.await_ready(1);
-    let log = nodes.log(1);
-    let address = log.split([' ', ',', ';']).find(|word| word.starts_with("tls:127")).unwrap().to_owned();
+    let address = tls_address(&nodes, 1, "listening for clients at");
     (nodes, address)
 }
 

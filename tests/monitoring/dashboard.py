@@ -196,8 +196,15 @@ class DashboardChecks:
         self._browser.wait(lines("rate"), lambda paths: paths[place].count("M") >= 2)
 
     def stopped_node(self) -> None:
+        """The page of a node that has died links to those of the others."""
+        self._browser.open(self._ports[0])
+        self._contains(text("#details"), "survives 1 more failure.")
+        self._browser.wait(column("nodes", "role"), lambda found: "no answer" not in found)
         self._cluster.stop()
         self._shows(text("#headline"), "This node does not answer")
+        self._shows("[...document.querySelectorAll('#details a')].map(it => [it.text, it.href])",
+                    [["node %d" % node.id, "http://127.0.0.1:%d/" % port]
+                     for node, port in zip(self._nodes[1:], self._ports[1:])])
 
 
 def check_dashboard(folder: str) -> None:

@@ -10,7 +10,7 @@ from clients.install import NotAvailable, system_package
 from clients.results import Results
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
-from . import build_command, debian, image, program, redis_image
+from . import build_command, debian, image, program, redis_image, secured_hosts
 
 DESCRIPTION = """\
 Builds all packages and checks them: the static program, the Debian package on three bare systems
@@ -23,6 +23,7 @@ CHECKS: Dict[str, Callable[[str], None]] = {
     "lint": lambda folder: debian.check_lint(),
     "unit": lambda folder: debian.check_unit(),
     "debian": debian.check_three_machines,
+    "secured-hosts": secured_hosts.check_secured_hosts,
     "image": image.check_image,
     "redis-image": redis_image.check_services,
     "kubernetes": lambda folder: image.check_manifests(),

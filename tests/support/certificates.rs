@@ -52,9 +52,11 @@ impl Authority {
     }
 
     /// Writes a certificate for these host names or IP addresses to `NAME.crt`, and its key to `NAME.key`.
+    /// `name` is also its common name.
     pub fn issue(&self, name: &str, hosts: &[&str], purpose: Purpose) -> Identity {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut params = CertificateParams::new(hosts).expect("valid parameters");
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         if purpose != Purpose::Client {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);

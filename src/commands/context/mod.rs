@@ -6,6 +6,7 @@
 //! | `call` | a request, with the state of its connection |
 //! | `listener_role` | whether a listener is a single server, a Sentinel, or a node of a Redis Cluster |
 //! | `node_info`, `health`, `shard_counts` | the state of the node, its store, its cluster and its shard |
+//! | `link_failures` | why other nodes cannot be reached |
 //! | `modes`, `output_limits` | what CLIENT PAUSE, MONITOR and CONFIG SET change on a node |
 //! | `subscriptions`, `tracking` | which clients get messages about channels and changed keys |
 //! | `other_subscriptions` | the subscribers of the other nodes |
@@ -14,6 +15,7 @@
 mod call;
 pub(super) mod denials;
 mod health;
+mod link_failures;
 mod listener_role;
 mod modes;
 mod node_info;

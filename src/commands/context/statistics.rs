@@ -17,6 +17,7 @@ use quorate_store::Databases;
 use quorate_wire::resp::errors::ErrorKind;
 use smallvec::SmallVec;
 
+use super::link_failures::LinkFailures;
 use super::slow_log::{LatencyEvents, SlowLog};
 use crate::spec::Command;
 
@@ -65,6 +66,8 @@ pub struct Statistics {
     pub leader_changes: u64,
     /// The latest leader changes, the last one in front.
     pub last_leader_changes: VecDeque<LeaderChange>,
+    /// Why other nodes cannot be reached.
+    pub link_failures: LinkFailures,
     /// Commands that took long.
     pub slow_log: SlowLog,
     /// Events that took long.
@@ -400,6 +403,7 @@ impl Statistics {
         (self.leader_changes, self.last_leader_changes) = (old.leader_changes, old.last_leader_changes);
         (self.slow_log, self.latency_events) = (old.slow_log, old.latency_events);
         self.archive = old.archive;
+        self.link_failures = old.link_failures;
         let before = old.key_counts_before;
         self.key_counts_before = KeyCounts {
             evicted: before.evicted + counts.evicted,

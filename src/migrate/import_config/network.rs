@@ -115,12 +115,14 @@ fn convert_tls(source: &mut Source, output: &mut Output) -> Result<(), Failure> 
             output.problem(&directive, "tls-protocols is not supported: a node accepts TLS 1.2 and 1.3");
         }
     }
-    if let Some(directive) = source.take_used("tls-auth-clients-user")?
-        && directive.values()? != ["off"]
-    {
-        let text =
-            "tls-auth-clients-user is not supported: a client with a certificate is the user 'default'";
-        output.problem(&directive, text);
+    if let Some(directive) = source.take_used("tls-auth-clients-user")? {
+        match &directive.values()?[..] {
+            [field] if field == "cn" && certificates != "none" => {
+                output.set("tls-certificate-users", true, "")
+            }
+            [field] if field == "cn" || field == "off" => {}
+            _ => output.problem(&directive, "tls-auth-clients-user is only supported with CN"),
+        }
     }
     Ok(())
 }

@@ -5,7 +5,11 @@ use std::io::{
     ErrorKind, {self},
 };
 
+use rustls::pki_types::alg_id;
 use rustls::{AlertDescription, CertificateError, Error};
+
+/// The advice after a key that ring, the cryptography library, does not support.
+pub(super) const SUPPORTED_KEYS: &str = "use a key with P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits";
 
 /// Converts a TLS error to an I/O error with an explanation.
 pub(super) fn explained(error: &Error) -> io::Error {
@@ -16,7 +20,9 @@ fn explanation(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => format!("the certificate of the other side {}", defect(error)),
         Error::NoCertificatesPresented => {
-            "the other side has sent no certificate, but one is required".to_owned()
+            "the other side has sent no certificate, but one is required; a client also sends none if its \
+             key has the curve P-521, which is not supported"
+                .to_owned()
         }
         Error::AlertReceived(alert) => {
             format!("the other side has refused the connection: {}", refusal(*alert))
@@ -45,6 +51,26 @@ pub(super) fn defect(error: &CertificateError) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "has an extended key usage that does not allow this connection".to_owned()
         }
+        CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id, .. } => {
+            let algorithm = match **signature_algorithm_id == *alg_id::ECDSA_SHA512 {
+                true => "ECDSA with SHA-512, which is not supported",
+                false => "an algorithm that is not supported, such as SHA-1",
+            };
+            format!(
+                "(or that of an intermediate CA) is signed by {algorithm}; sign it with SHA-256 or SHA-384, \
+                 by a CA whose key does not have the curve P-521"
+            )
+        }
+        CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
+            public_key_algorithm_id,
+            ..
+        } => {
+            let key = match **public_key_algorithm_id == *alg_id::ECDSA_P521 {
+                true => "with the curve P-521, which is not supported",
+                false => "of a kind that is not supported",
+            };
+            format!("or its CA has a key {key}; {SUPPORTED_KEYS}")
+        }
         // The type of this error is private.
         CertificateError::Other(error) if error.to_string() == "UnsupportedCertVersion" => {
             "has version 1 of X.509, but version 3 is needed: create it with extensions like subjectAltName"
@@ -69,9 +95,16 @@ fn refusal(alert: AlertDescription) -> String {
         AlertDescription::CertificateRequired => "it requires a certificate".to_owned(),
         AlertDescription::CertificateExpired => "the certificate of this side has expired".to_owned(),
         AlertDescription::UnknownCA => "it does not trust the CA of this side's certificate".to_owned(),
-        AlertDescription::DecryptError => "it cannot verify the signature of this side's certificate; has \
-                                           another CA with the same name signed it?"
-            .to_owned(),
+        AlertDescription::DecryptError => {
+            "it cannot verify the signature of this side's certificate; has another CA with the same name \
+             signed it? Nodes also do not support ECDSA with SHA-512, or a CA with the curve P-521"
+                .to_owned()
+        }
+        AlertDescription::HandshakeFailure => {
+            "there is no algorithm that both sides support (TLS alert HandshakeFailure); does its \
+             certificate have a key with the curve P-521, which is not supported?"
+                .to_owned()
+        }
         AlertDescription::BadCertificate
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateUnknown => {

@@ -8,15 +8,16 @@ use std::time::Duration;
 
 use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime, alg_id};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig};
 
-use super::error::defect;
+use super::error::{SUPPORTED_KEYS, defect};
 use super::node_verifier::NodeVerifier;
 use super::pem_file::{read_certificates, read_key};
 use super::pinned_verifier::PinnedVerifier;
+use super::subject::Subject;
 use super::{TlsAcceptor, TlsConnector};
 
 /// Whether clients need a certificate.
@@ -192,7 +193,23 @@ impl TlsFiles {
     /// Reads the certificates and the private key of this process.
     fn identity(&self) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
         let chain = read_certificates(&self.certificate, "tls-cert")?;
+        if Subject::of(&chain[0]).is_some_and(|subject| subject.key_algorithm == *alg_id::ECDSA_P521) {
+            return Err(format!(
+                "{} (tls-cert) has a key with the curve P-521, which is not supported; {SUPPORTED_KEYS}",
+                self.certificate.display()
+            ));
+        }
         Ok((chain, read_key(&self.key, "tls-key")?))
+    }
+
+    /// Reads the common name of the certificate, and the private key in DER format.
+    ///
+    /// # Errors
+    ///
+    /// Which file is wrong, and why.
+    pub fn name_and_key(&self) -> Result<(Option<String>, Vec<u8>), String> {
+        let (chain, key) = self.identity()?;
+        Ok((Subject::of(&chain[0]).and_then(|subject| subject.common_name), key.secret_der().to_vec()))
     }
 
     /// Reads the certificates of the trusted CAs.
@@ -248,6 +265,9 @@ impl TlsFiles {
                  {certificate} (tls-cert)"
             ),
             Error::InvalidCertificate(error) => format!("{certificate} (tls-cert) {}", defect(error)),
+            Error::General(_) => {
+                format!("the private key in {key} (tls-key) cannot be used; {SUPPORTED_KEYS}")
+            }
             other => format!("cannot use {certificate} (tls-cert) with {key} (tls-key): {other}"),
         }
     }

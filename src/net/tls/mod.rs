@@ -14,6 +14,7 @@ mod node_verifier;
 mod pem_file;
 mod pinned_verifier;
 mod stream;
+mod subject;
 
 #[cfg(test)]
 mod tests;

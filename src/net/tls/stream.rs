@@ -13,6 +13,7 @@ use rustls::Connection;
 use super::HANDSHAKE_RECORD;
 use super::client_hello::PendingHello;
 use super::error::explained;
+use super::subject::Subject;
 
 /// The reply to a client that does not use TLS. Redis clients show it as an error.
 const PLAIN_TEXT_REPLY: &[u8] = b"-ERR this port requires TLS; with redis-cli, use --tls\r\n";
@@ -66,6 +67,12 @@ impl<S: Read + Write> TlsStream<S> {
     /// Whether the handshake is not complete.
     pub fn is_handshaking(&self) -> bool {
         self.session.is_handshaking()
+    }
+
+    /// The common name in the certificate that the other side has proved to own. `None` during the handshake.
+    pub fn certificate_name(&self) -> Option<String> {
+        let chain = self.session.peer_certificates().filter(|_| !self.is_handshaking())?;
+        Subject::of(chain.first()?)?.common_name
     }
 
     /// Continues the handshake with what has arrived. Returns whether it is complete.

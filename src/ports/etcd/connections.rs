@@ -63,12 +63,20 @@ pub(super) struct Revisions {
     pub(super) users: u64,
 }
 
+/// What a connection shows about its client.
+#[derive(Debug)]
+pub(crate) struct Origin {
+    /// Whether the client is on this machine.
+    pub(super) is_local: bool,
+    /// The user that the certificate of the client names.
+    pub(super) certificate_name: Option<Box<str>>,
+}
+
 /// A connection of the etcd port.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) buffers: Buffers,
-    /// Whether the client is on this machine.
-    pub(super) is_local: bool,
+    pub(super) origin: Origin,
     is_readable: bool,
     /// Whether the end of the input was read.
     has_ended: bool,
@@ -130,7 +138,7 @@ impl EtcdConnections {
         }
         let connection = Connection {
             buffers: Buffers::default(),
-            is_local,
+            origin: Origin { is_local, certificate_name: None },
             is_readable: false,
             has_ended: false,
             is_closed: false,

@@ -18,7 +18,7 @@ use quorate_wire::http2::{
 use quorate_wire::resp::errors::NO_LEADER;
 
 use crate::calls::{Call, Exchange, Kind, Reply, Wire};
-use crate::connections::{Connection, ConnectionState, EtcdConnections};
+use crate::connections::{Connection, ConnectionState, EtcdConnections, Origin};
 use crate::failure::Failure;
 use crate::lists::Lists;
 use crate::message::{Encoding, Object};
@@ -116,7 +116,7 @@ impl Handler<'_> {
             Ok(Some((request, head, Some((body, length))))) => {
                 let mut exchange = Exchange::new(false, api_path(request.path).is_some_and(is_stream));
                 (exchange.is_head, exchange.keeps_alive) = (request.method == "HEAD", request.keeps_alive);
-                (self.answer_request(now, &request, &body, connection.is_local), head + length, exchange)
+                (self.answer_request(now, &request, &body, &connection.origin), head + length, exchange)
             }
             Ok(incomplete) => {
                 let waits_for_continue = incomplete.is_some_and(|(request, ..)| request.expects_continue);
@@ -208,7 +208,7 @@ impl Handler<'_> {
             let client = self.cluster.new_call_id(ConnectionKind::Etcd);
             let Some(call) = session.calls.get_mut(&stream) else { return };
             let wire = Wire::Http2(&mut session.http2, stream, output);
-            self.answer_message(now, client, call, &message, connection.is_local, wire);
+            self.answer_message(now, client, call, &message, &connection.origin, wire);
             match call.call {
                 Some(Call::InProgress(..)) => {
                     call.client = client;
@@ -227,7 +227,7 @@ impl Handler<'_> {
         client: ConnectionId,
         stream: &mut StreamCall,
         message: &[u8],
-        is_local: bool,
+        origin: &Origin,
         wire: Wire<'_>,
     ) {
         if let Some(Call::Watching(watches, user)) = &mut stream.call {
@@ -242,9 +242,9 @@ impl Handler<'_> {
             Err(Failure::of_reply(NO_LEADER))
         } else if is_grpc {
             let path = grpc::json_path(request.path);
-            path.and_then(|path| self.answer_call(&request, path, Encoding::Protobuf, message, is_local))
+            path.and_then(|path| self.answer_call(&request, path, Encoding::Protobuf, message, origin))
         } else {
-            self.answer_request(now, &request, message, is_local)
+            self.answer_request(now, &request, message, origin)
         };
         stream.call = self.perform(now, client, answer, &mut Reply { exchange: &mut stream.exchange, wire });
     }

@@ -90,6 +90,12 @@ impl ClientPort for EtcdPort {
         ConnectionKind::Etcd
     }
 
+    fn set_certificate_name(&mut self, id: ConnectionId, name: Box<str>) {
+        if let Some(connection) = self.connections.connections.get_mut(&id) {
+            connection.origin.certificate_name = Some(name);
+        }
+    }
+
     fn has_work(&self, is_pending: &dyn Fn(RequestNumber) -> bool) -> bool {
         self.connections.has_work() || self.lists.has_work(&self.connections, is_pending)
     }

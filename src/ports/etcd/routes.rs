@@ -25,6 +25,7 @@ use super::locks::{
 use super::message::{Encoding, Fields, Object, Requests};
 use super::outcomes::decode;
 use super::{requests, status};
+use crate::connections::Origin;
 use crate::handler::Handler;
 
 /// How a request is answered.
@@ -56,7 +57,7 @@ impl Handler<'_> {
         now: Now,
         request: &Request<'_>,
         body: &[u8],
-        is_local: bool,
+        origin: &Origin,
     ) -> Result<Answer, Failure> {
         match (request.method, request.path, api_path(request.path)) {
             // As in etcd, which answers every OPTIONS request like this.
@@ -73,13 +74,13 @@ impl Handler<'_> {
             }
             ("GET", "/livez" | "/readyz", _) => Ok(Answer::Respond(Response::text(Status::Ok, "ok"))),
             ("GET", "/metrics", _) => {
-                Ok(Answer::Respond((self.metrics)(now, request, is_local, &self.cluster)))
+                Ok(Answer::Respond((self.metrics)(now, request, origin.is_local, &self.cluster)))
             }
             (_, "/version" | "/health" | "/livez" | "/readyz" | "/metrics", _) => {
                 Ok(method_not_allowed("Allow: GET\r\n"))
             }
             (method, _, Some(_)) if method != "POST" => Ok(method_not_allowed("")),
-            (_, _, Some(path)) => self.answer_call(request, path, Encoding::Json, body, is_local),
+            (_, _, Some(path)) => self.answer_call(request, path, Encoding::Json, body, origin),
             (_, _, None) => Ok(Answer::Respond(Response::text(Status::NotFound, "404 page not found"))),
         }
     }
@@ -111,18 +112,18 @@ impl Handler<'_> {
         path: &str,
         form: Encoding,
         body: &[u8],
-        is_local: bool,
+        origin: &Origin,
     ) -> Result<Answer, Failure> {
         self.check_unsharded()?;
         if path == "/auth/authenticate" {
             return self.authenticate(form, body);
         }
-        self.check_protected_mode(request, is_local)?;
+        self.check_protected_mode(request, origin.is_local)?;
         if path == "/cluster/member/list" {
             // Like in etcd, this needs no token: Patroni up to 4.1.0 sends it before it authenticates.
             return Ok(Answer::Done(self.member_list(form)));
         }
-        let user = self.user_of_request(request)?;
+        let user = self.user_of_request(request, origin)?;
         if self.cluster.is_removed() {
             return Err(Failure::of_reply(REMOVED));
         }

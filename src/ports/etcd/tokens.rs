@@ -1,4 +1,5 @@
-//! Authentication: the name and password of a user are exchanged for a token.
+//! Authentication: the name and password of a user are exchanged for a token. A request without a token
+//! has the user that the certificate of its client names.
 //!
 //! A token contains an HMAC of the user and the hash of its password, computed with the secret of the
 //! cluster. So every node accepts it without storing it, also after a restart, until the password changes or
@@ -8,12 +9,13 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use quorate_commands::{AuthenticatedUser, Rejection};
 use quorate_group::peers::Mac;
-use quorate_store::{PasswordHash, User};
+use quorate_store::{DEFAULT_USER, PasswordHash, User};
 use quorate_wire::http::Request;
 
 use super::failure::{
     FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, PERMISSION_DENIED, UNAUTHENTICATED, UNAVAILABLE,
 };
+use crate::connections::Origin;
 use crate::handler::Handler;
 
 /// What the HMAC of a token covers: its purpose, the name of the user, the revision at which the user was
@@ -46,8 +48,12 @@ impl Handler<'_> {
     pub(super) fn user_of_request(
         &self,
         request: &Request<'_>,
+        origin: &Origin,
     ) -> Result<Option<AuthenticatedUser>, Failure> {
+        // A browser would also use its certificate for the requests of any website.
+        let named = origin.certificate_name.as_deref().filter(|_| !request.is_from_website);
         match request.authorization {
+            None if let Some(user) = named.and_then(|name| self.user_of_certificate(name)) => Ok(Some(user)),
             Some(token) => match self.user_of_token(token) {
                 Some(user) => Ok(Some(user)),
                 None => Err(Failure::new(UNAUTHENTICATED, "etcdserver: invalid auth token")),
@@ -73,6 +79,13 @@ impl Handler<'_> {
         let hash = if user.needs_no_password { NO_PASSWORD } else { hash };
         let mac = self.cluster.sign(&statement(name, user, &hash)).to_bytes();
         Ok(format!("{}.{}", BASE64_STANDARD.encode(name), BASE64_STANDARD.encode(mac)))
+    }
+
+    /// The user with the name in a certificate; `None` if there is none, or if it needs no authentication.
+    fn user_of_certificate(&self, name: &str) -> Option<AuthenticatedUser> {
+        let user = self.cluster.store().users().get(name).filter(|user| user.is_enabled)?;
+        let is_open = name == DEFAULT_USER && user.needs_no_password;
+        (!is_open).then(|| AuthenticatedUser { name: name.into(), created: user.created })
     }
 
     /// The user of a token; `None` if the token is invalid.

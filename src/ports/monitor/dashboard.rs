@@ -54,6 +54,8 @@ pub(super) struct Dashboard {
     asked_at: Option<Instant>,
     /// The latest report of each other node, and when it arrived.
     received: BTreeMap<NodeId, (Instant, Report)>,
+    /// Where browsers find this node's page.
+    pub(super) url: Option<String>,
     history: History,
     busiest: BusiestCommands,
     /// `None` while no page shows streams.
@@ -116,6 +118,7 @@ impl Dashboard {
     /// The report of this node.
     pub(super) fn own_report(&self, info: &NodeInfo, cluster: &ClusterView<'_>) -> Report {
         let mut report = Report::new(info, cluster);
+        report.url.clone_from(&self.url);
         report.history = Some(self.history.samples());
         report.busiest = Some(self.busiest.report(info.now, &info.statistics.borrow()));
         report

@@ -49,6 +49,11 @@ impl Monitor {
         cluster.sockets().1.append(&mut unsent);
     }
 
+    /// Sets where browsers find the dashboard of this node.
+    pub fn set_url(&mut self, url: Option<String>) {
+        self.dashboard.url = url;
+    }
+
     /// Another node has sent its report.
     pub fn receive_report(&mut self, now: Now, from: NodeId, text: &str) {
         self.dashboard.receive_report(now, from, text);

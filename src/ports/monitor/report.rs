@@ -74,6 +74,8 @@ pub(super) struct Report {
     /// The latest backup that was read from this node; empty if there was none since its start.
     backups: Option<Vec<BackupReport>>,
     etcd: Option<EtcdCounts>,
+    /// The URL of the node's dashboard.
+    pub(super) url: Option<String>,
     pub(super) busiest: Option<Vec<CommandReport>>,
     /// The oldest sample first.
     pub(super) history: Option<Vec<Sample>>,
@@ -215,6 +217,7 @@ impl Report {
             budget: Some(node.memory.into()),
             backups: Some(backup.into_iter().collect()),
             etcd: cluster.etcd_counts(),
+            url: None,
             busiest: None,
             history: None,
         }

@@ -21,6 +21,7 @@ use quorate_wire::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step}
 
 use super::backlog::Backlog;
 use super::client_memory::{Share, Usage};
+use super::login::PROTECTED;
 use super::permits::PermitSize;
 use super::push_queue::{COMBINED_BYTES_MAX, Frame, PushQueue};
 use super::rdb_transfer::{Next, RdbTransfer};
@@ -695,6 +696,12 @@ impl Client {
         }
         if let Some(remaining) = self.remaining.take() {
             return *remaining;
+        }
+        if !self.session.admit(node) {
+            self.buffers.output().extend_from_slice(PROTECTED);
+            node.statistics.borrow_mut().reject(quorate_commands::Rejection::ProtectedMode);
+            self.session.close();
+            return ClientBatch::default();
         }
         let bounds = &Bounds { authenticated: self.session.is_authenticated(node), ..*bounds };
         let (mut batch, mut needs_input) = (ClientBatch::default(), false);

@@ -10,6 +10,13 @@ use quorate_commands::{
 use quorate_store::{DEFAULT_USER, PasswordHash, Rule, Value};
 use quorate_wire::resp::ReplyWriter;
 
+/// The reply to a client that connects over the network when no password is set.
+pub(super) const PROTECTED: &[u8] =
+    b"-DENIED this node accepts only connections over 127.0.0.1 or a Unix socket, \
+because the user 'default' has no password. To change that, set a password: over such a connection with \
+ACL SETUSER default >PASSWORD, or with the setting password-file. Or set protected-mode to false: then every \
+client that can connect has all permissions.\r\n";
+
 /// An AUTH or HELLO in progress.
 #[derive(Debug)]
 pub(super) struct Login {

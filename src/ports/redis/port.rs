@@ -10,11 +10,12 @@ use quorate_group::{
     Outcome, Port, Read, Received, RequestNumber,
 };
 use quorate_raft::{Index, NodeId};
-use quorate_store::Value;
 use quorate_store::shards::Shard;
+use quorate_store::{PasswordHash, Value};
 
 use crate::client::Client;
 use crate::clients::Clients;
+use crate::login::PROTECTED;
 use crate::long_replies::LongReplies;
 use crate::other_nodes::OtherNodes;
 use crate::shard_logins::ShardLogins;
@@ -23,12 +24,6 @@ use crate::up_to_date::UpToDateCheck;
 
 /// The reply to a client that connects when there are too many.
 const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
-
-/// The reply to a client that connects over the network when no password is set.
-const PROTECTED: &[u8] = b"-DENIED this node accepts only connections over 127.0.0.1 or a Unix socket, \
-because the user 'default' has no password. To change that, set a password: over such a connection with \
-ACL SETUSER default >PASSWORD, or with the setting password-file. Or set protected-mode to false: then every \
-client that can connect has all permissions.\r\n";
 
 /// The reply to a client that connects from another machine when this node does not know yet whether there is
 /// a password.
@@ -63,6 +58,8 @@ pub struct RedisPort {
     pub(crate) own_slots: OwnSlots,
     pub(crate) shard_logins: ShardLogins,
     pub(crate) others: OtherNodes,
+    /// The password in the settings. Until it is replicated, it lets a client read the state of this node.
+    pub first_password: Option<PasswordHash>,
 }
 
 impl RedisPort {
@@ -77,6 +74,7 @@ impl RedisPort {
             own_slots: OwnSlots::default(),
             shard_logins: ShardLogins::default(),
             others: OtherNodes::default(),
+            first_password: None,
         }
     }
 
@@ -205,14 +203,16 @@ fn redirect_to_tls(shard: &Shard, reply: &mut Value) {
 impl Port for RedisPort {
     fn accept(&mut self, now: Instant, id: ConnectionId, caller: Caller<'_>, cluster: &mut ClusterView<'_>) {
         let awaits_password = cluster.awaits_password();
-        let lacks_password = awaits_password || cluster.store().users().needs_no_password();
-        if !caller.is_local && cluster.is_protected() && lacks_password {
+        let needs_protection = !caller.is_local && cluster.is_protected();
+        if needs_protection && !awaits_password && cluster.store().users().needs_no_password() {
             // Without a leader, this node possibly has not applied the log entry yet that sets the password.
-            let is_early = awaits_password || cluster.status().leader.is_none();
+            let is_early = cluster.status().leader.is_none();
             cluster.count_rejection(Rejection::ProtectedMode);
             cluster.close(id, if is_early { NO_LEADER_YET } else { PROTECTED }.to_vec());
         } else if !self.clients.accept(now, id, caller.address) {
             cluster.close(id, TOO_MANY_CLIENTS.to_vec());
+        } else if awaits_password && let Some(client) = self.clients.get_mut(id) {
+            client.session.await_password(self.first_password, needs_protection);
         }
     }
 
@@ -270,6 +270,12 @@ impl Port for RedisPort {
 impl ClientPort for RedisPort {
     fn kind(&self) -> ConnectionKind {
         ConnectionKind::Client
+    }
+
+    fn set_certificate_name(&mut self, id: ConnectionId, name: Box<str>) {
+        if let Some(client) = self.clients.get_mut(id) {
+            client.session.set_certificate_name(name);
+        }
     }
 
     fn has_work(&self, _: &dyn Fn(RequestNumber) -> bool) -> bool {

@@ -5,6 +5,7 @@
 
 mod catch_up;
 mod errors;
+mod local_login;
 mod modes;
 pub(super) mod replies;
 mod roles;
@@ -33,6 +34,7 @@ use crate::rdb_transfer::RdbTransfer;
 use crate::replica_wait::ReplicaWait;
 use crate::session::catch_up::Freshness;
 use crate::session::errors::Errors;
+use crate::session::local_login::LocalLogin;
 use crate::session::replies::{QueuedReply, write_selected};
 use crate::session::roles::execution;
 use crate::session::transaction::{LOCAL_REPLY_BYTES, Transaction, certain_replicas};
@@ -42,6 +44,7 @@ use crate::{login, membership_commands};
 #[derive(Debug)]
 pub(super) struct Session {
     state: ClientState,
+    local_login: Option<Box<LocalLogin>>,
     is_closing: bool,
     last_command: Option<&'static Command>,
     /// How often each command was sent since the last batch ended, for the statistics.
@@ -98,6 +101,7 @@ impl Session {
     pub(super) fn new(id: u64, address: &str) -> Session {
         Session {
             state: ClientState::new(id, address),
+            local_login: None,
             is_closing: false,
             last_command: None,
             counts: CommandCounts::default(),
@@ -204,6 +208,9 @@ impl Session {
     /// Makes a client that has not authenticated keep the permissions of the user `default`, which needs a
     /// password now.
     pub(super) fn keep_default_user(&mut self, users: &Users) {
+        if self.is_provisional() {
+            return;
+        }
         let created = users.default_user().created;
         self.state.user.get_or_insert_with(|| AuthenticatedUser { name: DEFAULT_USER.into(), created });
     }
@@ -457,13 +464,15 @@ impl Session {
             return Ok(());
         }
         let is_in_transaction = self.transaction.is_some();
-        login::check(&self.state, command, words, node, is_in_transaction).inspect_err(
-            |CommandError(error)| {
-                node.statistics.borrow_mut().reject(Rejection::of(error));
-                let source = DenialSource { client: &self.state, command: Some(command), is_in_transaction };
-                node.denials.record(error, self.state.user_name(), source, node.clock.time);
-            },
-        )
+        let checked = login::check(&self.state, command, words, node, is_in_transaction);
+        if checked.is_err() && self.may_read_state(command, words, node) {
+            return Ok(());
+        }
+        checked.inspect_err(|CommandError(error)| {
+            node.statistics.borrow_mut().reject(Rejection::of(error));
+            let source = DenialSource { client: &self.state, command: Some(command), is_in_transaction };
+            node.denials.record(error, self.state.user_name(), source, node.clock.time);
+        })
     }
 
     /// AUTH and HELLO change the user or the protocol version of later commands, so they wait for the replies
@@ -482,9 +491,14 @@ impl Session {
         if !self.queue.is_empty() {
             return Handled::Deferred;
         }
-        match Login::begin(&self.state, &Words::new(request.iter()), node) {
+        let words = Words::new(request.iter());
+        self.begin_attempt(&words, node);
+        match Login::begin(&self.state, &words, node) {
             Err(error) => self.reject(&error, output),
-            Ok((login, None)) => login.finish(&mut self.state, &Value::Nil, output),
+            Ok((login, None)) => {
+                self.end_attempt();
+                login.finish(&mut self.state, &Value::Nil, output);
+            }
             Ok((login, Some(password_check))) => {
                 batch.request.batch.add(&password_check);
                 batch.is_complete = true;
@@ -568,7 +582,10 @@ impl Session {
         node.modes.monitors.borrow_mut().remove(&self.state.id);
         let (counts, errors) = (std::mem::take(&mut self.counts), std::mem::take(&mut self.errors));
         let (state, questions) = (self.state.reset(), std::mem::take(&mut self.questions));
-        *self = Session { state, counts, errors, questions, ..Session::new(0, "") };
+        let mut local_login = self.local_login.take();
+        local_login.iter_mut().for_each(|login| login.reset());
+        *self = Session { state, local_login, counts, errors, questions, ..Session::new(0, "") };
+        self.admit(node);
         if was_subscriber {
             self.ask_other_nodes(node, || ClientsQuestion::Confirm);
         }

@@ -61,7 +61,9 @@ impl RedisPort {
         let mut foreign = Vec::new();
         logins.unchecked.retain(|id| {
             let Some(client) = clients.get(*id) else { return false };
-            foreign.extend(has_foreign_login(client.state(), users).then_some(*id));
+            let is_foreign =
+                !client.session.has_certificate_user() && has_foreign_login(client.state(), users);
+            foreign.extend(is_foreign.then_some(*id));
             !client.is_blocked && client.in_progress.is_some() && client.began_at() <= logins.replaced_at
         });
         foreign.into_iter().for_each(|id| self.close(id, &[], cluster));

@@ -226,6 +226,11 @@ impl IoThreads {
         self.proxies.len() > self.sockets_max
     }
 
+    /// How many of the file descriptors for clients the threads do not use.
+    pub(super) fn spare_descriptors(&self) -> usize {
+        self.sockets_max.saturating_sub(self.proxies.len())
+    }
+
     /// Closes the connections that linger for too long, or whose file descriptors are needed. Then passes the
     /// batches to the threads.
     pub(super) fn flush(&mut self, now: Instant, is_node_busy: bool) {
@@ -305,7 +310,10 @@ impl EventLoop {
                     self.state.unsent.push(id);
                 }
             }
-            Message::Control(Change::Established) => self.state.handshakes.end(id),
+            Message::Control(Change::Established(name)) => {
+                self.state.handshakes.end(id);
+                self.node.set_certificate_name(id, name);
+            }
             Message::Control(Change::Ending) => self.node.closed(id),
             Message::Control(Change::Ended(violation)) => {
                 proxy.has_ended = true;

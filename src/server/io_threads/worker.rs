@@ -47,8 +47,8 @@ pub(super) enum Order {
 /// What an I/O thread tells the node thread about a connection.
 #[derive(Debug)]
 pub(crate) enum Change {
-    /// The TLS handshake is complete.
-    Established,
+    /// The TLS handshake is complete. Contains the common name in the certificate of the client.
+    Established(Option<String>),
     /// The client has closed its side. More input may follow.
     Ending,
     /// No more input follows. There is an error if that was a violation of TLS.
@@ -224,7 +224,7 @@ impl Worker {
         match client.socket.handshake() {
             Ok(false) => {}
             Ok(true) => {
-                self.link.control(id, Change::Established);
+                self.link.control(id, Change::Established(client.socket.certificate_name()));
                 client.enqueue(id, &mut self.busy);
             }
             Err(error) => self.close(id, Some(error)),

@@ -78,6 +78,7 @@ pub struct Settings {
     pub(super) tls_key: PathBuf,
     pub(super) tls_ca: PathBuf,
     pub(super) tls_client_certificates: ClientCertificates,
+    pub(super) tls_certificate_users: bool,
     pub(super) password_file: PathBuf,
     pub(super) reset_password: bool,
     pub(super) protected_mode: bool,
@@ -313,6 +314,12 @@ static SETTINGS: &[Setting] = &[
         help: "whether clients at tls: addresses need a certificate; nodes always do",
     },
     Setting {
+        name: "tls-certificate-users",
+        value: Value::Switch(|settings| &mut settings.tls_certificate_users),
+        default: DefaultValue::Text("false"),
+        help: "log a client in as the user with the common name (CN) in its certificate",
+    },
+    Setting {
         name: "password-file",
         value: Value::File(|settings| &mut settings.password_file),
         default: DefaultValue::Derived("none", "/etc/quorate/password"),
@@ -511,6 +518,10 @@ impl Settings {
                     "different from all other listen addresses",
                 ));
             }
+        }
+        if self.tls_certificate_users && self.tls_client_certificates == ClientCertificates::None {
+            let range = "optional or required, because of tls-certificate-users";
+            return Err(given.error_of("tls-client-certificates", range));
         }
         self.check_tls()
     }

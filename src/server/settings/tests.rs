@@ -72,6 +72,7 @@ fn only_the_data_directory_is_required() {
         client_announce: String::new(),
         bootstrap: false,
         join: false,
+        auto_membership: false,
         election_timeout: Span::milliseconds(1_000),
         heartbeat: Span::milliseconds(100),
         snapshot_bytes: 64 << 20,
@@ -90,6 +91,7 @@ fn only_the_data_directory_is_required() {
         tls_key: PathBuf::new(),
         tls_ca: PathBuf::new(),
         tls_client_certificates: ClientCertificates::Required,
+        tls_certificate_users: false,
         password_file: PathBuf::new(),
         reset_password: false,
         protected_mode: true,
@@ -108,7 +110,7 @@ fn every_flag_sets_its_field() {
                 --memory-budget 4g --tcp-keepalive 60 --unixsocketperm 0660 \
                 --placement fused --leases --tls-cert /c.pem --tls-key k.pem --tls-ca ca.pem \
                 --tls-client-certificates optional --password-file /p --reset-password \
-                --protected-mode=false --io-threads 9";
+                --protected-mode=false --io-threads 9 --tls-certificate-users";
     let expected = Settings {
         id: 2,
         data: "d".to_owned(),
@@ -126,6 +128,7 @@ fn every_flag_sets_its_field() {
         client_announce: "db:7".to_owned(),
         bootstrap: true,
         join: false,
+        auto_membership: false,
         election_timeout: Span::milliseconds(300),
         heartbeat: Span::milliseconds(100),
         snapshot_bytes: 2 << 20,
@@ -144,6 +147,7 @@ fn every_flag_sets_its_field() {
         tls_key: "k.pem".into(),
         tls_ca: "ca.pem".into(),
         tls_client_certificates: ClientCertificates::Optional,
+        tls_certificate_users: true,
         password_file: "/p".into(),
         reset_password: true,
         protected_mode: false,

@@ -9,7 +9,9 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_base::limits::REPLICAS_MAX;
-use quorate_client::{Access, Client, is_same_cluster, parse_client_addresses, reported_address};
+use quorate_client::{
+    Access, Client, is_same_address, is_same_cluster, parse_client_addresses, reported_address,
+};
 use quorate_net::Address;
 
 use super::query::{Problem, TIMEOUT, probe, query};
@@ -30,11 +32,10 @@ pub(super) struct Discovery {
 impl Discovery {
     /// Returns `first`, followed by the rows of the other nodes.
     pub(super) fn complete(&mut self, first: Row, access: &Access) -> Vec<Row> {
-        if let (address, Ok(report)) = &first
-            && let Some(others) = listed_nodes(report, address)
-                .or_else(|| Some(parse_nodes(&cluster_nodes(address, access)?, address)))
-        {
-            (self.first, self.others) = (report.clone(), others);
+        if let (address, Ok(report)) = &first {
+            // By default, each node has the same address, for the clients of its own machine.
+            let others = report.others.iter().filter(|(_, other)| !is_same_address(other, address));
+            (self.first, self.others) = (report.clone(), others.cloned().collect());
         }
         let mut rows = vec![first];
         thread::scope(|scope| {
@@ -54,7 +55,9 @@ impl Discovery {
         let mut address = address.clone();
         let report = address.resolve().map_err(Problem::Unreachable).and_then(|()| {
             probe(&address, &access.tls, PROBE_TIMEOUT)?;
-            let report = Report::new(query(&address, access, TIMEOUT)?);
+            let (fields, mut client) = query(&address, access, TIMEOUT)?;
+            let mut report = Report::new(fields);
+            report.others = other_nodes(&report, &address, &mut client);
             match report.text("node") == id && is_same_cluster(&report.fields, &self.first.fields) {
                 true => Ok(report),
                 false => Err(Problem::Unreachable(format!("another node than {id} has this address"))),
@@ -73,9 +76,12 @@ fn listed_nodes(report: &Report, first: &Address) -> Option<Vec<(String, Address
     Some(parse_client_addresses(&report.fields)?.into_iter().filter_map(parse).take(REPLICAS_MAX).collect())
 }
 
-/// The reply to `CLUSTER NODES`. `None` if there is none, for example because the user lacks the permission.
-fn cluster_nodes(address: &Address, access: &Access) -> Option<String> {
-    Client::connect(address, access, Some(TIMEOUT)).ok()?.request(&["CLUSTER", "NODES"]).ok()?.text()
+/// The ids and client addresses of the nodes that the node at `address` lists besides itself. None if it does
+/// not tell them, for example because the user lacks the permission.
+pub(super) fn other_nodes(report: &Report, address: &Address, client: &mut Client) -> Vec<(String, Address)> {
+    let in_cluster_nodes =
+        || Some(parse_nodes(&client.request(&["CLUSTER", "NODES"]).ok()?.text()?, address));
+    listed_nodes(report, address).or_else(in_cluster_nodes).unwrap_or_default()
 }
 
 /// The other nodes of the same shard in lines like `ID HOST:PORT@PORT FLAGS ...`, which the node at `first`

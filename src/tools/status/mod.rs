@@ -15,7 +15,6 @@ use quorate_client::{Access, AccessOptions, is_same_cluster, parse_database};
 use quorate_console::arguments::{self, option, switch, value};
 use quorate_console::{EXIT_FAILED, Failure, show_bytes, stdout_has_colors, stdout_is_terminal};
 use quorate_net::Address;
-use quorate_wire::resp::errors::ErrorKind;
 use serde_json::json;
 use shards::ShardList;
 
@@ -24,6 +23,8 @@ use crate::table::aligned;
 
 mod data;
 mod discovery;
+mod links;
+mod members;
 mod query;
 mod ready;
 mod shards;
@@ -79,6 +80,8 @@ struct Report {
     fields: BTreeMap<String, String>,
     /// The number of keys. `None` if the node knows no leader.
     keys: Option<u64>,
+    /// The ids and client addresses of the other nodes, as far as this node knows them.
+    others: Vec<(String, Address)>,
 }
 
 /// Runs the command.
@@ -90,15 +93,16 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let access = AccessOptions::of(matches).read(&addresses)?;
     let (is_watch, has_colors) = (matches.get_flag("watch"), stdout_has_colors());
     let clear = if is_watch && stdout_is_terminal() { CLEAR } else { "" };
-    let mut discovery = (addresses.len() == 1 && !matches.get_flag("no-discovery")).then(Discovery::default);
+    let finds_others = !matches.get_flag("no-discovery");
+    let mut discovery = (addresses.len() == 1 && finds_others).then(Discovery::default);
     loop {
-        let mut rows = query_all(&addresses, &access, TIMEOUT);
+        let mut rows = query_all(&addresses, &access, TIMEOUT, finds_others);
         // Health checks ask one node, and must fail if this node cannot serve clients.
         let exit_code = Health::of(&rows).exit_code();
         if let Some(discovery) = &mut discovery {
             rows = discovery.complete(rows.remove(0), &access);
         }
-        let shards = if matches.get_flag("no-discovery") { None } else { ShardList::of(&rows, &access) };
+        let shards = if finds_others { ShardList::of(&rows, &access) } else { None };
         let text = match matches.get_flag("json") {
             true => {
                 let mut json = to_json(&rows);
@@ -118,15 +122,21 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
 
 /// The id of the leader, if one of these nodes knows it. Ignores nodes that do not reply before the timeout.
 pub(super) fn find_leader(addresses: &[Address], access: &Access, timeout: Duration) -> Option<String> {
-    leader(&query_all(addresses, access, timeout)).map(str::to_owned)
+    leader(&query_all(addresses, access, timeout, false)).map(str::to_owned)
 }
 
-fn query_all(addresses: &[Address], access: &Access, timeout: Duration) -> Vec<Row> {
+/// With `finds_others`, the reports contain the addresses of the other nodes.
+fn query_all(addresses: &[Address], access: &Access, timeout: Duration, finds_others: bool) -> Vec<Row> {
+    let query = |address| {
+        let (fields, mut client) = query(address, access, timeout)?;
+        let mut report = Report::new(fields);
+        if finds_others {
+            report.others = discovery::other_nodes(&report, address, &mut client);
+        }
+        Ok(report)
+    };
     thread::scope(|scope| {
-        let threads: Vec<_> = addresses
-            .iter()
-            .map(|address| scope.spawn(move || query(address, access, timeout).map(Report::new)))
-            .collect();
+        let threads: Vec<_> = addresses.iter().map(|address| scope.spawn(move || query(address))).collect();
         let reports = threads.into_iter().map(|thread| thread.join().expect("a query does not panic"));
         addresses.iter().cloned().zip(reports).collect()
     })
@@ -139,7 +149,7 @@ fn key_count(fields: &BTreeMap<String, String>) -> u64 {
 
 impl Report {
     fn new(fields: BTreeMap<String, String>) -> Report {
-        let mut report = Report { fields, keys: None };
+        let mut report = Report { fields, ..Report::default() };
         // Without a leader, the node may not have applied its whole log, so the number could be wrong.
         report.keys = report.leader().map(|_| key_count(&report.fields));
         report
@@ -162,6 +172,12 @@ impl Report {
             let (address, role) = value.strip_prefix("address=")?.rsplit_once(',')?;
             Some((id, address, role))
         })
+    }
+
+    /// The ids of the members that have a vote.
+    fn voters(&self) -> Vec<&str> {
+        let voters = self.members().filter(|(_, _, role)| !["learner", "staging"].contains(role));
+        voters.map(|(id, ..)| id).collect()
     }
 
     /// The leader that this node follows.
@@ -198,9 +214,6 @@ fn best_report(rows: &[Row]) -> Option<&Report> {
     with_this_leader.max_by_key(|report| (report.text("node") == leader, report.number("term")))
 }
 
-/// A node that was started less than this time ago may know no leader although nothing is wrong.
-const START_SECONDS: u64 = 10;
-
 /// Whether a node was removed from the cluster: it is neither in its own configuration nor in that of the
 /// leader. After a restart, such a node does not report the state `removed`: its removal is in its log, but
 /// no other node tells it that the removal was committed. A new member is not in its own configuration at
@@ -213,22 +226,6 @@ fn is_removed(rows: &[Row], report: &Report) -> bool {
     report.leader().is_none()
         && (report.text("state") == "removed"
             || (lists_only_others(report) && best_report(rows).is_some_and(lists_only_others)))
-}
-
-/// The address of a node that runs, but knows no leader.
-fn node_without_leader(rows: &[Row]) -> Option<&Address> {
-    let lacks_leader = |report: &Result<Report, Problem>| match report {
-        Ok(report) => {
-            let has_just_started =
-                report.number("uptime_in_seconds").is_some_and(|seconds| seconds < START_SECONDS);
-            report.leader().is_none() && !is_removed(rows, report) && !has_just_started
-        }
-        // LOADING: the node needs a leader to set the first password of the cluster, or to learn that it is
-        // set.
-        Err(Problem::Rejected(error)) => ErrorKind::Loading.matches(error.as_bytes()),
-        Err(problem) => *problem == Problem::NoLeader,
-    };
-    rows.iter().find(|(_, report)| lacks_leader(report)).map(|(address, _)| address)
 }
 
 /// The latest change of the leader: the term, the seconds since then, and the cause. Uses the node that has
@@ -284,8 +281,7 @@ impl Health {
         let Some(report) = report else {
             return Health { has_leader: false, tolerated: None, possible: 0, is_out_of_memory: false };
         };
-        let voters =
-            report.members().filter(|(_, _, role)| !["learner", "staging"].contains(role)).count() as u64;
+        let voters = report.voters().len() as u64;
         let (tolerated, possible) = (report.number("tolerated_failures"), voters.saturating_sub(1) / 2);
         Health { has_leader: true, tolerated, possible, is_out_of_memory: data::is_out_of_memory(report) }
     }
@@ -336,8 +332,12 @@ fn lag(rows: &[Row], node: &Report) -> Option<u64> {
 /// The result for `--json`.
 fn to_json(rows: &[Row]) -> serde_json::Value {
     let health = Health::of(rows);
-    let node = |(address, report): &Row| match report {
-        Err(problem) => json!({ "address": address.to_string(), "error": problem.to_string() }),
+    let node = |row @ (address, report): &Row| match report {
+        Err(problem) => json!({
+            "address": address.to_string(),
+            "node": members::id_of(rows, row).and_then(|id| id.parse::<u16>().ok()),
+            "error": problem.to_string(),
+        }),
         Ok(report) => json!({
             "address": address.to_string(),
             "node": report.number("node"),
@@ -365,7 +365,9 @@ fn to_json(rows: &[Row]) -> serde_json::Value {
         "archive_damage_seconds_ago": number("archive_damage_seconds_ago"),
         "is_healthy": health.exit_code() == 0,
         "last_leader_change": last_leader_change(rows).map(change),
-        "members": best_report(rows).map(|report| report.members().map(member).collect::<Vec<_>>()),
+        "term": members::latest_term(rows),
+        "link_failures": links::to_json(rows),
+        "members": members::newest_report(rows).map(|it| it.members().map(member).collect::<Vec<_>>()),
         "nodes": rows.iter().map(node).collect::<Vec<_>>(),
     })
 }
@@ -409,11 +411,14 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
     };
     let head = ["node", "address", "role", "term", "leader", "commit", "lag", "keys", "log", "memory"];
     let mut table = vec![head.map(str::to_owned).to_vec()];
-    table.extend(rows.iter().map(|(address, report)| cells(rows, address, report)));
+    table.extend(rows.iter().map(|row| cells(rows, row)));
     let colors = iter::once(PLAIN).chain(rows.iter().map(|(_, report)| color_of(report)));
     colors.zip(aligned(&table).lines()).for_each(|(color, line)| add(color, line));
     add(PLAIN, "");
     add(if leader.is_some() { PLAIN } else { RED }, &format!("leader: {}", describe_leader(rows)));
+    if leader.is_none() {
+        members::describe_without_leader(rows).iter().for_each(|lines| add(PLAIN, lines));
+    }
     warnings(rows).iter().for_each(|warning| add(RED, warning));
     for (address, _) in rows.iter().filter(|(_, report)| report.as_ref().is_ok_and(|it| is_removed(rows, it)))
     {
@@ -437,18 +442,32 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
     if let Some(version) = reports.filter_map(|report| report.number("cluster_version")).max() {
         add(PLAIN, &format!("cluster version: {version}"));
     }
-    let disconnected = best_report(rows).map_or("", |report| report.text("disconnected_members"));
-    for (id, (address, role)) in missing_nodes(rows) {
-        let (color, state) = match disconnected.split(',').any(|other| other == id) {
-            true => (RED, "not connected to the leader"),
-            false => (PLAIN, "not queried (add its client address to --connect)"),
-        };
-        add(color, &format!("{state}: node {id} ({role}), peer address {address}"));
-    }
+    members_without_row(rows).iter().for_each(|(color, line)| add(color, line));
     text
 }
 
-/// Situations in which stopping or replacing a node can lose the only copy of the data.
+/// A line for each member that the table lacks, with its color.
+fn members_without_row(rows: &[Row]) -> Vec<(&'static str, String)> {
+    let is_down = |report: &&Report, id| report.text("disconnected_members").split(',').any(|it| it == id);
+    // A node that has not replied, and whose id is unknown, may be one of these members.
+    let has_all_ids = rows.iter().all(|row| members::id_of(rows, row).is_some());
+    let line = |(id, (address, role))| {
+        let member = format!("node {id} ({role}), peer address {address}");
+        match best_report(rows).filter(|report| is_down(report, id)) {
+            Some(leader) => Some((
+                RED,
+                format!("not connected to the leader: {member}{}", links::cause_at_leader(leader, id)),
+            )),
+            // Without a leader, the failed connections are listed.
+            None if leader(rows).is_none() && links::has_failed(rows, id) => None,
+            None => has_all_ids
+                .then(|| (PLAIN, format!("not queried (add its client address to --connect): {member}"))),
+        }
+    };
+    members::without_row(rows).into_iter().filter_map(line).collect()
+}
+
+/// Why nodes know no leader, and situations in which replacing a node can lose the only copy of the data.
 fn warnings(rows: &[Row]) -> Vec<String> {
     let mut warnings = Vec::new();
     let clusters = clusters(rows);
@@ -463,14 +482,7 @@ fn warnings(rows: &[Row]) -> Vec<String> {
             clusters.join(" | ")
         ));
     }
-    if leader(rows).is_some()
-        && let Some(address) = node_without_leader(rows)
-    {
-        warnings.push(format!(
-            "WARNING: the leader does not accept the node at {address}. It may have the only copy of the \
-             data: before you replace it, see 'Which nodes have the data?' in docs/operations.md."
-        ));
-    }
+    warnings.extend(links::warnings(rows));
     let reports = rows.iter().filter_map(|(address, report)| Some((address, report.as_ref().ok()?)));
     warnings.extend(reports.filter_map(|(address, report)| data::condition_warning(address, report)));
     warnings.extend(best_report(rows).and_then(data::memory_warning));
@@ -490,14 +502,15 @@ fn color_of(report: &Result<Report, Problem>) -> &'static str {
 
 /// The row of a node in the table. If the node has sent no report, the row has only three cells, and the last
 /// one says why.
-fn cells(rows: &[Row], address: &Address, report: &Result<Report, Problem>) -> Vec<String> {
+fn cells(rows: &[Row], row @ (address, report): &Row) -> Vec<String> {
+    let id = members::id_of(rows, row).unwrap_or("-").to_owned();
     let report = match report {
         Ok(report) => report,
-        Err(problem) => return vec!["-".into(), address.to_string(), problem.to_string()],
+        Err(problem) => return vec![id, address.to_string(), problem.to_string()],
     };
     let or_dash = |number: Option<String>| number.unwrap_or_else(|| "-".to_owned());
     vec![
-        report.text("node").to_owned(),
+        id,
         address.to_string(),
         report.role().to_owned(),
         report.text("term").to_owned(),
@@ -512,20 +525,6 @@ fn cells(rows: &[Row], address: &Address, report: &Result<Report, Problem>) -> V
 
 fn megabytes(bytes: u64) -> String {
     format!("{}.{} MB", bytes / 1_000_000, bytes / 100_000 % 10)
-}
-
-/// Members of the cluster that were not queried, with their peer addresses and roles.
-fn missing_nodes(rows: &[Row]) -> BTreeMap<&str, (&str, &str)> {
-    if rows.iter().any(|(_, report)| report.is_err()) {
-        // The id of a node that did not reply is unknown, so it would look like a member that was not
-        // queried.
-        return BTreeMap::new();
-    }
-    let reports = || rows.iter().filter_map(|(_, report)| report.as_ref().ok());
-    let members = reports().flat_map(Report::members).map(|(id, address, role)| (id, (address, role)));
-    let mut members: BTreeMap<&str, (&str, &str)> = members.collect();
-    members.retain(|id, _| reports().all(|report| report.text("node") != *id));
-    members
 }
 
 #[cfg(test)]
@@ -547,7 +546,7 @@ mod tests {
              last_leader_change_cause:node {node} says so\r\ncluster_id:0000000000000001\r\n"
         );
         let keys = Some(key_count(&fields("db0:keys=4,expires=2,avg_ttl=0\r\ndb12:keys=3,expires=0\r\n")));
-        Report { fields: fields(&info), keys }
+        Report { fields: fields(&info), keys, others: Vec::new() }
     }
 
     fn address(name: &str) -> Address {

@@ -82,23 +82,27 @@ pub(super) fn probe(address: &Address, tls: &TlsConnector, timeout: Duration) ->
     }
 }
 
-/// The fields of a node's reply to INFO.
+/// The fields of a node's reply to INFO, and the connection.
 pub(super) fn query(
     address: &Address,
     access: &Access,
     timeout: Duration,
-) -> Result<BTreeMap<String, String>, Problem> {
+) -> Result<(BTreeMap<String, String>, Client), Problem> {
     let failed = |error: io::Error| Problem::of_connection(&error, timeout);
     let mut client = Client::open(address, &access.tls, Some(timeout)).map_err(failed)?;
     let check = |reply: io::Result<Reply>| match reply.map_err(failed)? {
         Reply::Error(error) => Err(Problem::of_reply(&error)),
         reply => Ok(reply),
     };
-    if let Some(login) = &access.login {
-        check(client.authenticate(login))?;
-    }
-    let found = parse_info(&check(client.request(&[b"INFO"]))?.text().unwrap_or_default());
-    if found.contains_key("term") { Ok(found) } else { Err(Problem::NotQuorate) }
+    let refusal = match access.login.as_ref().and_then(|login| check(client.authenticate(login)).err()) {
+        // Without a leader, AUTH fails, but a node shows its state if its own copy of the password matches.
+        Some(problem @ (Problem::NoLeader | Problem::Rejected(_))) => Some(problem),
+        Some(problem) => return Err(problem),
+        None => None,
+    };
+    let info = check(client.request(&[b"INFO"])).map_err(|problem| refusal.unwrap_or(problem))?;
+    let found = parse_info(&info.text().unwrap_or_default());
+    if found.contains_key("term") { Ok((found, client)) } else { Err(Problem::NotQuorate) }
 }
 
 /// Whether the error was caused by bytes that are not a RESP reply. Errors of TLS have the same kind,

@@ -31,11 +31,25 @@ function summarize(reply) {
   return { ...reply, reports, own, leader, newest, members, memory, changes, now: own.time }
 }
 
+// The URLs of the other members' dashboards, by their ids. A member that does not answer keeps its URL.
+const dashboards = new Map()
+const isLoopback = host => /^(localhost|127\.[\d.]+|\[::1\])$/.test(host)
+function keepDashboards({ nodes, members, own }) {
+  for (const { node, url } of nodes.slice(1)) {
+    const [, host] = /^https?:\/\/([^/]+):\d+\/$/.exec(url) ?? []
+    // A loopback address only leads to the other node if both run on the machine of the browser.
+    if (host && url != own.url && (!isLoopback(host) || isLoopback(location.hostname))) dashboards.set(node, url)
+    else dashboards.delete(node)
+  }
+  for (const id of dashboards.keys()) if (!members.some(member => member.id == id)) dashboards.delete(id)
+}
+
 // The cluster as the page shows it.
 let shown = null
 function show(reply) {
   shown = summarize(reply)
   keepSamples(shown)
+  keepDashboards(shown)
   const panels = [showState, showTiles, showNodes, showBudget, showShards, showCharts, showBusiest, showStreams,
     showEtcd, showSlow, showChanges]
   panels.forEach(showPanel => showPanel(shown))
@@ -47,7 +61,9 @@ function showFailure(error) {
   document.querySelector("main").className = "stale"
   element("state").className = "bad"
   fill(element("headline"), "This node does not answer")
-  fill(element("details"), error.message)
+  const links = [...dashboards].sort(([one], [other]) => one - other)
+    .flatMap(([id, href]) => [", ", Object.assign(make("a", "", "node " + id), { href })]).slice(1)
+  fill(element("details"), error.message, ...links.length ? [make("br"), "Other dashboards: ", ...links] : [])
 }
 async function request() {
   const response = await fetch("cluster.json", { signal: AbortSignal.timeout(5000) })

@@ -2,6 +2,7 @@
 
 use quorate_commands::{Command, CommandError};
 use quorate_store::{Database, Value};
+use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::{Bounds, Oversized, ProtocolError, ReplyWriter};
 
 use crate::client;
@@ -187,7 +188,16 @@ impl Session {
                 }
                 self.write_transaction(value, replies, output);
             }
-            QueuedReply::Login(login) => login.finish(&mut self.state, &value, output),
+            QueuedReply::Login(login) => {
+                let is_decided = match &value {
+                    Value::Error(error) => ErrorKind::WrongPassword.matches(error.as_bytes()),
+                    _ => true,
+                };
+                if is_decided {
+                    self.end_attempt();
+                }
+                login.finish(&mut self.state, &value, output);
+            }
             QueuedReply::Watch(mut watch) => {
                 for revision in std::iter::once(value).chain(values) {
                     watch.add(revision);

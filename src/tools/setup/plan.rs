@@ -1,0 +1,177 @@
+//! The hosts and ports of a cluster, which `quorate setup` remembers between its runs.
+
+use std::net::IpAddr;
+
+use quorate_raft::VOTERS_MAX;
+use serde_json::json;
+use toml::de::{DeTable, DeValue};
+
+/// The port for clients, unless another one is chosen.
+const PORT_DEFAULT: u16 = 6379;
+
+/// How far the other ports are above that for clients.
+const HTTP_OFFSET: u16 = 1_000;
+const PEER_OFFSET: u16 = 10_000;
+
+/// The highest port for clients.
+pub(super) const PORT_MAX: u16 = u16::MAX - PEER_OFFSET;
+
+/// The port for clients of etcd.
+pub(super) const ETCD_PORT: u16 = 2379;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Plan {
+    /// The port for clients of Redis.
+    pub(super) port: u16,
+    pub(super) has_etcd: bool,
+    /// The host of node 1, node 2 and so on. That of a removed node is empty, so that its id is not reused.
+    hosts: Vec<String>,
+}
+
+impl Plan {
+    pub(super) fn new(port: Option<u16>, has_etcd: bool) -> Plan {
+        Plan { port: port.unwrap_or(PORT_DEFAULT), has_etcd, hosts: Vec::new() }
+    }
+
+    pub(super) fn http_port(&self) -> u16 {
+        self.port + HTTP_OFFSET
+    }
+
+    pub(super) fn peer_port(&self) -> u16 {
+        self.port + PEER_OFFSET
+    }
+
+    /// The ids and hosts of the nodes.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = (usize, &str)> {
+        (1..).zip(self.hosts.iter().map(String::as_str)).filter(|(_, host)| !host.is_empty())
+    }
+
+    /// The ids of the nodes that were removed.
+    pub(super) fn removed_ids(&self) -> impl Iterator<Item = usize> {
+        (1..).zip(&self.hosts).filter(|(_, host)| host.is_empty()).map(|(id, _)| id)
+    }
+
+    /// Removes hosts, and adds those that the cluster lacks.
+    pub(super) fn change(&mut self, added: &[String], removed: &[String]) -> Result<(), String> {
+        let mut all = added.iter().chain(removed).enumerate();
+        if let Some((_, host)) = all.find(|(at, host)| added.iter().take(*at).any(|other| other == *host)) {
+            return Err(format!("the host {host} is named twice; each node needs its own"));
+        }
+        let had_hosts = self.nodes().next().is_some();
+        for host in removed {
+            let found = self.hosts.iter_mut().find(|other| *other == host);
+            found
+                .ok_or_else(|| format!("cannot remove {host}, which is not a host of this cluster"))?
+                .clear();
+        }
+        if had_hosts && self.nodes().next().is_none() {
+            return Err("cannot remove all hosts: the data would be lost. Add the new hosts first".to_owned());
+        }
+        for host in added {
+            if !self.hosts.contains(host) {
+                self.hosts.push(host.clone());
+            }
+        }
+        self.check()
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let count = self.nodes().count();
+        let is_loopback =
+            |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let local = self.nodes().filter(|(_, host)| is_loopback(host)).count();
+        if count == 0 {
+            Err("no HOST is given, and the directory has no cluster yet".to_owned())
+        } else if count > VOTERS_MAX {
+            Err(format!("these are {count} hosts, but a cluster has at most {VOTERS_MAX}"))
+        } else if local > 0 && local < count {
+            Err("the other hosts cannot reach a loopback address; use the address of that machine".to_owned())
+        } else if self.has_etcd && [self.port, self.http_port()].contains(&ETCD_PORT) {
+            Err(format!("port {ETCD_PORT} is needed for --etcd; choose another --port"))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn to_toml(&self) -> String {
+        format!(
+            "# Written by 'quorate setup'. The place of a host is its id; a removed one is empty.\n\
+             hosts = {}\nport = {}\netcd = {}\n",
+            json!(self.hosts),
+            self.port,
+            self.has_etcd
+        )
+    }
+
+    pub(super) fn from_toml(text: &str) -> Result<Plan, String> {
+        let table = DeTable::parse(text).map_err(|error| error.message().replace('\n', "; "))?.into_inner();
+        let get = |key: &str| table.get(key).map(toml::Spanned::get_ref);
+        let port = get("port").and_then(DeValue::as_integer).and_then(|port| port.to_string().parse().ok());
+        let port = port.filter(|port| (1..=PORT_MAX).contains(port)).ok_or("port is missing or invalid")?;
+        let has_etcd = get("etcd").and_then(DeValue::as_bool).ok_or("etcd must be true or false")?;
+        let host = |value: &toml::Spanned<DeValue<'_>>| match value.get_ref().as_str() {
+            Some("") => Ok(String::new()),
+            Some(host) => parse_host(host),
+            None => Err("a host must be a text in quotes".to_owned()),
+        };
+        let hosts = get("hosts").and_then(DeValue::as_array).ok_or("hosts must be a list")?;
+        Ok(Plan { port, has_etcd, hosts: hosts.iter().map(host).collect::<Result<_, _>>()? })
+    }
+}
+
+/// An IP address or a host name, in the one spelling by which hosts are compared.
+pub(super) fn parse_host(text: &str) -> Result<String, String> {
+    let host = text.trim().trim_end_matches('.').to_ascii_lowercase();
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
+            && label.trim_matches('-') == label
+    };
+    // `10.0.0.256` is a mistake, and no name.
+    let ends_with_number =
+        host.rsplit('.').next().is_some_and(|last| last.bytes().all(|it| it.is_ascii_digit()));
+    match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) if !address.is_unspecified() => Ok(address.to_string()),
+        Err(_) if host.len() <= 253 && host.split('.').all(is_label) && !ends_with_number => Ok(host),
+        _ => Err(format!(
+            "{text:?} is not an IP address or a host name; write it without a user and a port (see --port)"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hosts(line: &str) -> Vec<String> {
+        line.split_whitespace().map(|host| parse_host(host).unwrap()).collect()
+    }
+
+    #[test]
+    fn hosts_keep_their_ids_and_no_id_is_reused() {
+        let mut plan = Plan::new(None, false);
+        plan.change(&hosts("a B. [FD00::0:3]"), &[]).unwrap();
+        plan.change(&hosts("d b"), &hosts("fd00::3")).unwrap();
+        assert_eq!(plan.nodes().collect::<Vec<_>>(), [(1, "a"), (2, "b"), (4, "d")]);
+        assert_eq!(Plan::from_toml(&plan.to_toml()), Ok(plan.clone()));
+        for (added, removed, part) in [
+            ("e e", "", "twice"),
+            ("a", "a", "twice"),
+            ("", "e", "not a host of this cluster"),
+            ("e", "a b d", "all hosts"),
+            ("e f g h i", "", "at most 7"),
+            ("localhost", "", "loopback"),
+        ] {
+            let error = plan.clone().change(&hosts(added), &hosts(removed)).unwrap_err();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+
+    #[test]
+    fn only_addresses_and_names_are_hosts() {
+        for text in ["", "a:1", "root@a", "10.0.0.256", "0.0.0.0", "a..b", "-a", "a\"b", "a/b", "tls:a", "ä"]
+        {
+            assert!(parse_host(text).is_err(), "{text}");
+        }
+    }
+}

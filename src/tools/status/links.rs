@@ -1,0 +1,126 @@
+//! Why nodes that run do not find each other: a wrong address, or a rejection.
+
+use quorate_net::Address;
+use quorate_wire::resp::errors::ErrorKind;
+use serde_json::json;
+
+use super::members::{id_of, reports};
+use super::query::Problem;
+use super::{Report, Row, is_removed, leader};
+
+/// A node that was started less than this time ago may know no leader although nothing is wrong.
+const START_SECONDS: u64 = 10;
+
+/// Parts of the rejections that only mean that an address leads to another node than it should.
+const WRONG_NODE: [&str; 2] = [" leads to node ", " at this address, and this is node "];
+
+/// A part of the cause when the node at an address has the data of another cluster.
+const OTHER_CLUSTER: &str = "belongs to another cluster";
+
+/// A connection between nodes that does not work.
+struct LinkFailure<'a> {
+    from: &'a str,
+    to: &'a str,
+    /// The peer address that `from` has tried.
+    address: &'a str,
+    cause: &'a str,
+    /// Whether the nodes reach each other, but one does not accept the other.
+    is_rejection: bool,
+}
+
+impl LinkFailure<'_> {
+    fn describe(&self) -> String {
+        let LinkFailure { from, to, address, cause, is_rejection } = self;
+        match is_rejection {
+            true => format!("node {to} at {address} rejects node {from}: {cause}"),
+            false => format!("node {from} cannot connect to node {to} at {address}: {cause}"),
+        }
+    }
+}
+
+/// The failures in fields of INFO like `link3:problem=unreachable,address=ADDRESS,cause=TEXT`. Earlier
+/// releases report none.
+fn failures(report: &Report) -> impl Iterator<Item = LinkFailure<'_>> {
+    report.fields.iter().filter_map(|(name, value)| {
+        let to = name.strip_prefix("link").filter(|id| id.parse::<u16>().is_ok())?;
+        let (problem, rest) = value.strip_prefix("problem=")?.split_once(",address=")?;
+        let (address, cause) = rest.split_once(",cause=")?;
+        let is_wrong_node = WRONG_NODE.iter().any(|part| cause.contains(part));
+        let is_rejection = (problem == "rejected" && !is_wrong_node) || cause.contains(OTHER_CLUSTER);
+        Some(LinkFailure { from: report.text("node"), to, address, cause, is_rejection })
+    })
+}
+
+/// Whether the node of a row runs, but knows no leader.
+fn lacks_leader(report: &Result<Report, Problem>) -> bool {
+    match report {
+        Ok(report) => report.leader().is_none(),
+        // LOADING: the node needs a leader to set the first password of the cluster, or to learn that it is
+        // set.
+        Err(Problem::Rejected(error)) => ErrorKind::Loading.matches(error.as_bytes()),
+        Err(problem) => *problem == Problem::NoLeader,
+    }
+}
+
+/// Explains why nodes that run know no leader, or have no connection with it.
+pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
+    let all = || reports(rows).flat_map(failures);
+    let Some(leader) = leader(rows) else { return all().map(|failure| failure.describe()).collect() };
+    let mut warnings = Vec::new();
+    let may_run = |(_, report): &&Row| match report {
+        Ok(report) => !is_removed(rows, report),
+        Err(problem) => matches!(problem, Problem::NoLeader | Problem::Rejected(_)),
+    };
+    for row @ (address, report) in rows.iter().filter(may_run) {
+        let id = id_of(rows, row);
+        let is_with_leader = |it: &LinkFailure<'_>| {
+            (it.from == leader && Some(it.to) == id) || (it.to == leader && Some(it.from) == id)
+        };
+        let mut found: Vec<LinkFailure<'_>> = all().filter(is_with_leader).collect();
+        // Both nodes often give the same reason.
+        found.dedup_by(|one, other| one.is_rejection && one.cause == other.cause);
+        let uptime = report.as_ref().ok().and_then(|report| report.number("uptime_in_seconds"));
+        if found.iter().any(|failure| failure.is_rejection) {
+            warnings.push(not_accepted(address));
+        } else if !found.is_empty() {
+            warnings.push(not_connected(address));
+        } else if lacks_leader(report) && uptime.is_none_or(|seconds| seconds >= START_SECONDS) {
+            warnings.push(not_accepted(address));
+        }
+        warnings.extend(found.iter().map(LinkFailure::describe));
+    }
+    warnings
+}
+
+/// Whether a node reports that its connection to this member does not work.
+pub(super) fn has_failed(rows: &[Row], member: &str) -> bool {
+    reports(rows).flat_map(failures).any(|failure| failure.to == member)
+}
+
+fn not_connected(address: &Address) -> String {
+    format!(
+        "the node at {address} runs, but has no connection with the leader. Check the addresses in the \
+         settings peers and peer, the certificates, and the firewall:"
+    )
+}
+
+fn not_accepted(address: &Address) -> String {
+    format!(
+        "WARNING: the leader does not accept the node at {address}. It may have the only copy of the data: \
+         before you replace it, see 'Which nodes have the data?' in docs/operations.md."
+    )
+}
+
+/// Why the leader cannot connect to this member, as the end of a line. Empty if that is unknown.
+pub(super) fn cause_at_leader(leader: &Report, member: &str) -> String {
+    failures(leader).find(|it| it.to == member).map_or(String::new(), |it| format!(": {}", it.cause))
+}
+
+/// All failures, for `--json`.
+pub(super) fn to_json(rows: &[Row]) -> Vec<serde_json::Value> {
+    let describe = |LinkFailure { from, to, address, cause, is_rejection }| {
+        let (from, to) = (from.parse::<u16>().ok(), to.parse::<u16>().ok());
+        json!({ "from": from, "to": to, "address": address, "cause": cause, "is_rejection": is_rejection })
+    };
+    reports(rows).flat_map(failures).map(describe).collect()
+}

@@ -25,6 +25,8 @@ impl World {
                 self.transfer_leadership_of(leader);
             }
             LeaseClockSkew | TrustLoggedLeases | FailReplacedWrite => self.cut_off(&[leader]),
+            ForgetFirstEntry if self.lifecycle.empty.is_empty() => self.lose_disk(self.machines.len() - 1)?,
+            ForgetFirstEntry => {}
             UnconfirmedReadIndex => self.cut_off(&[leader, follower]),
             UnconfirmedRead | AnswerScriptsUnconfirmed | ClockStopsInPause | UseTimeBeforePause => {
                 self.cut_off(&[leader]);

@@ -10,6 +10,7 @@ use quorate_base::identity::Incarnation;
 use quorate_base::prng::Prng;
 use quorate_base::time::Span;
 use quorate_group::auto_membership::FirstStart;
+use quorate_group::peers::PeerIdentities;
 use quorate_raft::{Index, MemberRole, Membership, NodeId, Replication};
 use quorate_storage::disk::{SimDisk, Survival};
 use quorate_storage::node_files::NodeFiles;
@@ -56,8 +57,8 @@ impl Settings {
         let is_ordinary = !(self.is_fast || self.hides_failures || self.has_long_commands)
             && self.injected_faults.iter().all(|fault| *fault < Fault::ChangeRelease);
         let is_open = options.bug.is_none() && options.faults.is_none() && options.shards.is_none();
-        if is_open && is_ordinary && self.nodes >= 3 && Prng::new(options.seed ^ SEED).chance(250) {
-            self.injected_faults.extend([Fault::LoseDisk; 3]);
+        if is_open && is_ordinary && self.nodes >= 3 && Prng::new(options.seed ^ SEED).chance(400) {
+            self.injected_faults.extend([Fault::LoseDisk; 6]);
         }
         if self.has_auto_membership() {
             self.injected_faults.retain(|fault| *fault != Fault::ChangeMembers);
@@ -162,7 +163,7 @@ impl World {
 
     /// Formats the disk of an empty machine, and starts its node. D10: no second cluster is created.
     pub(super) fn format(&mut self, at: usize, start: FirstStart, is_creator: bool) -> Checked {
-        let FirstStart { founders, mut identities, .. } = start;
+        let FirstStart { founders, identities, .. } = start;
         if is_creator && self.lifecycle.empty.len() < self.machines.len() {
             return fail("D10", format!("node {at} creates a cluster, although another node has data"));
         }
@@ -172,9 +173,6 @@ impl World {
         self.lifecycle.formats.insert(at, (count + 1, first_entry));
         if is_creator {
             self.lifecycle.claims.clear();
-        }
-        if self.bug == Some(Bug::ForgetFirstEntry) {
-            identities.remove(&id);
         }
         self.lifecycle.processes.remove(&at);
         self.oracle.replace_node(at);
@@ -195,6 +193,9 @@ impl World {
 
     /// D11: a log entry that adds a member is about one disk.
     pub(super) fn check_claims(&mut self) -> Checked {
+        if self.bug == Some(Bug::ForgetFirstEntry) {
+            self.forget_first_entries();
+        }
         for (at, (disk, _)) in &self.lifecycle.formats {
             let process = self.machines[*at].process.as_ref();
             if let Some(entry) = process.and_then(|process| process.node.peers.identities.own_added_by())
@@ -207,6 +208,23 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// An injected bug of the nodes that have been added, and begin to receive the log.
+    fn forget_first_entries(&mut self) {
+        for node in self.machines.iter_mut().filter_map(|it| it.process.as_mut()).map(|it| &mut it.node) {
+            let (id, old) = (node.id(), &node.peers.identities);
+            if old.must_abstain() && node.group.replica.status().leader.is_some() {
+                let mut new = PeerIdentities::new(id, old.incarnation(), false, BTreeMap::new());
+                new.versions = old.versions;
+                node.peers.identities = new;
+            }
+        }
+    }
+
+    /// Most faults wait until the cluster exists. It is only created while all founders are connected.
+    pub(super) fn spares_founders(&mut self) -> bool {
+        self.settings.has_auto_membership() && self.lifecycle.formats.is_empty() && self.prng.chance(800)
     }
 
     /// L15: gives all nodes the same settings, and waits until these nodes are the voters. Returns `false` if

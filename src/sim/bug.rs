@@ -410,7 +410,7 @@ named! {
     TakeNoLeaderForEmpty = "take-no-leader-for-empty",
     /// A new disk gets the incarnation of the lost one.
     KeepIncarnation = "keep-incarnation",
-    /// A node that joins does not store the first log entry that may add it.
+    /// A node that joins forgets the first log entry that may add it.
     ForgetFirstEntry = "forget-first-entry",
     /// The leader ignores the inquiries of empty nodes.
     KeepLostMember = "keep-lost-member",

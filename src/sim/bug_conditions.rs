@@ -97,6 +97,8 @@ impl Settings {
                 (network.delayed, network.duplicated, self.fault_gap) = (400, 1_000, ELECTION_TIMEOUT);
             }
             ReuseRequestNumbers => self.fault_gap = ELECTION_TIMEOUT,
+            // The old log must arrive in several parts.
+            ForgetFirstEntry => (config.append_bytes_max, config.inflight_max) = (300, 1),
             CloseAtEndOfInput => network.delay = Span(1),
             TrustLoggedLeases => (network.delay, self.fault_gap) = (Span(40_000), ELECTION_TIMEOUT.times(10)),
             UnconfirmedRead

@@ -35,6 +35,9 @@ impl World {
     /// Injects a random fault. Leaders are affected more often than other nodes, since most rules of Raft
     /// concern the state that a failed leader leaves behind.
     fn inject_fault(&mut self, number: u64) -> Checked {
+        if self.spares_founders() {
+            return Ok(());
+        }
         if self.inject_aimed_fault()? {
             self.trace_line(|| format!("-- fault {number}: aimed at the bug"));
             return Ok(());

@@ -62,6 +62,9 @@ impl ConfigFile {
         let table = DeTable::parse(&text).map_err(|error| {
             (line(error.span().map_or(0, |span| span.start)), error.message().replace('\n', "; "))
         })?;
+        if table.get_ref().is_empty() {
+            return Err((1, format!("the file has none of the keys {}", KEYS.join(", "))));
+        }
         let mut config = ConfigFile::default();
         for (key, value) in table.get_ref() {
             let set = config.set(key.get_ref(), value.get_ref(), folder);
@@ -125,6 +128,7 @@ mod tests {
 
     #[test]
     fn an_error_names_its_line_and_no_password() {
+        assert!(parse("# empty\n").unwrap_err().1.contains("none of the keys"));
         for (text, part) in [
             ("tls_ca = 'a'", "did you mean tls-ca?"),
             ("password = 'hidden'", "there is no key \"password\""),

@@ -104,7 +104,7 @@ def python_with_manual(folder: str, stack: contextlib.ExitStack) -> None:
     options = make_certificates(files)
     node = stack.enter_context(Cluster(build.BINARY, os.path.join(folder, "c"), 1, options=options))
     node.start()
-    port = tls_endpoints(node.nodes, files)[0].port
+    port = tls_endpoints(node.nodes, files)[0].port or 0
     strict_ping(files, "localhost", port, "ca.crt", "client.crt", "client.key")
 
 

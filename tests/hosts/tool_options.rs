@@ -35,6 +35,7 @@ fn variables_replace_the_flags() {
     with(&[], "backup copy").expect(0, "backed up");
     with(&[], "cli acl setuser app on >other +acl").expect(0, "OK");
     with(&[("QUORATE_USER", "app"), ("QUORATE_PASSWORD", "other")], "cli acl whoami").expect(0, "app");
+    with(&[("QUORATE_TLS_KEY", "")], "cli ping").expect(74, "tls-key is not set");
     with(&[("QUORATE_TLS_CA", "missing")], "cli ping").expect(74, "cannot read missing");
     with(&[("QUORATE_TLS_CA", "missing")], "cli --tls-ca ca.crt ping").expect(0, "PONG");
     with(&[("QUORATE_TLS_CA", "missing")], "cli --connect unix:c1 ping").expect(0, "PONG");

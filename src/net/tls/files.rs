@@ -192,6 +192,13 @@ impl TlsFiles {
 
     /// Reads the certificates and the private key of this process.
     fn identity(&self) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+        for (file, name, other) in
+            [(&self.certificate, "tls-cert", "tls-key"), (&self.key, "tls-key", "tls-cert")]
+        {
+            if file.as_os_str().is_empty() {
+                return Err(format!("{name} is not set, but required with {other}"));
+            }
+        }
         let chain = read_certificates(&self.certificate, "tls-cert")?;
         if Subject::of(&chain[0]).is_some_and(|subject| subject.key_algorithm == *alg_id::ECDSA_P521) {
             return Err(format!(

@@ -123,3 +123,25 @@ impl Session {
             && quorate_commands::check_local(Access { users: &node.users, user }, command, words).is_ok()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_store::{User, Users};
+
+    use super::*;
+
+    #[test]
+    fn a_client_of_another_machine_that_came_before_the_users_stays_only_if_there_is_a_password() {
+        let mut session = Session::new(1, "10.0.0.1:1");
+        session.await_password(Some(PasswordHash([1; 32])), true);
+        assert!(session.admit(&NodeInfo { awaits_password: true, ..NodeInfo::default() }));
+        assert!(!session.admit(&NodeInfo::default()), "another change of the users has come first");
+
+        let mut users = Users::default();
+        users.put(DEFAULT_USER, User { passwords: vec![PasswordHash([2; 32])], ..User::default() }).unwrap();
+        session.keep_default_user(&users);
+        let node = NodeInfo { users: users.into(), ..NodeInfo::default() };
+        assert!(session.admit(&node));
+        assert!(!session.is_authenticated(&node), "it never had the permissions of the user default");
+    }
+}

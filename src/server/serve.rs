@@ -180,7 +180,12 @@ fn announce_ready(owns_process: bool, id: NodeId) {
 
 /// Many systems give the machine's own name a loopback address. Then other machines cannot reach this node.
 fn warn_of_loopback(settings: &Settings) {
+    // With TLS, the other nodes are told the name, and look it up themselves.
+    let is_reachable = |address: &Address| {
+        matches!(address, Address::Tls(..)) && address.sockets().iter().any(|it| !it.ip().is_loopback())
+    };
     if settings.peers.len() > 1
+        && !settings.peer.iter().any(is_reachable)
         && let Some(own @ (Address::Tcp(endpoint) | Address::Tls(endpoint))) = own_peer_address(settings)
         && let Some(name) = own.name().filter(|name| !name.starts_with("localhost:"))
         && endpoint.sockets().all(|address| address.ip().is_loopback())

@@ -6,6 +6,7 @@
 //! | `balance` | which slots move where |
 //! | `eviction` | whether their receiver would evict keys |
 //! | `forget` | removing shards that are lost |
+//! | `keep` | removing all shards except some |
 //! | `operator`, `progress` | planning moves, and waiting for them |
 //! | `requests` | requests that are repeated after failures |
 //! | `overview` | the list of shards |
@@ -14,6 +15,7 @@ mod add;
 mod balance;
 mod eviction;
 mod forget;
+mod keep;
 mod operator;
 mod overview;
 mod progress;
@@ -77,6 +79,16 @@ pub fn command() -> Command {
             subcommand("balance", "give all shards the same number of slots"),
             subcommand("move", "move slots to a shard").args([slots.required(true), id_operand()]),
             subcommand("remove", remove).arg(id_operand()),
+            subcommand("keep", "remove all shards except that in --connect, and those at these addresses")
+                .arg(
+                    operand(
+                        "new",
+                        "ADDRESS,...",
+                        "for each further shard: the client address of one node, or several",
+                    )
+                    .action(ArgAction::Append)
+                    .value_parser(parse_addresses),
+                ),
             subcommand("forget", "remove shards that are lost for good").before_help(FORGET).args([
                 id_operand().action(ArgAction::Append),
                 switch("force", "continue although keys are lost"),
@@ -94,10 +106,11 @@ fn id_operand() -> Arg {
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let missing =
-        || Failure::usage_of("shard", "expected list, add, balance, move, remove, forget or cancel");
+        || Failure::usage_of("shard", "expected list, add, balance, move, remove, keep, forget or cancel");
     let (name, matches) = matches.subcommand().ok_or_else(missing)?;
     let addresses = addresses(matches).map_err(|message| Failure::usage_of("shard", message))?;
-    let new: Vec<Vec<Address>> = if name == "add" { values(matches, "new") } else { Vec::new() };
+    let new: Vec<Vec<Address>> =
+        if matches!(name, "add" | "keep") { values(matches, "new") } else { Vec::new() };
     let access = AccessOptions::of(matches).read(addresses.iter().chain(new.iter().flatten()))?;
     let timeout = required(matches, "timeout");
     let cluster = Cluster::open(addresses, &access, timeout)?;
@@ -107,6 +120,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             let new = Cluster::open_all(new, &access, timeout)?;
             add(Addition::new(cluster, new, timeout)?, matches)
         }
+        "keep" => keep::run(cluster, &Cluster::open_all(new, &access, timeout)?, timeout),
         _ => operate(name, matches, cluster, timeout),
     };
     show_progress("");
